@@ -219,6 +219,7 @@ fn every_metric_has_its_row() {
         "src/server/src/metrics.rs",
         "src/server/src/admin.rs",
         "src/server/src/admin/reads.rs",
+        "net/listener/src/report.rs",
         "net/proxy/src/metrics.rs",
     ] {
         let text = read(source);

@@ -1,55 +1,85 @@
 # Alerts for Palisade. The manual is in /usr/share/doc/palisade, and each rule names its section.
 # The label `core` is the shard. Nodes have copies of the same state, and shards have different parts of it.
+# `for` starts again whenever a condition pauses, so rules for faults that come and go look at a range of time.
 groups:
   - name: palisade
     rules:
       - alert: PalisadeNodeDown
-        expr: up{job=~"palisade.*"} == 0
-        for: 1m
+        expr: avg_over_time(up{job=~"palisade.*"}[2m]) < 0.5 and up
+        for: 15s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer."
           runbook: docs/on-call.md#a-node-is-down
 
+      - alert: PalisadeNodeRestarting
+        expr: changes(palisade_start_time_seconds[15m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in 15 minutes."
+          runbook: docs/on-call.md#a-node-is-down
+
+      # Without targets, no other rule can fire.
+      - alert: PalisadeNotScraped
+        expr: count by (job) (count_over_time(up{job=~"palisade.*"}[1d])) unless on (job) up
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has lost all targets of the job {{ $labels.job }}."
+          runbook: docs/on-call.md#a-node-is-down
+
       - alert: PalisadeVoterMissing
-        expr: max by (job) (palisade_voters - palisade_voters_up) > 0
-        for: 2m
+        expr: max_over_time(max by (job) (palisade_voters - palisade_voters_up)[1m:]) > 0
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} of the voters do not answer or keep up. The cluster survives fewer failures."
           runbook: docs/on-call.md#a-node-is-down
 
+      # Each shard that was seen within a day, unless a leader served it for most of the last minute.
       - alert: PalisadeCannotLock
         expr: >-
-          sum by (job, core) (palisade_leads * palisade_shard_ready
-          or palisade_leads * on (job, instance) group_left () palisade_cluster_ready) == 0
-        for: 30s
+          count by (job, core) (count_over_time(palisade_leads[1d])) and on (job) up
+          unless avg_over_time(sum by (job, core) (palisade_leads * palisade_shard_ready
+          or palisade_leads * on (job, instance) group_left () palisade_cluster_ready)[1m:]) > 0.5
+        for: 15s
         labels: {severity: critical}
         annotations:
           summary: "No leader serves shard {{ $labels.core }}, so none of its keys can be locked."
           runbook: docs/on-call.md#nothing-can-be-locked
 
       - alert: PalisadeNodeNotReady
-        expr: palisade_trouble{scope="node"} == 1
-        for: 2m
+        expr: min_over_time(palisade_node_ready[1m]) == 0
+        for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "Clients cannot use {{ $labels.instance }}: {{ $labels.reason }}."
+          summary: "Clients cannot use {{ $labels.instance }}. Its /readyz says why."
           runbook: docs/on-call.md#a-node-is-down
 
       - alert: PalisadeDiskTrouble
-        expr: palisade_trouble{scope="warning", reason=~"disk_.*"} == 1
+        expr: max by (job, instance) (max_over_time(palisade_disk_full[1m])) == 1
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: warning, reason: disk_full}
         annotations:
-          summary: "The disk of {{ $labels.instance }} needs attention: {{ $labels.reason }}."
+          summary: "The disk of {{ $labels.instance }} is full."
           runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
 
+      - alert: PalisadeDiskTrouble
+        expr: max by (job, instance) (max_over_time(palisade_disk_slow[1m])) == 1
+        for: 3m
+        labels: {severity: warning, reason: disk_slow}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow or hangs."
+          runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
+
+      # It fires for three days. The node keeps the time on its disk, so a restart does not end it.
       - alert: PalisadeDiskDamaged
-        expr: increase(palisade_scrub_damaged_files_total[1h]) > 0
+        expr: >-
+          time() - max by (job, instance) (max_over_time(palisade_disk_damage_timestamp_seconds[5m]) > 0)
+          < 3 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has returned damaged data."
+          summary: "The disk of {{ $labels.instance }} returned damaged data {{ $value | humanizeDuration }} ago."
           runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
 
       # Raise it above your longest job. Candidates of elections do not count.
@@ -106,11 +136,13 @@ groups:
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
       - alert: PalisadeRequestsRefused
-        expr: rate(palisade_requests_turned_away_total[5m]) + rate(palisade_clients_told_to_come_again_total[5m]) > 0
+        expr: >-
+          sum by (job) (rate(palisade_requests_turned_away_total[5m])
+          + rate(palisade_clients_told_to_come_again_total[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} turns requests or clients away."
+          summary: "The cluster keeps rejecting requests or clients."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
       - alert: PalisadeStateNearlyFull
@@ -122,15 +154,18 @@ groups:
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
       - alert: PalisadeExpiryLate
-        expr: max by (job) (palisade_expiry_lag_seconds) > 5
-        for: 1m
+        expr: max by (job) (max_over_time(palisade_expiry_lag_seconds[1m])) > 5
+        for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Locks of dead clients are freed {{ $value | humanizeDuration }} late."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
+      # Each election raises the term. Unlike a counter, the term outlasts restarts.
       - alert: PalisadeLeaderUnstable
-        expr: max by (job) (min by (job, core) (increase(palisade_leader_changes_total[15m]))) > 10
+        expr: >-
+          max by (job) (max by (job, core) (palisade_term)
+          - min_over_time(max by (job, core) (palisade_term > 0)[15m:])) > 10
         labels: {severity: warning}
         annotations:
           summary: "The leader keeps changing."
@@ -153,14 +188,18 @@ groups:
           runbook: docs/on-call.md#a-certificate-ends-or-is-refused
 
       - alert: PalisadeCredentialsRefused
-        expr: increase(palisade_credentials_reloads_failed_total[15m]) > 0
+        expr: last_over_time(palisade_credential_files_refused[5m]) == 1
+        for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses its changed certificates or tokens, and keeps the old ones."
+          summary: "{{ $labels.instance }} refuses its changed {{ $labels.files }}, and keeps the old ones."
           runbook: docs/on-call.md#a-certificate-ends-or-is-refused
 
+      # A new process may have lost lines before its first scrape.
       - alert: PalisadeLogLinesLost
-        expr: increase(palisade_stderr_lines_lost_total[15m]) > 0
+        expr: >-
+          increase(palisade_stderr_lines_lost_total[15m]) > 0
+          or palisade_stderr_lines_lost_total > 0 and time() - palisade_start_time_seconds < 900
         labels: {severity: warning}
         annotations:
           summary: "Nobody reads the log of {{ $labels.instance }}."

@@ -19,3 +19,8 @@ scrape_configs:
     #   ca_file: /etc/prometheus/palisade/ca.crt
     #   cert_file: /etc/prometheus/palisade/tls.crt
     #   key_file: /etc/prometheus/palisade/tls.key
+
+  # Separate proxies and gates, for the alerts about their credentials. A gate's metrics are on its administration port.
+  # - job_name: palisade-proxies
+  #   static_configs:
+  #     - targets: ["10.0.0.4:7700"]

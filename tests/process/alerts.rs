@@ -1,66 +1,23 @@
-//! The files of packaging/monitoring, in a real Prometheus.
+//! The files of packaging/monitoring: each rule with made-up series, and in a real Prometheus with real faults.
+//! `disk_faults/alerts.rs` has the faults that need a disk that hangs or is full.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::process::Stdio;
 
+use palisade_tls::issue::{Subject, Validity};
 use serde_json::Value;
 
 use crate::night::{followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter};
-use crate::support::{Cluster, Process, finish, half_the_host, program, until};
+use crate::prometheus::{FILES, Prometheus, read};
+use crate::proxy::kit::Proxy;
+use crate::repair::damage_first_batch;
+use crate::shell::has;
+use crate::support::{Cluster, Process, finish, format_alone, half_the_host, one_cluster, program, until};
+use crate::tls_kit::{self, authority, certify};
 
-const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/monitoring");
-
-fn read(path: &str) -> String {
-    std::fs::read_to_string(format!("{FILES}/{path}")).expect("a file")
-}
-
-struct Prometheus {
-    address: String,
-    _process: Process,
-}
-
-impl Prometheus {
-    /// With the files as they ship, but for the addresses, and with seconds for their minutes.
-    fn start(cluster: &Cluster) -> Prometheus {
-        let aim = |text: String, n: u16| {
-            text.replace(&format!("10.0.0.{n}:7500"), &format!("127.0.0.1:{}", cluster.base() + 100 + n))
-        };
-        let config = (1..=3).fold(read("prometheus.yml"), aim).replace("15s", "1s");
-        let hurry = |line: &str| {
-            line.split_once("for: ")
-                .map_or(line.replace("> 900", "> 10"), |(indent, _)| format!("{indent}for: 3s"))
-        };
-        let rules: Vec<String> = read("alerts.yml").lines().map(hurry).collect();
-        std::fs::write(cluster.path("prometheus.yml"), config).expect("a file");
-        std::fs::write(cluster.path("alerts.yml"), rules.join("\n")).expect("a file");
-        let address = format!("127.0.0.1:{}", cluster.base() + 9);
-        let line = format!(
-            "prometheus --config.file=prometheus.yml --storage.tsdb.path=tsdb --web.listen-address={address}"
-        );
-        Prometheus { address, _process: cluster.spawn(&line) }
-    }
-
-    /// No series while it starts.
-    fn series(&self, query: &str) -> Vec<Value> {
-        let url = format!("http://{}/api/v1/query", self.address);
-        let end = finish(program("curl").args([
-            "-s",
-            "--noproxy",
-            "*",
-            &url,
-            "--data-urlencode",
-            &format!("query={query}"),
-        ]));
-        let answer: Value = serde_json::from_str(&end.stdout).unwrap_or_default();
-        assert_ne!(answer["errorType"], "bad_data", "{query}: {answer}");
-        answer["data"]["result"].as_array().cloned().unwrap_or_default()
-    }
-
-    /// All that have fired since the start.
-    fn fired(&self) -> BTreeSet<String> {
-        let series = self.series(r#"max_over_time(ALERTS{alertstate="firing"}[1h])"#);
-        series.iter().map(|one| one["metric"]["alertname"].as_str().expect("a name").to_owned()).collect()
-    }
-}
+/// A file of promtool's tests for each rule, named after the rule.
+const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/alerts");
 
 #[test]
 fn the_files_are_well_formed_and_each_rule_names_metrics_and_a_section_that_exist() {
@@ -96,54 +53,75 @@ fn the_files_are_well_formed_and_each_rule_names_metrics_and_a_section_that_exis
     }
 }
 
-/// Of two shards only shard 0 has a leader. Another cluster has one shard, and serves.
-const WITH_SHARDS: &str = r#"
-tests:
-  - interval: 1m
-    input_series:
-      - {series: 'palisade_leads{job="a", instance="1", core="0"}', values: 1x9}
-      - {series: 'palisade_leads{job="a", instance="1", core="1"}', values: 0x9}
-      - {series: 'palisade_shard_ready{job="a", instance="1", core="0"}', values: 1x9}
-      - {series: 'palisade_shard_ready{job="a", instance="1", core="1"}', values: 0x9}
-      - {series: 'palisade_cluster_ready{job="a", instance="1"}', values: 0x9}
-      - {series: 'palisade_leads{job="b", instance="3", core="0"}', values: 1x9}
-      - {series: 'palisade_cluster_ready{job="b", instance="3"}', values: 1x9}
-      - {series: 'palisade_locks_quarantined{job="a", instance="1", core="0"}', values: 2x9}
-      - {series: 'palisade_locks_quarantined{job="a", instance="2", core="0"}', values: 2x9}
-      - {series: 'palisade_locks_quarantined{job="a", instance="2", core="1"}', values: 3x9}
-      - {series: 'palisade_jobs_failed{job="a", instance="1", core="0"}', values: 1x9}
-      - {series: 'palisade_jobs_failed{job="a", instance="1", core="1"}', values: 1x9}
-      - {series: 'palisade_job_failed{job="a", instance="1", key="k"}', values: 1x9}
-      - {series: 'palisade_leader_changes_total{job="a", instance="1", core="0"}', values: 1x9}
-      - {series: 'palisade_leader_changes_total{job="a", instance="1", core="1"}', values: 0+9x9}
-    promql_expr_test:
-      - expr: count by (alertname, job, core) (ALERTS)
-        eval_time: 5m
-        exp_samples:
-          - {labels: '{alertname="PalisadeCannotLock", job="a", core="1"}', value: 1}
-          - {labels: '{alertname="PalisadeQuarantine", job="a"}', value: 1}
-          - {labels: '{alertname="PalisadeJobFailed", job="a"}', value: 1}
-          - {labels: '{alertname="PalisadeOtherJobFailed", job="a"}', value: 1}
-          - {labels: '{alertname="PalisadeLeaderUnstable", job="a"}', value: 1}
-    alert_rule_test:
-      - alertname: PalisadeQuarantine
-        eval_time: 5m
-        exp_alerts:
-          - exp_labels: {job: a, severity: critical}
-            exp_annotations:
-              summary: 5 locks stay closed until an operator frees them.
-              runbook: docs/on-call.md#a-lock-is-in-quarantine
-"#;
+#[test]
+fn each_rule_fires_in_one_case_and_is_silent_in_another() {
+    let rules = read("alerts.yml");
+    let names = rules.split("- alert: ").skip(1).filter_map(|rule| rule.lines().next());
+    let files: BTreeSet<String> = names.map(|name| format!("{name}.yml")).collect();
+    let there = fs::read_dir(CASES).expect("a directory").map(|entry| entry.expect("an entry").file_name());
+    assert_eq!(there.map(|name| name.to_string_lossy().into_owned()).collect::<BTreeSet<_>>(), files);
+    for file in &files {
+        let cases = fs::read_to_string(format!("{CASES}/{file}")).expect("a file");
+        assert!(cases.contains("exp_labels:"), "{file} has no case that fires");
+        assert!(cases.contains("exp_alerts: []"), "{file} has no case that is silent");
+        for named in cases.split("alertname: ").skip(1).filter_map(|rest| rest.split([',', '\n']).next()) {
+            assert_eq!(format!("{named}.yml"), *file);
+        }
+    }
+    if is_installed("promtool") {
+        let _half = half_the_host();
+        for file in &files {
+            let end = finish(program("promtool").args(["test", "rules", file]).current_dir(CASES));
+            assert_eq!(end.code, Some(0), "{}{}", end.stdout, end.stderr);
+        }
+    }
+}
 
 #[test]
-fn a_shard_that_is_well_hides_no_other_and_copies_are_counted_once() {
-    if !is_installed("promtool") {
-        return;
-    }
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, format!("rule_files: [{FILES}/alerts.yml]{WITH_SHARDS}")).expect("a file");
-    let end = finish(program("promtool").args(["test", "rules"]).arg(file.path()));
-    assert_eq!(end.code, Some(0), "{}{}", end.stdout, end.stderr);
+fn refused_files_show_in_status_and_metrics_until_they_are_fixed() {
+    let _one = one_cluster();
+    let mut cluster =
+        Cluster::format(&format!("tls = \"accept\"\ntokens = \"../tokens\"\n{}", tls_kit::FILES));
+    let ca = authority(&cluster, "ca");
+    (1..=3).for_each(|node| drop(certify(&cluster, &ca, node, 30)));
+    cluster.prints(
+        "palisade certs token nightly token > tokens; mkdir good; cp tokens token node-1/tls/ca.crt good",
+    );
+    cluster.start_all();
+    cluster.until_listening(1);
+    let proxy = Proxy::start(&cluster, "a", "--token-file token");
+    let all_say = |refused: u8| {
+        let series = |files| format!("palisade_credential_files_refused{{files=\"{files}\"}} {refused}\n");
+        for files in ["tokens", "certificates"] {
+            until(files, || cluster.ask(1, "/metrics").contains(&series(files)).then_some(()));
+        }
+        until("the proxy", || {
+            proxy.get("/metrics").text.contains(&series("upstream credentials")).then_some(())
+        });
+    };
+    let status = || cluster.prints(&format!("palisade --endpoints {} status || true", cluster.endpoint(1)));
+    all_say(0);
+    cluster.prints("echo 'new sha256:12zz' >> tokens; echo junk > node-1/tls/ca.crt; : > token");
+    all_say(1);
+    let said = status();
+    has(&said, "the new certificates are refused");
+    has(&said, "the new tokens are refused");
+    has(&proxy.get("/status").text, "the new upstream credentials are refused");
+    cluster.prints("cp good/tokens good/token .; cp good/ca.crt node-1/tls");
+    all_say(0);
+    assert!(!status().contains("are refused"));
+}
+
+/// A cluster of one node with certificates and tokens, beside the three. Returns its administration port.
+fn format_other(cluster: &Cluster) -> String {
+    let endpoint = format_alone(&cluster.path("other"));
+    let file = cluster.path("other/palisade.toml");
+    let text = fs::read_to_string(&file).expect("a configuration");
+    let settings = format!("tls = \"accept\"\ntokens = \"../tokens\"\n{}{text}", tls_kit::FILES);
+    fs::write(file, settings).expect("a configuration");
+    cluster.prints("palisade certs token nightly token > tokens");
+    let (host, port) = endpoint.split_once(':').expect("a port");
+    format!("{host}:{}", port.parse::<u16>().expect("a port") + 100)
 }
 
 #[test]
@@ -155,13 +133,19 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
     let _half = half_the_host();
     let mut cluster = newest_cluster();
     cluster.prints("palisade once nightly --slot 2026-01-01 -- true");
-    let prometheus = Prometheus::start(&cluster);
+    let (address, ca) = (format_other(&cluster), authority(&cluster, "ca"));
+    let (subject, tls) = (Subject::node(None, &["127.0.0.1"]).expect("a host"), cluster.path("other/tls"));
+    let issue = |validity| drop(ca.issue(&subject, validity, &tls).expect("a certificate"));
+    issue(Validity::days(365));
+    let other = cluster.spawn("palisade serve other");
+    until("the other node leads", || other.stderr().contains("lead").then_some(()));
+    let prometheus = Prometheus::start(&cluster, Some(&address));
     // A standby of an election waits for ever, and contenders all the time.
     let candidates = [(); 2].map(|()| cluster.spawn("palisade elect e --value v"));
     let load = [(); 3]
         .map(|()| cluster.spawn("sh -c 'while palisade lock --resource db busy -- sleep 0.05; do :; done'"));
     until("twenty scrapes", || {
-        (prometheus.series("count_over_time(palisade_waiters[1h]) >= 20").len() == 3).then_some(())
+        (prometheus.series("count_over_time(palisade_waiters[1h]) >= 20").len() == 4).then_some(())
     });
     assert!(!prometheus.series("max_over_time(palisade_waiters[1h]) > 0").is_empty());
     assert_eq!(prometheus.fired(), BTreeSet::new());
@@ -183,14 +167,62 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
     quarantine(&cluster, "q");
     let [first, second] = followers(&cluster);
     cluster.kill_node(first);
-    let expected = ["JobFailed", "LongWait", "NodeDown", "Quarantine", "VoterMissing"]
-        .map(|name| format!("Palisade{name}"));
-    let fired = until("the alerts", || {
-        Some(prometheus.fired()).filter(|fired| expected.iter().all(|name| fired.contains(name)))
-    });
-    assert_eq!(fired, BTreeSet::from(expected));
-    assert_eq!(prometheus.series(r#"ALERTS{alertname="PalisadeJobFailed", key="nightly"}"#).len(), 1);
+    cluster.prints("echo 'new sha256:12zz' >> tokens");
+    issue(Validity::seconds(600));
+    let expected = [
+        "CertificateExpiring",
+        "CredentialsRefused",
+        "JobFailed",
+        "LongWait",
+        "NodeDown",
+        "Quarantine",
+        "VoterMissing",
+    ];
+    expected.iter().for_each(|name| prometheus.until_fired(name, ""));
+    let mut fired = prometheus.fired();
+    // One failed job may fire several of the rules about jobs.
+    fired.retain(|name| !name.contains("Job") || name == "PalisadeJobFailed");
+    assert_eq!(fired, BTreeSet::from(expected.map(|name| format!("Palisade{name}"))));
+    prometheus.until_fired("JobFailed", r#"key="nightly""#);
 
+    damage_first_batch(&cluster, first);
+    cluster.start_node(first);
+    prometheus.until_fired("DiskDamaged", &format!(r#"instance="127.0.0.1:{}""#, cluster.port(first) + 100));
+    drop(other);
+    the_other_node_crashes_and_vanishes(&cluster, &prometheus);
+    clients_and_operators_misbehave(&cluster, &prometheus);
+
+    cluster.kill_node(first);
     cluster.kill_node(second);
-    until("the alert of an outage", || prometheus.fired().contains("PalisadeCannotLock").then_some(()));
+    prometheus
+        .until_there_is(r#"ALERTS{alertname="PalisadeCannotLock", alertstate="firing", job="palisade"}"#);
+}
+
+fn the_other_node_crashes_and_vanishes(cluster: &Cluster, prometheus: &Prometheus) {
+    const OTHER: &str = r#"job="palisade-other""#;
+    cluster.prints("sed -i '$d' tokens");
+    for starts in 1..=4 {
+        let unread = Stdio::from(std::io::pipe().expect("a pipe").1);
+        let _node = Process::start_saying(&mut cluster.shell("exec palisade serve other"), unread);
+        prometheus
+            .until_there_is(&format!("changes(palisade_start_time_seconds{{{OTHER}}}[1h]) >= {starts}"));
+        prometheus.until_fired("LogLinesLost", OTHER);
+    }
+    prometheus.until_fired("NodeRestarting", OTHER);
+    prometheus.forget_the_other();
+    prometheus.until_fired("NotScraped", OTHER);
+}
+
+fn clients_and_operators_misbehave(cluster: &Cluster, prometheus: &Prometheus) {
+    cluster.prints("palisade lock --resource db another -- true");
+    let transfers = cluster.spawn("sh -c 'while :; do palisade transfer; sleep 0.5; done'");
+    prometheus.until_fired("LeaderUnstable", "");
+    drop(transfers);
+    prometheus.until_fired("ResourceConflict", "");
+    let mut large = cluster.spawn(&format!("palisade put --ttl 5m large {}", "x".repeat(16_000)));
+    large.line();
+    cluster.prints("palisade limits set state-bytes=16KiB");
+    let _refused = cluster.spawn("sh -c 'while :; do palisade lock --advisory more -- true; sleep 1; done'");
+    prometheus.until_fired("StateNearlyFull", "");
+    prometheus.until_fired("RequestsRefused", "");
 }

@@ -53,6 +53,7 @@ mod operator;
 mod page;
 mod pods;
 mod pools;
+mod prometheus;
 mod proxy;
 mod proxy_watches;
 mod readers;

@@ -250,6 +250,22 @@ fn data_is_opened(commit: &str) {
 
 #[test]
 #[ignore = "needs the released programs: .ci/long asks for it"]
+fn the_third_release_shows_a_warning_whose_reason_it_does_not_know() {
+    let Some(old) = program_of(THIRD) else { return };
+    let _half = half_the_host();
+    let mut cluster = formatted(Path::new(OURS), &old, r#"tokens = "../tokens""#);
+    cluster.prints("palisade certs token nightly token > tokens");
+    cluster.start_all();
+    cluster.prints("palisade lock --advisory k -- true");
+    (1..=3).for_each(|node| cluster.until_listening(node));
+    cluster.prints("echo 'new sha256:12zz' >> tokens");
+    until("the warning", || {
+        finish(&mut cluster.shell("./old status")).stdout.contains("the new tokens are refused").then_some(())
+    });
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/long asks for it"]
 fn certificates_tokens_and_rights_of_the_second_release_hold_during_the_upgrade() {
     const SECURED: &str = r#"tls = "require"
 tls_certificate = "../node/tls.crt"

@@ -9,10 +9,15 @@ use palisade_client::Session;
 use rustix::process::Signal;
 
 use crate::kill::{eventually, everybody_caught_up, leader, status};
+use crate::shell::has;
 use crate::snapshots::{Told, client, nothing_is_lost, run, work};
-use crate::support::{Cluster, Finished, Process, finish, format_alone, half_the_host, palisade, until};
+use crate::support::{
+    Cluster, Finished, Process, finish, format_alone, half_the_host, one_cluster, palisade, until,
+};
+use crate::tls_kit::until_logged;
 
 const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
+const DAMAGE_FOUND: &str = "palisade_disk_damage_timestamp_seconds";
 /// Where the batches of a segment begin, and the chunks of a snapshot.
 const DATA_START: u64 = 36_864;
 
@@ -36,6 +41,13 @@ fn flip(file: &Path, at: u64) {
     handle.write_all_at(&[bytes[skip] ^ 4], at + skip as u64).expect("a write");
 }
 
+/// Damages the log of a node that has written more than one batch.
+pub(crate) fn damage_first_batch(cluster: &Cluster, node: u16) {
+    let root = cluster.node_dir(node);
+    let shard = if root.join("0").is_dir() { root.join("0") } else { root };
+    flip(&shard.join("shard-0000/wal-0000000000000001"), DATA_START);
+}
+
 async fn open(cluster: &Cluster) -> Session {
     client(cluster.endpoints()).session().owner("worker").open().await.expect("a session")
 }
@@ -54,6 +66,7 @@ async fn comes_back_whole(cluster: &mut Cluster, session: &Session, told: &mut T
     assert!(what.contains(damaged) && what.contains("is damaged at byte"), "{what}");
     until("the metric", || (cluster.metric(3, "palisade_in_repair") == 1).then_some(()));
     assert!(!files(cluster, 3, "damaged-").is_empty());
+    assert!(cluster.metric(3, DAMAGE_FOUND) > 0);
     cluster.signal_node(1, Signal::CONT);
     cluster.signal_node(2, Signal::CONT);
     eventually("the damaged node is made whole", || async {
@@ -116,6 +129,24 @@ fn a_node_with_flipped_bits_in_its_snapshots_is_made_whole_by_the_others() {
     });
 }
 
+#[test]
+fn damage_shows_in_the_metrics_after_the_repair_and_a_restart_and_a_crash_does_not() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start();
+    cluster.prints("palisade lock --advisory k -- true");
+    run(everybody_caught_up(&cluster));
+    cluster.kill_node(3);
+    damage_first_batch(&cluster, 3);
+    cluster.start_node(3);
+    until_logged(&cluster, 3, "the repair is over");
+    for (node, is_damaged) in [(3, true), (2, false)] {
+        cluster.kill_and_restart(node);
+        cluster.until_listening(node);
+        until("it is ready", || cluster.ask(node, "/readyz").contains(" 200 ").then_some(()));
+        assert_eq!(cluster.metric(node, DAMAGE_FOUND) > 0, is_damaged, "node {node}");
+    }
+}
+
 /// Nobody else holds what it held: it is refused with file and offset, as ever.
 #[test]
 fn a_node_alone_refuses_to_start_and_names_file_and_offset() {
@@ -153,6 +184,7 @@ fn damage_that_the_scrub_finds_ends_the_node_and_the_next_start_repairs_it() {
         let Finished { code, stderr, .. } = cluster.ended_node(3);
         assert!(stderr.contains("the scrub has found damage") && stderr.contains("wal-"), "{stderr}");
         assert_eq!(code, Some(75), "a service manager is to start it again");
+        has(&cluster.prints("cat node-3/DAMAGED"), "wal-0000000000000001 is damaged at byte");
         cluster.start_node(3);
         eventually("the damaged node is made whole", || async {
             let whole = status(&cluster, 3).await?.repair().is_none();

@@ -225,6 +225,15 @@ impl Credentials {
         Credentials(Arc::new(AssertUnwindSafe(Source::Node(Box::new(load)))))
     }
 
+    /// For a proxy's metrics: why the files are refused, if they are, and the certificate in use. `None` if the
+    /// credentials are not read from files.
+    #[doc(hidden)]
+    pub async fn state_of_files(&self) -> Option<(Option<FileError>, Option<Certificate>)> {
+        let Source::Files(files) = &**self.0 else { return None };
+        let certificate = self.fresh().await.chain.first().cloned();
+        Some((files.loaded.refusal(), certificate))
+    }
+
     /// Why a node might refuse the certificate. Its alert does not say.
     pub(crate) fn doubt(&self) -> Option<String> {
         let loaded = self.current();

@@ -196,13 +196,16 @@ impl Service for AdminPort {
                 (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET,HEAD")]).into_response()
             }
             "/healthz" => match self.trouble().await {
-                None => "ok\n".into_response(),
+                None => {
+                    let warning = self.tls.report().warning().map(|text| format!("warning: {text}\n"));
+                    format!("ok\n{}", warning.unwrap_or_default()).into_response()
+                }
                 Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("no write is admitted: {why}\n"))
                     .into_response(),
             },
             "/metrics" => {
                 let mut text = self.proxy.metrics.render();
-                self.tls.front.iter().for_each(|front| front.current().render_metrics(&mut text));
+                self.tls.report().render_metrics(&mut text);
                 text.into_response()
             }
             _ => StatusCode::NOT_FOUND.into_response(),

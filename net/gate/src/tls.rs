@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use palisade_listener::{TlsSet, keep_reloading};
+use palisade_listener::{CredentialReport, TlsSet, keep_reloading};
 use palisade_tls::rustls::{ClientConfig, CommonState};
 use palisade_tls::{
     Certificate, FileError, Problem, RELOAD_INTERVAL, Reloading, client_config, server_name, unix_now,
@@ -85,6 +85,21 @@ impl Tls {
     pub(crate) fn unusable(&self) -> Option<String> {
         let of_front = self.front.as_ref().and_then(|front| front.current().unusable());
         of_front.or_else(|| self.back.as_ref()?.current().unusable())
+    }
+
+    pub(crate) fn report(&self) -> CredentialReport {
+        let mut report = CredentialReport::default();
+        if let Some(front) = &self.front {
+            report.add_files("certificates", front.refusal());
+            front.current().add_to(&mut report);
+        }
+        if let Some(back) = &self.back {
+            report.add_files("upstream credentials", back.refusal());
+            if let Some(own) = &back.current().certificate {
+                report.add_certificate("client", own, own.not_after());
+            }
+        }
+        report
     }
 
     /// Makes the handshake with the resource, if it has TLS.

@@ -1,6 +1,5 @@
 //! The certificate of a port, from files that may be replaced while it is served.
 
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +10,8 @@ use palisade_tls::{
     expiry, server_config, unix_now,
 };
 use tokio::time::{Instant, sleep};
+
+use crate::CredentialReport;
 
 /// The time between two warnings that a certificate expires.
 const WARN_EVERY: Duration = Duration::from_secs(3_600);
@@ -86,26 +87,10 @@ impl TlsSet {
         Ok(())
     }
 
-    /// Appends the series that a node has for its certificates too, so that one alert covers all.
-    pub fn render_metrics(&self, out: &mut String) {
+    /// Adds the certificate to a report. It ends with the first of its chain that does.
+    pub fn add_to(&self, report: &mut CredentialReport) {
         let (own, end) = (self.certificate.identity().certificate(), *self.certificate.validity().end());
-        let name = own.label().replace('\\', r"\\").replace('"', "\\\"");
-        let labels = format!(r#"role="{}",name="{name}",serial="{}""#, self.role, own.serial());
-        for (series, help, from) in [
-            (
-                "palisade_certificate_expires_seconds",
-                "Seconds until a certificate in use expires.",
-                unix_now(),
-            ),
-            ("palisade_certificate_lifetime_seconds", "Seconds for which it was issued.", own.not_before()),
-        ] {
-            // Writing to a String cannot fail.
-            let _ = writeln!(
-                out,
-                "# HELP {series} {help}\n# TYPE {series} gauge\n{series}{{{labels}}} {}",
-                end - from
-            );
-        }
+        report.add_certificate(self.role, own, end);
     }
 }
 

@@ -2,13 +2,15 @@
 //! speaks HTTP/1.1, and bounds the number of connections, their time and their memory. A [`Service`] answers the requests.
 //!
 //! `server.rs` accepts, `conversation.rs` serves one connection, `link.rs` records what each connection is doing, and
-//! `connections.rs` chooses those to close. `certificates.rs` reads and reloads the certificate of a proxy or a gate.
+//! `connections.rs` chooses those to close. `certificates.rs` reads and reloads the certificate of a proxy or a gate,
+//! and `report.rs` has the metrics of credentials.
 
 mod address;
 mod certificates;
 mod connections;
 mod conversation;
 mod link;
+mod report;
 mod server;
 mod socket;
 
@@ -18,6 +20,7 @@ pub use address::Address;
 pub use certificates::{TlsSet, keep_reloading};
 pub use conversation::Service;
 pub use link::{Link, Peer, Serving};
+pub use report::{CredentialReport, refused_files};
 pub use server::{Counts, Limits, Server, raise_file_limit};
 pub use socket::{Bound, Listener};
 

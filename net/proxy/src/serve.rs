@@ -73,7 +73,7 @@ impl Proxy {
     /// # Errors
     /// When the runtime does not take a socket.
     pub async fn serve(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        let shared = Shared::new(&self.config, self.tls);
+        let shared = Shared::new(&self.config, self.tls, self.files.clone());
         let mut ports = Vec::new();
         for socket in self.sockets {
             let is_tcp = matches!(socket.address, Address::Tcp(_));

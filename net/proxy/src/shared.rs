@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use palisade_client::Credentials;
 use palisade_client::upstream::Identity;
-use palisade_listener::{Limits, Server, TlsSet};
+use palisade_listener::{CredentialReport, Limits, Server, TlsSet};
+use palisade_tls::Reloading;
 
 use crate::config::Config;
 use crate::metrics::{Levels, Metrics};
@@ -26,6 +28,10 @@ pub(crate) struct Shared {
     pub(crate) tokenless: Identity,
     pub(crate) server: Arc<Server>,
     pub(crate) tls: Option<CurrentTls>,
+    /// Where `tls` comes from, unless a node provides it.
+    tls_files: Option<Arc<Reloading<TlsSet>>>,
+    /// What the proxy connects to the nodes with.
+    credentials: Option<Credentials>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) resources: Resources,
@@ -34,7 +40,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(config: &Config, tls: Option<CurrentTls>) -> Arc<Shared> {
+    pub(crate) fn new(
+        config: &Config,
+        tls: Option<CurrentTls>,
+        tls_files: Option<Arc<Reloading<TlsSet>>>,
+    ) -> Arc<Shared> {
         let metrics = Metrics::default();
         Arc::new(Shared {
             tokenless: if config.own_name { Identity::Own } else { Identity::Anonymous },
@@ -44,6 +54,8 @@ impl Shared {
                 unread: UNREAD_MAX,
             }),
             tls,
+            tls_files,
+            credentials: config.cluster.credentials.clone(),
             quotas: Quotas::new(config.limits),
             pool: Pool::new(config),
             resources: Resources::new(),
@@ -55,6 +67,19 @@ impl Shared {
     /// Why no caller can connect with TLS, if callers must.
     pub(crate) fn unusable_certificate(&self) -> Option<String> {
         self.tls.as_ref().filter(|_| !self.pool.accepts_plain()).and_then(|current| current().unusable())
+    }
+
+    pub(crate) async fn credential_report(&self) -> CredentialReport {
+        let mut report = CredentialReport::default();
+        self.tls.iter().for_each(|current| current().add_to(&mut report));
+        self.tls_files.iter().for_each(|files| report.add_files("certificates", files.refusal()));
+        if let Some(credentials) = &self.credentials
+            && let Some((refusal, certificate)) = credentials.state_of_files().await
+        {
+            report.add_files("upstream credentials", refusal);
+            certificate.iter().for_each(|own| report.add_certificate("client", own, own.not_after()));
+        }
+        report
     }
 
     pub(crate) fn levels(&self) -> Levels {

@@ -28,6 +28,7 @@ mod waits;
 
 pub use findings::{overview, put_overview};
 pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
+pub use health::health_for;
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
     VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN,

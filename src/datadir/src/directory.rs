@@ -237,6 +237,7 @@ pub fn identity(dir: &Path) -> Result<Identity, DirectoryError> {
             file = IDENTITY_FILE,
             "one copy of the identity is damaged; it is written anew from the other"
         );
+        crate::damage::record(dir, &format!("a copy in {IDENTITY_FILE} was unreadable"));
         write_new(dir, IDENTITY_FILE, &identity_file_of(&identity, shard))?;
     }
     Ok(identity)
@@ -282,6 +283,7 @@ fn is_ours(name: &str) -> bool {
         || name == crate::volume::REPLACING_FILE
         || name == crate::config::FILE
         || name == crate::config::FORMED_FILE
+        || name == crate::damage::FILE
         || name == crate::passed::FILE
         || name == crate::shards::PEERS_FILE
         || is_of_log(name)

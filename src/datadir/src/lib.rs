@@ -8,6 +8,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod config;
+pub mod damage;
 pub mod directory;
 pub mod format;
 pub mod inspect;

@@ -7,9 +7,9 @@ mod port;
 pub(crate) mod readiness;
 mod reads;
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::TcpListener;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -18,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use palisade_listener::{Limits, Server};
-use palisade_os::stdio;
+use palisade_os::{clock, stdio};
 use palisade_types::NodeId;
 use palisade_types::health::{Health, Reason, Trouble};
 use tokio::sync::oneshot::Sender;
@@ -39,11 +39,15 @@ const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a core may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
+/// When this process began to answer, in milliseconds since 1970.
+static STARTED_MS: LazyLock<u64> = LazyLock::new(clock::wall_ms);
+
 /// Starts the thread. It serves until the process ends: it must answer while a node is stopping.
 ///
 /// # Errors
 /// When the thread or its runtime cannot be had.
 pub(crate) fn start(listener: TcpListener, cores: Cores) -> std::io::Result<()> {
+    LazyLock::force(&STARTED_MS);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = {
         let _inside = runtime.enter();
@@ -180,6 +184,9 @@ async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) 
     metrics::header(&mut out, lost, "counter", "Lines of the log that were lost, since nobody read them.");
     // Writing to a String cannot fail.
     let _ = writeln!(out, "{lost} {}", stdio::lost());
+    let started = "palisade_start_time_seconds";
+    metrics::header(&mut out, started, "gauge", "When this process started, in seconds since 1970.");
+    let _ = writeln!(out, "{started} {}", *STARTED_MS as f64 / 1e3);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
 }
 
@@ -212,25 +219,10 @@ fn credentials(guard: &Guard, out: &mut String) {
         // Writing to a String cannot fail.
         let _ = writeln!(out, "{name} {}", count.get());
     }
-    let Some(set) = guard.certificates() else { return };
-    // A bundle may hold a certificate twice, and a series must appear once.
-    let needed: BTreeMap<_, _> =
-        set.needed().map(|(role, one)| ((role, one.label(), one.serial()), one)).collect();
-    let mut series = |name: &str, help: &str, from: &dyn Fn(&palisade_tls::Certificate) -> i64| {
-        metrics::header(out, name, "gauge", help);
-        for ((role, label, serial), one) in &needed {
-            let (label, seconds) = (escaped(label), one.not_after() - from(one));
-            let _ = writeln!(out, r#"{name}{{role="{role}",name="{label}",serial="{serial}"}} {seconds}"#);
-        }
-    };
-    series("palisade_certificate_expires_seconds", "Seconds until a certificate in use expires.", &|_| {
-        palisade_tls::unix_now()
-    });
-    series(
-        "palisade_certificate_lifetime_seconds",
-        "Seconds for which it was issued.",
-        &palisade_tls::Certificate::not_before,
-    );
+    guard.report().render_metrics(out);
+    if guard.certificates().is_none() {
+        return;
+    }
     let name = "palisade_certificate_connections";
     metrics::header(out, name, "gauge", "Connections of clients with a certificate from this issuer.");
     for one in guard.issuers.in_use() {

@@ -15,8 +15,8 @@ pub(crate) struct Facts {
     /// Why clients could not use this node as their leader.
     pub(crate) unfit: Option<Trouble>,
     pub(crate) requires_tls: bool,
-    /// Why some members or clients would refuse its certificate.
-    pub(crate) flaw: Option<String>,
+    /// What is wrong with its credentials, although it serves.
+    pub(crate) flaws: Vec<Trouble>,
     /// What the start still waits for.
     pub(crate) pending: Option<String>,
     /// The founders that have not been met.
@@ -25,11 +25,10 @@ pub(crate) struct Facts {
 
 /// The health status of a node whose core runs. It has no shard until its cluster is formed.
 pub(crate) fn assess(shard: Option<&Shard>, facts: Facts) -> Health {
-    let Facts { unfit, requires_tls, flaw, pending, missing } = facts;
+    let Facts { unfit, requires_tls, flaws, pending, missing } = facts;
     let forming = || Reason::Forming.because(format!("forming: nodes {missing:?} have not been met"));
     let mut health = shard.map_or_else(|| unready(forming()), Shard::health);
     health.node = pending.map(|why| Reason::Starting.because(why)).or(health.node);
-    health.warning = health.warning.or(flaw.map(|why| Reason::Certificate.because(why)));
     match unfit {
         // It serves, though slowly, or only clients without TLS.
         Some(unfit) if unfit.reason == Reason::Starved || !requires_tls => health.warning = Some(unfit),
@@ -42,6 +41,7 @@ pub(crate) fn assess(shard: Option<&Shard>, facts: Facts) -> Health {
         }
         None => {}
     }
+    flaws.into_iter().for_each(|flaw| health.warn(flaw));
     health
 }
 

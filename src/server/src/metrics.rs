@@ -148,6 +148,10 @@ metrics! {
     scrub_bytes, "counter", "palisade_scrub_bytes_total";
     /// Files the scrub found damaged.
     scrub_damage, "counter", "palisade_scrub_damaged_files_total";
+    /// When the scrub or a start last found damage, in seconds since 1970; 0 if none has. It outlasts restarts.
+    damage_found_at, "gauge", "palisade_disk_damage_timestamp_seconds";
+    /// Whether a write has taken a second within the last 30 seconds.
+    disk_slow, "gauge", "palisade_disk_slow";
     /// Whether the disk is full: the log found no room for its next segment.
     disk_full, "gauge", "palisade_disk_full";
     /// Whether this replica is in repair: it neither votes nor counts.

@@ -450,7 +450,7 @@ impl Node {
         let facts = Facts {
             unfit: health::unusable(self.sockets.guard()).or_else(|| self.group.shard()?.unfit()?.trouble()),
             requires_tls: self.sockets.guard().mode() == TlsMode::Require,
-            flaw: self.sockets.guard().flaw(),
+            flaws: self.sockets.guard().flaws(),
             pending: self.context.pending.get(),
             missing: self.cluster.members.missing(),
         };

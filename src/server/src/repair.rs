@@ -6,11 +6,15 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use palisade_datadir::damage;
 use palisade_datadir::directory::{DirectoryError, DirectorySource, create_private, failed, sync_dir};
+use palisade_os::clock;
 use palisade_types::{Block, Holding, LogIndex, Mutants, ShardId};
 use palisade_wal::{
-    DiskOp, Identity, Preparation, RecoverError, Recovered, RepairKind, prepare_shard, reseed_steps,
+    DiskOp, Identity, Note, Preparation, RecoverError, Recovered, RepairKind, prepare_shard, reseed_steps,
 };
+
+use crate::metrics::Metrics;
 
 /// Marker, setting aside, and a second time for what only shows then; more is a fault that does not go away.
 const ROUNDS_MAX: usize = 8;
@@ -50,6 +54,19 @@ pub(super) fn recover(dir: &Path, identity: &Identity, shard: ShardId) -> Result
         offset: 0,
         what: "it stays damaged although everything damaged was set aside".to_owned(),
     }))
+}
+
+/// The damage that a start has found. What a crash can leave behind does not count.
+pub(super) fn damage_in(recovered: &Recovered) -> Option<String> {
+    let repair = recovered.repair.as_ref().filter(|repair| repair.kind == RepairKind::Damaged);
+    let snapshot = recovered.notes.iter().find(|note| matches!(note, Note::SnapshotDamaged { .. }));
+    repair.map(ToString::to_string).or_else(|| snapshot.map(ToString::to_string))
+}
+
+/// Shows damage in the metrics of this process, and of all later ones.
+pub(super) fn report_damage(dir: &Path, metrics: &Metrics, what: &str) {
+    metrics.damage_found_at.set(clock::wall_ms() / 1_000);
+    damage::record(dir, what);
 }
 
 fn say(recovered: &Recovered) {

@@ -14,6 +14,7 @@ use palisade_wal::{Identity, Scrub, ScrubFile, Source, SourceError, is_alone, sc
 use rustix::fs::{Advice, fadvise};
 
 use crate::exit::start_again;
+use crate::repair::report_damage;
 use crate::views::{CoreView, Fate};
 
 /// Bytes of one read, and the pause after each: 1 MiB a second at most.
@@ -62,8 +63,7 @@ impl Scrubbed {
         let mut scrub = Scrub::new(&self.identity, self.view.shard);
         for (at, file) in files.iter().enumerate() {
             let Err(fault) = scrub.look(&source, file) else { continue };
-            // A second look, for what a passing fault may have done; at the file before as well, for it may show
-            // only where one meets the next.
+            // A second look, in case the fault was transient. The file before says where this one must begin.
             let mut again = Scrub::new(&self.identity, self.view.shard);
             let looks = files[at.saturating_sub(1)..=at].iter().map(|file| again.look(&source, file));
             // The directory of a shard that has ended may be taken away at any time.
@@ -71,6 +71,7 @@ impl Scrubbed {
                 continue;
             }
             self.view.metrics.scrub_damage.one();
+            report_damage(&self.dir, &self.view.metrics, &fault.to_string());
             let alone = is_alone(&DirectorySource::new(&self.dir), &self.identity);
             if alone || matches!(file, ScrubFile::Snapshot(_, false)) {
                 tracing::error!(

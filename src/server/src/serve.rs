@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use palisade_datadir::config::{Config, NodeConfig};
+use palisade_datadir::damage;
 use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
 use palisade_datadir::format::read_random;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
@@ -92,6 +93,9 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
         let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
         // A damaged copy of its identity is mended here.
         let met = directory::boot(&shard.dir, &directory::identity(&shard.dir)?)?.value().members.clone();
+        view.metrics
+            .damage_found_at
+            .set(damage::last_found(dir).max(damage::last_found(&shard.dir)).unwrap_or(0));
         if !met.is_empty() {
             founders.get_or_init(|| met);
         }
@@ -147,6 +151,9 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     let (NodeConfig { base: config, cores, .. }, dir, view) = (&config, dir.as_path(), &view);
     let boot = directory::boot(dir, &identity)?;
     let recovered = repair::recover(dir, &identity, id)?;
+    if let Some(what) = repair::damage_in(&recovered) {
+        repair::report_damage(dir, &view.metrics, &what);
+    }
     let mut shard = shard_config(id, config, &identity, random_u64()?, random_u64()?);
     shard.authenticates = view.guard().has_files();
     shard.client_cores += cores.sockets.len() as u16;

@@ -1,5 +1,6 @@
 //! A node's verdict: can this node, and this cluster, serve a client now?
 
+use alloc::format;
 use alloc::string::String;
 use core::fmt;
 
@@ -19,6 +20,14 @@ impl Health {
     /// What keeps a client of this node from taking a lock, if anything does.
     pub fn trouble(&self) -> Option<&Trouble> {
         self.node.as_ref().or(self.cluster.as_ref())
+    }
+
+    /// Adds a warning. If there is one already, it keeps its reason, and its text names both.
+    pub fn warn(&mut self, trouble: Trouble) {
+        self.warning = Some(match self.warning.take() {
+            Some(first) => first.reason.because(format!("{first}; {trouble}")),
+            None => trouble,
+        });
     }
 
     /// The reasons without their texts, which may name members and their addresses.
@@ -90,6 +99,7 @@ reasons! {
     Clock = 12, "clock", "the node's clock is wrong";
     Starved = 13, "starved", "the node gets too little CPU";
     Degraded = 14, "degraded", "a voter is missing or behind";
+    Tokens = 17, "tokens", "the changed token file is refused";
 }
 
 impl Reason {

@@ -1,5 +1,6 @@
 //! Nodes on disks that fail: see tests/DISK_FAULTS.md.
 
+mod alerts;
 mod errors;
 mod fences;
 mod full;

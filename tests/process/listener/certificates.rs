@@ -94,6 +94,18 @@ fn a_proxy_and_a_gate_are_not_ready_from_the_end_of_their_certificate_until_they
     has(&http(&of_gate).get("/metrics").text, "palisade_certificate_expires_seconds{role=\"gate\"");
     issue(Validity::days(1));
     all_say(200, "");
+
+    let all_count = |refused: u8| {
+        let series = format!("palisade_credential_files_refused{{files=\"certificates\"}} {refused}\n");
+        until("the proxy", || proxy.unix().get("/metrics").text.contains(&series).then_some(()));
+        until("the gate", || http(&of_gate).get("/metrics").text.contains(&series).then_some(()));
+    };
+    all_count(0);
+    cluster.prints("echo junk > front/tls.crt");
+    all_count(1);
+    all_say(200, "");
+    has(&proxy.unix().get("/status").text, "the new certificates are refused");
+    has(&http(&of_gate).get("/healthz").text, "warning: the new certificates are refused");
 }
 
 /// A root and an intermediate. `front EXTENSIONS` issues a certificate, and `chain` appends the intermediate to it.

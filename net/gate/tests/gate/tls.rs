@@ -119,6 +119,11 @@ async fn the_certificate_for_the_resource_is_replaced_without_a_restart() {
     assert_ne!(outer.get(outer.address, "/").await, "done");
     secured.ours.issue(&Subject::client("a").unwrap(), Validity::days(1), &secured.at("stranger")).unwrap();
     until(async || outer.get(outer.address, "/").await == "done").await;
+    std::fs::write(secured.at("stranger/tls.crt"), "junk").unwrap();
+    let metrics = async || outer.get(outer.admin, "/metrics").await;
+    until(async || metrics().await.contains("refused{files=\"upstream credentials\"} 1\n")).await;
+    assert!(metrics().await.contains("palisade_certificate_expires_seconds{role=\"client\""));
+    assert_eq!(outer.get(outer.address, "/").await, "done");
 }
 
 #[tokio::test]

@@ -203,6 +203,9 @@ struct Status {
     /// Why it is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     outage: Option<String>,
+    /// What needs attention although callers are served.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
     connections: usize,
     connections_max: usize,
     /// Identities with a connection to the cluster.
@@ -225,6 +228,7 @@ async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
         Err(why) => Some(why),
     };
     let outage = call.shared.unusable_certificate().or(outage);
+    let warning = call.shared.credential_report().await.warning();
     let (levels, metrics) = (call.shared.levels(), &call.shared.metrics);
     Ok(Json(Status {
         version: env!("CARGO_PKG_VERSION"),
@@ -232,6 +236,7 @@ async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
         shards,
         leader: leader.map(|leader| leader.0),
         outage,
+        warning,
         connections: levels.connections.open,
         connections_max: levels.connections.max,
         upstreams: levels.upstreams,
@@ -256,6 +261,6 @@ impl Answer for Rendered {
 async fn metrics(arrival: Arrival) -> Result<Rendered, Problem> {
     let call = arrival.admit().await?;
     let mut text = node_status(&call).await.map(|_| call.shared.metrics.render(call.shared.levels()))?;
-    call.shared.tls.iter().for_each(|current| current().render_metrics(&mut text));
+    call.shared.credential_report().await.render_metrics(&mut text);
     Ok(Rendered(text))
 }

@@ -6,6 +6,7 @@ use palisade_shard::Input;
 use palisade_types::health::Health;
 use palisade_types::reply::{HostStatus, LinkStatus};
 use palisade_types::{ConnId, Refusal, Reply, Time};
+use palisade_wire::health_for;
 
 use super::Clients;
 use crate::group::Group;
@@ -28,7 +29,8 @@ impl Clients {
         for (conn, id) in self.asks_health.drain(..) {
             let sees_all = status_refusal(conn, sockets).is_none();
             let shown = if sees_all { health.clone() } else { health.clone().without_details() };
-            group.reply(conn, id, Reply::Health(Box::new(shown)));
+            let version = sockets.version(conn).unwrap_or_default();
+            group.reply(conn, id, Reply::Health(Box::new(health_for(version, shown))));
         }
     }
 

@@ -45,6 +45,7 @@ impl Group {
         metrics.leads.set(u64::from(status.leader == Some(status.node)));
         metrics.leader_known.set(u64::from(status.leader.is_some()));
         metrics.disk_full.set(u64::from(shard.wal().is_out_of_space()));
+        metrics.disk_slow.set(u64::from(shard.is_disk_slow()));
         metrics.in_repair.set(u64::from(shard.repair().is_some()));
         metrics.repair_first_suspect.set(shard.repair().map_or(0, |repair| repair.first_suspect.0));
         metrics.last_index.set(status.last.0);

@@ -79,6 +79,11 @@ impl Sockets {
         }
     }
 
+    /// The protocol version of a connection, whichever core has it.
+    pub(crate) fn version(&self, id: ConnId) -> Option<u16> {
+        self.get(id).map(|conn| conn.version).or_else(|| Some(self.lent(id)?.version))
+    }
+
     pub(super) fn lent(&self, id: ConnId) -> Option<&Lent> {
         self.lent.get(Self::slot(id))?.as_ref().filter(|lent| lent.id == id)
     }

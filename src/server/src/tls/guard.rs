@@ -9,10 +9,12 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use palisade_datadir::config::{ConfigError, Security, TlsMode};
+use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
 use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, expiry, unix_now};
 use palisade_types::access::{Document, Need};
+use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Name, Refusal, ShardId, Time};
 
@@ -161,11 +163,28 @@ impl Guard {
         self.settings.hides_values
     }
 
-    /// Why some may not, or why the files are not those in use.
-    pub(crate) fn flaw(&self) -> Option<String> {
-        let refused =
-            || Some(format!("the new certificates are refused: {}", self.certificates.as_ref()?.refusal()?));
-        lock(&self.flaw).clone().or_else(refused).or_else(|| self.incomplete_chain())
+    /// Why some members or clients may refuse the certificate, and which files are not those in use.
+    pub(crate) fn flaws(&self) -> Vec<Trouble> {
+        let flaw = lock(&self.flaw).clone().or_else(|| self.incomplete_chain());
+        let certificates = self.certificates.as_ref().and_then(Reloading::refusal);
+        let tokens = self.tokens.as_ref().and_then(Reloading::refusal);
+        let all = [
+            (Reason::Certificate, flaw),
+            (Reason::Certificate, certificates.map(|error| refused_files("certificates", &error))),
+            (Reason::Tokens, tokens.map(|error| refused_files("tokens", &error))),
+        ];
+        all.into_iter().filter_map(|(reason, why)| Some(reason.because(why?))).collect()
+    }
+
+    /// What the metrics say of the files.
+    pub(crate) fn report(&self) -> CredentialReport {
+        let mut report = CredentialReport::default();
+        self.certificates.iter().for_each(|files| report.add_files("certificates", files.refusal()));
+        self.tokens.iter().for_each(|files| report.add_files("tokens", files.refusal()));
+        for (role, one) in self.certificates().iter().flat_map(|set| set.needed()) {
+            report.add_certificate(role, one, one.not_after());
+        }
+        report
     }
 
     /// What is to be said of the files, other than the outcome of trials.

@@ -1,0 +1,100 @@
+rule_files: [../../packaging/monitoring/alerts.yml]
+evaluation_interval: 15s
+tests:
+  - name: fires when the leader has lost its quorum
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: 1x40
+      - series: 'palisade_leads{job="palisade", instance="n1", core="0"}'
+        values: 1x20
+      - series: 'palisade_cluster_ready{job="palisade", instance="n1"}'
+        values: 1x7 0x12
+    alert_rule_test:
+      - alertname: PalisadeCannotLock
+        eval_time: 2m45s
+        exp_alerts:
+          - exp_labels: {job: palisade, core: "0", severity: critical}
+            exp_annotations:
+              summary: No leader serves shard 0, so none of its keys can be locked.
+              runbook: docs/on-call.md#nothing-can-be-locked
+  - name: fires for a shard without a leader, and not for the one that serves
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: 1x40
+      - series: 'palisade_leads{job="palisade", instance="n1", core="0"}'
+        values: 1x20
+      - series: 'palisade_cluster_ready{job="palisade", instance="n1"}'
+        values: 0x20
+      - series: 'palisade_leads{job="palisade", instance="n1", core="1"}'
+        values: 0x20
+      - series: 'palisade_shard_ready{job="palisade", instance="n1", core="0"}'
+        values: 1x20
+      - series: 'palisade_shard_ready{job="palisade", instance="n1", core="1"}'
+        values: 0x20
+    alert_rule_test:
+      - alertname: PalisadeCannotLock
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: palisade, core: "1", severity: critical}
+            exp_annotations:
+              summary: No leader serves shard 1, so none of its keys can be locked.
+              runbook: docs/on-call.md#nothing-can-be-locked
+  - name: fires when a leader serves only now and then
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: 1x40
+      - series: 'palisade_leads{job="palisade", instance="n1", core="0"}'
+        values: 0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1
+      - series: 'palisade_cluster_ready{job="palisade", instance="n1"}'
+        values: 1x20
+    alert_rule_test:
+      - alertname: PalisadeCannotLock
+        eval_time: 4m45s
+        exp_alerts:
+          - exp_labels: {job: palisade, core: "0", severity: critical}
+            exp_annotations:
+              summary: No leader serves shard 0, so none of its keys can be locked.
+              runbook: docs/on-call.md#nothing-can-be-locked
+  - name: fires when no node answers
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: 1x3 0x36
+      - series: 'palisade_leads{job="palisade", instance="n1", core="0"}'
+        values: 1x3 stale
+      - series: 'palisade_cluster_ready{job="palisade", instance="n1"}'
+        values: 1x3 stale
+    alert_rule_test:
+      - alertname: PalisadeCannotLock
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {job: palisade, core: "0", severity: critical}
+            exp_annotations:
+              summary: No leader serves shard 0, so none of its keys can be locked.
+              runbook: docs/on-call.md#nothing-can-be-locked
+  - name: is silent for a failover
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: 1x40
+      - series: 'palisade_leads{job="palisade", instance="n1", core="0"}'
+        values: 1x7 0 1x11
+      - series: 'palisade_cluster_ready{job="palisade", instance="n1"}'
+        values: 1x20
+    alert_rule_test:
+      - {alertname: PalisadeCannotLock, eval_time: 2m15s, exp_alerts: []}
+      - {alertname: PalisadeCannotLock, eval_time: 2m45s, exp_alerts: []}
+  - name: is silent for a cluster that is no longer scraped
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: 1x3 stale
+      - series: 'palisade_leads{job="palisade", instance="n1", core="0"}'
+        values: 1x3 stale
+      - series: 'palisade_cluster_ready{job="palisade", instance="n1"}'
+        values: 1x3 stale
+    alert_rule_test:
+      - {alertname: PalisadeCannotLock, eval_time: 9m, exp_alerts: []}

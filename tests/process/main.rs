@@ -28,6 +28,7 @@ mod forked;
 mod forming;
 mod gate;
 mod help;
+mod history;
 mod hosts;
 mod identity;
 mod image;

@@ -32,6 +32,8 @@ pub fn split(query: &Query, shards: u32) -> Option<Vec<(ShardId, Query)>> {
         | Query::ListRuns { key, .. }
         | Query::Pool { key }
         | Query::KeyActors { key } => one(shard_of(key, shards)),
+        Query::RecentHolders { key } | Query::TakenBy { key, .. } => one(shard_of(key, shards)),
+        Query::History(history) => one(shard_of(&history.key, shards)),
         Query::ListValues { prefix, .. }
         | Query::ListNotes { prefix, .. }
         | Query::ListJobs { prefix, .. }

@@ -11,7 +11,8 @@ use palisade_types::{
 
 use crate::rejections::AuthenticationError;
 
-/// Why a session or a lock was lost. Stop the work that depended on it.
+/// Why a session or a lock was lost. Stop the work that depended on it. If an operator ended it,
+/// [`Client::taken_by`](crate::Client::taken_by) then says who and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LostReason {

@@ -51,6 +51,7 @@ mod diagnosis;
 mod driver;
 mod election;
 mod error;
+mod history;
 mod hold;
 mod limits;
 mod link;
@@ -96,6 +97,7 @@ pub use error::{
     AcquireError, CallError, ConnectError, LostReason, NotDowngraded, ReportError, ShutDownError, TooLate,
     UnavailableCause,
 };
+pub use history::History;
 pub use links::LinkCounts;
 pub use lock::{AdvisoryRequest, FencedRequest, Guard, Queued};
 pub use locked::LockedError;
@@ -111,6 +113,7 @@ pub use palisade_types::access::{
 };
 pub use palisade_types::findings::{SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
+pub use palisade_types::history::{GapCause, HistoryGap, TakenBy, Tenure, TenureEnd};
 pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Verdict};
 pub use palisade_types::reply::{
     ClusterReport, Consistency, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,

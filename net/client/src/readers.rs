@@ -11,6 +11,9 @@ macro_rules! with_reads {
             fn describe(key: &str) -> $crate::Answer<$crate::Description>;
             fn why(key: &str) -> $crate::Answer<$crate::Why>;
             fn waits() -> $crate::Answer<$crate::WaitGraph>;
+            fn history(key: &str, during: std::ops::RangeInclusive<u64>, most: usize) -> $crate::Answer<$crate::History>;
+            fn recent_holders(key: &str) -> $crate::Answer<Vec<$crate::Tenure>>;
+            fn taken_by(fence: &$crate::Fence, session: $crate::SessionId) -> Option<$crate::TakenBy>;
             fn locks(after: Option<&str>, rows: u32) -> $crate::Page<$crate::LockRow>;
             fn whoami() -> $crate::Answer<$crate::AccessReport>;
             fn limits() -> $crate::Answer<$crate::LimitsReport>;

@@ -1,7 +1,10 @@
 //! What a client knows of the shards of its cluster.
 
+use std::collections::BTreeSet;
+
 use palisade_client_core::{CallRequest, Layout};
 use palisade_types::ShardId;
+use palisade_types::shards::node_address;
 
 use crate::client::Client;
 use crate::command::Work;
@@ -26,6 +29,26 @@ impl Client {
     /// The shard that [`Client::shard`] has named.
     pub fn named_shard(&self) -> Option<ShardId> {
         self.shard
+    }
+
+    /// A client of its own for each node that may have this client's shard, for what each node keeps by itself.
+    pub(crate) async fn each_node(&self, shard: ShardId) -> Vec<Client> {
+        let known = self.known_cluster().into_iter().flat_map(|known| known.addresses);
+        let mut nodes: BTreeSet<String> = known.chain(self.config().endpoints).collect();
+        // It may have moved to other hosts than the shard that has greeted.
+        if self.shards().await.is_ok_and(|shards| shards > 1)
+            && let Ok(report) = self.members().await
+        {
+            nodes.extend(
+                report.value.members.iter().filter_map(|row| node_address(&row.member.address, shard)),
+            );
+        }
+        let connect = |endpoint| {
+            let mut config = self.config();
+            config.endpoints = vec![endpoint];
+            Some(Client::connect(config).ok()?.shard(shard))
+        };
+        nodes.into_iter().filter_map(connect).collect()
     }
 
     /// What a node's hello says. A full node lets it in as it would for this request, which is not sent.

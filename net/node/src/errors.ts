@@ -51,14 +51,14 @@ export class ConflictError extends PalisadeError {
 
 const LOSSES: Record<LostReason, string> = {
   deadline_passed: "no renewal was confirmed in time: they failed, or this process stood still",
-  forced: "an operator has released it by force",
+  forced: "an operator has released it by force; `palisade describe KEY` says who and why",
   released: "it was released",
   max_hold: "its longest hold (`maxHoldMs`) has passed",
   cancelled: "its candidate was told to stop",
   closed: "its session was closed",
   expired: "its session has expired",
-  reported_dead: "its session was reported dead",
-  evicted: "an operator has evicted its session",
+  reported_dead: "its session was reported dead; `palisade describe KEY` says who and why",
+  evicted: "an operator has evicted its session; `palisade describe KEY` says who and why",
   cluster_reset: "the cluster was restored, or is another one",
   unknown: "the cluster no longer knows it",
 };

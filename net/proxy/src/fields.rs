@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 
+use palisade_types::history::HistoryPosition;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::{Cause, SHARDS_MAX, SessionId, SessionToken, Value};
@@ -98,6 +99,14 @@ pub(crate) struct SessionName(#[serde(serialize_with = "as_text")] pub(crate) Se
 text_field!(SessionName, |text| session_id(text).ok_or_else(|| "give a `session_id`, such as \"0-17\"".into()), {
     "description": "The public name of a session.",
     "pattern": "^[0-9]{1,9}-[0-9]{1,19}$",
+});
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Position(#[serde(serialize_with = "as_text")] pub(crate) HistoryPosition);
+
+text_field!(Position, |text| text.parse().map_err(str::to_owned), {
+    "description": "Where a page of a history begins. Treat it as opaque.",
+    "pattern": "^([0-9]{1,19}|18446744073709551615)-[0-9]{1,19}$",
 });
 
 #[derive(Clone, Copy)]
@@ -197,6 +206,8 @@ impl JsonSchema for Shown {
 pub(crate) struct Whole<const MIN: u64, const MAX: u64>(pub(crate) u64);
 
 pub(crate) type Ticket = Whole<1, EXACT_MAX>;
+/// Milliseconds since 1970.
+pub(crate) type Date = Whole<0, EXACT_MAX>;
 pub(crate) type Shard = Whole<0, { SHARDS_MAX as u64 - 1 }>;
 
 impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Whole<MIN, MAX> {

@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use palisade_client::upstream::Failure;
 use palisade_types::write::{FailedGuard, Guard};
-use palisade_types::{HolderInfo, LimitKind, Refusal, SessionId, ShardId, Ticket};
+use palisade_types::{Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Ticket};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
@@ -294,6 +294,9 @@ fn remedy(refusal: &Refusal) -> &'static str {
             Some(LimitKind::Sessions | LimitKind::Claims | LimitKind::StateBytes | LimitKind::LastingKeys),
         ) => "; an operator can raise it with `palisade limits`",
         (_, Some(LimitKind::LastingBytes)) => "; an operator can raise `state-bytes` with `palisade limits`",
+        (Refusal::SessionEnded { cause: Cause::Evicted { .. } | Cause::ReportedDead { .. }, .. }, _) => {
+            "; `palisade describe KEY` says who and why"
+        }
         (Refusal::ClassMismatch { .. }, _) => {
             "; use another key, or have this one retired with `palisade retire`"
         }

@@ -7,6 +7,7 @@ mod deadlocks;
 mod findings;
 mod guarded;
 mod health;
+mod history;
 mod overview;
 mod reads;
 mod sessions;
@@ -47,6 +48,7 @@ fn table() -> Vec<Operation> {
         writes::operations(),
         guarded::operations(),
         reads::operations(),
+        history::operations(),
         overview::operations(),
         cluster::operations(),
         findings::operations(),

@@ -16,7 +16,7 @@ from ._records import Json
 from ._runtime import INFO, WARNING, Worker, log, spawn
 from ._waits import Waits
 
-FORCED = "an operator has released it by force"
+FORCED = "an operator has released it by force; `palisade describe KEY` says who and why"
 FORKED = "it belongs to the process that this one was forked from"
 CLOSED = "the client was closed"
 OVERHELD = "the longest hold (max_hold) has passed"
@@ -257,7 +257,8 @@ class Session:
             self.end(RESET, has_lapsed=True)
         elif error.status == 410:
             cause = error.problem.get("cause")
-            self.end(f"its session has ended ({cause})", has_lapsed=cause in ("expired", "unknown"))
+            hint = "; `palisade describe KEY` says who and why" if cause in ("evicted", "reported_dead") else ""
+            self.end(f"its session has ended ({cause}){hint}", has_lapsed=cause in ("expired", "unknown"))
 
     async def until_ready(self, io: Io, terms: Terms) -> bool:
         """Says whether the session can be used. Only a timeout ends the wait, since the cluster has been reached."""

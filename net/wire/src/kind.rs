@@ -161,6 +161,12 @@ kinds! {
     SessionActors = 0x01a6, Request, since 6;
     /// [`crate::Query::Audit`].
     Audit = 0x01a7, Request, since 6;
+    /// [`crate::Query::History`].
+    History = 0x01a8, Request, since 8;
+    /// [`crate::Query::RecentHolders`].
+    RecentHolders = 0x01a9, Request, since 8;
+    /// [`crate::Query::TakenBy`].
+    TakenBy = 0x01aa, Request, since 8;
     /// [`crate::Query::Health`].
     Health = 0x01b0, Request, since 7;
     /// [`crate::Request::WithToken`].
@@ -282,6 +288,10 @@ kinds! {
     Actors = 0x02a2, Reply, since 6;
     /// `Reply::Audit`.
     AuditRows = 0x02a3, Reply, since 6;
+    /// `Reply::History`.
+    HistoryIs = 0x02a8, Reply, since 8;
+    /// `Reply::Audit`, with times and owners.
+    OwnedAuditRows = 0x02a9, Reply, since 8;
     /// `Reply::Health`.
     HealthIs = 0x02b0, Reply, since 7;
     /// `Reply::RenewedWithTokens`.

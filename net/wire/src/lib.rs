@@ -11,6 +11,7 @@ mod findings;
 mod frame;
 mod health;
 mod hello;
+mod history;
 mod host;
 mod kind;
 mod members;

@@ -2,15 +2,18 @@
 //! of the frame. Another read is another variant here: on its way through client, shard and rounds
 //! nobody looks inside but who encodes it and who answers it.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use palisade_types::findings::LockState;
+use palisade_types::history::HistoryQuery;
 use palisade_types::{
     DecodeError, Epoch, Key, LogIndex, Name, Reader, SessionId, SessionToken, SnapshotId, Writer,
 };
 
 use crate::Kind;
 use crate::findings::lock_state;
+use crate::history::{history_query, put_history_query};
 use crate::parts::{put_sessions, sessions};
 
 /// A read of the applied state.
@@ -161,6 +164,12 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// A page of the grants of a key, from the record of the node that answers.
+    History(Box<HistoryQuery>),
+    /// The grants among the transitions of [`Query::Describe`], with their owners.
+    RecentHolders { key: Key },
+    /// The operator's action that ended a grant or its session, or no row. The right to lock the key is enough.
+    TakenBy { key: Key, session: SessionId, epoch: Epoch },
     /// What a backup is to be made of.
     PlanBackup,
     /// A chunk of a snapshot that a plan has named.
@@ -196,6 +205,8 @@ impl Query {
             | Query::Access
             | Query::WhoAmI
             | Query::KeyActors { .. }
+            | Query::RecentHolders { .. }
+            | Query::TakenBy { .. }
             | Query::Host
             | Query::Health
             | Query::PlanBackup
@@ -213,6 +224,7 @@ impl Query {
             | Query::ListJobResults { rows, .. }
             | Query::Audit { rows, .. }
             | Query::ListResources { rows, .. } => Some(*rows),
+            Query::History(query) => Some(query.rows),
             Query::SessionActors { sessions } => Some(sessions.len() as u32),
         }
     }
@@ -248,6 +260,9 @@ impl Query {
             Query::KeyActors { .. } => Kind::KeyActors,
             Query::SessionActors { .. } => Kind::SessionActors,
             Query::Audit { .. } => Kind::Audit,
+            Query::History(_) => Kind::History,
+            Query::RecentHolders { .. } => Kind::RecentHolders,
+            Query::TakenBy { .. } => Kind::TakenBy,
             Query::Members => Kind::ListMembers,
             Query::PlanBackup => Kind::PlanBackup,
             Query::ReadSnapshot { .. } => Kind::ReadSnapshot,
@@ -297,6 +312,13 @@ impl Query {
                 w.u64(after.0);
                 w.u32(*skip);
                 w.u32(*rows);
+            }
+            Query::History(query) => put_history_query(w, query),
+            Query::RecentHolders { key } => w.name(key),
+            Query::TakenBy { key, session, epoch } => {
+                w.name(key);
+                w.session(*session);
+                w.u64(epoch.0);
             }
             Query::ListRuns { key, before, rows } => {
                 w.name(key);
@@ -385,6 +407,9 @@ impl Query {
             Kind::KeyActors => Query::KeyActors { key: r.name()? },
             Kind::SessionActors => Query::SessionActors { sessions: sessions(r)? },
             Kind::Audit => Query::Audit { after: LogIndex(r.u64()?), skip: r.u32()?, rows: r.u32()? },
+            Kind::History => Query::History(Box::new(history_query(r)?)),
+            Kind::RecentHolders => Query::RecentHolders { key: r.name()? },
+            Kind::TakenBy => Query::TakenBy { key: r.name()?, session: r.session()?, epoch: Epoch(r.u64()?) },
             Kind::ListMembers => Query::Members,
             Kind::PlanBackup => Query::PlanBackup,
             Kind::ReadSnapshot => Query::ReadSnapshot { id: SnapshotId::decode(r)?, chunk: r.u32()? },

@@ -18,6 +18,7 @@ use crate::findings::{
 };
 use crate::frame::{Frame, begin};
 use crate::health::{health, put_health};
+use crate::history::{history_page, put_history_page};
 use crate::host::{host, put_host};
 use crate::members::{put_report, report};
 use crate::once::{note_row, noted_grant, put_note_row, put_noted_grant, put_run, run};
@@ -78,6 +79,8 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Limits { .. } => Kind::LimitsAre,
         Reply::Access { .. } => Kind::AccessIs,
         Reply::Actors { .. } => Kind::Actors,
+        Reply::History { .. } => Kind::HistoryIs,
+        Reply::Audit { rows, .. } if has_owners(version, rows) => Kind::OwnedAuditRows,
         Reply::Audit { rows, .. } if has_times(version, rows) => Kind::DatedAuditRows,
         Reply::Audit { .. } => Kind::AuditRows,
         Reply::Pools { .. } => Kind::Pools,
@@ -95,6 +98,30 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
 
 fn has_times(version: u16, rows: &[AuditRow]) -> bool {
     version >= Kind::DatedAuditRows.min_version() && rows.iter().any(|row| row.time.is_some())
+}
+
+fn has_owners(version: u16, rows: &[AuditRow]) -> bool {
+    version >= Kind::OwnedAuditRows.min_version() && rows.iter().any(|row| row.owner.is_some())
+}
+
+fn put_owned_row(w: &mut Writer<'_>, row: &AuditRow) {
+    put_dated_row(w, row);
+    w.opt_name(row.owner.as_deref());
+}
+
+fn owned_row(r: &mut Reader<'_>) -> Result<AuditRow, DecodeError> {
+    let mut row = dated_row(r)?;
+    row.owner = r.opt_name()?;
+    Ok(row)
+}
+
+/// A page of the audit, with as much of each row as the version knows.
+fn put_audit(w: &mut Writer<'_>, version: u16, read: ReadMark, rows: &[AuditRow], more: bool) {
+    match rows {
+        _ if has_owners(version, rows) => put_rows(w, read, rows, more, put_owned_row),
+        _ if has_times(version, rows) => put_rows(w, read, rows, more, put_dated_row),
+        _ => put_rows(w, read, rows, more, |w, row| row.encode(w)),
+    }
 }
 
 fn put_dated_row(w: &mut Writer<'_>, row: &AuditRow) {
@@ -231,10 +258,8 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::SessionKeys { read, keys } => put_session_keys(after_read(w, *read), keys),
         Reply::Part { read, part } => after_read(w, *read).optional(part.as_deref(), put_part),
         Reply::Overview(overview) => put_overview(w, overview),
-        Reply::Audit { read, rows, more } if has_times(version, rows) => {
-            put_rows(w, *read, rows, *more, put_dated_row)
-        }
-        Reply::Audit { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
+        Reply::Audit { read, rows, more } => put_audit(w, version, *read, rows, *more),
+        Reply::History { read, page } => put_history_page(after_read(w, *read), page),
         Reply::Limits { read, report } => put_limits(after_read(w, *read), version, report),
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
         Reply::Actors { read, rows } => put_actors(after_read(w, *read), rows),
@@ -408,6 +433,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         Kind::AccessIs => {
             Reply::Access { read: read(&mut r)?, report: Box::new(AccessReport::decode(&mut r)?) }
         }
+        Kind::HistoryIs => Reply::History { read: read(&mut r)?, page: Box::new(history_page(&mut r)?) },
         Kind::Actors => Reply::Actors {
             read: read(&mut r)?,
             rows: list(&mut r, |r| Ok((r.session()?, Actor::decode(r)?)))?,
@@ -446,6 +472,7 @@ fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
         Kind::Pools => Reply::Pools { read, more, rows: list(r, PoolRow::decode)? },
         Kind::FoundLocks => Reply::FoundLocks { read, more, rows: list(r, found_lock)? },
         Kind::JobResults => Reply::JobResults { read, more, rows: list(r, job_result)? },
+        Kind::OwnedAuditRows => Reply::Audit { read, more, rows: list(r, owned_row)? },
         Kind::DatedAuditRows => Reply::Audit { read, more, rows: list(r, dated_row)? },
         Kind::AuditRows => Reply::Audit { read, more, rows: list(r, AuditRow::decode)? },
         _ => return Err(DecodeError::Unknown { what: "reply kind", value: kind.number().into() }),

@@ -74,6 +74,8 @@ impl Query {
             | Query::ListRuns { key, .. }
             | Query::Pool { key }
             | Query::KeyActors { key } => Some(key),
+            Query::RecentHolders { key } | Query::TakenBy { key, .. } => Some(key),
+            Query::History(query) => Some(&query.key),
             Query::ListLocks { .. }
             | Query::ListSessions { .. }
             | Query::ListOperatorActs { .. }

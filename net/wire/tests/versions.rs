@@ -195,6 +195,15 @@ fn the_term_of_a_leader_is_told_from_version_7_on() {
 }
 
 #[test]
+fn versions_before_8_get_audit_rows_without_owners() {
+    let mut audit = sample("reply audit, with owners");
+    let old = sent(7, &audit);
+    let Message::Reply(_, Reply::Audit { rows, .. }) = &mut audit else { panic!("no audit") };
+    rows.iter_mut().for_each(|row| row.owner = None);
+    assert_eq!(old, audit);
+}
+
+#[test]
 fn versions_before_7_get_audit_rows_without_times() {
     let mut audit = sample("reply audit, with times");
     let old = sent(6, &audit);

@@ -17,6 +17,7 @@ mod shards;
 mod short;
 mod topics;
 mod usage_errors;
+mod when;
 mod writes;
 
 use std::ffi::{OsStr, OsString};
@@ -40,8 +41,8 @@ pub(crate) use operator::{
 };
 pub(crate) use pool::{PoolArgs, PoolVerb, ResizeArgs};
 pub(crate) use reads::{
-    CheckArgs, DescribeArgs, GetArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging, ResourcesArgs,
-    SessionsArgs, WatchArgs,
+    CheckArgs, DescribeArgs, GetArgs, HistoryArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging,
+    ResourcesArgs, SessionsArgs, WatchArgs,
 };
 pub(crate) use shards::ShardsArg;
 pub(crate) use usage_errors::explained;
@@ -186,6 +187,11 @@ pub(crate) enum Verb {
     ///
     /// The chain is followed across shards and nested `lock` commands, down to a holder that waits for nothing.
     Why(DescribeArgs),
+    /// List who had a lock, an election, a job or a pool, and when.
+    ///
+    /// Present holders come first, and then the others, latest end first. A line that begins with GAP says for which time
+    /// no node has a record.
+    History(HistoryArgs),
     /// List locks.
     ///
     /// A free lock is listed too while the cluster keeps its record.

@@ -7,6 +7,7 @@ pub(crate) mod child;
 pub(crate) mod hold;
 pub(crate) mod interrupt;
 pub(crate) mod launch;
+mod loss;
 pub(crate) mod nesting;
 pub(crate) mod note_socket;
 pub(crate) mod run;

@@ -108,6 +108,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Ls(args) => reads::ls(&global, &args).await,
                     Verb::Why(args) => commands::why::run(&global, &args).await,
                     Verb::Describe(args) => reads::describe(&global, &args).await,
+                    Verb::History(args) => commands::history::run(&global, &args).await,
                     Verb::Locks(args) => reads::locks(&global, &args).await,
                     Verb::Jobs(args) => reads::jobs(&global, &args).await,
                     Verb::Pool(args) => pool::run(&global, &args).await,

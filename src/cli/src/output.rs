@@ -13,7 +13,7 @@ use std::io::{self, BufWriter, Write};
 
 use palisade_client::{
     Cause, Consistency, Description, HolderInfo, LockRow, Mode, OperatorAct, OperatorRow, ReadMark,
-    ResourceRow, SessionRow, Standing, Transition, TransitionKind, ValueRow, WaiterInfo,
+    ResourceRow, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
 };
 use palisade_os::stdio::{self, Stdout};
 use palisade_types::time::Span;
@@ -165,14 +165,19 @@ pub(crate) fn cause_name(cause: &Cause) -> &'static str {
     }
 }
 
-fn transition_json(t: &Transition) -> Value {
-    let (what, cause) = match &t.kind {
+/// A transition in one word, and why its session has ended.
+pub(crate) fn transition_words(kind: TransitionKind) -> (&'static str, Option<Cause>) {
+    match kind {
         TransitionKind::Granted => ("granted", None),
         TransitionKind::Released => ("released", None),
         TransitionKind::SessionEnded(cause) => ("session-ended", Some(cause)),
         TransitionKind::Forced => ("forced", None),
         TransitionKind::Downgraded => ("downgraded", None),
-    };
+    }
+}
+
+fn transition_json(t: &Transition, holders: &[Tenure]) -> Value {
+    let (what, cause) = transition_words(t.kind);
     let action = match cause {
         Some(Cause::ReportedDead { action } | Cause::Evicted { action }) => Some(action.0),
         None if t.kind == TransitionKind::Forced => Some(t.revision.0),
@@ -182,20 +187,22 @@ fn transition_json(t: &Transition) -> Value {
         Some(Cause::Expired { silent_ms }) => Some(silent_ms),
         _ => None,
     };
-    json!({
+    let object = json!({
         "revision": t.revision.0,
         "what": what,
-        "cause": cause.map(cause_name),
+        "cause": cause.as_ref().map(cause_name),
         "silent_ms": silent_ms,
         "action": action,
         "session": t.session.to_string(),
         "epoch": t.epoch.0,
         "ago_ms": t.ago_ms,
         "time": TimeOfDay::ago(t.ago_ms).utc(),
-    })
+    });
+    let tenure = Tenure::of_transition(holders, t);
+    names::add_holder(object, tenure, tenure.is_some_and(|tenure| tenure.taken_at(t).is_some()))
 }
 
-fn transition_text(t: &Transition) -> String {
+fn transition_text(t: &Transition, holders: &[Tenure]) -> String {
     let what = match &t.kind {
         TransitionKind::Granted => "granted".to_owned(),
         TransitionKind::Released => "released".to_owned(),
@@ -203,12 +210,17 @@ fn transition_text(t: &Transition) -> String {
         TransitionKind::Forced => format!("released by an operator (action {})", t.revision),
         TransitionKind::Downgraded => "turned into a shared one".to_owned(),
     };
+    let tenure = Tenure::of_transition(holders, t);
+    let owner = tenure.and_then(|tenure| tenure.owner.as_deref());
     format!(
-        "  {} ago: epoch {} {what}, session {}, revision {}",
+        "  {} ago: epoch {} {what}, session {}, revision {}{}{}{}",
         span(t.ago_ms),
         t.epoch,
         t.session,
-        t.revision
+        t.revision,
+        owner.map(|owner| format!(", owner {}", word(owner))).unwrap_or_default(),
+        names::text(tenure.and_then(|tenure| tenure.actor.as_ref())),
+        names::operator_text(tenure.and_then(|tenure| tenure.taken_at(t)))
     )
 }
 
@@ -249,7 +261,7 @@ pub(crate) fn description_json(d: &Description, stored: &Stored, names: &Names, 
         "hex": d.value.as_deref().and_then(hex_unless_text),
         "waiting": d.waiting,
         "waiters": waiters.collect::<Vec<_>>(),
-        "transitions": d.transitions.iter().map(transition_json).collect::<Vec<_>>(),
+        "transitions": d.transitions.iter().map(|t| transition_json(t, &stored.holders)).collect::<Vec<_>>(),
         "consistency": read.consistency.to_string(),
         "revision": read.revision.0,
     }))
@@ -297,7 +309,7 @@ pub(crate) fn description_text(d: &Description, stored: &Stored, names: &Names, 
     lines.extend(stored.lines());
     if !d.transitions.is_empty() {
         lines.push("last transitions, newest first".to_owned());
-        lines.extend(d.transitions.iter().map(transition_text));
+        lines.extend(d.transitions.iter().map(|t| transition_text(t, &stored.holders)));
     }
     lines.push(mark_text(read));
     lines.join("\n")
@@ -475,7 +487,7 @@ pub(crate) fn act_json(row: &OperatorRow) -> Value {
 }
 
 /// A name as it is, or in quotes where it could be mistaken for the words around it.
-pub(super) fn word(name: &str) -> Cow<'_, str> {
+pub(crate) fn word(name: &str) -> Cow<'_, str> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "@._:/-".contains(c);
     if name.chars().all(plain) { Cow::Borrowed(name) } else { Cow::Owned(format!("{name:?}")) }
 }

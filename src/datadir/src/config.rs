@@ -2,6 +2,7 @@
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
 
 mod cores;
+mod history;
 mod http;
 mod keys;
 mod security;
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use self::cores::Cores;
+pub use self::history::HistoryLimits;
 pub use self::http::{HttpAddress, HttpLimits};
 pub use palisade_tuning::Io;
 pub use palisade_types::address::ADMIN_PORT_OFFSET;
@@ -243,6 +245,8 @@ pub struct NodeConfig {
     pub security: Security,
     /// Its threads.
     pub cores: Cores,
+    /// How much it keeps of who had which key.
+    pub history: HistoryLimits,
     /// Where it serves the HTTP API.
     pub http: Vec<HttpAddress>,
     /// Where that looks for shards, beside the peers.
@@ -316,6 +320,7 @@ impl NodeConfig {
                 io,
                 security,
                 cores,
+                history: sources.part::<HistoryLimits>()?.check(file)?,
                 http,
                 http_endpoints,
                 http_limits,

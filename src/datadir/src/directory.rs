@@ -18,6 +18,9 @@ use palisade_wal::{
 /// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
 pub const LOCK_FILE: &str = "LOCK";
 
+/// The directory in which a shard keeps who had which key. A node starts without it, and no backup has it.
+pub const HISTORY_DIR: &str = "history";
+
 /// Whether a name is that of a directory which file systems and storage servers show in a new volume, such as `lost+found`,
 /// `.snapshot`, `.zfs` or `@eaDir`.
 fn is_of_storage(dir: &Path, name: &str) -> bool {

@@ -26,8 +26,16 @@ impl Calendar {
 
     /// The time between two stamps.
     pub(crate) fn ago(self, now: u64, since: u64) -> u64 {
-        let dated = |stamp: u64| if stamp < DATE_MIN { stamp.wrapping_add(self.first) } else { stamp };
-        dated(now).saturating_sub(dated(since))
+        self.date_of(now, 0).saturating_sub(self.date_of(since, 0))
+    }
+
+    /// The date of a stamp. `undated` is added to it while no leader has told the date.
+    pub(crate) fn date_of(self, stamp: u64, undated: u64) -> u64 {
+        match self.first {
+            _ if stamp >= DATE_MIN => stamp,
+            0 => stamp.wrapping_add(undated),
+            first => stamp.wrapping_add(first),
+        }
     }
 }
 

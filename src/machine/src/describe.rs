@@ -162,7 +162,7 @@ impl Machine {
         alone.into_iter().chain(self.holders.iter(group).map(|hold| hold.claim))
     }
 
-    fn newest_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+    pub(crate) fn newest_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
         let (alone, group) = self.alone_or_group(slot);
         alone.into_iter().chain(self.holders.newest_first(group).map(|hold| hold.claim))
     }

@@ -11,6 +11,7 @@ use crate::locks::{Role, Tenure, bytes_of};
 use crate::machine::{Applied, Effect, Machine};
 use crate::news::of_grant;
 use crate::slab::{NONE, Slot};
+use crate::tenures::Release;
 
 impl Machine {
     /// Makes a claim a holder of a key that nobody holds, or of one that is shared and that it shares:
@@ -108,6 +109,8 @@ impl Machine {
         let lock = &self.locks.records[ended.lock];
         let is_kept = lock.is_kept();
         self.access.sign(self.news.len(), ended.session);
+        let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);
+        self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place });
         self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
         if !owner.is_live() && owner.open.is_empty() {
             self.sessions.records.remove(ended.session);
@@ -119,7 +122,7 @@ impl Machine {
         if is_kept {
             self.leave_note_or_job(at, ended.lock, how, effects);
         }
-        if ended.flags & flag::PLACE != 0 {
+        if is_place {
             return self.leave_place(at, ended.lock, epoch, effects);
         }
         self.admit(at, ended.lock, effects);

@@ -63,7 +63,8 @@
 //! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
 //! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` (what keys
 //!    protect), `operate` (operators) with `lost`, `access` (names, rights and their limits), `limits` (the cluster's).
-//! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `account` for the count of bytes.
+//! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `tenures` for the history, `account` for the
+//!    count of bytes.
 //! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
 //! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `garbage`
 //!    frees memory in parts, and `prefetch` prefetches records.
@@ -121,6 +122,7 @@ mod session;
 mod slab;
 mod snapshot;
 mod steps;
+mod tenures;
 #[cfg(test)]
 mod tests;
 mod tickets;

@@ -286,6 +286,8 @@ pub struct Machine {
     pub(crate) members: Option<(LogIndex, Members)>,
     /// What the last command changed, for those who watch.
     pub(crate) news: Vec<Event>,
+    /// The grants that it has ended, for the history.
+    pub(crate) releases: Vec<crate::tenures::Release>,
     /// The last change of a note. It is news only at its own revision, so no other command has to clear it.
     pub(crate) noted: Option<Box<NoteEvent>>,
     /// While a snapshot is taken.
@@ -330,6 +332,7 @@ impl Machine {
             roll: Roll::default(),
             members: None,
             news: Vec::new(),
+            releases: Vec::new(),
             noted: None,
             frozen: None,
             garbage: Garbage::default(),

@@ -86,6 +86,7 @@ impl Machine {
     #[inline]
     pub(crate) fn clear_news(&mut self) {
         self.news.clear();
+        self.releases.clear();
         self.access.trailers.clear();
     }
 

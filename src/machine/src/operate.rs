@@ -87,6 +87,10 @@ impl Acts {
         self.0.iter()
     }
 
+    pub(crate) fn at(&self, revision: LogIndex) -> Option<&Record> {
+        self.0.get(self.0.binary_search_by_key(&revision, |record| record.revision).ok()?)
+    }
+
     /// The same action, if it was carried out already. One that names a session, a grant or a leadership is
     /// carried out once at most.
     fn before(&self, act: &OperatorAct) -> Option<LogIndex> {
@@ -241,7 +245,7 @@ impl Machine {
     }
 
     /// The claim that holds a key, or a place of that pool, under this epoch.
-    fn holder_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
+    pub(crate) fn holder_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
         let lock = &self.locks.records[slot];
         if lock.holder == NONE {
             return self.pools.holders(slot).find(|claim| self.tenure_of(*claim).0 == epoch);
@@ -363,8 +367,7 @@ impl Machine {
 
     /// The action on record at this revision.
     pub fn act_at(&self, revision: LogIndex) -> Option<&OperatorAct> {
-        let at = self.acts.0.binary_search_by_key(&revision, |record| record.revision).ok()?;
-        Some(&self.acts.0[at].act)
+        self.acts.at(revision).map(|record| &record.act)
     }
 
     /// The session that a death report would find: a live one, or one with keys in quarantine.

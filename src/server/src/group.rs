@@ -22,11 +22,13 @@ use palisade_types::{
 };
 use palisade_wal::{Identity, Recovered};
 use palisade_wire::{Query, Request};
+use tokio::sync::oneshot;
 
 use self::endings::Endings;
 use self::stages::Stages;
 use crate::disk::Disk;
 use crate::exit::fatal;
+use crate::history::Keeper;
 use crate::inbox::Owner;
 use crate::warnings::Warnings;
 
@@ -51,6 +53,8 @@ enum State {
 pub(crate) struct Group {
     pub(crate) id: ShardId,
     pub(crate) disk: Disk,
+    /// Present if a history is kept.
+    pub(crate) history: Option<Keeper>,
     state: State,
     /// What the shard has asked for in this turn.
     actions: Actions,
@@ -71,6 +75,7 @@ impl Group {
         Group {
             id,
             disk,
+            history: None,
             actions: Actions::default(),
             identity,
             dir,
@@ -93,6 +98,8 @@ impl Group {
         (config.watch.cluster, config.founding) = (cluster, Some(founding));
         let mut shard = Shard::new(config, recovered, state, seed, now)
             .unwrap_or_else(|error| fatal(&format!("the shard cannot start: {error}")));
+        // The history dates the first grants by it, until a leader has written the date into the log.
+        shard.handle(now, Input::Date { ms: clock::wall_ms() }, &mut self.actions);
         for (&node, &version) in &self.supported {
             shard.handle(now, Input::Supports { node, version: Some(version) }, &mut self.actions);
         }
@@ -129,15 +136,30 @@ impl Group {
         }
     }
 
-    /// A stale read of somebody who has no connection. The shard judges it as any client's, and answers at once.
-    pub(crate) fn read(&mut self, now: Time, caller: Arc<Caller>, query: Query) -> Option<Reply> {
+    /// A stale read of somebody who has no connection. The shard judges it as any client's, and answers at once or
+    /// through the keeper of the history.
+    pub(crate) fn read(&mut self, now: Time, caller: Arc<Caller>, query: Query, to: oneshot::Sender<Reply>) {
         /// No socket gets this far.
         const VISITOR: ConnId = ConnId(u64::MAX);
+        // Then any search among the jobs is the visitor's.
+        self.pass_history(&mut None);
         self.handle(now, Input::Identified { conn: VISITOR, caller });
         self.request(now, VISITOR, RequestId(1), Request::Read { consistency: Consistency::Stale, query });
         self.handle(now, Input::ConnClosed { conn: VISITOR });
-        let answer = self.actions.replies.iter().rposition(|(conn, ..)| *conn == VISITOR)?;
-        Some(self.actions.replies.remove(answer).2)
+        let mut visitor = Some(to);
+        self.pass_history(&mut visitor);
+        let answer = self.actions.replies.iter().rposition(|(conn, ..)| *conn == VISITOR);
+        if let Some((to, answer)) = visitor.zip(answer) {
+            // The visitor may have given up.
+            drop(to.send(self.actions.replies.remove(answer).2));
+        }
+    }
+
+    /// Hands the keeper of the history its jobs.
+    fn pass_history(&mut self, visitor: &mut Option<oneshot::Sender<Reply>>) {
+        if let Some(keeper) = &mut self.history {
+            self.actions.history.drain(..).for_each(|job| keeper.take(job, visitor));
+        }
     }
 
     /// This node's overview of the cluster, without the health status of the server.
@@ -201,6 +223,7 @@ impl Group {
     /// Logs what the shard has noted, ends the process if it says so, and lends the other actions to `perform`, which
     /// takes them all and adds none.
     pub(crate) fn carry_out(&mut self, now: Time, perform: impl FnOnce(&mut Group, &mut Actions)) {
+        self.pass_history(&mut None);
         let mut actions = std::mem::take(&mut self.actions);
         let replies = actions.replies.len() + actions.pushes.len();
         let decided = self.stages.take(now, &mut actions.passed);

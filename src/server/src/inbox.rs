@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use palisade_types::health::Health;
 use palisade_types::reply::{HostStatus, NodeStatus};
-use palisade_types::{Caller, NodeId, Reply};
+use palisade_types::{Caller, ConnId, NodeId, Reply, RequestId};
 use palisade_wal::{DiskResult, OpId};
 use palisade_wire::Query;
 
@@ -44,6 +44,8 @@ pub(crate) enum Event {
     Status(tokio::sync::oneshot::Sender<Report>),
     /// The administration reads for a caller, from what this node has applied.
     Read(Box<(Arc<Caller>, Query)>, tokio::sync::oneshot::Sender<Reply>),
+    /// The keeper of the history has the answer to a client's read.
+    Searched(ConnId, RequestId, Box<Reply>),
     /// The name of a peer was looked up.
     Resolved {
         address: String,

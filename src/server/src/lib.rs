@@ -18,6 +18,7 @@ mod fitness;
 mod group;
 mod health;
 mod heartbeat;
+mod history;
 mod http;
 mod inbox;
 mod mailbox;

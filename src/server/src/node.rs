@@ -249,8 +249,9 @@ impl Node {
             Event::Status(reply) => drop(reply.send(self.report())),
             Event::Read(asked, reply) => {
                 let (caller, query) = *asked;
-                drop(self.group.read(now, caller, query).map(|answer| reply.send(answer)));
+                self.group.read(now, caller, query, reply);
             }
+            Event::Searched(conn, id, reply) => self.group.reply(conn, id, *reply),
             Event::Resolved { address, result } => self.cluster.peers.on_resolved(&address, result, now),
             Event::Handshakes(all) => {
                 for finished in all {

@@ -30,6 +30,7 @@ use crate::disk::{Disk, OpenError, Plan};
 use crate::error::{CoreError, ServeError};
 use crate::exit::fatal;
 use crate::group::{Group, Parts, shard_config};
+use crate::history::{Keeper, Settings};
 use crate::node::{Context, Node};
 use crate::process::host::{self, Room};
 use crate::process::log;
@@ -148,7 +149,8 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         view,
         plan,
     } = share;
-    let (NodeConfig { base: config, cores, .. }, dir, view) = (&config, dir.as_path(), &view);
+    let (all, dir, view) = (&config, dir.as_path(), &view);
+    let NodeConfig { base: config, cores, .. } = all;
     let boot = directory::boot(dir, &identity)?;
     let recovered = repair::recover(dir, &identity, id)?;
     if let Some(what) = repair::damage_in(&recovered) {
@@ -180,6 +182,8 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     // Whatever names it, in the log too, means the same from everywhere.
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;
+    let history = start_history(&dir, all, view)?;
+    shard.keeps_history = history.is_some();
     let secure = secure(config, view)?;
     let sockets = open_sockets(listener, config, room, &disk, view).map_err(CoreError::Io)?.secured(secure);
     let socket_cores =
@@ -199,7 +203,8 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     let clients =
         Clients::new(socket_cores, room.clients, hello, identity.cluster_name.clone(), Arc::clone(&metrics));
     let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
-    let group = Group::new(id, parts, disk, identity, dir);
+    let mut group = Group::new(id, parts, disk, identity, dir);
+    group.history = history;
     let context = Context {
         inbox,
         heartbeat,
@@ -272,6 +277,13 @@ fn open_disk(dir: &Path, plan: Plan, view: &CoreView) -> Result<Disk, ServeError
     let status = disk.status();
     tracing::info!(io = %status.io, why = status.io_why, "the disk is open");
     Ok(disk)
+}
+
+fn start_history(dir: &Path, config: &NodeConfig, view: &CoreView) -> Result<Option<Keeper>, ServeError> {
+    let settings = Settings::new(dir.to_owned(), view.shard, config);
+    let start = || Keeper::start(view.thread_name("history"), settings, Arc::clone(&view.inbox));
+    let keeper = config.history.is_on().then(start).transpose();
+    keeper.map_err(|error| ServeError::Host { what: "starting the thread for the history", error })
 }
 
 fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView) -> Result<(), ServeError> {

@@ -32,6 +32,8 @@ pub struct Actions {
     pub reports: Vec<(NodeId, StateReport)>,
     /// Operations for the disk.
     pub disk: Vec<DiskOp>,
+    /// For the keeper of the history, in order. There are none without [`crate::ShardConfig::keeps_history`].
+    pub history: Vec<crate::history::Job>,
     /// Every core with sockets of clients is to hand in what is readable on them, and then
     /// [`crate::Input::Drained`]: sessions are due. Only what is readable when it begins is asked for,
     /// so that a client who never stops sending holds up nobody.
@@ -53,6 +55,7 @@ impl Actions {
             && self.peers.is_empty()
             && self.reports.is_empty()
             && self.disk.is_empty()
+            && self.history.is_empty()
             && self.drain.is_none()
             && self.notes.is_empty()
             && self.stop.is_none()

@@ -19,6 +19,7 @@ impl Shard {
             "a committed block follows another history"
         );
         self.replica.clock.observe(now, block.clock_ms());
+        self.collector.iter_mut().for_each(|collector| collector.begin_block(&self.replica));
         self.apply_commands(now, block, out);
         self.watches.date(block.first(), self.replica.machine.date(block.clock_ms()));
         if let Some(members) = block.members() {
@@ -38,6 +39,9 @@ impl Shard {
         self.replica.applied_term = block.term();
         self.replica.counters.blocks_applied += 1;
         self.replica.counters.commands_applied += u64::from(block.count());
+        if let Some(collector) = self.collector.as_mut().filter(|_| out.stop.is_none()) {
+            collector.end_block(&self.replica, block.clock_ms(), out);
+        }
         if let Some(lead) = &mut self.lead {
             lead.on_block_applied(&self.replica, now, out);
         }
@@ -77,6 +81,11 @@ impl Shard {
                 break;
             }
             self.watches.record(&self.replica.machine);
+            if self.replica.machine.has_ended_tenures()
+                && let Some(collector) = &mut self.collector
+            {
+                collector.collect(&self.replica);
+            }
             let origin = origins.get(place).copied();
             for effect in &effects {
                 self.replica.agreement.note(effect);

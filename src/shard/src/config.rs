@@ -72,6 +72,8 @@ pub struct ShardConfig {
     pub compare_every: u64,
     /// Watches.
     pub watch: WatchConfig,
+    /// The driver keeps a [history](crate::history) of the grants that end. Default false.
+    pub keeps_history: bool,
     /// How the cluster began. Without it its members can be neither told nor changed.
     pub founding: Option<Founding>,
     /// Clients prove their names here. Only then does a node that joins keep its status from them. Default false.
@@ -130,6 +132,7 @@ impl ShardConfig {
             snapshot_slices: 2,
             compare_every: 4_096,
             watch: WatchConfig::default(),
+            keeps_history: false,
             founding: None,
             authenticates: false,
             harm_at: None,

@@ -56,9 +56,11 @@ fn find_session(request: &Request, is_meant: &dyn Fn(&SessionId) -> bool) -> Opt
             act: OperatorAct::ReportDead { session } | OperatorAct::Evict { session },
             ..
         }
-        | Request::Read { query: Query::DescribeSession { session } | Query::PartById { session }, .. } => {
-            Some(*session).filter(is_meant)
-        }
+        | Request::Read {
+            query:
+                Query::DescribeSession { session } | Query::PartById { session } | Query::TakenBy { session, .. },
+            ..
+        } => Some(*session).filter(is_meant),
         Request::Renew { sessions } => sessions.iter().copied().find(is_meant),
         Request::AttachMany { sessions } | Request::RenewWithTokens { sessions } => {
             sessions.iter().map(|(_, session)| *session).find(is_meant)

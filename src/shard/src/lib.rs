@@ -35,6 +35,7 @@ mod foreign;
 pub mod formation;
 mod health;
 mod high_water;
+pub mod history;
 mod input;
 mod lead;
 mod overview;

@@ -10,6 +10,7 @@ use palisade_wal::Recovered;
 use crate::action::{Actions, Note, Stop};
 use crate::config::ShardConfig;
 use crate::high_water::HighWaterMarks;
+use crate::history::Collector;
 use crate::input::Input;
 use crate::lead::Lead;
 use crate::lead::leftovers::Leftovers;
@@ -32,6 +33,8 @@ pub struct Shard {
     pub(crate) follower_reads: FollowerReads,
     pub(crate) reads: ReadQueue,
     pub(crate) watches: Watches,
+    /// Present if a history is kept.
+    pub(crate) collector: Option<Collector>,
     /// What each other member must at least hold.
     pub(crate) high_water: HighWaterMarks,
     /// Tables of past leaderships, which are freed in steps.
@@ -68,6 +71,7 @@ impl Shard {
         }
         Ok(Shard {
             persisted: replica.wal.durable(),
+            collector: replica.config.keeps_history.then(|| Collector::new(&replica)),
             replica,
             lead: None,
             follower_reads: FollowerReads::default(),
@@ -160,6 +164,7 @@ impl Shard {
         self.run_urgent(now, out);
         self.high_water.committed(self.replica.raft.commit(), self.replica.raft.acknowledged());
         self.note_stages(now, out);
+        self.collector.iter_mut().for_each(|collector| collector.end_turn(&self.replica, out));
     }
 
     /// Lets Raft do what is due, and notes why a leader may change.

@@ -27,6 +27,7 @@ impl Shard {
             self.garbage.drop_some();
         }
         self.replica.follow_rates();
+        self.collector.iter_mut().for_each(|collector| collector.end_turn(&self.replica, out));
         self.replica.note_lag(now, self.is_serving());
         self.replica.update_staleness(now, self.is_serving());
         if self.replica.is_left_behind() {
@@ -120,6 +121,7 @@ impl Shard {
             self.depose(None, out);
             self.replica.install_snapshot(now, id, out);
             self.watches.begin_behind(id.last);
+            self.collector.iter_mut().for_each(|collector| collector.skip(&self.replica, out));
         }
         for block in &ready.committed {
             self.apply_block(now, block, out);

@@ -22,6 +22,8 @@ mod disks;
 mod foreign;
 #[path = "one_node/golden.rs"]
 mod golden;
+#[path = "one_node/history.rs"]
+mod history;
 #[path = "one_node/once.rs"]
 mod once;
 #[path = "one_node/pools.rs"]

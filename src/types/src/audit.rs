@@ -68,8 +68,10 @@ pub struct AuditRow {
     pub revision: LogIndex,
     /// One word, such as `granted` or `access-applied`.
     pub what: String,
-    /// The operator, or the owner of the session. `None` where the log has no name.
+    /// The name that the operator or the session has proved. `None` where the log has no name.
     pub by: Option<Actor>,
+    /// The owner tag of the session, or of the session that an operator acted on. Nodes of older releases send none.
+    pub owner: Option<Name>,
     pub key: Option<Key>,
     pub session: Option<SessionId>,
     /// The epoch of the grant.
@@ -90,22 +92,40 @@ impl AuditRow {
 
     fn of_event(event: AnyEvent, by: Option<Actor>) -> AuditRow {
         let revision = event.revision();
-        let (what, key, session, epoch, detail) = match event {
+        let (what, key, session, owner, epoch, detail) = match event {
             AnyEvent::Note(event) => {
                 let what = if event.note.value.is_empty() { "note-removed" } else { "noted" };
-                (what, Some(event.key), event.session, Some(event.note.epoch), String::new())
+                (what, Some(event.key), event.session, event.owner, Some(event.note.epoch), String::new())
             }
             AnyEvent::Plain(event) => {
                 let (what, said) = (word(&event.what), event.what.to_string());
                 let detail = if what.ends_with(&said) { String::new() } else { said };
-                (what, event.key, event.session, event.what.grant().map(|(epoch, _)| epoch), detail)
+                (
+                    what,
+                    event.key,
+                    event.session,
+                    event.owner,
+                    event.what.grant().map(|(epoch, _)| epoch),
+                    detail,
+                )
             }
         };
         let session = Some(session).filter(|session| *session != SessionId::default());
-        AuditRow { revision, what: what.into(), by, key, session, epoch, detail, time: None, shard: None }
+        AuditRow {
+            revision,
+            what: what.into(),
+            by,
+            owner,
+            key,
+            session,
+            epoch,
+            detail,
+            time: None,
+            shard: None,
+        }
     }
 
-    /// Appends the row, without its time.
+    /// Appends the row, without its time and its owner.
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.u64(self.revision.0);
         w.name(&self.what);
@@ -125,6 +145,7 @@ impl AuditRow {
             revision: LogIndex(r.u64()?),
             what: r.name_str()?.into(),
             by: r.optional(Actor::decode)?,
+            owner: None,
             key: r.opt_name()?,
             session: r.optional(Reader::session)?,
             epoch: r.optional(Reader::u64)?.map(Epoch),
@@ -144,7 +165,8 @@ impl AuditRow {
     }
 
     /// Whether a record of a history was made by [`AuditRow::to_record`].
-    pub(crate) fn begins(record: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn begins(record: &[u8]) -> bool {
         record.first() == Some(&AUDIT_ONLY)
     }
 

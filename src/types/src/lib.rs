@@ -21,6 +21,7 @@ pub mod happened;
 pub mod hard_state;
 pub mod hash;
 pub mod health;
+pub mod history;
 pub mod ids;
 pub mod lease_clock;
 mod limit_kind;

@@ -675,6 +675,8 @@ pub enum Reply {
         /// Whether rows follow.
         more: bool,
     },
+    /// A page of the grants of a key.
+    History { read: ReadMark, page: Box<crate::history::HistoryPage> },
     /// The limits of the cluster.
     Limits {
         /// How new the answer is.

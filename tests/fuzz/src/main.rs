@@ -9,6 +9,7 @@ mod checksums;
 mod directory;
 #[cfg(fuzzing)]
 mod guided;
+mod history;
 #[cfg(test)]
 mod seeded;
 mod state;
@@ -52,6 +53,7 @@ const TARGETS: &[Target] = &[
     Target { name: "snapshot", seeds: state::snapshots, check: state::snapshot, base_kib: 4 << 10 },
     Target { name: "directory", seeds: directory::seeds, check: directory::start, base_kib: 4 << 10 },
     Target { name: "backup", seeds: backup::files, check: backup::restore, base_kib: 4 << 10 },
+    Target { name: "history", seeds: history::seeds, check: history::read, base_kib: 16 },
     Target { name: "text", seeds: text::seeds, check: text::parse, base_kib: 16 },
 ];
 

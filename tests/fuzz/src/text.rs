@@ -45,6 +45,7 @@ pub(crate) fn parse(input: &[u8]) -> bool {
     let parsers = [
         survives::<Cursor>,
         survives::<AuditCursor>,
+        survives::<palisade_types::history::HistoryPosition>,
         survives::<SessionId>,
         survives::<ClusterIdentity>,
         survives::<Fence>,

@@ -90,6 +90,9 @@ impl Call {
                 | Query::ListValues { .. }
                 | Query::Describe { .. }
                 | Query::KeyActors { .. }
+                | Query::History(_)
+                | Query::RecentHolders { .. }
+                | Query::TakenBy { .. }
                 | Query::ListLocks { .. }
                 | Query::ListResources { .. } => false,
                 Query::ListSessions { .. }
@@ -249,6 +252,8 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::Access | Query::WhoAmI, Reply::Access { read, .. })
         | (Query::KeyActors { .. } | Query::SessionActors { .. }, Reply::Actors { read, .. })
         | (Query::Audit { .. }, Reply::Audit { read, .. })
+        | (Query::History(_) | Query::RecentHolders { .. }, Reply::History { read, .. })
+        | (Query::TakenBy { .. }, Reply::OperatorActs { read, .. })
         | (Query::Limits, Reply::Limits { read, .. })
         | (Query::Members, Reply::Members { read, .. })
         | (Query::PlanBackup, Reply::BackupPlanned { read, .. })

@@ -1,10 +1,7 @@
 //! Gets a page of one shard's audit from whichever of its nodes still has it.
 
-use std::collections::BTreeSet;
-
 use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::shards::node_address;
 use palisade_types::{AuditRow, ClusterIdentity, LogIndex, Refusal, Reply, ShardId};
 use tokio::task::JoinSet;
 
@@ -59,12 +56,8 @@ async fn page_of_any(client: &Client, cluster: Option<ClusterIdentity>, from: Ma
         fetched => return fetched,
     };
     let (shard, mut asked) = (client.named_shard().unwrap_or(ShardId(0)), JoinSet::new());
-    for endpoint in nodes(client, shard).await {
-        let mut config = client.config();
-        config.endpoints = vec![endpoint];
-        if let Ok(node) = Client::connect(config) {
-            asked.spawn(async move { page_of(&node.shard(shard), Some(cluster), from).await });
-        }
+    for node in client.each_node(shard).await {
+        asked.spawn(async move { page_of(&node, Some(cluster), from).await });
     }
     while let Some(answer) = asked.join_next().await {
         match answer {
@@ -74,19 +67,6 @@ async fn page_of_any(client: &Client, cluster: Option<ClusterIdentity>, from: Ma
         }
     }
     Err(Miss::Gap { cluster, oldest })
-}
-
-/// The first ports of the nodes that may have a shard.
-async fn nodes(client: &Client, shard: ShardId) -> BTreeSet<String> {
-    let known = client.known_cluster().into_iter().flat_map(|known| known.addresses);
-    let mut nodes: BTreeSet<String> = known.chain(client.config().endpoints).collect();
-    // It may have moved to other hosts than the shard that has greeted.
-    if client.shards().await.is_ok_and(|shards| shards > 1)
-        && let Ok(report) = client.members().await
-    {
-        nodes.extend(report.value.members.iter().filter_map(|row| node_address(&row.member.address, shard)));
-    }
-    nodes
 }
 
 async fn page_of(client: &Client, meant: Option<ClusterIdentity>, from: Mark) -> Result<Fetched, Miss> {

@@ -1,17 +1,18 @@
 //! Reads of locks, elections, ephemeral keys, notes, jobs, pools and sessions.
 
+use palisade_types::history::Tenure;
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    Description, Epoch, LockRow, Mode, NoteRow, PoolRow, Refusal, Reply, SessionRow, TransitionKind,
-    ValueRow, WaiterInfo,
+    Description, Epoch, LockRow, Mode, NoteRow, PoolRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
 };
 use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::history;
 use crate::answer::Json;
-use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, Shown, Whole, cause_word};
+use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, Shown, Whole};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::reader::Reader;
@@ -156,25 +157,26 @@ struct Transition {
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
     session_id: SessionName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<Name>,
     epoch: Digits,
     ago_ms: u64,
+    #[serde(flatten)]
+    taken: Option<history::Taken>,
 }
 
-impl From<palisade_types::Transition> for Transition {
-    fn from(it: palisade_types::Transition) -> Transition {
-        let (what, cause) = match it.kind {
-            TransitionKind::Granted => ("granted", None),
-            TransitionKind::Released => ("released", None),
-            TransitionKind::Downgraded => ("downgraded", None),
-            TransitionKind::Forced => ("forced", None),
-            TransitionKind::SessionEnded(cause) => ("session_ended", Some(cause_word(cause))),
-        };
+impl Transition {
+    fn new(it: palisade_types::Transition, holders: &[Tenure]) -> Transition {
+        let (what, cause) = history::words(it.kind);
+        let tenure = Tenure::of_transition(holders, &it);
         Transition {
             what,
             cause,
             session_id: SessionName(it.session),
+            owner: tenure.and_then(|tenure| tenure.owner.clone()).map(Name),
             epoch: Digits(it.epoch.0),
             ago_ms: it.ago_ms,
+            taken: tenure.and_then(|tenure| tenure.taken_at(&it)).cloned().map(Into::into),
         }
     }
 }
@@ -199,7 +201,7 @@ impl From<WaiterInfo> for Waiter {
     }
 }
 
-async fn description(reader: Reader, request: OfKey) -> Result<(ReadMark, Description), Problem> {
+async fn description(reader: &Reader, request: OfKey) -> Result<(ReadMark, Description), Problem> {
     match reader.read(request.consistency, Query::Describe { key: request.key.0 }).await? {
         Reply::Described { read, description } => Ok((read, *description)),
         _ => Err(Problem::unexpected()),
@@ -207,7 +209,12 @@ async fn description(reader: Reader, request: OfKey) -> Result<(ReadMark, Descri
 }
 
 async fn describe(reader: Reader, request: OfKey) -> Found<Described> {
-    let (mark, key) = description(reader, request).await?;
+    let consistency = request.consistency;
+    let (mark, key) = description(&reader, request).await?;
+    let holders = match key.transitions.is_empty() {
+        true => Vec::new(),
+        false => history::recent_holders(&reader, consistency, key.key).await,
+    };
     let described = Described {
         class: key.class.map(Class),
         resource: key.resource.map(Name),
@@ -216,7 +223,7 @@ async fn describe(reader: Reader, request: OfKey) -> Found<Described> {
         holders: key.holders.into_iter().map(Into::into).collect(),
         waiting: key.waiting,
         waiters: key.waiters.into_iter().map(Into::into).collect(),
-        transitions: key.transitions.into_iter().map(Into::into).collect(),
+        transitions: key.transitions.into_iter().map(|it| Transition::new(it, &holders)).collect(),
         value: key.value.map(Shown),
     };
     found(mark, described)
@@ -240,7 +247,7 @@ struct Leader {
 }
 
 async fn leader(reader: Reader, request: OfKey) -> Found<Election> {
-    let (mark, key) = description(reader, request).await?;
+    let (mark, key) = description(&reader, request).await?;
     if let Some(has) = key.class.filter(|class| *class != palisade_types::Class::Election) {
         return Err(Refusal::ClassMismatch { has }.into());
     }

@@ -7,6 +7,7 @@ mod backups;
 mod findings;
 mod health;
 mod hellos;
+mod history;
 mod limits;
 mod members;
 pub(crate) mod notes;
@@ -672,5 +673,6 @@ pub(crate) fn version_8() -> Vec<(String, Message)> {
         ("reply awaiting", Message::Reply(id, Reply::Awaiting { ask_again: vec![Ticket(9)] })),
         ("push awaited elsewhere", Message::Push(Push::AwaitedElsewhere { session })),
     ];
-    [samples.map(|(name, message)| (name.to_owned(), message)).into(), writes::all(), waits::all()].concat()
+    let samples = samples.map(|(name, message)| (name.to_owned(), message)).into();
+    [samples, writes::all(), waits::all(), history::all()].concat()
 }

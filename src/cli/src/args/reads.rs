@@ -3,6 +3,8 @@
 use clap::Args;
 use palisade_types::limits::PAGE_ROWS_MAX;
 
+use super::when::{When, when};
+
 const CONSISTENCY: &str = "Consistency (default: linearizable, from the leader)";
 
 /// The consistency of a read.
@@ -79,6 +81,29 @@ pub(crate) struct DescribeArgs {
     pub(crate) how: How,
     /// The key.
     pub(crate) key: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct HistoryArgs {
+    /// The key. The key of a pool gives all its places.
+    pub(crate) key: String,
+    /// List the grants that were held at this time, such as 03:00.
+    ///
+    /// A time is `03:00`, `yesterday 03:00` or `2026-12-28 03:00` in the local zone, RFC 3339, or `8h` for 8 hours ago. It
+    /// covers its whole day, minute or second.
+    #[arg(long, value_name = "TIME", value_parser = when, conflicts_with_all = ["since", "until"])]
+    pub(crate) at: Option<When>,
+    /// List the grants that were held at this time or later.
+    #[arg(long, value_name = "TIME", value_parser = when)]
+    pub(crate) since: Option<When>,
+    /// List the grants that were held at this time or earlier.
+    #[arg(long, value_name = "TIME", value_parser = when)]
+    pub(crate) until: Option<When>,
+    /// Print at most this many grants.
+    #[arg(long, value_name = "ROWS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) limit: u64,
+    #[command(flatten)]
+    pub(crate) how: How,
 }
 
 #[derive(Args, Debug)]

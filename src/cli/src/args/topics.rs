@@ -164,6 +164,14 @@ const INSPECT: &[Topic] = &[
     topic("pool", ALL, &["palisade pool list", "palisade pool resize gpus 12"]),
     topic("why", ALL, &["palisade why nightly", "palisade why accounts/eur --json"]),
     topic("describe", ALL, &["palisade describe report"]),
+    topic(
+        "history",
+        ALL,
+        &[
+            "palisade history report --at 03:00",
+            "palisade history gpus --since 'yesterday 22:00' --until 06:00",
+        ],
+    ),
     topic("sessions", ALL, &["palisade sessions --limit 20", "palisade sessions 0-27"]),
     topic("resources", ALL, &["palisade resources --conflicts"]),
     topic("audit", NO_JSON, &["palisade audit", "palisade audit --follow --from 44ffb3c7556fd973-52-0"])

@@ -55,6 +55,7 @@ fn row_json(row: &AuditRow, cursor: AuditCursor) -> Value {
         "revision": row.revision.0,
         "time": row.time.map(|seconds| TimeOfDay::of_seconds(seconds).utc()),
         "what": row.what,
+        "owner": row.owner.as_deref(),
         "name": row.by.as_ref().map(|by| by.name.as_str()),
         "from": row.by.as_ref().and_then(|by| by.from.as_deref()),
         "key": row.key.as_deref(),

@@ -20,6 +20,8 @@ use crate::output::{self, Output, columns, remark};
 
 /// How many slots of a job `describe` shows.
 const SLOTS_SHOWN: u32 = 10;
+/// How long it waits for the owners of earlier holders.
+const OWNERS_WITHIN: std::time::Duration = std::time::Duration::from_secs(3);
 /// Why a key may be missing.
 const ORIGIN: &str =
     "an ephemeral key is there while its `palisade put` runs, and `palisade set` makes a lasting key";
@@ -43,7 +45,12 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
     let client = connect::client(global)?;
     let answer = ask!(args.how, client, describe(&args.key)).map_err(|e| connect::failure(&e))?;
     let (description, read) = (&answer.value, answer.read);
-    let stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
+    let mut stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
+    let holders = async { ask!(args.how, client, recent_holders(&args.key)) };
+    // The description does without them if the node is older, or if its disk hangs.
+    if let Ok(Ok(holders)) = tokio::time::timeout(OWNERS_WITHIN, holders).await {
+        stored.holders = holders.value;
+    }
     let names = names::of(ask!(args.how, client, key_actors(&args.key)).map(|answer| answer.value))?;
     let mut object = output::description_json(description, &stored, &names, read);
     let mut text = output::description_text(description, &stored, &names, read);

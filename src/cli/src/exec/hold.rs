@@ -19,6 +19,7 @@ use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::json;
 
 use super::launch::{AtEnd, Launch};
+use super::loss;
 use super::nesting;
 use super::note_socket::NoteSocket;
 use super::run::run_command;
@@ -153,6 +154,7 @@ pub(crate) async fn in_session<G: Granted>(
                     }
                 }
             };
+            let end = loss::with_operator(client, &held, end).await;
             let status = end.as_ref().map_or_else(|failure| failure.code, |status| *status);
             let end = held.give_up(global, status, signals).await.and(end);
             // It ends with the lock, which is over by now; where the cluster is out of reach it may not be.

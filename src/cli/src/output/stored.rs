@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use palisade_client::{
     CallError, Class, Client, Description, Epoch, HolderInfo, LockRow, Note, NoteRow, Page, PoolRow, Refusal,
-    RunState, SessionId, SlotRun, shard_of,
+    RunState, SessionId, SlotRun, Tenure, shard_of,
 };
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::pool::{PLACE_MARK, place_of};
@@ -42,6 +42,8 @@ pub(crate) struct Stored {
     /// Newest first. A job has at least one.
     pub(crate) runs: Vec<SlotRun>,
     pub(crate) pool: Option<PoolRow>,
+    /// The grants among its transitions. `describe` fills them in.
+    pub(crate) holders: Vec<Tenure>,
     /// Of a pool: which grant holds which place.
     places: BTreeMap<(SessionId, Epoch), u16>,
 }

@@ -15,7 +15,7 @@ pub(super) enum Kind {
     Peers,
 }
 
-pub(super) const KEYS: [(&str, Kind); 44] = [
+pub(super) const KEYS: [(&str, Kind); 46] = [
     ("listen", Kind::Text),
     ("http", Kind::Text),
     ("http_endpoints", Kind::Texts),
@@ -58,6 +58,8 @@ pub(super) const KEYS: [(&str, Kind); 44] = [
     ("watches_max", Kind::Number),
     ("watches_per_connection", Kind::Number),
     ("watch_history", Kind::Number),
+    ("history_bytes", Kind::Number),
+    ("history_days", Kind::Number),
     ("fence_signing_key", Kind::Text),
     ("hold_version", Kind::Number),
 ];

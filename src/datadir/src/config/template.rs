@@ -8,7 +8,7 @@ use std::path::Path;
 use palisade_types::NodeId;
 
 use super::sources::FORMED_FILE;
-use super::{ADMIN_PORT_OFFSET, FILE, Raw, cores, http, security};
+use super::{ADMIN_PORT_OFFSET, FILE, Raw, cores, history, http, security};
 use crate::directory::{DirectoryError, failed, write_new};
 
 /// The file `format` writes: what must be there, and every default as a comment.
@@ -76,6 +76,7 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
     line(format_args!("# watches_per_connection = {}", d.watches_per_connection));
     line(format_args!("# Events kept for watches that come back, up to 640 bytes each."));
     line(format_args!("# watch_history = {}", d.watch_history));
+    line(format_args!("{}", history::TEMPLATE));
     line(format_args!(
         "# The private key that fences are signed with, the same on all nodes, for their owner's eyes only (mode"
     ));

@@ -28,6 +28,7 @@ use palisade_os::clock;
 use palisade_types::reply::HostStatus;
 use palisade_wal::{DiskFault, DiskOp};
 
+pub(crate) use self::room::free as free_bytes;
 use crate::inbox::{Done, Event, Inbox, Owner};
 use crate::metrics::Metrics;
 use batch::{Batch, OpenFiles};

@@ -46,7 +46,8 @@ fn needed(bytes: u64) -> u64 {
     bytes + bytes / 2
 }
 
-fn free(dir: &Path) -> Option<u64> {
+/// The bytes that an ordinary process can still have, if the file system says so.
+pub(crate) fn free(dir: &Path) -> Option<u64> {
     rustix::fs::statvfs(dir).ok().as_ref().and_then(available)
 }
 

@@ -85,12 +85,24 @@ impl Shard {
             _ if matches!(&read.query, Query::Pool { key } if self.replica.may(read.conn, Need::Key(Verb::Lock, key))) => {
                 Ok(())
             }
+            // Who has lost a lock may learn to whom.
+            _ if matches!(&read.query, Query::TakenBy { key, .. } if self.replica.may(read.conn, Need::Key(Verb::Lock, key))) => {
+                Ok(())
+            }
             Some(Need::Status) => self.replica.shows_status(read.conn),
             need => need.map_or(Ok(()), |need| self.replica.must(read.conn, need)),
         };
         let reply = match (allowed, &read.query) {
             (Err(refusal), _) => Reply::Refused(refusal),
-            (_, &Query::Audit { after, skip, rows }) => self.watches.audit(mark, after, skip, rows),
+            (_, &Query::Audit { after, skip, rows }) => {
+                self.watches.audit(&self.replica.machine, mark, after, skip, rows)
+            }
+            (_, Query::History(query)) => return self.read_history(read, mark, query, out),
+            (_, Query::RecentHolders { key }) => return self.read_recent_holders(read, mark, key, out),
+            (_, Query::TakenBy { key, session, epoch }) => {
+                let rows = self.taken_by(key, *session, *epoch).into_iter().collect();
+                Reply::OperatorActs { read: mark, rows, more: false }
+            }
             (_, &Query::DescribeSession { session }) => {
                 let machine = &self.replica.machine;
                 let mut keys =

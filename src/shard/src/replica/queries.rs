@@ -160,6 +160,9 @@ impl Replica {
             | Query::ReadSnapshot { .. }
             | Query::ReadBlocks { .. }
             | Query::DescribeSession { .. }
+            | Query::History(_)
+            | Query::RecentHolders { .. }
+            | Query::TakenBy { .. }
             | Query::Audit { .. } => {
                 unreachable!("the callers answer what is of a backup or of the history")
             }

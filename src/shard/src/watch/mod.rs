@@ -14,6 +14,7 @@
 //! Work is done in slices: a turn makes a bounded number of deliveries and looks at a bounded number
 //! of events, however many watch.
 
+mod audit;
 mod dates;
 mod feed;
 mod groups;
@@ -29,11 +30,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::{Machine, Place};
-use palisade_types::limits::PAGE_ROWS_MAX;
-use palisade_types::reply::ReadMark;
 use palisade_types::{
-    AuditRow, ClusterIdentity, ConnId, Cursor, Event, LimitKind, LogIndex, Mutant, Mutants, Name, NoteEvent,
-    Reader, Refusal, Reply, Selector, SessionId, ShardId, Time,
+    AuditRow, ClusterIdentity, ConnId, Cursor, LimitKind, LogIndex, Mutant, Mutants, NoteEvent, Refusal,
+    Reply, Selector, ShardId, Time,
 };
 
 pub(crate) use feed::Turn;
@@ -244,29 +243,6 @@ impl Watches {
     /// The block that begins at this revision is applied, and has this date.
     pub(crate) fn date(&mut self, first: LogIndex, date_ms: Option<u64>) {
         self.dates.note(first, date_ms.map(|ms| ms / 1_000), self.history.end(), self.history.compacted());
-    }
-
-    /// The owner tag of a session, if the history still has its opening.
-    pub(crate) fn owner_of(&self, session: SessionId) -> Option<Name> {
-        let before = LogIndex(session.opened.0.checked_sub(1)?);
-        let first = (before >= self.history.compacted()).then(|| self.history.after(before))?;
-        let event = Event::decode(&mut Reader::new(self.history.get(first)?)).ok()?;
-        event.owner.filter(|_| event.session == session)
-    }
-
-    /// A page of the audit: all of the history behind a revision, nothing coalesced.
-    pub(crate) fn audit(&self, read: ReadMark, after: LogIndex, skip: u32, rows: u32) -> Reply {
-        let oldest = self.history.compacted();
-        if after < oldest {
-            return Reply::Refused(Refusal::Compacted { oldest });
-        }
-        let first = self.history.after(after) + u64::from(skip);
-        let end = self.history.end().min(first + u64::from(rows.min(PAGE_ROWS_MAX)));
-        let records = (first..end).filter_map(|number| self.history.get(number));
-        let mut rows: Vec<AuditRow> =
-            records.map(|record| AuditRow::of_record(record).expect("the history holds records")).collect();
-        rows.iter_mut().for_each(|row| row.time = self.dates.of(row.revision));
-        Reply::Audit { read, rows, more: end < self.history.end() }
     }
 
     /// The state is another one now, or the first one is not of the beginning: what happened up to this

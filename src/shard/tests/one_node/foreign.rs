@@ -85,6 +85,8 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         },
         R::Read { query, .. } => match query {
             Q::DescribeSession { session } | Q::PartById { session } => vec![session],
+            Q::TakenBy { session, .. } => vec![session],
+            Q::History(_) | Q::RecentHolders { .. } => vec![],
             // The first names only where a page begins. The second leaves out the sessions that it does not know.
             Q::ListSessions { .. } | Q::SessionActors { .. } => vec![],
             Q::Describe { .. } | Q::Get { .. } | Q::GetNote { .. } | Q::Pool { .. } => vec![],

@@ -4,6 +4,7 @@ use std::num::NonZeroU16;
 
 use palisade_types::access::{Rule, Verb};
 use palisade_types::findings::LockState;
+use palisade_types::history::{HistoryPosition, HistoryQuery};
 use palisade_types::write::{Change, Write};
 use palisade_types::{Epoch, PoolSize, Selector, SnapshotId, Value};
 use palisade_wire::{Group, Kind};
@@ -102,6 +103,12 @@ fn query(what: &str, session: SessionId) -> Query {
     match what {
         "Describe" => Query::Describe { key },
         "KeyActors" => Query::KeyActors { key },
+        "History" => {
+            let below = HistoryPosition::START;
+            Query::History(Box::new(HistoryQuery { key, since_ms: 0, until_ms: u64::MAX, below, rows }))
+        }
+        "RecentHolders" => Query::RecentHolders { key },
+        "TakenBy" => Query::TakenBy { key, session, epoch: Epoch(1) },
         "Get" => Query::Get { key },
         "GetNote" => Query::GetNote { key },
         "ListRuns" => Query::ListRuns { key, before: None, rows },

@@ -380,6 +380,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::Access | Query::WhoAmI => "access",
             Query::KeyActors { .. } | Query::SessionActors { .. } => "actors",
             Query::Audit { .. } => "audit",
+            Query::History(_) | Query::RecentHolders { .. } | Query::TakenBy { .. } => "history",
             Query::PlanBackup => "plan backup",
             Query::ReadSnapshot { .. } => "read snapshot",
             Query::ReadBlocks { .. } => "read blocks",

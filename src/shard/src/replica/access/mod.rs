@@ -132,6 +132,8 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         | Query::Pool { key }
         | Query::ListRuns { key, .. }
         | Query::KeyActors { key } => Need::Key(Verb::Read, key),
+        Query::RecentHolders { key } | Query::TakenBy { key, .. } => Need::Key(Verb::Read, key),
+        Query::History(query) => Need::Key(Verb::Read, &query.key),
         Query::ListLocks { .. } | Query::ListWaits { .. } => Need::Some(Verb::Read, ""),
         Query::ListValues { prefix, .. }
         | Query::ListNotes { prefix, .. }

@@ -7,7 +7,8 @@ final class Failure extends RuntimeException {
     static final Failure CANCELLED = new Failure(Kind.OTHER, "the call was cancelled");
     /** Ends a wait for many claims, each of which then has to wait on a request of its own. */
     static final Failure FALLBACK = new Failure(Kind.OTHER, "the proxy cannot wait for many claims");
-    static final Failure FORCED = lost("an operator has released the key by force");
+    static final Failure FORCED =
+            lost("an operator has released the key by force; `palisade describe KEY` says who and why");
     static final Failure NO_ANSWER = new Failure(Kind.BROKEN, "no answer in time");
     static final String PORT_ADVICE =
             "Give the address of `palisade proxy` or a node's HTTP port, 7701 under `palisade dev`";

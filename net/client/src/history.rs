@@ -1,0 +1,171 @@
+//! Who had a key, and who took it away.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use palisade_client_core::{CallRequest, Query, ReadFrom};
+use palisade_types::history::{
+    HISTORY_ROWS_MAX, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TakenBy, Tenure,
+};
+use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::{ClusterIdentity, Fence, NodeId, Reply, SessionId, shard_of};
+use tokio::task::JoinSet;
+
+use crate::client::{Client, unexpected};
+use crate::error::{CallError, name};
+use crate::reads::Answer;
+
+/// Another node is asked for its history only if it completes the handshake within this time.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
+
+/// Who had a key. Made by [`Client::history`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct History {
+    /// The present holders first, and then the others, latest end first.
+    pub tenures: Vec<Tenure>,
+    /// Whether earlier ones were left out because enough were found.
+    pub more: bool,
+    /// The stretches for which the node has no record, oldest first. If there are none, the list is complete.
+    pub gaps: Vec<HistoryGap>,
+    /// How many present holders were left out, beyond 10,000.
+    pub unlisted: u32,
+    /// The node that answered.
+    pub node: NodeId,
+    cluster: ClusterIdentity,
+}
+
+impl History {
+    /// For how long after `since_ms` there is no record. Each gap counts, however short it is.
+    fn missing_ms(&self, since_ms: u64) -> u64 {
+        let length = |gap: &HistoryGap| gap.until_ms.saturating_sub(gap.from_ms.max(since_ms)).max(1);
+        self.gaps.iter().map(length).fold(0, u64::saturating_add)
+    }
+}
+
+impl Client {
+    /// Lists at most `most` grants of a key that were held at some time `during` a period, which is in milliseconds since
+    /// 1970. The key of a pool gives all its places. It needs `read` for the key.
+    ///
+    /// Each node keeps its own record. If the first answer has gaps, the other nodes are asked, and the answer that covers
+    /// most is returned.
+    ///
+    /// ```no_run
+    /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
+    /// let history = client.history("invoices/run", 0..=u64::MAX, 10).await?.value;
+    /// for tenure in &history.tenures {
+    ///     println!("epoch {}: {:?}", tenure.epoch, tenure.owner);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Client::whoami`].
+    pub async fn history(
+        &self,
+        key: &str,
+        during: RangeInclusive<u64>,
+        most: usize,
+    ) -> Result<Answer<History>, CallError> {
+        let (since_ms, until_ms) = during.into_inner();
+        let (key, below) = (name("key", key)?, HistoryPosition::START);
+        let query = HistoryQuery { key, since_ms, until_ms, below, rows: HISTORY_ROWS_MAX };
+        let mut best = self.collect_history(query.clone(), most).await?;
+        if best.value.gaps.is_empty() {
+            return Ok(best);
+        }
+        let read: fn(Query) -> CallRequest = match best.read.consistency {
+            Consistency::Stale => |query| CallRequest::ReadStale { query },
+            _ => |query| CallRequest::Read { query, from: ReadFrom::Any },
+        };
+        let (shard, mut asked) = (shard_of(&query.key, self.shards().await?), JoinSet::new());
+        for node in self.shard(shard).each_node(shard).await {
+            let (node, query) = (Client { read, ..node.clone() }, query.clone());
+            asked.spawn(async move {
+                tokio::time::timeout(HANDSHAKE_MAX, node.shards()).await.ok()?.ok()?;
+                node.collect_history(query, most).await.ok()
+            });
+        }
+        while !best.value.gaps.is_empty()
+            && let Some(answer) = asked.join_next().await
+        {
+            if let Ok(Some(other)) = answer
+                && other.value.cluster == best.value.cluster
+                && other.value.missing_ms(since_ms) < best.value.missing_ms(since_ms)
+            {
+                best = other;
+            }
+        }
+        Ok(best)
+    }
+
+    /// Reads page after page from the node that this client uses.
+    async fn collect_history(
+        &self,
+        mut query: HistoryQuery,
+        most: usize,
+    ) -> Result<Answer<History>, CallError> {
+        let (mut tenures, mut gaps, mut unlisted) = (Vec::new(), Vec::<HistoryGap>::new(), 0);
+        loop {
+            // One more than is wanted tells whether there are more.
+            query.rows = (most - tenures.len()).saturating_add(1).min(HISTORY_ROWS_MAX as usize) as u32;
+            let (read, page) = self.history_page(Query::History(Box::new(query.clone()))).await?;
+            tenures.extend(page.tenures);
+            unlisted = page.unlisted.max(unlisted);
+            for gap in page.gaps {
+                // A gap that reaches up to the present grows from page to page.
+                gaps.retain(|known| (known.from_ms, known.why) != (gap.from_ms, gap.why));
+                gaps.push(gap);
+            }
+            let more = tenures.len() > most;
+            if let Some(next) = page.next.filter(|next| !more && *next < query.below) {
+                query.below = next;
+                continue;
+            }
+            tenures.truncate(most);
+            if more {
+                // What ended before the last of these would have been left out anyway.
+                let last_ms = tenures.last().and_then(|last| last.end).map_or(u64::MAX, |end| end.at_ms);
+                gaps.retain(|gap| gap.until_ms >= last_ms);
+            }
+            gaps.sort_unstable_by_key(|gap| gap.from_ms);
+            let value = History { tenures, more, gaps, unlisted, node: page.node, cluster: page.cluster };
+            return Ok(Answer { value, read });
+        }
+    }
+
+    /// Reads the owners of the grants among the transitions of [`Client::describe`], and the operators who ended any of
+    /// them. An owner that the node no longer knows is `None`. For the mode and place of past grants, use
+    /// [`Client::history`].
+    ///
+    /// # Errors
+    /// As [`Client::whoami`].
+    pub async fn recent_holders(&self, key: &str) -> Result<Answer<Vec<Tenure>>, CallError> {
+        let (read, page) = self.history_page(Query::RecentHolders { key: name("key", key)? }).await?;
+        Ok(Answer { value: page.tenures, read })
+    }
+
+    /// Reads which operator took a lock away or ended its session, and why. Call it after you have stopped the work, with
+    /// [`crate::Guard::fence`] and [`crate::Guard::session`]. The permission to lock the key is enough.
+    ///
+    /// Returns `None` if no operator did, or if the cluster no longer knows it.
+    ///
+    /// # Errors
+    /// As [`Client::whoami`].
+    pub async fn taken_by(&self, fence: &Fence, session: SessionId) -> Result<Option<TakenBy>, CallError> {
+        match self.query(Query::TakenBy { key: fence.key().clone(), session, epoch: fence.epoch() }).await? {
+            Reply::OperatorActs { mut rows, .. } => {
+                Ok(rows.pop().map(|row| TakenBy { by: row.by, reason: row.reason }))
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn history_page(&self, query: Query) -> Result<(ReadMark, HistoryPage), CallError> {
+        match self.query(query).await? {
+            Reply::History { read, page } => Ok((read, *page)),
+            other => Err(unexpected(&other)),
+        }
+    }
+}

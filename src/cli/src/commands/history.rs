@@ -1,0 +1,126 @@
+//! `palisade history`: who had a key, and when.
+
+use palisade_client::{GapCause, History, HistoryGap, Mode, Tenure, TransitionKind};
+use palisade_os::clock;
+use serde_json::{Value, json};
+
+use super::reads::{ask, say_how};
+use crate::args::{Global, HistoryArgs};
+use crate::connect;
+use crate::exit::Failure;
+use crate::output::time::TimeOfDay;
+use crate::output::{self, Output, names, remark, span, word};
+
+pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failure> {
+    let since_ms = args.at.as_ref().or(args.since.as_ref()).map_or(0, |when| *when.start());
+    let until_ms = args.at.as_ref().or(args.until.as_ref()).map_or(u64::MAX, |when| *when.end());
+    if since_ms > until_ms {
+        let (since, until) = (local(since_ms), local(until_ms));
+        return Err(Failure::usage(format!("--since {since} is after --until {until}")));
+    }
+    let client = connect::client(global)?;
+    let most = usize::try_from(args.limit).unwrap_or(usize::MAX);
+    let answer = ask!(args.how, client, history(&args.key, since_ms..=until_ms, most));
+    let answer = answer.map_err(|e| connect::failure(&e))?;
+    let History { tenures, more, gaps, unlisted, node, .. } = &answer.value;
+    let mut out = Output::new(global.json);
+    say_how(&mut out, answer.read, &mut None)?;
+    for tenure in tenures {
+        out.line(|| tenure_json(tenure), || tenure_text(tenure, &args.key))?;
+    }
+    if *more {
+        let text = || "there are more: raise --limit, or give an earlier --until".to_owned();
+        out.line(|| json!({ "more": true }), text)?;
+    }
+    if *unlisted > 0 {
+        out.line(
+            || json!({ "unlisted": unlisted }),
+            || format!("{unlisted} present holders are not listed"),
+        )?;
+    }
+    for gap in gaps {
+        let from = (gap.from_ms > 0).then(|| utc(gap.from_ms));
+        let object =
+            || json!({ "gap": gap.why.word(), "from": from, "until": utc(gap.until_ms), "node": node.0 });
+        out.line(object, || format!("GAP: {}", gap_text(gap, &format!("node {node}"))))?;
+    }
+    out.flush()?;
+    if tenures.is_empty() && !global.json {
+        let period = match (since_ms, until_ms) {
+            (0, u64::MAX) => String::new(),
+            (0, _) => format!(" until {}", local(until_ms)),
+            (_, u64::MAX) => format!(" since {}", local(since_ms)),
+            _ => format!(" from {} to {}", local(since_ms), local(until_ms)),
+        };
+        remark(&format!("no holder of {} is on record{period}", word(&args.key)));
+    }
+    Ok(0)
+}
+
+fn local(ms: u64) -> String {
+    TimeOfDay::of_seconds(ms / 1_000).local()
+}
+
+fn utc(ms: u64) -> String {
+    TimeOfDay::of_seconds(ms / 1_000).utc()
+}
+
+fn tenure_json(tenure: &Tenure) -> Value {
+    let (ended, cause) = tenure.end.map(|end| output::transition_words(end.how)).unzip();
+    let object = json!({
+        "key": tenure.key.as_str(),
+        "session": tenure.session.to_string(),
+        "epoch": tenure.epoch.0,
+        "mode": tenure.mode.to_string(),
+        "since": utc(tenure.from_ms),
+        "since_ms": tenure.from_ms,
+        "until": tenure.end.map(|end| utc(end.at_ms)),
+        "until_ms": tenure.end.map(|end| end.at_ms),
+        "ended": ended,
+        "cause": cause.flatten().as_ref().map(output::cause_name),
+    });
+    names::add_holder(object, Some(tenure), true)
+}
+
+/// Only the operator's reason is free text, and it ends the line.
+fn tenure_text(tenure: &Tenure, asked: &str) -> String {
+    let place = if tenure.key.as_str() == asked { String::new() } else { format!("{}: ", word(&tenure.key)) };
+    let owner = tenure.owner.as_deref().map(|owner| format!("{}, ", word(owner))).unwrap_or_default();
+    let address = tenure.actor.as_ref().and_then(|actor| actor.from.as_deref());
+    let proved =
+        names::text(tenure.actor.as_ref()) + &address.map(|it| format!(" from {it}")).unwrap_or_default();
+    let shared = if tenure.mode == Mode::Shared { ", shared" } else { "" };
+    let held = span(tenure.end.map_or_else(clock::wall_ms, |end| end.at_ms).saturating_sub(tenure.from_ms));
+    let until = tenure.end.map_or("now".to_owned(), |end| local(end.at_ms));
+    let how = match tenure.end.map(|end| end.how) {
+        None if tenure.taken_by.is_some() => "still held, but its session has ended".to_owned(),
+        None => "still held".to_owned(),
+        Some(TransitionKind::SessionEnded(cause)) => format!("session ended ({cause})"),
+        Some(TransitionKind::Forced) => "released by force".to_owned(),
+        Some(TransitionKind::Downgraded) => "turned into a shared lock".to_owned(),
+        Some(TransitionKind::Granted | TransitionKind::Released) => "released".to_owned(),
+    };
+    format!(
+        "{} to {until} ({held})  {place}{owner}session {}{proved}, epoch {}{shared}, {how}{}",
+        local(tenure.from_ms),
+        tenure.session,
+        tenure.epoch,
+        names::operator_text(tenure.taken_by.as_ref())
+    )
+}
+
+fn gap_text(gap: &HistoryGap, node: &str) -> String {
+    let (from, until) = (local(gap.from_ms), local(gap.until_ms));
+    match gap.why {
+        GapCause::Off => format!("{node} keeps no history, because `history_bytes` or `history_days` is 0"),
+        GapCause::Forgotten => {
+            format!("grants that ended before {until} are missing: the record of {node} begins then")
+        }
+        GapCause::Damaged => {
+            format!("grants that ended from {from} to {until} are missing: a file of {node} is damaged")
+        }
+        _ => format!(
+            "grants that ended from {from} to {until} are missing: {node} was down, or its disk was full or too slow"
+        ),
+    }
+}

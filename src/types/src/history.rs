@@ -1,0 +1,311 @@
+//! Who had a key: grants from their beginning to their end, and pages of them (`docs/internals/history.md`).
+
+use alloc::vec::Vec;
+use core::fmt;
+use core::str::FromStr;
+
+use crate::audit::Actor;
+use crate::cause::TransitionKind;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::ids::{Epoch, LogIndex, NodeId, SessionId, digits};
+use crate::name::{Key, Name};
+use crate::pool::place_of;
+use crate::reply::{Mode, Transition};
+use crate::watch::ClusterIdentity;
+
+/// The most tenures of a page. So many of the largest fit a frame.
+pub const HISTORY_ROWS_MAX: u32 = 250;
+/// The most present holders of a key that its history lists.
+pub const HISTORY_HOLDERS_MAX: usize = 10_000;
+
+/// One grant, from its beginning to its end. Times are milliseconds since 1970, by the leaders' clocks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tenure {
+    /// In a pool, this is the key of the place.
+    pub key: Key,
+    /// Whether the key is a place of a pool.
+    pub is_place: bool,
+    pub session: SessionId,
+    /// The owner tag of the session.
+    pub owner: Option<Name>,
+    /// The name that the session has proved, with its address.
+    pub actor: Option<Actor>,
+    pub epoch: Epoch,
+    pub mode: Mode,
+    /// When the key was granted.
+    pub from_ms: u64,
+    /// `None` while the key is held.
+    pub end: Option<TenureEnd>,
+    /// The operator who ended the grant or its session.
+    pub taken_by: Option<TakenBy>,
+}
+
+/// When and how a grant ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TenureEnd {
+    pub revision: LogIndex,
+    /// Milliseconds since 1970.
+    pub at_ms: u64,
+    /// Never [`TransitionKind::Granted`].
+    pub how: TransitionKind,
+}
+
+/// Who took a lock or a session away, and why, in that operator's own words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TakenBy {
+    pub by: Name,
+    pub reason: Name,
+}
+
+/// The first fields of an encoded [`Tenure`], by which a search selects rows without decoding them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TenureHead<'a> {
+    pub position: HistoryPosition,
+    pub from_ms: u64,
+    /// `u64::MAX` while the key is held.
+    pub until_ms: u64,
+    pub is_place: bool,
+    pub key: &'a [u8],
+}
+
+impl<'a> TenureHead<'a> {
+    /// # Errors
+    /// When the bytes do not begin with these fields.
+    #[inline]
+    pub fn decode(r: &mut Reader<'a>) -> Result<TenureHead<'a>, DecodeError> {
+        let position = HistoryPosition { revision: LogIndex(r.u64()?), epoch: Epoch(r.u64()?) };
+        let (from_ms, until_ms, is_place, len) = (r.u64()?, r.u64()?, r.bool("is_place")?, r.u16()?);
+        Ok(TenureHead { position, from_ms, until_ms, is_place, key: r.take(len.into())? })
+    }
+
+    /// Whether the tenure is of this key, or of a place of this pool.
+    #[inline]
+    pub fn is_of(&self, key: &str) -> bool {
+        let pool = || str::from_utf8(self.key).ok().and_then(place_of).map(|(pool, _)| pool);
+        self.key == key.as_bytes() || (self.is_place && pool() == Some(key))
+    }
+}
+
+/// A [`Tenure`] with borrowed names, so that recording one allocates nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct TenureRef<'a> {
+    pub key: &'a Key,
+    pub is_place: bool,
+    pub session: SessionId,
+    pub owner: Option<&'a Name>,
+    /// The [`Actor::trailer`], or no bytes.
+    pub trailer: &'a [u8],
+    pub epoch: Epoch,
+    pub mode: Mode,
+    pub from_ms: u64,
+    pub end: Option<TenureEnd>,
+    /// The operator and the reason.
+    pub taken_by: Option<(&'a Name, &'a Name)>,
+}
+
+impl TenureRef<'_> {
+    /// Appends the tenure. Its bytes are the same in the protocol and on disk.
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        w.u64(self.end.map_or(HistoryPosition::HELD, |end| end.revision).0);
+        w.u64(self.epoch.0);
+        w.u64(self.from_ms);
+        w.u64(self.end.map_or(u64::MAX, |end| end.at_ms));
+        w.bool(self.is_place);
+        w.name(self.key);
+        w.session(self.session);
+        w.bool(self.mode == Mode::Shared);
+        w.opt_name(self.owner.map(|owner| owner.as_str()));
+        w.optional(self.trailer.get(1..), |w, actor| w.0.extend_from_slice(actor));
+        if let Some(end) = self.end {
+            end.how.encode(w);
+        }
+        w.optional(self.taken_by, |w, (by, reason)| {
+            w.name(by);
+            w.name(reason);
+        });
+    }
+
+    /// The same with names of its own.
+    pub fn to_tenure(&self) -> Tenure {
+        let TenureRef { is_place, session, epoch, mode, from_ms, end, .. } = *self;
+        Tenure {
+            key: self.key.clone(),
+            is_place,
+            session,
+            owner: self.owner.cloned(),
+            actor: self.trailer.get(1..).and_then(|actor| Actor::decode(&mut Reader::new(actor)).ok()),
+            epoch,
+            mode,
+            from_ms,
+            end,
+            taken_by: self.taken_by.map(|(by, reason)| TakenBy { by: by.clone(), reason: reason.clone() }),
+        }
+    }
+}
+
+impl Tenure {
+    /// Where it stands among the tenures of its key.
+    pub fn position(&self) -> HistoryPosition {
+        HistoryPosition {
+            revision: self.end.map_or(HistoryPosition::HELD, |end| end.revision),
+            epoch: self.epoch,
+        }
+    }
+
+    /// The tenure that begins or ends with a transition.
+    pub fn of_transition<'a>(among: &'a [Tenure], transition: &Transition) -> Option<&'a Tenure> {
+        among.iter().find(|it| (it.session, it.epoch) == (transition.session, transition.epoch))
+    }
+
+    /// The operator to name with one of its transitions: with its end, or with its grant while it has no end.
+    pub fn taken_at(&self, transition: &Transition) -> Option<&TakenBy> {
+        self.taken_by.as_ref().filter(|_| self.end.is_none() || transition.kind != TransitionKind::Granted)
+    }
+
+    /// Appends the tenure.
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        let Tenure { ref key, is_place, session, epoch, mode, from_ms, end, .. } = *self;
+        let trailer = &self.actor.as_ref().map(Actor::trailer).unwrap_or_default();
+        let (owner, taken_by) = (self.owner.as_ref(), self.taken_by.as_ref().map(|it| (&it.by, &it.reason)));
+        TenureRef { key, is_place, session, owner, trailer, epoch, mode, from_ms, end, taken_by }.encode(w);
+    }
+
+    /// Reads a tenure.
+    ///
+    /// # Errors
+    /// When the bytes do not begin with one.
+    pub fn decode(r: &mut Reader<'_>) -> Result<Tenure, DecodeError> {
+        let TenureHead { position, from_ms, until_ms, is_place, key } = TenureHead::decode(r)?;
+        let HistoryPosition { revision, epoch } = position;
+        Ok(Tenure {
+            key: Key::from_bytes(key)?,
+            is_place,
+            epoch,
+            from_ms,
+            session: r.session()?,
+            mode: if r.bool("shared")? { Mode::Shared } else { Mode::Exclusive },
+            owner: r.opt_name()?,
+            actor: r.optional(Actor::decode)?,
+            end: match revision {
+                HistoryPosition::HELD => None,
+                _ => Some(TenureEnd { revision, at_ms: until_ms, how: TransitionKind::decode(r)? }),
+            },
+            taken_by: r.optional(|r| Ok(TakenBy { by: r.name()?, reason: r.name()? }))?,
+        })
+    }
+}
+
+/// The order of tenures, which is the same on all nodes. A history lists the highest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HistoryPosition {
+    /// The revision of the tenure's end, or [`HistoryPosition::HELD`].
+    pub revision: LogIndex,
+    pub epoch: Epoch,
+}
+
+impl HistoryPosition {
+    /// Stands for the end of a grant that is still held.
+    pub const HELD: LogIndex = LogIndex(u64::MAX);
+    /// Above all tenures.
+    pub const START: HistoryPosition = HistoryPosition { revision: Self::HELD, epoch: Epoch(u64::MAX) };
+
+    /// Just above the tenures that ended up to a revision.
+    pub fn above(revision: LogIndex) -> HistoryPosition {
+        HistoryPosition { revision: LogIndex(revision.0.saturating_add(1)), epoch: Epoch(0) }
+    }
+}
+
+impl fmt::Display for HistoryPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.revision.0, self.epoch.0)
+    }
+}
+
+impl FromStr for HistoryPosition {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<HistoryPosition, &'static str> {
+        let read = |(revision, epoch)| {
+            Some(HistoryPosition { revision: LogIndex(digits(revision)?), epoch: Epoch(digits(epoch)?) })
+        };
+        text.split_once('-').and_then(read).ok_or("give the `next` of the page before")
+    }
+}
+
+/// Asks for the grants of a key that were held at some time from `since_ms` to `until_ms`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryQuery {
+    pub key: Key,
+    pub since_ms: u64,
+    pub until_ms: u64,
+    /// The page has only tenures below this position.
+    pub below: HistoryPosition,
+    /// The most rows wanted.
+    pub rows: u32,
+}
+
+/// A stretch of time for which a node has no record. The grants that ended in it are missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryGap {
+    /// Milliseconds since 1970. 0 if the node has nothing earlier.
+    pub from_ms: u64,
+    pub until_ms: u64,
+    pub why: GapCause,
+}
+
+/// Why a node has no record of a stretch of time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GapCause {
+    /// The node's record begins later: older files were deleted, or the node or cluster is new.
+    Forgotten = 1,
+    /// The node caught up by a snapshot, or its disk was too slow, nearly full or failing.
+    Missed = 2,
+    /// A file cannot be read.
+    Damaged = 3,
+    /// The node keeps no record.
+    Off = 4,
+}
+
+impl GapCause {
+    /// All causes.
+    pub const ALL: [GapCause; 4] = [GapCause::Forgotten, GapCause::Missed, GapCause::Damaged, GapCause::Off];
+
+    /// Its name in JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            GapCause::Forgotten => "forgotten",
+            GapCause::Missed => "missed",
+            GapCause::Damaged => "damaged",
+            GapCause::Off => "off",
+        }
+    }
+}
+
+/// One node's answer to a [`HistoryQuery`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryPage {
+    pub cluster: ClusterIdentity,
+    pub node: NodeId,
+    /// By falling position. A page may be empty although another follows.
+    pub tenures: Vec<Tenure>,
+    /// Where the next page begins, if there is one.
+    pub next: Option<HistoryPosition>,
+    /// The gaps in which a grant that was asked for may have ended.
+    pub gaps: Vec<HistoryGap>,
+    /// How many present holders were left out, beyond [`HISTORY_HOLDERS_MAX`].
+    pub unlisted: u32,
+}
+
+impl HistoryPage {
+    /// Keeps the first so many tenures. Returns whether there were more, which `next` then leads to.
+    pub fn cut(&mut self, rows: usize) -> bool {
+        let has_more = self.tenures.len() > rows;
+        if has_more {
+            self.tenures.truncate(rows);
+            self.next = self.tenures.last().map(Tenure::position);
+        }
+        has_more
+    }
+}

@@ -13,6 +13,11 @@ const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disab
     --no-proxy-server --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --ignore-certificate-errors \
     --user-data-dir=\"$1\" --remote-debugging-pipe about:blank 3<&0 4>&1 </dev/null >/dev/null 2>&1";
 
+/// Selects the section of the live page that has this title.
+pub(crate) fn section(title: &str) -> String {
+    format!("section[aria-label='{title}']")
+}
+
 /// One tab. The browser ends when its pipe closes.
 pub(crate) struct Browser {
     child: Child,

@@ -121,6 +121,8 @@ fn a_setting_keeps_values_and_notes_off_the_administration_port() {
         let answer = read(admin(&cluster, 1));
         assert!(answer.status == status && !answer.text.contains("hidden"), "{path}: {answer:?}");
     }
+    let found = http(&admin(&cluster, 1)).post("/v1/keys/search", &json!({"consistency": "stale"}));
+    assert!(found.ok()["items"][0]["key"] == "put" && !found.text.contains("hidden"), "{found:?}");
 }
 
 #[test]

@@ -3,17 +3,13 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::browser::Browser;
+use crate::browser::{Browser, section};
 use crate::night::{followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter};
 use crate::sharing::free_ports;
 use crate::shell::has;
 use crate::support::{Process, half_the_host, palisade, until};
 
 const MARKUP: &str = r#"-<img src=x onerror="document.title='taken'">'$(touch taken)</td>&amp;#/%zz"#;
-
-fn section(title: &str) -> String {
-    format!("section[aria-label='{title}']")
-}
 
 #[test]
 fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays_text() {
@@ -45,7 +41,8 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     browser.sees("main", &["chief", "1 of 8 held"]);
     // A node that hangs keeps its connections, so only the leader knows.
     cluster.signal_node(dying, Signal::STOP);
-    browser.sees("#verdict", &["Degraded: 2 of 3", "1 job has failed", "1 lock is in quarantine"]);
+    browser.sees("h1", &[&format!("Degraded: node {dying} does not answer"), "2 of 3 voters are up"]);
+    browser.sees("#verdict", &["1 job has failed", "1 lock is in quarantine"]);
     cluster.kill_node(dying);
     assert_eq!(
         browser
@@ -145,6 +142,9 @@ fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
         assert!(!page.contains("theirs"), "{page}");
         has(&browser.sees(&section("What operators did"), &[]), "lacks the right");
         browser.sees(&section("Locks with waiters"), &["None that you may read"]);
+        browser.value("location.hash = '#/find/job'");
+        let found = browser.sees(&section("Keys"), &["ours/job"]);
+        assert!(!found.contains("theirs"), "{found}");
     }
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

@@ -10,8 +10,10 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::backup::{lines, now, restore};
+use crate::browser::{Browser, section};
 use crate::forming::until_says;
 use crate::kill::{eventually, everybody_caught_up, status};
+use crate::night::{holder, is_installed};
 use crate::proxy::kit::Proxy;
 use crate::shell::{has, line_with};
 use crate::snapshots::{SETTINGS, Told, client, nothing_is_lost, run, work};
@@ -125,6 +127,26 @@ fn old_commands_read_lasting_keys(cluster: &Cluster, commit: &str) {
     }
     cluster.prints("palisade delete mode");
     has(&watch.line(), "mode");
+}
+
+#[test]
+#[ignore = "needs the released programs: .ci/long asks for it"]
+fn in_front_of_the_third_release_the_page_searches_by_prefix_and_says_so() {
+    let Some(old) = program_of(THIRD).filter(|_| is_installed("chromium")) else { return };
+    let _half = half_the_host();
+    let mut cluster = formatted(&old, &old, "");
+    (1..=3).for_each(|node| cluster.start_node_of(node, &old));
+    let _holder = holder(&cluster, "veteran", "invoices/run");
+    cluster.ends("palisade locks --search run", 1, "");
+    let proxy = Proxy::start(&cluster, "proxy", "");
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://{}/#/find/invoices", proxy.address));
+    browser.sees("main", &["only the beginning of a key"]);
+    browser.sees(&section("Keys"), &["invoices/run", "veteran"]);
+    browser.value("document.querySelector('main a').click()");
+    browser.sees(&section("Holders"), &["veteran"]);
+    assert_eq!(browser.value("document.querySelectorAll('.problem').length"), 0);
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
 
 /// By the proxies of both builds. A node must answer as the released ones do, for as long as any is left.

@@ -5,6 +5,7 @@ mod growth;
 pub(crate) mod http;
 mod moving;
 mod node;
+mod page;
 mod reads;
 mod sessions;
 mod watch;

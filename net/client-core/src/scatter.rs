@@ -8,6 +8,7 @@ use core::cmp::{Ordering, Reverse};
 use palisade_types::findings::{FoundLock, JobResult, LockState};
 use palisade_types::limits::{PAGE_ROWS_MAX, PAGE_VALUE_BYTES_MAX};
 use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::search::{Matches, SEARCH_ROWS_MAX};
 use palisade_types::shards::{all_shards, shard_of_prefix};
 use palisade_types::{
     LockRow, LogIndex, NoteRow, PoolRow, Refusal, Reply, ResourceRow, SessionId, SessionRow, ShardId,
@@ -41,6 +42,9 @@ pub fn split(query: &Query, shards: u32) -> Option<Vec<(ShardId, Query)>> {
         | Query::ListJobResults { prefix, .. }
         | Query::FindLocks { prefix, .. } => {
             shard_of_prefix(prefix.as_deref().unwrap_or_default(), shards).map_or_else(all, one)
+        }
+        Query::Search(search) => {
+            shard_of_prefix(search.prefix.as_deref().unwrap_or_default(), shards).map_or_else(all, one)
         }
         // Also the shards before a page of sessions, so that the revisions of all pages are sums of the same shards.
         Query::ListLocks { .. } | Query::ListResources { .. } | Query::ListSessions { .. } => all(),
@@ -97,6 +101,7 @@ pub fn merge(query: &Query, mut replies: Vec<Reply>) -> Reply {
     }
     match query {
         Query::ListLocks { .. } => merged!(Locks, |it| by_key(it, |row: &LockRow| &row.key)),
+        Query::Search(search) => matches(search.rows, replies),
         Query::ListSessions { .. } => merged!(Sessions, |it| by_key(it, |row: &SessionRow| &row.session)),
         Query::ListResources { .. } => merged!(Resources, |it| by_key(it, |row: &ResourceRow| &row.resource)),
         Query::ListJobs { .. } => merged!(Runs, |it| by_key(it, |row: &SlotRun| &row.key)),
@@ -178,6 +183,30 @@ fn interleaved<R>(pages: Vec<Page<R>>, order: impl Fn(&R, &R) -> Ordering) -> Pa
         left[at].next()
     };
     Page { read, rows: core::iter::from_fn(next).take(PAGE_ROWS_MAX as usize + 1).collect(), more }
+}
+
+/// The matches up to the key that all shards have reached. The next step finds the others again.
+fn matches(rows: u32, replies: Vec<Reply>) -> Reply {
+    let (mut marks, mut all) = (Vec::new(), Matches::default());
+    for reply in replies {
+        let Reply::Matches { read, matches } = reply else { return reply };
+        let Matches { rows, next, crowded } = *matches;
+        marks.push(read);
+        all.rows.extend(rows);
+        all.crowded.extend(crowded);
+        all.next = all.next.into_iter().chain(next).min();
+    }
+    all.rows.sort_unstable_by(|a, b| a.key().cmp(b.key()));
+    all.crowded.sort_unstable();
+    let most = rows.clamp(1, SEARCH_ROWS_MAX) as usize;
+    if all.rows.len() > most {
+        all.next = all.next.into_iter().chain([all.rows[most - 1].key().clone()]).min();
+    }
+    if let Some(next) = &all.next {
+        all.rows.retain(|row| row.key() <= next);
+        all.crowded.retain(|key| key <= next);
+    }
+    Reply::Matches { read: joined(marks), matches: all.into() }
 }
 
 fn found_first(state: LockState, a: &FoundLock, b: &FoundLock) -> Ordering {

@@ -5,6 +5,7 @@ use palisade_client_core::scatter::{merge, split};
 use palisade_types::findings::{FoundLock, JobResult, LockState};
 use palisade_types::limits::PAGE_VALUE_BYTES_MAX;
 use palisade_types::reply::{Consistency, ReadMark};
+use palisade_types::search::{Match, Matches, Search};
 use palisade_types::{
     Actor, Caller, Class, Epoch, LockRow, LogIndex, Name, Note, NoteRow, PoolRow, PoolSize, Refusal, Reply,
     ResourceRow, Rng, RunState, SessionId, SessionRow, ShardId, SlotRun, Value, ValueRow, shard_of,
@@ -156,6 +157,24 @@ fn a_merged_page_has_no_more_bytes_of_values_than_that_of_a_node() {
     let merged = merge(&query(3, None, 9, 3), ["c", "a", "b"].map(half).into());
     let Reply::Notes { rows, more: true, .. } = merged else { panic!("there is more") };
     assert!(rows.iter().map(|row| row.key.as_str()).eq(["a", "b"]));
+}
+
+#[test]
+fn a_search_continues_where_the_slowest_shard_has_stopped_or_where_the_page_is_full() {
+    let step = |keys: &[&str], next: Option<&str>, crowded: &[&str], revision| {
+        let rows = keys.iter().map(|key| Match::Lock(lock(name(key)), None)).collect();
+        let matches =
+            Matches { rows, next: next.map(name), crowded: crowded.iter().copied().map(name).collect() };
+        Reply::Matches { read: ReadMark { revision: LogIndex(revision), ..READ }, matches: matches.into() }
+    };
+    let search =
+        |rows| Query::Search(Search { values: false, text: None, prefix: None, after: None, rows }.into());
+    let (whole, stopped) = (step(&["a", "d", "x"], None, &["e", "y"], 1), step(&["b"], Some("m"), &[], 1));
+    let replies = vec![whole.clone(), stopped, step(&[], Some("p"), &[], 1)];
+    assert_eq!(merge(&search(9), replies.clone()), step(&["a", "b", "d"], Some("m"), &["e"], 3));
+    assert_eq!(merge(&search(2), replies), step(&["a", "b"], Some("b"), &[], 3));
+    let replies = vec![whole, step(&["b"], None, &[], 1)];
+    assert_eq!(merge(&search(4), replies), step(&["a", "b", "d", "x"], None, &["e", "y"], 2));
 }
 
 #[test]

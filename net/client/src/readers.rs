@@ -15,6 +15,7 @@ macro_rules! with_reads {
             fn recent_holders(key: &str) -> $crate::Answer<Vec<$crate::Tenure>>;
             fn taken_by(fence: &$crate::Fence, session: $crate::SessionId) -> Option<$crate::TakenBy>;
             fn locks(after: Option<&str>, rows: u32) -> $crate::Page<$crate::LockRow>;
+            fn search_locks(text: &str, prefix: &str, after: Option<&str>, rows: u32) -> $crate::SearchStep;
             fn whoami() -> $crate::Answer<$crate::AccessReport>;
             fn limits() -> $crate::Answer<$crate::LimitsReport>;
             fn access() -> $crate::Answer<$crate::AccessReport>;

@@ -378,7 +378,7 @@ impl Client {
 }
 
 /// Checks the prefix of a listing, and the key behind which it goes on.
-fn range(prefix: &str, after: Option<&str>) -> Result<(Option<Name>, Option<Key>), CallError> {
+pub(crate) fn range(prefix: &str, after: Option<&str>) -> Result<(Option<Name>, Option<Key>), CallError> {
     let prefix = Some(prefix).filter(|text| !text.is_empty());
     let prefix = prefix.map(|text| name("prefix", text)).transpose()?;
     let after = after.map(|key| name("key", key)).transpose()?;

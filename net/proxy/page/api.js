@@ -11,8 +11,10 @@
  * @typedef {Glance & { shards?: Shard[] }} Overview
  * @typedef {{ session_id: string, owner?: string }} Owned
  * @typedef {Owned & { epoch: string, shared: boolean, held_ms: number, standing: string }} Holder
- * @typedef {{ key: string, class: string, holding: number, holder?: Holder, waiting: number, waited_ms?: number }} Lock
- * @typedef {{ slot: string, state: string, status?: number, tries: number, owner?: string, ago_ms: number }} Run
+ * @typedef {{ key: string, class: string, holding: number, holder?: Holder, waiting: number, waited_ms?: number,
+ *   matched?: { session_id: string, owner: string, waits: boolean } }} Lock
+ * @typedef {{ resource: string, count: number, keys: string[] }} Resource
+ * @typedef {{ slot: string, state: string, status?: number, tries: number, epoch: string, owner?: string, ago_ms: number }} Run
  * @typedef {{ key: string, newest: Run, success?: Run, waiting: number }} Job
  * @typedef {{ key: string, size: number, held: number, waiting: number }} Pool
  * @typedef {{ action: string, what: string, key?: string, session_id?: string, nodes: number[], by: string,
@@ -25,8 +27,12 @@
  *   waiters: (Owned & { shared: boolean, waited_ms: number })[], transitions: Transition[],
  * }} Description
  * @typedef {{
- *   details?: { ttl_ms: number, incarnation?: string }, owner?: string, cause?: string, quarantined: boolean,
+ *   session_id: string, lives: boolean, cause?: string, quarantined: boolean,
  *   claims: { key: string, epoch?: string, for_ms: number }[], keys: string[],
+ * }} Part
+ * @typedef {Omit<Part, "session_id" | "lives"> & {
+ *   details?: { ttl_ms: number, incarnation?: string }, owner?: string,
+ *   other_parts?: { items: Part[], unknown: { shard: number, why: string }[] },
  * }} Session
  */
 
@@ -36,16 +42,29 @@
  */
 
 /**
+ * @template T
+ * @typedef {{ items: T[], next?: string, crowded: string[] }} Step
+ */
+
+/**
  * @typedef {{
  *   "cluster/overview": Overview, "locks/find": Page<Lock>, "locks/describe": Description, "jobs/results": Page<Job>,
  *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
- *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>,
+ *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>, "keys/search": Step<Item>,
+ *   "locks/search": Step<Lock>, "locks/list": Page<Lock>, "resources/list": Page<Resource>,
  * }} Answers
  */
 
 const PATIENCE_MS = 4000;
+const REMEMBERED_MAX = 50;
 
-/** Why there is no answer. Its `code` is that of the API, or `silent`. */
+/**
+ * The answers to reads that are not repeated in every renewal.
+ * @type {Map<string, { answer: any, at: number }>}
+ */
+const remembered = new Map();
+
+/** Why there is no answer. Its `code` is that of the API, `silent`, or `no_route`. */
 export class Problem extends Error {
   /**
    * @param {string} code
@@ -55,6 +74,11 @@ export class Problem extends Error {
     super(detail);
     this.code = code;
   }
+}
+
+/** @param {Problem} problem Whether it comes from a node or proxy of an older release. */
+export function isUnsupported({ code }) {
+  return code === "not_yet" || code === "no_route";
 }
 
 /**
@@ -77,6 +101,7 @@ export function within(cluster) {
 /** @param {string} token It stays in this tab, until that is closed. */
 export function useToken(token) {
   sessionStorage.setItem("token", token);
+  remembered.clear();
 }
 
 /**
@@ -95,9 +120,28 @@ export async function read(path, fields = {}) {
       body: JSON.stringify(path === "cluster/overview" ? fields : { ...fields, consistency: "stale" }),
       signal: AbortSignal.timeout(PATIENCE_MS),
     });
+    if (response.status === 404) return new Problem("no_route", `${location.host} runs a release without this read.`);
     const body = await response.json();
     return response.ok ? body : new Problem(body.code, body.detail);
   } catch {
     return new Problem("silent", `${location.host} does not answer.`);
   }
+}
+
+/**
+ * A read that costs the cluster more than others. Its answer is used again for so long.
+ * @template {keyof Answers} P
+ * @param {number} everyMs
+ * @param {P} path
+ * @param {object} fields
+ * @returns {Promise<Answers[P] | Problem>}
+ */
+export async function seldom(everyMs, path, fields) {
+  const id = JSON.stringify([path, fields]);
+  const known = remembered.get(id);
+  if (known && performance.now() - known.at < everyMs) return known.answer;
+  const answer = await read(path, fields);
+  if (remembered.size >= REMEMBERED_MAX) remembered.clear();
+  remembered.set(id, { answer, at: performance.now() });
+  return answer;
 }

@@ -65,7 +65,8 @@ export function charts(now) {
   const all = [
     ["Commands a second", rate === undefined ? "–" : count(Math.round(rate)), (it) => it.rate],
     ["Mean time of one", latency === undefined ? "–" : `${latency.toFixed(1)} ms`, (it) => it.latency],
-    ["Sessions", count(now.sessions), (it) => it.sessions],
+    // A session counts once in each shard that it uses.
+    [now.shards ? "Session parts" : "Sessions", count(now.sessions), (it) => it.sessions],
     ["Held", count(now.held), (it) => it.held],
     [`Waiting${longest}`, count(now.waiters), (it) => it.waiters],
   ];

@@ -6,6 +6,8 @@ import { badge, count, section, table } from "./parts.js";
 
 /** @import { Member, Overview, Shard } from "./api.js" */
 
+const SHARDS_NAMED = 4;
+
 /** @param {string} text */
 function sentence(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
@@ -30,6 +32,18 @@ function unknown(cluster) {
   return cluster.shards?.filter(({ overview }) => !overview) ?? [];
 }
 
+/**
+ * Names the nodes that are the cause. The summary counts voters or shards, which then follow as an aside.
+ * @param {Overview} cluster
+ */
+function headline({ verdict, summary, members }) {
+  const causes = members.flatMap(({ trouble, votes }) => (votes && trouble !== undefined ? [trouble] : []));
+  if (verdict === "healthy" || causes.length === 0) return tag("h1", sentence(summary));
+  const extent = summary.replace(/^\w+: (?=\d)/, "").replace(/^(\w+): /, "$1 in ");
+  const lines = causes.map((cause) => cause.replace(/^(shards? [\d, ]+): (.*)/, "$2 in $1"));
+  return tag("h1", sentence(`${verdict}: ${lines.join(", ")}`), " ", tag("small", sentence(extent)));
+}
+
 /** @param {Overview | Problem} cluster */
 export function verdict(cluster) {
   if (cluster instanceof Problem) {
@@ -39,7 +53,7 @@ export function verdict(cluster) {
   }
   return tag(
     `div.verdict.${cluster.verdict}`,
-    tag("h1", sentence(cluster.summary)),
+    headline(cluster),
     counted(cluster.failed_jobs, "job has failed", "jobs have failed"),
     counted(cluster.quarantined, "lock is in quarantine", "locks are in quarantine"),
     cluster.trouble !== undefined && tag("p", `Nothing can be locked${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
@@ -78,7 +92,9 @@ function shardsWith(cluster, node, isSuch) {
 function stateOf(cluster, { node, trouble, leads, votes }) {
   if (trouble !== undefined) return shardsWith(cluster, node, (it) => it.trouble === undefined).length > 0 ? badge("warn", "partly down") : badge("bad", "down");
   if (!leads) return badge("plain", votes ? "follower" : "learner");
-  return badge("good", cluster.shards ? `leads ${shardsWith(cluster, node, (it) => it.leads).length}` : "leader");
+  if (!cluster.shards) return badge("good", "leader");
+  const led = shardsWith(cluster, node, (it) => it.leads);
+  return badge("good", led.length > SHARDS_NAMED ? `leads ${led.length} of the shards` : `leads ${named(led)}`);
 }
 
 /** @param {Overview} cluster */
@@ -97,10 +113,10 @@ export function shards(all) {
   return section(
     "Shards",
     table(all, {
-      Shard: ({ shard }) => shard,
+      Shard: ({ shard }) => `Shard ${shard}`,
       State: ({ overview, unknown = "" }) =>
         overview ? tag(`span.badge.${overview.verdict}`, overview.summary) : tag("span.problem", `Not known: ${unknown.replace(/^shard \d+: /, "")}`),
-      Leader: (shard) => nodes(shard, (it) => it.leads),
+      Leader: (shard) => nodes(shard, (it) => it.leads)?.replace(/^\d/, "node $&"),
       Nodes: (shard) => nodes(shard, () => true),
       Sessions: ({ overview }) => overview && count(overview.sessions),
       Held: ({ overview }) => overview && count(overview.held),

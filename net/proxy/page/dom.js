@@ -31,6 +31,15 @@ export function tag(name, ...children) {
 }
 
 /**
+ * @param {string} classes With dots between them.
+ * @param {Element} made
+ */
+export function withClass(classes, made) {
+  made.classList.add(...classes.split("."));
+  return made;
+}
+
+/**
  * Gives a node these children. It keeps the nodes that it has, so that focus and selection outlast each renewal.
  * @param {Node} parent
  * @param {Node[]} wanted

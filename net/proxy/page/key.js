@@ -2,12 +2,18 @@
 
 import { Problem, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
+import { ROWS } from "./lists.js";
+import { hasRows, listing, paged, sliced } from "./pages.js";
 import * as parts from "./parts.js";
+import { placesOf } from "./pool.js";
 
-/** @import { Description, Item, Overview, Pool, Run, Transition } from "./api.js" */
+/** @import { Answers, Description, Item, Job, Overview, Pool, Run, Transition } from "./api.js" */
 /** @typedef {{ session_id: string, epoch: string, began?: number, end?: Transition }} Tenure */
 
-const { badge, count, listing, section, since, span, table, who } = parts;
+const { badge, count, section, since, span, who } = parts;
+
+/** The most beginnings and ends of grants that a key's record keeps. */
+const TRANSITIONS_KEPT = 8;
 
 /**
  * The owner tags of sessions, which never change.
@@ -63,7 +69,8 @@ function timeline({ transitions, holders }) {
     const rect = element(end ? "rect.past" : "rect", { x: `${x}%`, width: `${width}%`, height: "100%" });
     return element("svg.meter.long", { "aria-hidden": "true" }, rect);
   };
-  return listing("Time line", { items: tenures(transitions), more: false }, "It has had no holder.", {
+  const note = transitions.length >= TRANSITIONS_KEPT && "These are only the last holders.";
+  return listing("Time line", { items: tenures(transitions), number: 0, note }, "It has had no holder.", {
     Holder: ({ session_id }) => who({ session_id, owner: owners.get(session_id) }),
     Epoch: (tenure) => tenure.epoch,
     Granted: ({ began }) => (began === undefined ? "earlier" : parts.when(began)),
@@ -102,27 +109,35 @@ function interventions(cluster, name, { holders, epoch }, run) {
   ];
 }
 
+/**
+ * The page of a list of which a description has only the beginning.
+ * @template T
+ * @param {string} title
+ * @param {T[]} first
+ * @param {number} all
+ */
+function described(title, first, all) {
+  const note = all > first.length && `These are the first ${count(first.length)} of ${count(all)}. Search for an owner to find another.`;
+  return sliced(title, ROWS, first, note);
+}
+
 /** @param {Description} key */
 function holdersOf({ holders, holding }) {
-  return listing("Holders", { items: holders, more: holding > holders.length }, "Nobody holds it.", {
+  return listing("Holders", described("Holders", holders, holding), "Nobody holds it.", {
     Holder: (holder) => parts.holderOf(holder, 1),
     Epoch: ({ epoch, shared }) => (shared ? `${epoch}, shared` : epoch),
     "Held for": (holder) => since(holder.held_ms),
   });
 }
 
-/**
- * @param {Overview} cluster
- * @param {string} name
- */
-async function placesOf(cluster, name) {
-  const page = await read("locks/find", { prefix: `${name}#`, limit: 1000, ...within(cluster) });
-  const held = page instanceof Problem ? page : { ...page, items: page.items.filter((place) => place.holder) };
-  return listing("Places", held, "All are free.", {
-    Place: (place) => parts.keyLink(place.key),
-    Holder: (place) => parts.holderOf(place.holder, 1),
-    "Held for": ({ holder }) => holder && since(holder.held_ms),
+/** @param {Description} key */
+function queueOf({ waiters, waiting }) {
+  const queue = listing("Queue", described("Queue", waiters, waiting), "Nobody waits.", {
+    Waiter: who,
+    "Waits for": (waiter) => since(waiter.waited_ms),
   });
+  if (waiting > 0) queue.firstElementChild?.append(` of ${count(waiting)}`);
+  return queue;
 }
 
 /** @param {Item} item */
@@ -131,27 +146,41 @@ function itemView(item) {
   return section(item.lasting ? "Lasting key" : "Ephemeral key", parts.facts(facts));
 }
 
-/** @param {Run[]} runs */
-function runsOf(runs) {
-  return section(
-    "Slots",
-    table(runs, {
-      Slot: (run) => tag("span.name", run.slot),
-      Result: parts.result,
-      Host: (run) => tag("span.name", run.owner),
-      Time: (run) => (run.state === "running" ? since : parts.when)(run.ago_ms),
-    }),
-  );
+/**
+ * @param {string} name
+ * @returns {Promise<Element | false>}
+ */
+async function slotsOf(name) {
+  const slots = await paged("Slots", ROWS, (range) => read("jobs/runs", { key: name, ...range }), (run) => run.epoch);
+  return hasRows(slots) && listing("Slots", slots, "", {
+    Slot: (run) => tag("span.name", run.slot),
+    Result: parts.result,
+    Host: (run) => tag("span.name", run.owner),
+    Time: (run) => (run.state === "running" ? since : parts.when)(run.ago_ms),
+  });
+}
+
+/**
+ * The job or the pool that has this key. It is the first of those with that prefix.
+ * @template {"jobs/results" | "pools/list"} P
+ * @param {Overview} cluster
+ * @param {P} path
+ * @param {string} key
+ * @returns {Promise<Answers[P]["items"][number] | undefined>}
+ */
+async function exactly(cluster, path, key) {
+  const page = await read(path, { prefix: key, limit: 1, ...within(cluster) });
+  return page instanceof Problem || page.items[0]?.key !== key ? undefined : page.items[0];
 }
 
 /**
  * @param {Description} key
- * @param {Run[]} runs
+ * @param {Job | undefined} job
  * @param {Pool | undefined} pool
  */
-function kindOf(key, runs, pool) {
+function kindOf(key, job, pool) {
   if (pool) return `pool of ${count(pool.size)}`;
-  if (runs.length > 0) return "job";
+  if (job) return "job";
   return key.class === "election" ? "election" : `${key.class} lock`;
 }
 
@@ -170,32 +199,26 @@ export async function keyView(cluster, name) {
   const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no record of this key.");
   if (key.class === undefined) return [title, stored ?? absent];
 
-  const slots = await read("jobs/runs", { key: name, limit: 10 });
-  const pools = await read("pools/list", { prefix: name, limit: 1, ...within(cluster) });
+  const job = await exactly(cluster, "jobs/results", name);
+  const pool = await exactly(cluster, "pools/list", name);
   const noted = await read("notes/get", { key: name });
   await learnOwners(key);
-  const runs = slots instanceof Problem ? [] : slots.items;
-  const pool = pools instanceof Problem ? undefined : pools.items.find((it) => it.key === name);
   const note = noted instanceof Problem ? undefined : noted.note;
   const resize = pool && parts.command(cluster, "Give it a place more:", `pool resize ${parts.keyWords(name)} ${pool.size + 1}`);
-  const views = [
+  return [
     title,
     parts.facts({
-      Kind: kindOf(key, runs, pool),
+      Kind: kindOf(key, job, pool),
       Protects: key.resource && tag("span.name", key.resource),
       "Last epoch": key.epoch,
       "Its leader says": (key.value ?? key.value_hex) !== undefined && parts.valueOf(key),
       Note: note && parts.valueOf(note),
     }),
     pool ? await placesOf(cluster, name) : holdersOf(key),
-    listing(key.waiting > 0 ? `Queue of ${count(key.waiting)}` : "Queue", { items: key.waiters, more: false }, "Nobody waits.", {
-      Waiter: who,
-      "Waits for": (waiter) => since(waiter.waited_ms),
-    }),
-    runs.length > 0 && runsOf(runs),
+    queueOf(key),
+    job && (await slotsOf(name)),
     !pool && timeline(key),
     stored,
-    section("To intervene", resize ?? interventions(cluster, name, key, runs[0])),
+    section("To intervene", resize ?? interventions(cluster, name, key, job?.newest)),
   ];
-  return views.filter((view) => view instanceof Element);
 }

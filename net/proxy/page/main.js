@@ -3,15 +3,16 @@
 import { Problem, read, useToken } from "./api.js";
 import { record } from "./charts.js";
 import { verdict } from "./cluster.js";
-import { patch } from "./dom.js";
-import { found, home } from "./home.js";
+import { element, patch } from "./dom.js";
+import { home } from "./home.js";
 import { keyView } from "./key.js";
+import { rewind, turn } from "./pages.js";
 import { address } from "./parts.js";
+import { keepRenewing, renewSoon } from "./renewal.js";
+import { found, searchAgain } from "./search.js";
 import { sessionView } from "./session.js";
 
 /** @import { Overview } from "./api.js" */
-
-const RENEW_MS = 1000;
 
 /** @param {string} id */
 function byId(id) {
@@ -27,15 +28,26 @@ function decoded(text) {
   }
 }
 
+/** @param {string} hash */
+function parsed(hash) {
+  const [, view, name = ""] = /^#\/(key|session|find)\/(.*)$/.exec(hash) ?? [];
+  return { view, name: decoded(name) };
+}
+
 /**
  * @param {Overview} cluster
  * @param {string} hash
  */
 function viewOf(cluster, hash) {
-  const [, view, name = ""] = /^#\/(key|session|find)\/(.*)$/.exec(hash) ?? [];
-  if (view === "key") return keyView(cluster, decoded(name));
-  if (view === "session") return sessionView(cluster, decoded(name));
-  return view === "find" ? found(cluster, decoded(name)) : home(cluster);
+  const { view, name } = parsed(hash);
+  if (view === "key") return keyView(cluster, name);
+  if (view === "session") return sessionView(cluster, name);
+  return view === "find" ? found(cluster, name) : home(cluster);
+}
+
+function showSearchText() {
+  const { view, name } = parsed(location.hash);
+  if (view === "find") byId("text").value = name;
 }
 
 async function renew() {
@@ -50,27 +62,8 @@ async function renew() {
   byId("view").classList.toggle("old", !cluster);
   if (cluster) {
     const views = await viewOf(cluster, hash);
-    if (hash === location.hash) patch(byId("view"), views);
-  }
-}
-
-let wake = () => {};
-let isAsked = false;
-
-function renewSoon() {
-  isAsked = true;
-  wake();
-}
-
-async function run() {
-  for (;;) {
-    isAsked = false;
-    if (!document.hidden) await renew().catch(reportError);
-    if (isAsked) continue;
-    await new Promise((resolve) => {
-      wake = () => resolve(undefined);
-      setTimeout(wake, RENEW_MS);
-    });
+    // A section that is absent keeps its position, so that the others keep their focus and selection when it appears.
+    if (hash === location.hash) patch(byId("view"), views.map((view) => (view instanceof Element ? view : element("div", { hidden: "" }))));
   }
 }
 
@@ -83,30 +76,44 @@ async function copy(button) {
 }
 
 addEventListener("hashchange", () => {
-  if (document.activeElement !== byId("prefix")) byId("view").focus({ preventScroll: true });
+  if (document.activeElement !== byId("text")) byId("view").focus({ preventScroll: true });
   scrollTo(0, 0);
+  showSearchText();
   renewSoon();
 });
 addEventListener("visibilitychange", renewSoon);
 addEventListener("click", ({ target }) => {
-  if (target instanceof HTMLElement && "copy" in target.dataset) void copy(target);
+  if (!(target instanceof HTMLButtonElement)) return;
+  if ("copy" in target.dataset) return void copy(target);
+  if ("again" in target.dataset) searchAgain();
+  if ("list" in target.dataset) {
+    turn(target.dataset);
+    const list = target.closest("section");
+    if (list && list.getBoundingClientRect().top < 0) list.scrollIntoView();
+  }
+  renewSoon();
 });
 addEventListener("keydown", (event) => {
   if (event.key === "/" && !(event.target instanceof HTMLInputElement)) {
     event.preventDefault();
-    byId("prefix").select();
-    byId("prefix").focus();
+    byId("text").select();
+    byId("text").focus();
   }
 });
 byId("search").addEventListener("submit", (event) => {
   event.preventDefault();
-  location.hash = address("find", byId("prefix").value.trim());
+  location.hash = address("find", byId("text").value.trim());
+  rewind(location.hash);
+  searchAgain();
+  renewSoon();
 });
 byId("login").addEventListener("submit", (event) => {
   event.preventDefault();
   useToken(byId("token").value.trim());
   byId("token").value = "";
+  searchAgain();
   renewSoon();
 });
 byId("zone").textContent = `Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`;
-void run();
+showSearchText();
+void keepRenewing(renew);

@@ -1,9 +1,8 @@
 // What the views are made of: times, links, tables, and commands to copy.
 
-import { Problem } from "./api.js";
 import { element, tag } from "./dom.js";
 
-/** @import { Holder, Item, Overview, Owned, Page, Run, Value } from "./api.js" */
+/** @import { Holder, Item, Overview, Owned, Problem, Run, Value } from "./api.js" */
 /** @import { Child } from "./dom.js" */
 
 /** @type {Record<string, string>} */
@@ -22,6 +21,17 @@ export function causeText(cause) {
 /** @param {number} number */
 export function count(number) {
   return number.toLocaleString("en");
+}
+
+const NATURAL = new Intl.Collator("en", { numeric: true });
+
+/**
+ * Orders keys as a person would: `gpus#2` comes before `gpus#10`.
+ * @param {{ key: string }} a
+ * @param {{ key: string }} b
+ */
+export function byKey(a, b) {
+  return NATURAL.compare(a.key, b.key);
 }
 
 /** @param {number} ms */
@@ -49,7 +59,7 @@ export function clock(agoMs) {
  * @param {Child} aside
  */
 export function stacked(main, aside) {
-  return tag("div", tag("div", main), tag("div.aside", aside));
+  return tag("div.stacked", tag("div", main), tag("div.aside", aside));
 }
 
 /** @param {number} agoMs */
@@ -176,20 +186,6 @@ export function section(title, ...children) {
 /** @param {Problem} problem A missing right is never shown as an empty list. */
 export function trouble(problem) {
   return tag("p.problem", problem.code === "not_allowed" ? problem.message : `Not known now: ${problem.message}`);
-}
-
-/**
- * A section with a table, or with the reason why it has none.
- * @template T
- * @param {string} title
- * @param {Page<T> | Problem} page
- * @param {string} ifEmpty
- * @param {Columns<T>} columns
- */
-export function listing(title, page, ifEmpty, columns) {
-  if (page instanceof Problem) return section(title, trouble(page));
-  const more = page.more && tag("p.aside", "There are more than these. Find them by the beginning of their keys.");
-  return section(title, page.items.length > 0 ? table(page.items, columns) : !more && tag("p.aside", ifEmpty), more);
 }
 
 /** @param {Record<string, Child>} all Those without a value are left out. */

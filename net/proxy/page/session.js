@@ -1,16 +1,39 @@
-// One session: what it holds and awaits.
+// One session: what it holds and awaits, in all shards.
 
 import { Problem, read } from "./api.js";
-import { tag } from "./dom.js";
-import { badge, causeText, command, facts, keyLink, listing, quoted, section, since, span, trouble } from "./parts.js";
+import { element, tag } from "./dom.js";
+import { listing, sliced } from "./pages.js";
+import { address, badge, byKey, causeText, command, facts, keyLink, quoted, section, since, span, trouble } from "./parts.js";
 
-/** @import { Overview, Session } from "./api.js" */
+/** @import { Overview, Part, Session } from "./api.js" */
 
-/** @param {Session} session */
-function stateOf({ details, cause, quarantined }) {
+const ROWS = 25;
+
+/** @param {Part} part */
+function stateOf({ lives, cause, quarantined }) {
   if (quarantined) return badge("bad", "ended, and its keys are in quarantine");
-  if (details) return badge("good", "lives");
+  if (lives) return badge("good", "lives");
   return badge("plain", cause ? `ended: ${causeText(cause).replace("its session", "it")}` : "not known, or long ended");
+}
+
+/** @param {Part} part */
+function shardOf({ session_id }) {
+  return session_id.split("-")[0];
+}
+
+/**
+ * Says which shards could not be asked, and why.
+ * @param {Session} session
+ */
+function omission({ other_parts, owner }) {
+  const unknown = other_parts?.unknown ?? [];
+  if (unknown.length === 0) return false;
+  return tag(
+    "p.problem",
+    `What it has in ${unknown.length === 1 ? "shard" : "shards"} ${unknown.map(({ shard }) => shard).join(", ")} is not shown: `,
+    `${[...new Set(unknown.map(({ why }) => why))].join("; ")}. `,
+    owner !== undefined && element("a", { href: address("find", owner) }, "Search for its owner"),
+  );
 }
 
 /**
@@ -19,37 +42,51 @@ function stateOf({ details, cause, quarantined }) {
  */
 export async function sessionView(cluster, id) {
   const title = tag("h2.subject", "Session ", tag("span.name", id));
-  const session = await read("sessions/describe", { session_id: id });
+  const session = await read("sessions/describe", { session_id: id, parts: cluster.shards && true });
   if (session instanceof Problem) return [title, trouble(session)];
-  const { details, owner, claims, keys, quarantined } = session;
+  const { details, owner, quarantined } = session;
+  const named = { ...session, session_id: id, lives: details !== undefined && !quarantined };
+  const parts = [named, ...(session.other_parts?.items ?? [])];
+  const partOf = (/** @type {Part} */ part) =>
+    tag("div", element("a.name", { href: address("session", part.session_id) }, part.session_id), " ", stateOf(part));
   const about = facts({
     Owner: owner && tag("span.name", owner),
-    State: stateOf(session),
-    Shard: cluster.shards && `${id.split("-")[0]}. Its holder may have parts of the session in others, which end with it`,
+    State: stateOf(named),
+    Shard: cluster.shards && shardOf(named),
     TTL: details && !quarantined && span(details.ttl_ms),
     Incarnation: details?.incarnation && tag("span.name", details.incarnation),
+    "Parts in other shards": parts.length > 1 && tag("div", parts.slice(1).map(partOf)),
   });
-  if (!details) return [title, about];
-  const some = (/** @type {boolean} */ held) => ({ items: claims.filter((it) => (it.epoch !== undefined) === held), more: false });
+  const omitted = omission(session);
+  if (!parts.some((part) => part.lives || part.quarantined)) return [title, about, omitted];
+
+  const claims = parts.flatMap((part) => part.claims.map((claim) => ({ ...claim, shard: shardOf(part) }))).sort(byKey);
+  const keys = parts.flatMap((part) => part.keys.map((key) => ({ key, shard: shardOf(part) }))).sort(byKey);
+  const nothing = omitted ? "None in the shards that could be asked." : "Nothing.";
+  /** @type {import("./parts.js").Columns<{ shard?: string }>} */
+  const where = cluster.shards ? { Shard: (row) => row.shard } : {};
   const dead = `report-dead --session ${quoted(id)} --evidence 'how you know'`;
   const evict = `evict ${quoted(id)} --reason 'why'`;
   return [
     title,
     about,
-    listing("Holds", some(true), "Nothing.", {
+    omitted,
+    listing("Awaits", sliced("Awaits", ROWS, claims.filter((it) => it.epoch === undefined)), nothing, {
+      Key: (claim) => keyLink(claim.key),
+      "Waits for": (claim) => since(claim.for_ms),
+      ...where,
+    }),
+    listing("Holds", sliced("Holds", ROWS, claims.filter((it) => it.epoch !== undefined)), nothing, {
       Key: (claim) => keyLink(claim.key),
       Epoch: (claim) => claim.epoch,
       "Held for": (claim) => since(claim.for_ms),
+      ...where,
     }),
-    listing("Awaits", some(false), "Nothing.", {
-      Key: (claim) => keyLink(claim.key),
-      "Waits for": (claim) => since(claim.for_ms),
-    }),
-    listing("Has put", { items: keys, more: false }, "Nothing.", { "Ephemeral key": keyLink }),
+    listing("Has put", sliced("Has put", ROWS, keys), nothing, { "Ephemeral key": ({ key }) => keyLink(key), ...where }),
     section(
       "To intervene",
       command(cluster, "If you know that its process is dead, pass on all that it holds:", dead),
-      !quarantined && command(cluster, "If it may be alive, end it. Only fences then stop its writes:", evict),
+      parts.some((part) => part.lives) && command(cluster, "If it may be alive, end it. Only fences then stop its writes:", evict),
     ),
   ];
 }

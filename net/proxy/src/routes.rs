@@ -9,7 +9,9 @@ mod guarded;
 mod health;
 mod history;
 mod overview;
+mod parts;
 mod reads;
+mod search;
 mod sessions;
 mod slots;
 mod tickets;
@@ -49,6 +51,7 @@ fn table() -> Vec<Operation> {
         guarded::operations(),
         reads::operations(),
         history::operations(),
+        search::operations(),
         overview::operations(),
         cluster::operations(),
         findings::operations(),

@@ -8,7 +8,7 @@ use crate::once::{put_run, run};
 use crate::parts::{put_text, text};
 use crate::rows::{list, lock_row, put_lock_row, put_session_row, session_row};
 
-fn put_list<T>(w: &mut Writer<'_>, items: &[T], put: impl Fn(&mut Writer<'_>, &T)) {
+pub(crate) fn put_list<T>(w: &mut Writer<'_>, items: &[T], put: impl Fn(&mut Writer<'_>, &T)) {
     w.u32(items.len() as u32);
     items.iter().for_each(|item| put(w, item));
 }

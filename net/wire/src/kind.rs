@@ -183,6 +183,8 @@ kinds! {
     SetLimits = 0x01d0, Request, since 7;
     /// [`crate::Query::Limits`].
     Limits = 0x01d1, Request, since 7;
+    /// [`crate::Query::Search`].
+    Search = 0x01d8, Request, since 8;
     /// [`crate::Request::StandBy`].
     StandBy = 0x01e0, Request, since 7;
     /// [`crate::Request::Unreached`].
@@ -304,6 +306,8 @@ kinds! {
     WaitExplained = 0x02c9, Reply, since 8;
     /// `Reply::Limits`.
     LimitsAre = 0x02d0, Reply, since 7;
+    /// `Reply::Matches`.
+    Matches = 0x02d8, Reply, since 8;
     /// `Reply::Leader`.
     LeaderIs = 0x02e0, Reply, since 7;
     /// `Reply::Pools`.

@@ -24,6 +24,7 @@ mod reply;
 mod request;
 mod route;
 mod rows;
+mod search;
 mod signed;
 mod waits;
 

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use palisade_types::findings::LockState;
 use palisade_types::history::HistoryQuery;
+use palisade_types::search::Search;
 use palisade_types::{
     DecodeError, Epoch, Key, LogIndex, Name, Reader, SessionId, SessionToken, SnapshotId, Writer,
 };
@@ -15,6 +16,7 @@ use crate::Kind;
 use crate::findings::lock_state;
 use crate::history::{history_query, put_history_query};
 use crate::parts::{put_sessions, sessions};
+use crate::search::{put_search, search};
 
 /// A read of the applied state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,8 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// One step of a search by a part of a key or of an owner tag.
+    Search(Box<Search>),
     /// A page of sessions.
     ListSessions {
         /// The last session of the page before.
@@ -225,6 +229,7 @@ impl Query {
             | Query::Audit { rows, .. }
             | Query::ListResources { rows, .. } => Some(*rows),
             Query::History(query) => Some(query.rows),
+            Query::Search(search) => Some(search.rows),
             Query::SessionActors { sessions } => Some(sessions.len() as u32),
         }
     }
@@ -234,6 +239,7 @@ impl Query {
         match self {
             Query::Describe { .. } => Kind::Describe,
             Query::ListLocks { .. } => Kind::ListLocks,
+            Query::Search(_) => Kind::Search,
             Query::ListSessions { .. } => Kind::ListSessions,
             Query::ListOperatorActs { .. } => Kind::ListOperatorActs,
             Query::Get { .. } => Kind::Get,
@@ -277,6 +283,7 @@ impl Query {
                 w.opt_name(after.as_deref());
                 w.u32(*rows);
             }
+            Query::Search(search) => put_search(w, search),
             Query::ListSessions { after, rows } => {
                 // Revisions start at 1, so the smallest id of all stands for "from the beginning".
                 w.session(after.unwrap_or_default());
@@ -361,6 +368,7 @@ impl Query {
         Ok(Some(match kind {
             Kind::Describe => Query::Describe { key: r.name()? },
             Kind::ListLocks => Query::ListLocks { after: r.opt_name()?, rows: r.u32()? },
+            Kind::Search => Query::Search(Box::new(search(r)?)),
             Kind::ListSessions => {
                 let after = r.session()?;
                 let after = (after != SessionId::default()).then_some(after);

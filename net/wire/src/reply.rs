@@ -32,6 +32,7 @@ use crate::rows::{
     put_operator_row, put_page, put_resource_row, put_session_row, put_since_2, put_status, put_value_row,
     resource_row, session_row, status, value_row,
 };
+use crate::search::{matches, put_matches};
 use crate::signed::{put_signature, signature};
 use crate::waits::{put_waits, waits};
 use crate::{Group, Kind, MessageError, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED};
@@ -48,6 +49,7 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Finished { .. } => Kind::Finished,
         Reply::Described { .. } => Kind::Described,
         Reply::Locks { .. } => Kind::Locks,
+        Reply::Matches { .. } => Kind::Matches,
         Reply::Sessions { .. } => Kind::Sessions,
         Reply::Status(_) => Kind::StatusIs,
         Reply::OperatorDone { .. } => Kind::OperatorDone,
@@ -244,6 +246,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::SnapshotChunk { read, chunk } => after_read(w, *read).bytes(chunk),
         Reply::Blocks { read, blocks } => put_blocks(after_read(w, *read), blocks),
         Reply::Locks { read, rows, more } => put_rows(w, *read, rows, *more, put_lock_row),
+        Reply::Matches { read, matches } => put_matches(after_read(w, *read), matches),
         Reply::Sessions { read, rows, more } => put_rows(w, *read, rows, *more, put_session_row),
         Reply::OperatorActs { read, rows, more } => put_rows(w, *read, rows, *more, put_operator_row),
         Reply::Values { read, rows, more } => put_rows(w, *read, rows, *more, put_value_row),
@@ -387,6 +390,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         Kind::OperatorDone => Reply::OperatorDone { action: LogIndex(r.u64()?) },
         Kind::PutDone | Kind::Deleted | Kind::Written | Kind::GuardFailed => decode_change(kind, &mut r)?,
         Kind::Value => Reply::Value { read: read(&mut r)?, row: r.optional(value_row)?.map(Box::new) },
+        Kind::Matches => Reply::Matches { read: read(&mut r)?, matches: Box::new(matches(&mut r)?) },
         Kind::HealthIs => Reply::Health(Box::new(health(&mut r)?)),
         Kind::OverviewIs => Reply::Overview(Box::new(overview(&mut r)?)),
         Kind::SessionKeys => {

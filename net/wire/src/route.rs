@@ -77,6 +77,7 @@ impl Query {
             Query::RecentHolders { key } | Query::TakenBy { key, .. } => Some(key),
             Query::History(query) => Some(&query.key),
             Query::ListLocks { .. }
+            | Query::Search(_)
             | Query::ListSessions { .. }
             | Query::ListOperatorActs { .. }
             | Query::ListValues { .. }

@@ -118,6 +118,7 @@ mod repeats;
 mod resources;
 mod restored;
 mod roll;
+mod search;
 mod session;
 mod slab;
 mod snapshot;

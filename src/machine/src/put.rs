@@ -208,7 +208,7 @@ impl Machine {
         page_of_values(all, rows, |row| row.value.len())
     }
 
-    fn value_row(&self, key: &Key, value: &Value) -> ValueRow {
+    pub(crate) fn value_row(&self, key: &Key, value: &Value) -> ValueRow {
         ValueRow {
             key: key.clone(),
             value: value.bytes.clone(),

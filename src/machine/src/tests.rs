@@ -33,6 +33,7 @@ mod resources;
 mod restored;
 mod rights;
 mod roll;
+mod search;
 mod set_limits;
 mod shared;
 mod snapshot;

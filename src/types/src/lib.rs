@@ -37,6 +37,7 @@ pub mod pool;
 pub mod random;
 pub mod refusal;
 pub mod reply;
+pub mod search;
 pub mod shards;
 pub mod signature;
 pub mod snapshot;

@@ -599,6 +599,12 @@ pub enum Reply {
         /// There may be more.
         more: bool,
     },
+    /// What one step of a search has found.
+    Matches {
+        /// How new the answer is.
+        read: ReadMark,
+        matches: Box<crate::search::Matches>,
+    },
     /// A page of jobs.
     JobResults {
         /// How new the answer is.

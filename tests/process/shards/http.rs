@@ -278,7 +278,7 @@ fn the_page_shows_every_shard_and_loads_without_one() {
     browser.sees("section[aria-label='What operators did']", &["force-release", "shard 3", key]);
 
     take_away(&mut cluster, 2, &[3]);
-    browser.sees("#verdict", &["Degraded: shard 2 of 4"]);
+    browser.sees("#verdict", &["Degraded: node 3 does not answer in shard 2", "Degraded in shard 2 of 4"]);
     browser.sees(".members", &["partly down", "Do not restart: a majority of shard 2 needs it"]);
     browser.open(&page_of(&cluster, 3));
     browser.sees(
@@ -289,7 +289,7 @@ fn the_page_shows_every_shard_and_loads_without_one() {
 
     take_away(&mut cluster, 2, &[1, 2]);
     browser.open(&format!("http://{}/", proxy.address));
-    browser.sees("#verdict", &["Down: shard 2 of 4", "Nothing can be locked in shard 2"]);
+    browser.sees("#verdict", &["Down", "shard 2 of 4", "Nothing can be locked in shard 2"]);
     browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

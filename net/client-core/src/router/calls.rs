@@ -94,6 +94,7 @@ impl Call {
                 | Query::RecentHolders { .. }
                 | Query::TakenBy { .. }
                 | Query::ListLocks { .. }
+                | Query::Search(_)
                 | Query::ListResources { .. } => false,
                 Query::ListSessions { .. }
                 | Query::ListOperatorActs { .. }
@@ -235,6 +236,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
     let read: ReadMark = match (query, reply) {
         (Query::Describe { .. }, Reply::Described { read, .. })
         | (Query::ListLocks { .. }, Reply::Locks { read, .. })
+        | (Query::Search(_), Reply::Matches { read, .. })
         | (Query::ListSessions { .. }, Reply::Sessions { read, .. })
         | (Query::ListOperatorActs { .. }, Reply::OperatorActs { read, .. })
         | (Query::Get { .. }, Reply::Value { read, .. })

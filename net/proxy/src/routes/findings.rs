@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::deadlocks::{HoldersWait, wait_graph};
+use super::parts::{OtherParts, other_parts};
 use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, rows};
 use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, cause_word};
 use crate::operation::Operation;
@@ -129,6 +130,8 @@ async fn job_results(reader: Reader, request: ListResults) -> Found<Page<Job>> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct OfSession {
+    /// Also find its parts in other shards. That needs `operate` on all keys.
+    parts: Option<bool>,
     session_id: SessionName,
     /// Also give `nested_waits`. This reads all waits of the cluster.
     nested: Option<bool>,
@@ -143,6 +146,9 @@ struct SessionKeys {
     /// Of one that is gone, only while the node keeps the event of its opening.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// With `parts`. All other fields are about the part that `session_id` names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    other_parts: Option<OtherParts>,
     /// Why it has ended, while that is remembered.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
@@ -157,13 +163,22 @@ struct SessionKeys {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Claim {
+pub(super) struct Claim {
     key: Name,
     /// That of the grant. A claim without one waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     epoch: Option<Digits>,
     /// Since it was granted, or began to wait.
     for_ms: u64,
+}
+
+pub(super) fn claims(all: Vec<SessionClaim>) -> Vec<Claim> {
+    let claim = |SessionClaim { key, epoch, for_ms }| Claim {
+        key: Name(key),
+        epoch: epoch.map(|it| Digits(it.0)),
+        for_ms,
+    };
+    all.into_iter().map(claim).collect()
 }
 
 async fn describe_session(reader: Reader, request: OfSession) -> Found<SessionKeys> {
@@ -178,17 +193,17 @@ async fn describe_session(reader: Reader, request: OfSession) -> Found<SessionKe
         }
         _ => None,
     };
-    let claim = |SessionClaim { key, epoch, for_ms }| Claim {
-        key: Name(key),
-        epoch: epoch.map(|it| Digits(it.0)),
-        for_ms,
+    let other_parts = match request.parts {
+        Some(true) => Some(other_parts(&reader, request.consistency, request.session_id.0).await?),
+        _ => None,
     };
     let described = SessionKeys {
         quarantined: keys.row.as_ref().is_some_and(|row| row.quarantined),
         details: keys.row.map(Into::into),
         owner: keys.owner.map(Name),
+        other_parts,
         cause: keys.cause.map(cause_word),
-        claims: keys.claims.into_iter().map(claim).collect(),
+        claims: claims(keys.claims),
         keys: keys.values.into_iter().map(Name).collect(),
         nested_waits,
     };

@@ -277,6 +277,15 @@ fn named(shards: &[ShardId]) -> String {
     format!("shard{} {}", if shards.len() == 1 { "" } else { "s" }, numbers.join(", "))
 }
 
+/// The answer of one of several shards, unless it would keep those of the others back.
+pub(super) async fn within_patience<T>(
+    shard: ShardId,
+    answer: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
+    let silent = |_| Err(Problem::new(Code::Unavailable, format!("shard {shard}: it does not answer")));
+    timeout(ANSWER_WITHIN, answer).await.unwrap_or_else(silent)
+}
+
 async fn word_of(reader: &Reader, shard: ShardId) -> Result<Box<Word>, Problem> {
     match reader.ask(shard, Stale, Query::Overview).await? {
         Reply::Overview(word) => Ok(word),
@@ -289,10 +298,7 @@ async fn overview(reader: Reader, _: Nothing) -> Result<Json<Overview>, Problem>
     if shards == 1 {
         return Ok(Json(Overview { whole: Glance::of(&*word_of(reader, ShardId(0)).await?), shards: None }));
     }
-    let ask = |shard| async move {
-        let silent = |_| Err(Problem::new(Code::Unavailable, format!("shard {shard}: it does not answer")));
-        timeout(ANSWER_WITHIN, word_of(reader, shard)).await.unwrap_or_else(silent)
-    };
+    let ask = |shard| within_patience(shard, word_of(reader, shard));
     let host = if let Reader::Node(host, _) = reader { Some(host) } else { None };
     let words = join_all(all_shards(shards).map(ask)).await;
     Words { each: all_shards(shards).zip(words).collect(), host }.overview().map(Json)

@@ -13,6 +13,7 @@ mod members;
 pub(crate) mod notes;
 mod parts;
 mod pools;
+mod search;
 mod set_limits;
 mod shards;
 mod standbys;
@@ -674,5 +675,5 @@ pub(crate) fn version_8() -> Vec<(String, Message)> {
         ("push awaited elsewhere", Message::Push(Push::AwaitedElsewhere { session })),
     ];
     let samples = samples.map(|(name, message)| (name.to_owned(), message)).into();
-    [samples, writes::all(), waits::all(), history::all()].concat()
+    [samples, search::all(), writes::all(), waits::all(), history::all()].concat()
 }

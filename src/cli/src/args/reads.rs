@@ -111,6 +111,9 @@ pub(crate) struct LocksArgs {
     /// Only keys with this prefix.
     #[arg(default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
+    /// List only locks with this text in their key, or in the owner tag of a holder or waiter. Ignores ASCII case.
+    #[arg(long, value_name = "TEXT", conflicts_with = "notes")]
+    pub(crate) search: Option<String>,
     /// Only locks that are held.
     #[arg(long)]
     pub(crate) held: bool,

@@ -158,7 +158,12 @@ const INSPECT: &[Topic] = &[
     topic(
         "locks",
         ALL,
-        &["palisade locks jobs/ --held", "palisade locks --waiting", "palisade locks --notes"],
+        &[
+            "palisade locks jobs/ --held",
+            "palisade locks --waiting",
+            "palisade locks --search billing-7",
+            "palisade locks --notes",
+        ],
     ),
     topic("jobs", ALL, &["palisade jobs", "palisade jobs reports/ --json"]),
     topic("pool", ALL, &["palisade pool list", "palisade pool resize gpus 12"]),

@@ -152,10 +152,9 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
     while let Some(rows) = listing.ask() {
         // Of a page that is looked through few rows may be left.
         let rows = if args.held || args.waiting { args.paging.page } else { rows };
-        let page = ask!(args.how, client, locks(after.as_deref(), rows)).map_err(|e| connect::failure(&e))?;
-        let Page { rows, more, read } = page;
-        let start = after;
-        after = rows.last().map(|row| row.key.to_string());
+        let page = page_of_locks(&client, args, after.as_deref(), rows).await;
+        let (Page { rows, more, read }, next) = page.map_err(|e| connect::failure(&e))?;
+        let start = std::mem::replace(&mut after, next);
         let is_over = rows.last().is_some_and(|row| is_behind(&row.key, &args.prefix));
         let wanted = |row: &LockRow| {
             row.key.starts_with(&args.prefix)
@@ -182,6 +181,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
                 ask!(args.how, client, values(&args.prefix, None, 1)).map_err(|e| connect::failure(&e))?;
             }
             let why = match (args.waiting, args.held) {
+                _ if args.search.is_some() => "no such lock has that text in its key or in an owner tag",
                 (true, _) => "nobody waits",
                 (_, true) => "nobody holds a lock",
                 _ => "a key is listed from its first lock until it is retired or reclaimed",
@@ -190,6 +190,26 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         }
     }
     listing.say_next(after)
+}
+
+/// A page of all locks or one step of a search, and the key after which the next one begins.
+async fn page_of_locks(
+    client: &Client,
+    args: &LocksArgs,
+    after: Option<&str>,
+    rows: u32,
+) -> Result<(Page<LockRow>, Option<String>), CallError> {
+    let Some(text) = &args.search else {
+        let page = ask!(args.how, client, locks(after, rows))?;
+        let last = page.rows.last().map(|row| row.key.to_string());
+        return Ok((page, last));
+    };
+    let step = ask!(args.how, client, search_locks(text, &args.prefix, after, rows))?;
+    for key in &step.crowded {
+        remark(&format!("{key} may match too: it has too many holders and waiters to search them all"));
+    }
+    let next = step.next.map(|key| key.to_string());
+    Ok((Page { rows: step.rows, more: next.is_some(), read: step.read }, next))
 }
 
 /// A listing of something that a node of an older release may not have.

@@ -4,9 +4,11 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use palisade_machine::Machine;
 use palisade_types::access::{AccessReport, Prefixes, Verb};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
+use palisade_types::search::{Matches, Search};
 use palisade_types::{Actor, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Time};
 use palisade_wire::Query;
 
@@ -72,6 +74,9 @@ impl Replica {
                     self.machine.list_locks_under(prefix, after.as_deref(), rows, clock_ms)
                 });
                 Reply::Locks { read, rows, more }
+            }
+            Query::Search(search) => {
+                Reply::Matches { read, matches: matches(&self.machine, search, readable, clock_ms).into() }
             }
             Query::ListSessions { after, rows } => {
                 let (rows, more) = self.machine.list_sessions(*after, page(*rows));
@@ -167,6 +172,15 @@ impl Replica {
                 unreachable!("the callers answer what is of a backup or of the history")
             }
         }
+    }
+}
+
+/// One step of a search among the keys that may be read.
+fn matches(machine: &Machine, search: &Search, readable: Option<&Prefixes>, clock_ms: u64) -> Matches {
+    let prefix = search.prefix.as_deref().unwrap_or_default();
+    match readable {
+        Some(readable) => machine.search(search, readable.within(prefix).iter(), clock_ms),
+        None => machine.search(search, core::iter::once(prefix), clock_ms),
     }
 }
 

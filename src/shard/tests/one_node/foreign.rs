@@ -93,6 +93,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             Q::KeyActors { .. } | Q::FindLocks { .. } | Q::PartByToken { .. } | Q::Audit { .. } => vec![],
             Q::ListLocks { .. } | Q::ListValues { .. } | Q::ListNotes { .. } | Q::ListPools { .. } => vec![],
             Q::ListRuns { .. } | Q::ListJobs { .. } | Q::ListJobResults { .. } => vec![],
+            Q::Search(_) => vec![],
             Q::ListResources { .. } | Q::ListOperatorActs { .. } | Q::ListWaits { .. } => vec![],
             Q::Overview | Q::Members | Q::Host | Q::Health | Q::Limits | Q::Access | Q::WhoAmI => vec![],
             Q::PlanBackup | Q::ReadSnapshot { .. } | Q::ReadBlocks { .. } => vec![],

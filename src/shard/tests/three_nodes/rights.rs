@@ -5,6 +5,7 @@ use std::num::NonZeroU16;
 use palisade_types::access::{Rule, Verb};
 use palisade_types::findings::LockState;
 use palisade_types::history::{HistoryPosition, HistoryQuery};
+use palisade_types::search::Search;
 use palisade_types::write::{Change, Write};
 use palisade_types::{Epoch, PoolSize, Selector, SnapshotId, Value};
 use palisade_wire::{Group, Kind};
@@ -124,6 +125,7 @@ fn query(what: &str, session: SessionId) -> Query {
         "Pool" => Query::Pool { key },
         "ListPools" => Query::ListPools { prefix, after: None, rows },
         "ListWaits" => Query::ListWaits { also: None, from: 0 },
+        "Search" => Query::Search(Search { values: false, text: None, prefix, after: None, rows }.into()),
         "ListLocks" => Query::ListLocks { after: None, rows },
         "ListSessions" => Query::ListSessions { after: None, rows },
         "SessionActors" => Query::SessionActors { sessions: vec![session] },

@@ -365,6 +365,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
             Query::ListPools { .. } => "list pools",
             Query::ListLocks { .. } => "list locks",
             Query::ListWaits { .. } => "list waits",
+            Query::Search(_) => "search",
             Query::ListSessions { .. } => "list sessions",
             Query::ListOperatorActs { .. } => "list acts",
             Query::ListValues { .. } => "list values",

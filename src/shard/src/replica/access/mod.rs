@@ -135,6 +135,7 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         Query::RecentHolders { key } | Query::TakenBy { key, .. } => Need::Key(Verb::Read, key),
         Query::History(query) => Need::Key(Verb::Read, &query.key),
         Query::ListLocks { .. } | Query::ListWaits { .. } => Need::Some(Verb::Read, ""),
+        Query::Search(search) => Need::Some(Verb::Read, search.prefix.as_deref().unwrap_or_default()),
         Query::ListValues { prefix, .. }
         | Query::ListNotes { prefix, .. }
         | Query::ListPools { prefix, .. }

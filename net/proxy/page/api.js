@@ -15,11 +15,21 @@
  *   matched?: { session_id: string, owner: string, waits: boolean } }} Lock
  * @typedef {{ resource: string, count: number, keys: string[] }} Resource
  * @typedef {{ slot: string, state: string, status?: number, tries: number, epoch: string, owner?: string, ago_ms: number }} Run
- * @typedef {{ key: string, newest: Run, success?: Run, waiting: number }} Job
- * @typedef {{ key: string, size: number, held: number, waiting: number }} Pool
+ * @typedef {{ by: string, reason: string, ago_ms: number }} Out
+ * @typedef {{ key: string, newest: Run, success?: Run, failure?: Run, paused?: Out, waiting: number }} Job
+ * @typedef {{ key: string, size: number, held: number, waiting: number, drained?: (Out & { place: number })[] }} Pool
  * @typedef {{ action: string, what: string, key?: string, session_id?: string, nodes: number[], by: string,
  *   reason: string, ago_ms: number }} Act
- * @typedef {{ what: string, cause?: string, session_id: string, epoch: string, ago_ms: number }} Transition
+ * @typedef {{ cause?: string, by?: string, reason?: string }} Ended
+ * @typedef {Owned & Ended & { what: string, epoch: string, ago_ms: number }} Transition
+ * @typedef {Owned & Ended & {
+ *   key: string, name?: string, address?: string, epoch: string, shared: boolean, from_ms: number, until_ms?: number, ended?: string,
+ * }} Tenure
+ * @typedef {{ from_ms?: number, until_ms: number, why: string }} Gap
+ * @typedef {Owned & { key: string, waited_ms: number, blocks?: boolean }} Wait
+ * @typedef {Holder & { key: string, waits: Wait[] }} Blocker
+ * @typedef {{ key: string, waiting: number, holders: Blocker[] }} WhyStep
+ * @typedef {{ for_ms: number, command: string, links: (Owned & { key: string, awaits: string, waited_ms: number })[] }} Deadlock
  * @typedef {{ value?: string, value_hex?: string }} Value
  * @typedef {Owned & Value & { key: string, modified: string, lasting?: boolean }} Item
  * @typedef {Value & {
@@ -31,7 +41,7 @@
  *   claims: { key: string, epoch?: string, for_ms: number }[], keys: string[],
  * }} Part
  * @typedef {Omit<Part, "session_id" | "lives"> & {
- *   details?: { ttl_ms: number, incarnation?: string }, owner?: string,
+ *   details?: { ttl_ms: number, incarnation?: string }, owner?: string, nested_waits?: Wait[],
  *   other_parts?: { items: Part[], unknown: { shard: number, why: string }[] },
  * }} Session
  */
@@ -52,6 +62,8 @@
  *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
  *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>, "keys/search": Step<Item>,
  *   "locks/search": Step<Lock>, "locks/list": Page<Lock>, "resources/list": Page<Resource>,
+ *   "deadlocks/list": Page<Deadlock>, "locks/why": { steps: WhyStep[], deadlock?: Deadlock, more: boolean },
+ *   "locks/history": Page<Tenure> & { next?: string, gaps: Gap[], unlisted: number, node: number },
  * }} Answers
  */
 
@@ -79,6 +91,11 @@ export class Problem extends Error {
 /** @param {Problem} problem Whether it comes from a node or proxy of an older release. */
 export function isUnsupported({ code }) {
   return code === "not_yet" || code === "no_route";
+}
+
+/** @param {Problem} problem Whether a view is better left out than explained: this caller cannot have it here. */
+export function isAbsent(problem) {
+  return isUnsupported(problem) || problem.code === "not_allowed";
 }
 
 /**

@@ -7,17 +7,18 @@ import { members, shards } from "./cluster.js";
 import { element, tag, withClass } from "./dom.js";
 import { HELD, JOBS, ROWS, jobPage } from "./lists.js";
 import { hasRows, leading, listing, paged } from "./pages.js";
-import { address, count, holderOf, keyLink, since, span, who } from "./parts.js";
+import { address, badge, count, holderOf, keyLink, since, span, who } from "./parts.js";
+import { deadlocks } from "./waits.js";
 
 /** @import { Lock, Overview, Pool } from "./api.js" */
 /** @import { Columns } from "./parts.js" */
 
 /** @param {Pool} pool */
-function places({ held, size }) {
+function places({ held, size, drained = [] }) {
   const bar = element("svg.meter", { "aria-hidden": "true" }, [
     element("rect", { width: `${Math.min(held / size, 1) * 100}%`, height: "100%" }),
   ]);
-  return tag("div", `${count(held)} of ${count(size)} held`, bar);
+  return tag("div", `${count(held)} of ${count(size)} held`, bar, drained.length > 0 && badge("warn", `${count(drained.length)} drained`));
 }
 
 /** @param {Overview} cluster */
@@ -65,6 +66,7 @@ export async function home(cluster) {
   const failed = isLong && (await jobPage(cluster, "Failed jobs", { failed: true }));
   const pools = await paged("Pools", ROWS, (range) => read("pools/list", { ...range, ...within(cluster) }), (it) => it.key);
   return [
+    await deadlocks(cluster),
     members(cluster),
     charts(cluster),
     withClass("urgent", awaited),

@@ -2,13 +2,15 @@
 
 import { Problem, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
-import { ROWS } from "./lists.js";
+import { history } from "./history.js";
+import { ROWS, jobState } from "./lists.js";
 import { hasRows, listing, paged, sliced } from "./pages.js";
 import * as parts from "./parts.js";
-import { placesOf } from "./pool.js";
+import { placeCommand, placesOf, poolCommands } from "./pool.js";
+import { why } from "./waits.js";
 
 /** @import { Answers, Description, Item, Job, Overview, Pool, Run, Transition } from "./api.js" */
-/** @typedef {{ session_id: string, epoch: string, began?: number, end?: Transition }} Tenure */
+/** @typedef {{ session_id: string, epoch: string, began?: number, grant?: Transition, end?: Transition }} Tenure */
 
 const { badge, count, section, since, span, who } = parts;
 
@@ -16,7 +18,7 @@ const { badge, count, section, since, span, who } = parts;
 const TRANSITIONS_KEPT = 8;
 
 /**
- * The owner tags of sessions, which never change.
+ * The owner tags of sessions, which never change. A node of an older release does not name them in a description.
  * @type {Map<string, string | undefined>}
  */
 const owners = new Map();
@@ -26,7 +28,8 @@ const OWNERS_MAX = 1000;
 async function learnOwners({ holders, transitions }) {
   if (owners.size > OWNERS_MAX) owners.clear();
   for (const { session_id, owner } of holders) owners.set(session_id, owner);
-  for (const { session_id } of transitions) {
+  for (const { session_id, owner } of transitions) {
+    if (owner !== undefined) owners.set(session_id, owner);
     if (owners.has(session_id)) continue;
     const session = await read("sessions/describe", { session_id });
     if (!(session instanceof Problem)) owners.set(session_id, session.owner);
@@ -43,7 +46,7 @@ function tenures(transitions) {
   const all = new Map();
   for (const it of transitions) {
     const tenure = all.get(it.epoch) ?? { session_id: it.session_id, epoch: it.epoch };
-    all.set(it.epoch, it.what === "granted" ? { ...tenure, began: it.ago_ms } : { ...tenure, end: it });
+    all.set(it.epoch, it.what === "granted" ? { ...tenure, began: it.ago_ms, grant: it } : { ...tenure, end: it });
   }
   return [...all.values()].sort((a, b) => Number(BigInt(b.epoch) - BigInt(a.epoch)));
 }
@@ -52,12 +55,10 @@ function tenures(transitions) {
  * @param {Tenure} tenure
  * @param {Description["holders"]} holders
  */
-function ending({ end, epoch }, holders) {
+function ending({ grant, end, epoch }, holders) {
+  if (end) return parts.ending(end);
   const isKept = holders.some((it) => it.epoch === epoch && it.standing === "quarantined");
-  if (!end) return isKept ? badge("bad", "in quarantine") : badge("good", "still holds");
-  if (end.what === "forced") return badge("bad", "taken by an operator");
-  if (end.what !== "session_ended") return badge("plain", end.what);
-  return badge(end.cause === "closed" ? "plain" : "bad", parts.causeText(end.cause));
+  return isKept ? parts.attributed(badge("bad", "in quarantine"), grant ?? {}) : badge("good", "still holds");
 }
 
 /** @param {Description} key */
@@ -69,7 +70,7 @@ function timeline({ transitions, holders }) {
     const rect = element(end ? "rect.past" : "rect", { x: `${x}%`, width: `${width}%`, height: "100%" });
     return element("svg.meter.long", { "aria-hidden": "true" }, rect);
   };
-  const note = transitions.length >= TRANSITIONS_KEPT && "These are only the last holders.";
+  const note = transitions.length >= TRANSITIONS_KEPT && "These are only the last holders. The history has earlier ones.";
   return listing("Time line", { items: tenures(transitions), number: 0, note }, "It has had no holder.", {
     Holder: ({ session_id }) => who({ session_id, owner: owners.get(session_id) }),
     Epoch: (tenure) => tenure.epoch,
@@ -83,7 +84,7 @@ function timeline({ transitions, holders }) {
  * @param {Overview} cluster
  * @param {string} name
  * @param {Description} key
- * @param {Run | undefined} run The newest slot, if the key is a job's.
+ * @param {Run | undefined} run If the key is a job's, the run that has failed or else the newest.
  */
 function interventions(cluster, name, { holders, epoch }, run) {
   const [holder, words] = [holders.find((it) => it.standing === "quarantined") ?? holders[0], parts.keyWords(name)];
@@ -107,6 +108,16 @@ function interventions(cluster, name, { holders, epoch }, run) {
       `force-release --epoch ${holder.epoch} --reason 'why' ${words}`,
     ),
   ];
+}
+
+/**
+ * @param {Overview} cluster
+ * @param {Job} job
+ */
+function jobCommand(cluster, { key, paused }) {
+  return paused
+    ? parts.command(cluster, "Let it run again:", `job resume ${parts.keyWords(key)}`)
+    : parts.command(cluster, "Pause it. A run that has begun can finish:", `job pause --reason 'why' ${parts.keyWords(key)}`);
 }
 
 /**
@@ -185,40 +196,67 @@ function kindOf(key, job, pool) {
 }
 
 /**
+ * If the key is a place of a pool: the facts about that, and the command that drains or returns it.
  * @param {Overview} cluster
  * @param {string} name
  */
-export async function keyView(cluster, name) {
+async function asPlace(cluster, name) {
+  const [, key, digits] = /^(.+)#(0|[1-9]\d{0,3})$/.exec(name) ?? [];
+  const pool = key === undefined ? undefined : await exactly(cluster, "pools/list", key);
+  const [place, out] = [Number(digits), pool?.drained?.find((it) => it.place === Number(digits))];
+  if (!pool || (place >= pool.size && !out)) return undefined;
+  return {
+    facts: { Kind: tag("span", `place ${place} of `, parts.keyLink(pool.key)), Service: out && parts.outOfService("drained", out) },
+    command: placeCommand(cluster, pool, place),
+  };
+}
+
+/**
+ * @param {Overview} cluster
+ * @param {string} name
+ * @param {number | "latest" | undefined} at What the history is asked for.
+ */
+export async function keyView(cluster, name, at) {
   const title = tag("h2.subject", tag("span.name", name));
   const key = await read("locks/describe", { key: name });
   if (key instanceof Problem) return [title, parts.trouble(key)];
   const put = await read("keys/get", { key: name });
   const item = put instanceof Problem ? undefined : put.item;
   const stored = item && itemView(item);
-  // It may be a key with a value that this port does not show.
-  const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no record of this key.");
-  if (key.class === undefined) return [title, stored ?? absent];
+  const place = await asPlace(cluster, name);
+  if (key.class === undefined) {
+    // It may be a key with a value that this port does not show.
+    const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no record of this key now.");
+    // The history outlasts a lock's record.
+    const past = !stored && (await history(name, false, at));
+    return [title, stored ?? (place ? parts.facts(place.facts) : absent), past, place && section("To intervene", place.command)];
+  }
 
   const job = await exactly(cluster, "jobs/results", name);
   const pool = await exactly(cluster, "pools/list", name);
   const noted = await read("notes/get", { key: name });
   await learnOwners(key);
   const note = noted instanceof Problem ? undefined : noted.note;
-  const resize = pool && parts.command(cluster, "Give it a place more:", `pool resize ${parts.keyWords(name)} ${pool.size + 1}`);
+  // A place cannot be retired by itself.
+  const own = !(place && key.holding === 0) && interventions(cluster, name, key, job?.failure ?? job?.newest);
   return [
     title,
     parts.facts({
       Kind: kindOf(key, job, pool),
+      ...place?.facts,
+      State: job && jobState(job),
       Protects: key.resource && tag("span.name", key.resource),
       "Last epoch": key.epoch,
       "Its leader says": (key.value ?? key.value_hex) !== undefined && parts.valueOf(key),
       Note: note && parts.valueOf(note),
     }),
-    pool ? await placesOf(cluster, name) : holdersOf(key),
+    key.class !== "election" && key.holding + key.waiting > 0 && (await why(cluster, name)),
+    pool ? await placesOf(cluster, pool) : holdersOf(key),
     queueOf(key),
     job && (await slotsOf(name)),
     !pool && timeline(key),
+    await history(name, pool !== undefined, at),
     stored,
-    section("To intervene", resize ?? interventions(cluster, name, key, job?.newest)),
+    section("To intervene", pool ? poolCommands(cluster, pool) : own, place?.command, job && jobCommand(cluster, job)),
   ];
 }

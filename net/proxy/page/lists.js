@@ -3,7 +3,7 @@
 import { read, within } from "./api.js";
 import { tag } from "./dom.js";
 import { paged } from "./pages.js";
-import { clock, count, holderOf, keyLink, result, since, stacked, when } from "./parts.js";
+import { badge, clock, count, holderOf, keyLink, outOfService, result, since, stacked, when } from "./parts.js";
 
 /** @import { Job, Lock, Overview } from "./api.js" */
 /** @import { Columns } from "./parts.js" */
@@ -19,11 +19,22 @@ export const HELD = {
   Waiters: (lock) => count(lock.waiting),
 };
 
+/** @param {Job} job A failure stays visible while the next slot runs, and after an older slot has been repeated. */
+export function jobState({ newest, failure, paused, waiting }) {
+  return tag(
+    "div.states",
+    stacked(result(newest), waiting > 0 && `${count(waiting)} waiting`),
+    failure && failure.epoch !== newest.epoch && stacked(result(failure), `slot ${failure.slot}`),
+    failure?.state === "running" && badge("bad", "keeps failing"),
+    paused && outOfService("paused", paused),
+  );
+}
+
 /** @type {Columns<Job>} */
 export const JOBS = {
   Job: (job) => keyLink(job.key),
   "Last slot": ({ newest }) => tag("span.name", newest.slot),
-  Result: ({ newest, waiting }) => stacked(result(newest), waiting > 0 && `${count(waiting)} waiting`),
+  Result: jobState,
   Host: ({ newest }) => tag("span.name", newest.owner),
   Time: ({ newest }) => (newest.state === "running" ? since : when)(newest.ago_ms),
   "Last success": ({ success }) => (success ? stacked(clock(success.ago_ms), `slot ${success.slot}`) : "never"),

@@ -4,6 +4,7 @@ import { Problem, read, useToken } from "./api.js";
 import { record } from "./charts.js";
 import { verdict } from "./cluster.js";
 import { element, patch } from "./dom.js";
+import { answerTo } from "./history.js";
 import { home } from "./home.js";
 import { keyView } from "./key.js";
 import { rewind, turn } from "./pages.js";
@@ -28,10 +29,13 @@ function decoded(text) {
   }
 }
 
-/** @param {string} hash */
+/**
+ * @param {string} hash
+ * @returns {{ view?: string, name: string, at?: number | "latest" }}
+ */
 function parsed(hash) {
-  const [, view, name = ""] = /^#\/(key|session|find)\/(.*)$/.exec(hash) ?? [];
-  return { view, name: decoded(name) };
+  const [, view, name = "", at] = /^#\/(key|session|find)\/(.*?)(?:\?at=(latest|\d{1,14}))?$/.exec(hash) ?? [];
+  return { view, name: decoded(name), at: at === "latest" || at === undefined ? at : Number(at) };
 }
 
 /**
@@ -39,8 +43,8 @@ function parsed(hash) {
  * @param {string} hash
  */
 function viewOf(cluster, hash) {
-  const { view, name } = parsed(hash);
-  if (view === "key") return keyView(cluster, name);
+  const { view, name, at } = parsed(hash);
+  if (view === "key") return keyView(cluster, name, at);
   if (view === "session") return sessionView(cluster, name);
   return view === "find" ? found(cluster, name) : home(cluster);
 }
@@ -75,9 +79,14 @@ async function copy(button) {
   button.textContent = (await written) ? "Copied" : "Ctrl-C";
 }
 
-addEventListener("hashchange", () => {
-  if (document.activeElement !== byId("text")) byId("view").focus({ preventScroll: true });
-  scrollTo(0, 0);
+addEventListener("hashchange", ({ oldURL }) => {
+  const [before, now] = [parsed(new URL(oldURL).hash), parsed(location.hash)];
+  // A question to the history is answered where it was asked.
+  if (before.view !== now.view || before.name !== now.name) {
+    if (document.activeElement !== byId("text")) byId("view").focus({ preventScroll: true });
+    for (const form of byId("view").querySelectorAll("form")) form.reset();
+    scrollTo(0, 0);
+  }
   showSearchText();
   renewSoon();
 });
@@ -106,6 +115,10 @@ byId("search").addEventListener("submit", (event) => {
   rewind(location.hash);
   searchAgain();
   renewSoon();
+});
+byId("view").addEventListener("submit", (event) => {
+  event.preventDefault();
+  if (event.target instanceof HTMLFormElement) location.hash = answerTo(event.target);
 });
 byId("login").addEventListener("submit", (event) => {
   event.preventDefault();

@@ -2,7 +2,7 @@
 
 import { element, tag } from "./dom.js";
 
-/** @import { Holder, Item, Overview, Owned, Problem, Run, Value } from "./api.js" */
+/** @import { Ended, Holder, Item, Out, Overview, Owned, Problem, Run, Value } from "./api.js" */
 /** @import { Child } from "./dom.js" */
 
 /** @type {Record<string, string>} */
@@ -94,9 +94,37 @@ export function keyLink(key) {
 }
 
 /** @param {Owned} owned */
-export function who({ session_id, owner }) {
-  const link = element("a.name", { href: address("session", session_id) }, owner ?? `session ${session_id}`);
-  return owner === undefined ? link : stacked(link, `session ${session_id}`);
+export function sessionLink({ session_id, owner }) {
+  return element("a.name", { href: address("session", session_id) }, owner ?? `session ${session_id}`);
+}
+
+/** @param {Owned} owned */
+export function who(owned) {
+  return owned.owner === undefined ? sessionLink(owned) : stacked(sessionLink(owned), `session ${owned.session_id}`);
+}
+
+/**
+ * A state, and under it the operator who caused it and why.
+ * @param {Element} state
+ * @param {{ by?: string, reason?: string }} act
+ */
+export function attributed(state, { by, reason }) {
+  return by === undefined ? state : tag("div", state, tag("div.text", "by ", tag("span.name", by), reason && `: ${reason}`));
+}
+
+/** @param {Ended & { what: string }} end How a grant ended. */
+export function ending(end) {
+  if (end.what === "forced") return attributed(badge("bad", "taken by an operator"), end);
+  if (end.what !== "session_ended") return badge("plain", end.what);
+  return attributed(badge(end.cause === "closed" ? "plain" : "bad", causeText(end.cause)), end);
+}
+
+/**
+ * @param {"drained" | "paused"} state
+ * @param {Out} out
+ */
+export function outOfService(state, out) {
+  return attributed(badge("warn", `${state} for ${span(out.ago_ms)}`), out);
 }
 
 /** @param {Item} item A lasting key has no session to link to. */

@@ -1,12 +1,14 @@
-// The places of a pool.
+// The places of a pool, and how to take one out of service.
 
 import { Problem, read, seldom, within } from "./api.js";
 import { LIMIT_MAX, listing, sliced } from "./pages.js";
-import { byKey, holderOf, keyLink, since } from "./parts.js";
+import { byKey, command, holderOf, keyLink, keyWords, outOfService, since } from "./parts.js";
 
-/** @import { Lock, Overview } from "./api.js" */
+/** @import { Lock, Overview, Pool } from "./api.js" */
 
 const ROWS = 25;
+/** So many drained places have their command on the page of the pool. Each has it on its own page. */
+const COMMANDS = 3;
 /** How often the places after the first 1,000 are read. */
 const LARGE_EVERY_MS = 5000;
 
@@ -30,15 +32,45 @@ async function allPlaces(cluster, pool) {
 }
 
 /**
+ * The places that are held or drained. A drained place can still be held: its holder finishes.
  * @param {Overview} cluster
- * @param {string} pool
+ * @param {Pool} pool
  */
-export async function placesOf(cluster, pool) {
-  const all = await allPlaces(cluster, pool);
-  const sheet = all instanceof Problem ? all : sliced("Places", ROWS, all.filter((place) => place.holder).sort(byKey));
-  return listing("Places", sheet, "All are free.", {
+export async function placesOf(cluster, { key: name, drained = [] }) {
+  const all = await allPlaces(cluster, name);
+  const held = new Map(all instanceof Problem ? [] : all.flatMap(({ key, holder }) => (holder ? [[key, holder]] : [])));
+  const out = new Map(drained.map((it) => [`${name}#${it.place}`, it]));
+  const rows = [...new Set([...held.keys(), ...out.keys()])].map((key) => ({ key, holder: held.get(key), out: out.get(key) }));
+  return listing("Places", all instanceof Problem ? all : sliced("Places", ROWS, rows.sort(byKey)), "All are free.", {
     Place: (place) => keyLink(place.key),
     Holder: (place) => holderOf(place.holder, 1),
     "Held for": ({ holder }) => holder && since(holder.held_ms),
+    ...(out.size > 0 && { Service: (/** @type {(typeof rows)[number]} */ it) => it.out && outOfService("drained", it.out) }),
   });
+}
+
+/**
+ * The command that drains a place, or returns it to service.
+ * @param {Overview} cluster
+ * @param {Pool} pool
+ * @param {number} place
+ */
+export function placeCommand(cluster, { key, drained }, place) {
+  return drained?.some((it) => it.place === place)
+    ? command(cluster, `Return place ${place} to service:`, `pool undrain ${keyWords(key)} ${place}`)
+    : command(cluster, `Take place ${place} out of service. Its holder can finish:`, `pool drain --reason 'why' ${keyWords(key)} ${place}`);
+}
+
+/**
+ * @param {Overview} cluster
+ * @param {Pool} pool
+ */
+export function poolCommands(cluster, pool) {
+  const drained = new Set(pool.drained?.map((it) => it.place));
+  const serving = Array.from({ length: pool.size }, (_, place) => place).find((place) => !drained.has(place));
+  const places = [...[...drained].slice(0, COMMANDS), ...(serving === undefined ? [] : [serving])];
+  return [
+    ...places.map((place) => placeCommand(cluster, pool, place)),
+    command(cluster, "Give it a place more:", `pool resize ${keyWords(pool.key)} ${pool.size + 1}`),
+  ];
 }

@@ -4,6 +4,7 @@ import { Problem, read } from "./api.js";
 import { element, tag } from "./dom.js";
 import { listing, sliced } from "./pages.js";
 import { address, badge, byKey, causeText, command, facts, keyLink, quoted, section, since, span, trouble } from "./parts.js";
+import { nestedWaits } from "./waits.js";
 
 /** @import { Overview, Part, Session } from "./api.js" */
 
@@ -62,6 +63,7 @@ export async function sessionView(cluster, id) {
 
   const claims = parts.flatMap((part) => part.claims.map((claim) => ({ ...claim, shard: shardOf(part) }))).sort(byKey);
   const keys = parts.flatMap((part) => part.keys.map((key) => ({ key, shard: shardOf(part) }))).sort(byKey);
+  const nested = await nestedWaits(cluster, id);
   const nothing = omitted ? "None in the shards that could be asked." : "Nothing.";
   /** @type {import("./parts.js").Columns<{ shard?: string }>} */
   const where = cluster.shards ? { Shard: (row) => row.shard } : {};
@@ -71,11 +73,12 @@ export async function sessionView(cluster, id) {
     title,
     about,
     omitted,
-    listing("Awaits", sliced("Awaits", ROWS, claims.filter((it) => it.epoch === undefined)), nothing, {
+    listing("Awaits", sliced("Awaits", ROWS, claims.filter((it) => it.epoch === undefined)), nested && !omitted ? "Nothing itself." : nothing, {
       Key: (claim) => keyLink(claim.key),
       "Waits for": (claim) => since(claim.for_ms),
       ...where,
     }),
+    nested,
     listing("Holds", sliced("Holds", ROWS, claims.filter((it) => it.epoch !== undefined)), nothing, {
       Key: (claim) => keyLink(claim.key),
       Epoch: (claim) => claim.epoch,

@@ -24,6 +24,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/charts.js", SCRIPT, include_str!("../page/charts.js")),
     ("/page/cluster.js", SCRIPT, include_str!("../page/cluster.js")),
     ("/page/dom.js", SCRIPT, include_str!("../page/dom.js")),
+    ("/page/history.js", SCRIPT, include_str!("../page/history.js")),
     ("/page/home.js", SCRIPT, include_str!("../page/home.js")),
     ("/page/key.js", SCRIPT, include_str!("../page/key.js")),
     ("/page/lists.js", SCRIPT, include_str!("../page/lists.js")),
@@ -34,6 +35,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/renewal.js", SCRIPT, include_str!("../page/renewal.js")),
     ("/page/search.js", SCRIPT, include_str!("../page/search.js")),
     ("/page/session.js", SCRIPT, include_str!("../page/session.js")),
+    ("/page/waits.js", SCRIPT, include_str!("../page/waits.js")),
 ];
 
 /// Nothing but the page's own files, and no way for a script to turn text into markup.

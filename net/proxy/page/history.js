@@ -1,0 +1,107 @@
+// Who held a key earlier, from a node's record. That is read from disk, so it is shown only when asked for.
+
+import { Problem, isUnsupported, seldom } from "./api.js";
+import { element, tag } from "./dom.js";
+import { listing, position } from "./pages.js";
+import { address, badge, count, ending, keyLink, section, span, stacked, who } from "./parts.js";
+
+/** @import { Gap, Tenure } from "./api.js" */
+/** @import { Sheet } from "./pages.js" */
+
+const TITLE = "History";
+const ROWS = 25;
+const EVERY_MS = 5000;
+/** Each request reads a bounded part of the record. A page ends after so many, even without rows. */
+const REQUESTS_MAX = 20;
+const MINUTE_MS = 60_000;
+
+/** @type {Record<string, string>} */
+const GAPS = {
+  forgotten: "its record does not go back that far",
+  missed: "it was not running, or could not keep up",
+  damaged: "its record is damaged there",
+  off: "it keeps no record",
+};
+
+/** @param {number} ms Since 1970. */
+function moment(ms) {
+  return new Date(ms).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+}
+
+/** @param {number} ms Since 1970. It becomes the value of a `datetime-local` field. */
+function fieldValue(ms) {
+  return new Date(ms - new Date(ms).getTimezoneOffset() * MINUTE_MS).toISOString().slice(0, 16);
+}
+
+/**
+ * @param {string} key
+ * @param {number | "latest" | undefined} at
+ */
+function question(key, at) {
+  const value = fieldValue(typeof at === "number" ? at : Date.now());
+  return element(
+    "form.question",
+    { "data-key": key },
+    tag("label", "Who held it at ", element("input", { type: "datetime-local", name: "at", required: "", value })),
+    tag("button", "Show"),
+    at !== "latest" && element("a", { href: `${address("key", key)}?at=latest` }, "All holders, latest first"),
+  );
+}
+
+/** @param {HTMLFormElement} form The address that answers it. */
+export function answerTo(form) {
+  return `${address("key", form.dataset.key ?? "")}?at=${Math.max(new Date(String(new FormData(form).get("at"))).getTime(), 0)}`;
+}
+
+/**
+ * @param {Gap} gap
+ * @param {number} node
+ */
+function gapLine({ from_ms, until_ms, why }, node) {
+  const when = from_ms === undefined ? `before ${moment(until_ms)}` : `from ${moment(from_ms)} to ${moment(until_ms)}`;
+  return `Node ${node} lacks the grants that ended ${when}: ${GAPS[why] ?? why}. Another node may have them.`;
+}
+
+/**
+ * @param {string} key
+ * @param {number | "latest"} at
+ * @returns {Promise<Sheet<Tenure> | Problem>}
+ */
+async function sheetOf(key, at) {
+  const { number, after } = position(TITLE);
+  const period = at === "latest" ? {} : { since_ms: at, until_ms: at + MINUTE_MS - 1 };
+  /** @type {[Tenure[], Set<string>]} */
+  const [items, notes] = [[], new Set()];
+  for (let [next, requests] = [after, 1]; ; requests++) {
+    const page = await seldom(EVERY_MS, "locks/history", { key, ...period, after: next, limit: ROWS - items.length });
+    if (page instanceof Problem) return page;
+    items.push(...page.items);
+    for (const gap of page.gaps) notes.add(gapLine(gap, page.node));
+    if (page.unlisted > 0) notes.add(`${count(page.unlisted)} present holders are not listed.`);
+    next = page.more ? page.next : undefined;
+    if (next !== undefined && items.length < ROWS) {
+      if (requests < REQUESTS_MAX) continue;
+      notes.add("Only a part of the record has been read. Next continues there.");
+    }
+    return { items, number, next, note: tag("div", [...notes].map((note) => tag("p.problem", note))) };
+  }
+}
+
+/**
+ * @param {string} key
+ * @param {boolean} isPool
+ * @param {number | "latest" | undefined} at The beginning of the minute that is asked for.
+ */
+export async function history(key, isPool, at) {
+  if (at === undefined) return section(TITLE, question(key, at));
+  const sheet = await sheetOf(key, at);
+  if (sheet instanceof Problem && isUnsupported(sheet)) return section(TITLE, tag("p.aside", "There is no history until all nodes are upgraded."));
+  return listing(TITLE, sheet, at === "latest" ? "No holder is on record." : "No holder is on record for that minute.", {
+    Holder: (it) => tag("div", who(it), tag("div.aside", [it.name, it.address].filter(Boolean).join(" from "))),
+    ...(isPool && { Place: (/** @type {Tenure} */ it) => keyLink(it.key) }),
+    Epoch: ({ epoch, shared }) => (shared ? `${epoch}, shared` : epoch),
+    From: (it) => moment(it.from_ms),
+    Until: ({ from_ms, until_ms }) => until_ms !== undefined && stacked(moment(until_ms), `after ${span(Math.max(until_ms - from_ms, 0))}`),
+    End: (it) => (it.ended === undefined ? badge("good", "still holds") : ending({ ...it, what: it.ended })),
+  }, question(key, at));
+}

@@ -1,0 +1,115 @@
+// Who waits for whom: deadlocks, and the chain of holders behind a key. These reads examine all waits of the cluster.
+
+import { Problem, isAbsent, seldom, within } from "./api.js";
+import { tag, withClass } from "./dom.js";
+import { ROWS } from "./lists.js";
+import { listing, pager, sliced } from "./pages.js";
+import { badge, command, count, keyLink, section, sessionLink, span, trouble, who } from "./parts.js";
+
+/** @import { Blocker, Deadlock, Overview, Wait, WhyStep } from "./api.js" */
+
+const DEADLOCKS_EVERY_MS = 3000;
+const CHAINS_EVERY_MS = 5000;
+const DEADLOCKS_A_PAGE = 3;
+/** So many holders of a key, and waits of a holder, are shown in a chain. */
+const BRANCHES = 5;
+
+/**
+ * @param {Overview} cluster
+ * @param {Deadlock} deadlock
+ */
+function cycle(cluster, { links, for_ms, command: line }) {
+  const link = (/** @type {Deadlock["links"][number]} */ it) =>
+    tag("li", sessionLink(it), " holds ", keyLink(it.key), " and waits for ", keyLink(it.awaits), " ", tag("span.aside", `for ${span(it.waited_ms)}`));
+  return tag(
+    "div.cycle",
+    tag("p", `For ${span(for_ms)}, ${links.length === 1 ? "this holder has waited for itself" : `these ${count(links.length)} holders have waited for each other`}:`),
+    tag("ol.chain.bad", links.map(link)),
+    command(cluster, "This ends the deadlock. One holder then loses its lock:", line.replace(/^palisade /, "")),
+  );
+}
+
+/** @param {Overview} cluster */
+export async function deadlocks(cluster) {
+  if (cluster.waiters === 0) return false;
+  const [title, page] = ["Deadlocks", await seldom(DEADLOCKS_EVERY_MS, "deadlocks/list", within(cluster))];
+  if (page instanceof Problem) return !isAbsent(page) && section(title, trouble(page));
+  const note = page.more && tag("p.aside", "There are too many waits to examine all, so there may be deadlocks that are not listed.");
+  if (page.items.length === 0) return note && section(title, note);
+  const sheet = sliced(title, DEADLOCKS_A_PAGE, page.items);
+  const all = section(title, sheet.items.map((it) => cycle(cluster, it)), note, pager(title, sheet));
+  all.firstElementChild?.replaceChildren(page.items.length === 1 ? "Deadlock" : `${count(page.items.length)} deadlocks`);
+  return withClass("alarm.bad.urgent", all);
+}
+
+/**
+ * @template T
+ * @param {T[]} all
+ * @param {(item: T) => Element} line
+ * @param {string} what
+ */
+function some(all, line, what) {
+  return [...all.slice(0, BRANCHES).map(line), all.length > BRANCHES && tag("div.aside", `and ${count(all.length - BRANCHES)} more ${what}`)];
+}
+
+/** @param {Wait} wait */
+function waitLine({ key, waited_ms, blocks }) {
+  const aside = `for ${span(waited_ms)}${blocks ? "" : ", perhaps in another thread"}`;
+  return tag("div.awaits", "waits for ", keyLink(key), " ", tag("span.aside", aside));
+}
+
+/**
+ * @param {WhyStep} step
+ * @param {boolean} isComplete Whether all waits were examined.
+ */
+function stepOf({ key, waiting, holders }, isComplete) {
+  const holderLines = (/** @type {Blocker} */ holder) => {
+    const idle = holder.standing === "quarantined" ? badge("bad", "in quarantine") : isComplete && badge("warn", "waits for no lock");
+    return tag(
+      "div",
+      tag("div", holder.key !== key && [keyLink(holder.key), " is "], "held by ", sessionLink(holder), " ", tag("span.aside", `for ${span(holder.held_ms)}`), " ", holder.waits.length === 0 && idle),
+      some(holder.waits, waitLine, "waits"),
+    );
+  };
+  const title = tag("div", tag("b", keyLink(key)), " ", waiting > 0 && tag("span.aside", `${count(waiting)} waiting`));
+  return tag("li", title, holders.length === 0 && tag("div", "has no holder"), some(holders, holderLines, "holders"));
+}
+
+/**
+ * The chain from a key to the holders that wait for no lock. It is left out while nobody in it waits.
+ * @param {Overview} cluster
+ * @param {string} key
+ */
+export async function why(cluster, key) {
+  if (cluster.waiters === 0) return false;
+  const [title, answer] = ["Who waits for whom", await seldom(CHAINS_EVERY_MS, "locks/why", { key })];
+  if (answer instanceof Problem) return !isAbsent(answer) && section(title, trouble(answer));
+  const { steps, deadlock, more } = answer;
+  if (!steps.some((step) => step.waiting > 0)) return false;
+  const sheet = sliced(title, ROWS, steps);
+  const chain = section(
+    title,
+    tag("ol.chain.plain", sheet.items.map((step) => stepOf(step, !more))),
+    more && tag("p.aside", "The chain may go on: not all waits could be examined."),
+    pager(title, sheet),
+  );
+  return tag("div.stack", deadlock && withClass("alarm.bad", section("Deadlock", cycle(cluster, deadlock))), chain);
+}
+
+/**
+ * What the commands await that run under a session's locks. Each of them has a session of its own.
+ * @param {Overview} cluster
+ * @param {string} id
+ */
+export async function nestedWaits(cluster, id) {
+  if (cluster.waiters === 0) return false;
+  const title = "Nested commands await";
+  const session = await seldom(CHAINS_EVERY_MS, "sessions/describe", { session_id: id, nested: true });
+  if (session instanceof Problem) return !isAbsent(session) && section(title, trouble(session));
+  const waits = session.nested_waits ?? [];
+  return waits.length > 0 && listing(title, sliced(title, ROWS, waits), "", {
+    Key: (wait) => keyLink(wait.key),
+    Waiter: who,
+    "Waits for": (wait) => span(wait.waited_ms),
+  });
+}

@@ -1,9 +1,8 @@
 //! What a leader refuses for lack of a right before it costs a log entry. The state machine has the last word.
 
-use alloc::vec::Vec;
-
 use palisade_machine::Ask;
 use palisade_types::access::{Need, Verb};
+use palisade_types::limits::WRITE_CHANGES_MAX;
 use palisade_types::{ConnId, Refusal, Reply, SessionId, Ticket};
 use palisade_wire::Request;
 
@@ -12,6 +11,24 @@ use crate::lead::callers::delegated;
 use crate::lead::pending::Proof;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
+
+/// The keys against whose rates a request counts. They are kept inline, so that no acquire allocates.
+#[derive(Default)]
+struct Counted<'a> {
+    keys: [&'a str; WRITE_CHANGES_MAX],
+    len: usize,
+}
+
+impl<'a> Counted<'a> {
+    fn of(keys: impl IntoIterator<Item = &'a str>) -> Counted<'a> {
+        let mut counted = Counted::default();
+        for (to, key) in counted.keys.iter_mut().zip(keys) {
+            *to = key;
+            counted.len += 1;
+        }
+        counted
+    }
+}
 
 impl Lead {
     /// Judges and counts a request.
@@ -51,7 +68,7 @@ impl Lead {
     ) -> Result<(), Refusal> {
         let mut of_session =
             |session, ticket, ask| self.precheck_session(replica, conn, proof, session, ticket, ask);
-        let key = match *request {
+        let counted = match *request {
             Request::Acquire { session, ticket, ref key, .. }
             | Request::Campaign { session, ticket, ref key, .. }
             | Request::AcquirePlace { session, ticket, ref key, .. }
@@ -60,9 +77,7 @@ impl Lead {
             Request::Put { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Put(key))?,
             Request::Delete { session, ticket, ref key } => of_session(session, ticket, Ask::Delete(key))?,
             Request::Write { session, ticket, ref write } => {
-                let is_new = of_session(session, ticket, Ask::Write(write.as_ref()))?.is_some();
-                let keys: Vec<_> = write.as_ref().changes().filter(|_| is_new).map(|it| it.key()).collect();
-                return replica.count_request(conn, &keys);
+                of_session(session, ticket, Ask::Write(write.as_ref()))?
             }
             Request::Downgrade { session, ticket, holds }
             | Request::Proclaim { session, ticket, leads: holds, .. }
@@ -75,19 +90,19 @@ impl Lead {
             | Request::FinishRun { session, holds: ticket, .. } => {
                 match replica.machine.claim(session, ticket) {
                     Some(_) => return Ok(()),
-                    None => None,
+                    None => Counted::default(),
                 }
             }
             Request::ClaimResource { ref key, .. } => {
-                replica.must(conn, Need::Key(Verb::Lock, key)).map(|()| Some(&**key))?
+                replica.must(conn, Need::Key(Verb::Lock, key)).map(|()| Counted::of([key.as_str()]))?
             }
             Request::ResizePool { ref key, .. } => {
-                replica.must(conn, Need::Key(Verb::Operate, key)).map(|()| None)?
+                replica.must(conn, Need::Key(Verb::Operate, key)).map(|()| Counted::default())?
             }
             Request::OpenSession { .. } | Request::OpenSessionFor { .. } | Request::Operate { .. } => {
-                precheck_deed(replica, conn, request).map(|()| None)?
+                precheck_deed(replica, conn, request).map(|()| Counted::default())?
             }
-            Request::Await { .. } | Request::ExplainWait { .. } => None,
+            Request::Await { .. } | Request::ExplainWait { .. } => Counted::default(),
             // No rate may keep an administrator from lifting it.
             Request::SetAccess { .. } | Request::SetLimits { .. } => {
                 return precheck_deed(replica, conn, request);
@@ -110,10 +125,10 @@ impl Lead {
                 return Ok(());
             }
         };
-        replica.count_request(conn, key.as_slice())
+        replica.count_request(conn, &counted.keys[..counted.len])
     }
 
-    /// Judges a command by the names of its session. Returns the key that it was allowed.
+    /// Judges a command by the names of its session. Returns the keys to count, of which a retry has none.
     fn precheck_session<'a>(
         &self,
         replica: &mut Replica,
@@ -122,7 +137,7 @@ impl Lead {
         session: SessionId,
         ticket: Ticket,
         ask: Ask<'a>,
-    ) -> Result<Option<&'a str>, Refusal> {
+    ) -> Result<Counted<'a>, Refusal> {
         self.must_own(replica, conn, proof, session)?;
         if replica.machine.owner_of(session).is_none() && !replica.clients.caller(conn).is_anonymous() {
             // Attaching it again takes it over.
@@ -130,10 +145,10 @@ impl Lead {
         }
         match (replica.machine.objection(session, ticket, ask), ask) {
             (Some(refusal), _) => Err(refusal),
-            (None, _) if replica.machine.has_seen(session, ticket) => Ok(None),
-            (None, Ask::Lock(key) | Ask::Put(key) | Ask::Delete(key)) => Ok(Some(key)),
-            (None, Ask::Write(write)) => Ok(Some(write.first_key())),
-            (None, Ask::AsHolder(_)) => Ok(None),
+            (None, _) if replica.machine.has_seen(session, ticket) => Ok(Counted::default()),
+            (None, Ask::Lock(key) | Ask::Put(key) | Ask::Delete(key)) => Ok(Counted::of([key])),
+            (None, Ask::Write(write)) => Ok(Counted::of(write.changes().map(|change| change.key()))),
+            (None, Ask::AsHolder(_)) => Ok(Counted::default()),
         }
     }
 }

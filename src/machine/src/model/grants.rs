@@ -1,0 +1,170 @@
+//! Claims, grants and queues, as plainly as the rest of the model.
+
+use super::*;
+
+impl Model {
+    pub(super) fn claim(&self, at: Applied, session: SessionId, ticket: Ticket) -> Claim {
+        let tags = self.live(session).map(|s| (s.owner.clone(), s.incarnation.clone()));
+        let (owner, incarnation) = tags.unwrap_or_default();
+        Claim {
+            session,
+            owner,
+            incarnation,
+            ticket,
+            resource: None,
+            mode: Mode::Exclusive,
+            wait: false,
+            on_death: OnDeath::Release,
+            was: None,
+            value: None,
+            proclaimed: None,
+            once: None,
+            on_offer: false,
+            pool: None,
+            since: (at.index, at.clock_ms),
+            epoch: 0,
+            barrier: 0,
+            standing: Standing::Live,
+            holding: None,
+        }
+    }
+
+    pub(super) fn acquire(&mut self, at: Applied, key: Key, class: Class, claim: Claim) -> Reply {
+        let (session, ticket) = (claim.session, claim.ticket);
+        let Some(s) = self.live(session) else { return self.gone(session) };
+        if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
+            if let (Reply::Granted { .. }, Some(lock)) = (&reply, self.locks.get_mut(&key)) {
+                lock.start_run(at, &key);
+            }
+            return reply;
+        }
+        if let Some(refusal) = self.may_not_lock(session, &key).or_else(|| self.no_place(&key, &claim)) {
+            self.finish(session, ticket, Outcome::Refused);
+            return Reply::Refused(refusal);
+        }
+        if let Some((outcome, reply)) = self.no_run(at, &key, &claim) {
+            self.finish(session, ticket, outcome);
+            return reply;
+        }
+        if let Some(reply) = self.no_claim(at, s, &key, class, &claim) {
+            let denied = matches!(reply, Reply::Denied { .. });
+            self.finish(session, ticket, if denied { Outcome::Denied } else { Outcome::Refused });
+            return reply;
+        }
+        let enters = self.may_enter(&key, claim.mode);
+        let new = Lock { size: claim.pool, ..Lock::new(class, self.epoch_floor) };
+        let lock = self.locks.entry(key.clone()).or_insert(new);
+        lock.queue.push(claim);
+        if enters && lock.size.is_some() {
+            return Reply::Granted { session, ticket, fence: self.grant_place(at, &key) };
+        }
+        if enters {
+            self.idle.retain(|k| *k != key);
+            let fence = self.grant(at, &key);
+            self.locks.get_mut(&key).expect("granted").start_run(at, &key);
+            return Reply::Granted { session, ticket, fence };
+        }
+        let place = lock.queue.len() as u32 - 1;
+        self.sort_backlog();
+        let holder = self.holder(&key, at.clock_ms).expect("held");
+        Reply::Queued { session, ticket, place, holder: Box::new(holder) }
+    }
+
+    /// Whether a claim that comes now is granted at once.
+    pub(super) fn may_enter(&self, key: &Key, mode: Mode) -> bool {
+        let Some(lock) = self.locks.get(key) else { return true };
+        if lock.size.is_some() {
+            return lock.queue.is_empty() && self.has_room(key);
+        }
+        let joins = lock.queue.is_empty() && mode == Mode::Shared;
+        lock.holders.first().is_none_or(|holder| joins && holder.mode == Mode::Shared)
+    }
+
+    /// Makes the first of a key's queue a holder.
+    pub(super) fn grant(&mut self, at: Applied, key: &Key) -> Fence {
+        let lock = self.locks.get_mut(key).expect("a key with a queue");
+        let mut claim = lock.queue.remove(0);
+        lock.epoch += 1;
+        lock.resource = claim.resource.clone();
+        claim.since = (at.index, at.clock_ms);
+        claim.epoch = lock.epoch;
+        claim.barrier = lock.holders.first().map_or(lock.epoch, |first| first.epoch);
+        let fence = fence(key, &claim);
+        lock.holders.push(claim.clone());
+        self.tell_grant(key, &claim);
+        fence
+    }
+
+    /// Ends the grant of a key with this epoch; who is next in line enters.
+    pub(super) fn free(
+        &mut self,
+        at: Applied,
+        key: &Key,
+        epoch: u64,
+        how: TransitionKind,
+        effects: &mut Vec<Effect>,
+    ) {
+        let lock = self.locks.get_mut(key).expect("a held key");
+        let place = lock.holders.iter().position(|c| c.epoch == epoch).expect("a grant that holds");
+        let old = lock.holders.remove(place);
+        let ended = (at.index, at.clock_ms);
+        let tenure = Tenure { session: old.session, epoch, granted: old.since, ended, how };
+        keep(lock, tenure.clone());
+        self.tell_release(key, &old, how);
+        self.end_run(at, key, effects);
+        self.admit(at, key, effects);
+        if let Some(pool) = self.pool_of(key) {
+            keep(self.locks.get_mut(&pool).expect("a pool"), tenure);
+            self.admit(at, &pool, effects);
+        }
+    }
+
+    /// Lets in whoever may enter from the head of the queue.
+    pub(super) fn admit(&mut self, at: Applied, key: &Key, effects: &mut Vec<Effect>) {
+        let mut has_granted = false;
+        loop {
+            let lock = &self.locks[key];
+            let Some(next) = lock.queue.first() else { break };
+            let (is_pool, on_offer) = (lock.size.is_some(), next.on_offer);
+            let excludes = |holder: &Claim| (next.mode, holder.mode) != (Mode::Shared, Mode::Shared);
+            if lock.holders.first().is_some_and(excludes) || (is_pool && !self.has_room(key)) {
+                break;
+            }
+            let joins = !lock.holders.is_empty() || has_granted;
+            if joins && self.shared_grants == 950 {
+                if !self.due.contains(key) {
+                    self.due.push(key.clone());
+                }
+                return;
+            }
+            self.shared_grants += u32::from(joins);
+            let (session, ticket) = (next.session, next.ticket);
+            if self.may_not_lock(session, key).is_some() {
+                self.locks.get_mut(key).expect("found").queue.remove(0);
+                self.finish(session, ticket, Outcome::Refused);
+                effects.push(Effect::Dismissed { session, ticket });
+                continue;
+            }
+            let fence = if is_pool { self.grant_place(at, key) } else { self.grant(at, key) };
+            has_granted = true;
+            if on_offer {
+                effects.push(Effect::Offered { session, ticket });
+            } else {
+                self.locks.get_mut(key).expect("found").start_run(at, key);
+                effects.push(Effect::Granted { session, ticket, fence });
+            }
+        }
+        self.due.retain(|k| k != key);
+        self.sort_backlog();
+        let lock = &self.locks[key];
+        if !lock.holders.is_empty() || lock.note.is_some() || !lock.runs.is_empty() || lock.size.is_some() {
+            return;
+        }
+        self.idle.push(key.clone());
+        for _ in 0..limits::evictions(self.idle.len(), self.limits.idle_keys) {
+            let oldest = self.idle.remove(0);
+            let record = self.locks.remove(&oldest).expect("an idle key has a record");
+            self.epoch_floor = self.epoch_floor.max(record.epoch);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Giving up a claim, as plainly as the rest of the model.
+
+use super::*;
+
+impl Model {
+    pub(super) fn release(
+        &mut self,
+        at: Applied,
+        session: SessionId,
+        ticket: Ticket,
+        effects: &mut Vec<Effect>,
+    ) {
+        let finished = |outcome| Effect::Reply(Reply::Finished { session, ticket, outcome });
+        let loser = self.sessions.iter_mut().find(|s| s.id == session && s.lost.contains(&ticket));
+        if let Some(loser) = loser.filter(|_| self.version.0 >= 6) {
+            loser.lost.retain(|lost| *lost != ticket);
+            effects.push(finished(Outcome::Forced));
+        } else if let Some((key, claim)) = self.held_by(session, ticket) {
+            self.finish(session, ticket, Outcome::Released);
+            effects.push(finished(Outcome::Released));
+            self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
+        } else {
+            self.withdraw(at, session, ticket, Outcome::Cancelled, effects);
+        }
+    }
+
+    pub(super) fn cancel(
+        &mut self,
+        at: Applied,
+        session: SessionId,
+        ticket: Ticket,
+        outcome: Outcome,
+        effects: &mut Vec<Effect>,
+    ) {
+        match self.held_by(session, ticket) {
+            Some((key, claim)) if self.locks[&key].is_offered() => {
+                self.finish(session, ticket, outcome);
+                effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
+                self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
+            }
+            Some((key, claim)) => {
+                effects.push(Effect::Reply(Reply::Granted { session, ticket, fence: fence(&key, &claim) }))
+            }
+            None => self.withdraw(at, session, ticket, outcome, effects),
+        }
+    }
+
+    /// Gives up a claim that does not hold its key.
+    pub(super) fn withdraw(
+        &mut self,
+        at: Applied,
+        session: SessionId,
+        ticket: Ticket,
+        outcome: Outcome,
+        effects: &mut Vec<Effect>,
+    ) {
+        let reply = 'reply: {
+            let Some(s) = self.live(session) else { break 'reply self.gone(session) };
+            if ticket.0 == 0 || ticket.0 >= 1 << 60 {
+                break 'reply bad_ticket();
+            }
+            if let Some((key, place)) = self.awaited_by(session, ticket) {
+                self.locks.get_mut(&key).expect("found").queue.remove(place);
+                self.sort_backlog();
+                self.finish(session, ticket, outcome);
+                effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
+                return self.admit(at, &key, effects);
+            }
+            if let Some(outcome) = Model::outcome(s, ticket) {
+                break 'reply Reply::Finished { session, ticket, outcome };
+            }
+            if self.ticket_weight(s, Some(ticket)) > 2_000 {
+                break 'reply tickets_full();
+            }
+            self.finish(session, ticket, Outcome::Cancelled);
+            Reply::Finished { session, ticket, outcome: Outcome::Cancelled }
+        };
+        effects.push(Effect::Reply(reply));
+    }
+}

@@ -327,6 +327,7 @@ fn every_limit_of_a_cluster_is_that_of_its_row() {
     limit_is("Records of free keys", count(cluster.idle_keys));
     limit_is("[Notes]", count(limits::NOTES_MAX));
     limit_is("[Jobs]", count(limits::JOBS_MAX));
+    limit_is("[Drained places]", count(limits::DRAINED_PLACES_MAX));
     limit_is("Slots on record", format!("{0} that are done, and {0} others", count(limits::SLOTS_KEPT)));
     let per_key = limits::RESOURCES_PER_KEY_MAX;
     limit_is("Claims that a key", format!("{}; {per_key} of one key", count(cluster.resource_claims)));

@@ -106,13 +106,13 @@ groups:
           summary: "{{ $value }} locks stay closed until an operator frees them."
           runbook: docs/on-call.md#a-lock-is-in-quarantine
 
-      # Keep the time above the pause between tries.
+      # Keep the time above the pause between tries. It fires until the slot, or a newer one, succeeds.
       - alert: PalisadeJobFailed
         expr: max by (job, key) (palisade_job_failed) == 1
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "The last run of the job {{ $labels.key }} has failed, and no other has begun."
+          summary: "The job {{ $labels.key }} has failed, and has not succeeded since."
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
       - alert: PalisadeOtherJobFailed
@@ -126,14 +126,23 @@ groups:
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
       # The cluster knows no schedules. Name your daily jobs here, and copy the rule for other periods.
+      # A job that has never succeeded counts from its first run. After a pause, a job gets one period to run again.
       - alert: PalisadeJobOverdue
         expr: >-
-          time() - max by (job, key) (palisade_job_last_success_timestamp_seconds{key=~".*(nightly|daily).*"})
-          > 26 * 3600
+          time() - (max by (job, key) (palisade_job_last_success_timestamp_seconds{key=~".*(nightly|daily).*"})
+          or max by (job, key) (palisade_job_first_run_timestamp_seconds{key=~".*(nightly|daily).*"})) > 26 * 3600
+          unless max by (job, key) (max_over_time(palisade_job_paused[26h])) == 1
         labels: {severity: critical}
         annotations:
-          summary: "The job {{ $labels.key }} last succeeded {{ $value | humanizeDuration }} ago."
+          summary: "The job {{ $labels.key }} has not succeeded for {{ $value | humanizeDuration }}."
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
+
+      - alert: PalisadeOutOfService
+        expr: max by (job) (palisade_out_of_service_seconds) > 3 * 86400
+        labels: {severity: info}
+        annotations:
+          summary: "A job has been paused, or a place drained, for {{ $value | humanizeDuration }}."
+          runbook: docs/on-call.md#take-a-gpu-or-a-job-out-of-service
 
       - alert: PalisadeRequestsRefused
         expr: >-

@@ -51,6 +51,7 @@ mod once_ledger;
 mod once_times;
 mod once_tries;
 mod operator;
+mod out_of_service;
 mod page;
 mod pods;
 mod pools;

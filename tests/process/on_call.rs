@@ -7,7 +7,7 @@ use crate::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 
 /// The status and the body of the answer of a node's administration port.
-fn post(cluster: &Cluster, node: u16, path: &str, options: &str) -> (u64, Value) {
+pub(crate) fn post(cluster: &Cluster, node: u16, path: &str, options: &str) -> (u64, Value) {
     let url = format!("127.0.0.1:{}/v1/{path}", cluster.base() + 100 + node);
     let answer = cluster.prints(&format!("curl -s --noproxy '*' -w '%{{http_code}}' {url} {options}"));
     let (body, status) = answer.split_at(answer.len() - 3);

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use palisade_client::{AcquireError, CallError, ClientConfig, Refusal, blocking};
+use palisade_client::{AcquireError, CallError, Client, ClientConfig, Refusal, blocking};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::backup::restore_all;
 use crate::kill::leader;
 use crate::night::newest_cluster;
+use crate::proxy::kit::Proxy;
 use crate::shell::{has, line_with};
 use crate::snapshots::run;
 use crate::support::{Cluster, Process, half_the_host, one_cluster, until};
@@ -122,6 +123,34 @@ fn a_guard_knows_its_place_and_a_caller_learns_of_another_size() {
             Err(AcquireError::Call(CallError::Refused(Refusal::BadRequest { .. })))
         ));
     }
+}
+
+#[test]
+fn of_two_callers_that_create_a_pool_at_the_same_moment_the_second_learns_its_size() {
+    let _one = one_cluster();
+    let cluster = newest_cluster();
+    run(async {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).expect("a client");
+        let (session, (told, sizes)) =
+            (client.session().open().await.expect("a session"), std::sync::mpsc::channel());
+        let ask = |of| {
+            let told = told.clone();
+            session
+                .advisory("p")
+                .of(of)
+                .on_other_size(move |has| told.send(has).expect("a receiver"))
+                .acquire()
+        };
+        let (one, other) = tokio::join!(ask(2), ask(3));
+        assert!(one.is_ok() && other.is_ok());
+        let size = client.pool("p").await.expect("an answer").value.expect("a pool").size;
+        assert_eq!(sizes.try_iter().collect::<Vec<_>>(), [size]);
+    });
+    let calls = [2, 3]
+        .map(|of| json!({"path": "/v1/locks/acquire", "body": {"key": "q", "advisory": true, "of": of}}));
+    let answers = Proxy::start(&cluster, "proxy", "").post("/v1/batch", &json!({"calls": calls})).ok();
+    let told: Vec<&Value> = (0..2).filter_map(|call| answers["answers"][call]["body"].get("of")).collect();
+    assert_eq!(told, [&cluster.object("describe q")["size"]], "{answers}");
 }
 
 /// One write each, so the order of the lines is that of the events.

@@ -84,6 +84,7 @@ fn is_upgraded_node_by_node(commit: &str) {
         }
         if node < 3 {
             cluster.ends("palisade set mode safe", 1, "needs cluster version 7");
+            cluster.ends("palisade job pause j --reason r", 1, "needs cluster version");
         }
         if node < 3 && commit == THIRD {
             run(all_at(&cluster, ClusterVersion::LIMITS));
@@ -102,6 +103,7 @@ fn is_upgraded_node_by_node(commit: &str) {
     }
     cluster.prints("palisade limits set sessions=1M");
     old_commands_read_lasting_keys(&cluster, commit);
+    old_commands_meet_what_is_out_of_service(&cluster, commit);
     let class = if commit == THIRD { "class     pool" } else { "advisory" };
     has(&cluster.prints("palisade lock --advisory --of 2 pool -- ./old describe pool"), class);
     if commit != FIRST {
@@ -198,6 +200,20 @@ async fn installs_a_snapshot(cluster: &mut Cluster, node: u16, build: &Path) {
     everybody_caught_up(cluster).await;
     nothing_is_lost(cluster, node, &told).await;
     session.close().await.expect("a close");
+}
+
+fn old_commands_meet_what_is_out_of_service(cluster: &Cluster, commit: &str) {
+    if commit != FIRST {
+        cluster.prints("palisade job pause j --reason moving; ./old jobs");
+        cluster.ends("./old once j --slot paused -- echo ran", 64, "is paused by");
+        cluster.prints("palisade job resume j");
+    }
+    if commit == THIRD {
+        cluster.prints(
+            "./old lock --advisory --of 1 gpu -- palisade pool drain gpu 0 --reason r; ./old pool list",
+        );
+        cluster.ends("./old lock -n --advisory --of 1 gpu -- echo ran", 1, "all places are drained");
+    }
 }
 
 #[test]

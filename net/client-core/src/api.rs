@@ -11,7 +11,7 @@ use palisade_types::reply::Consistency;
 use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{
     Cause, Class, Fence, HolderInfo, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct,
-    Outcome, PoolSize, Refusal, Reply, SessionId, ShardId, SlotRun, Ticket, Time, Value,
+    Outcome, PoolSize, Refusal, Reply, ServiceOrder, SessionId, ShardId, SlotRun, Ticket, Time, Value,
 };
 use palisade_wire::{Query, Request, Wait};
 
@@ -248,6 +248,8 @@ pub enum CallRequest {
         from: PoolSize,
         to: PoolSize,
     },
+    /// Drains a place or pauses a job, or undoes that.
+    SetService(Box<ServiceOrder>),
 }
 
 impl From<CallRequest> for Request {
@@ -263,6 +265,7 @@ impl From<CallRequest> for Request {
             CallRequest::Status => Request::Status,
             CallRequest::Operate { by, reason, act } => Request::Operate { by, reason, act },
             CallRequest::ResizePool { key, from, to } => Request::ResizePool { key, from, to },
+            CallRequest::SetService(order) => Request::SetService(order),
             CallRequest::SetLimits { changes, if_revision } => Request::SetLimits { changes, if_revision },
             CallRequest::SetAccess { document, if_revision } => Request::SetAccess { document, if_revision },
         }

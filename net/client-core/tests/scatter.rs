@@ -53,7 +53,7 @@ fn page(list: u64, keys: &[Name], more: bool, read: ReadMark, shards: u32) -> Re
     let keys = keys.iter().cloned();
     let (state, epoch, at) = (RunState::Done, Epoch(1), LogIndex(1));
     let run = |key| SlotRun { key, slot: name("s"), state, tries: 1, epoch, owner: None, ago_ms: 0 };
-    let result = |key| JobResult { newest: run(key), success: None, waiting: 0 };
+    let result = |key| JobResult::new(run(key), None, 0);
     let session = |key: Name| SessionRow {
         session: session_of(&key, shards),
         owner: None,

@@ -319,6 +319,11 @@ impl AcquireError {
         matches!(self, AcquireError::Call(error) if error.is_not_allowed())
     }
 
+    /// Whether an operator has paused the job. Nothing ran, and no attempt was used. The error says who paused it, and why.
+    pub fn is_paused(&self) -> bool {
+        matches!(self, AcquireError::Call(CallError::Refused(refusal)) if refusal.is_paused())
+    }
+
     /// As [`CallError::limit_kind`].
     pub fn limit_kind(&self) -> Option<LimitKind> {
         match self {
@@ -360,8 +365,13 @@ impl fmt::Display for Holder<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(holder) = self.0 else { return Ok(()) };
         f.write_str(" by ")?;
-        if let Some(owner) = &holder.owner {
-            write!(f, "{owner}, ")?;
+        match &holder.owner {
+            // It stands in for the holder of a pool whose places are all drained.
+            Some(owner) if holder.session == palisade_types::SessionId::default() => {
+                return f.write_str(owner);
+            }
+            Some(owner) => write!(f, "{owner}, ")?,
+            None => {}
         }
         write!(f, "session {}, epoch {}, for {}", holder.session, holder.epoch, Span(holder.held_ms))?;
         match (holder.mode, holder.standing) {

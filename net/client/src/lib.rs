@@ -112,7 +112,7 @@ pub use palisade_client_core::waits::{
 pub use palisade_types::access::{
     AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, Verb,
 };
-pub use palisade_types::findings::{SessionClaim, SessionKeys};
+pub use palisade_types::findings::{JobResult, SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::history::{GapCause, HistoryGap, TakenBy, Tenure, TenureEnd};
 pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Verdict};
@@ -125,9 +125,9 @@ pub use palisade_types::{
     ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened,
     HolderInfo, Incarnation, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow, LogIndex,
     MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
-    OutOfBounds, Outcome, PoolRow, Refusal, Refused, ResourceRow, RunState, Selector, SessionId, SessionRow,
-    ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time, Transition, TransitionKind,
-    Value, ValueRow, WaiterInfo, shard_of,
+    OutOfBounds, OutOfService, Outcome, PoolRow, Refusal, Refused, ResourceRow, RunState, Selector,
+    SessionId, SessionRow, ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time,
+    Transition, TransitionKind, Value, ValueRow, WaiterInfo, shard_of,
 };
 pub use readers::{LeaseReader, Reader, StaleReader};
 pub use reads::{Answer, Page};

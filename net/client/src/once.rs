@@ -122,7 +122,8 @@ impl JobRequest {
     ///
     /// # Errors
     /// As [`crate::FencedRequest::acquire`]. [`CallError::Refused`] with `ClassMismatch` when the key is a lock or an
-    /// election, with `NotYet` while a node runs an older release, and at once when the cluster is full.
+    /// election, with `NotYet` while a node runs an older release, and at once when the cluster is full or the job
+    /// [is paused](AcquireError::is_paused).
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest(mut request, mut slot) = self;
         let no_tries =
@@ -257,5 +258,10 @@ impl<E> OnceError<E> {
     /// As [`CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, OnceError::NotStarted(error) if error.is_not_allowed())
+    }
+
+    /// As [`AcquireError::is_paused`].
+    pub fn is_paused(&self) -> bool {
+        matches!(self, OnceError::NotStarted(error) if error.is_paused())
     }
 }

@@ -2,6 +2,7 @@
 
 mod owners;
 mod parts;
+mod service;
 
 use palisade_client_core::CallRequest;
 use palisade_types::{

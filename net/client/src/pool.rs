@@ -1,5 +1,7 @@
 //! Pools: any free one of so many places.
 
+use std::time::Duration;
+
 use crate::scatter::bad;
 use palisade_client_core::{AcquireSpec, CallRequest};
 use palisade_types::{LogIndex, Mode, PoolSize};
@@ -8,6 +10,10 @@ use crate::client::Client;
 use crate::command::ClaimSpec;
 use crate::error::{AcquireError, CallError, name};
 use crate::lock::{Claimed, Request};
+use crate::readers::StaleReader;
+
+/// How long the answer to a claim waits for the size of a pool that has only just been created.
+const SIZE_WAIT: Duration = Duration::from_secs(1);
 
 /// What a request for a place has beside that for a lock.
 #[derive(Default)]
@@ -27,22 +33,42 @@ impl Place {
             return Err(bad("a place of a pool cannot be shared".to_owned()).into());
         }
         let (reader, key) = (Client::of(request.handle.shared.clone()).read_stale(), spec.key.clone());
-        // A stale read needs no quorum, so its answer comes before that of the claim, which never waits for it.
+        let mut uncompared = Some(self);
+        // A stale read needs no quorum, so its answer comes before that of the claim.
         let compare = async {
-            let pool = reader.pool(&key).await.ok().and_then(|answer| answer.value);
-            match (pool.map(|pool| pool.size).filter(|has| *has != self.size), self.on_other_size) {
-                (Some(has), Some(tell)) => tell(has),
-                (Some(has), None) => tracing::warn!(%key, "the pool has {has} places, not {}", self.size),
-                (None, _) => (),
+            if let Some(has) = size_of_pool(&reader, &key).await
+                && let Some(place) = uncompared.take()
+            {
+                place.compare(&key, has);
             }
             std::future::pending().await
         };
-        tokio::select! {
+        let claimed = tokio::select! {
             biased;
             never = compare => never,
             claimed = request.claim(ClaimSpec::Place(spec, size)) => claimed,
+        };
+        // There was no pool. Another caller may have created it just before this claim arrived.
+        if let (Some(place), Ok(_) | Err(AcquireError::Held { .. } | AcquireError::TimedOut)) =
+            (uncompared, &claimed)
+            && let Ok(Some(has)) = tokio::time::timeout(SIZE_WAIT, size_of_pool(&reader, &key)).await
+        {
+            place.compare(&key, has);
+        }
+        claimed
+    }
+
+    fn compare(self, key: &str, has: u16) {
+        match self.on_other_size {
+            _ if has == self.size => {}
+            Some(tell) => tell(has),
+            None => tracing::warn!("the pool {key} has the size {has}, not {}", self.size),
         }
     }
+}
+
+async fn size_of_pool(reader: &StaleReader, key: &str) -> Option<u16> {
+    Some(reader.pool(key).await.ok()?.value?.size)
 }
 
 fn size(places: u16) -> Result<PoolSize, CallError> {

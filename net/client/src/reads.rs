@@ -2,7 +2,7 @@
 
 use palisade_client_core::{Leader, Query};
 use palisade_types::access::AccessReport;
-use palisade_types::findings::{SessionKeys, SessionPart};
+use palisade_types::findings::{JobResult, SessionKeys, SessionPart};
 use palisade_types::reply::{ClusterReport, ReadMark};
 use palisade_types::{
     Actor, Class, Description, Epoch, Fence, Key, LimitsReport, LockRow, LogIndex, Name, Note, NoteRow,
@@ -287,8 +287,7 @@ impl Client {
         }
     }
 
-    /// Reads one page of the jobs under `prefix`, from behind the key `after`, each with its newest run. Use it to
-    /// find jobs that failed.
+    /// Reads one page of the jobs under `prefix`, from behind the key `after`, each with its newest run.
     ///
     /// # Errors
     /// As [`Client::note`].
@@ -302,6 +301,24 @@ impl Client {
         let query = Query::ListJobs { prefix, after, rows };
         match self.gather(query).await? {
             Reply::Runs { read, rows, more } => Ok(Page { rows, more, read }),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// As [`Client::jobs`], with the last success, the failure and the pause of each job. Use it to find jobs that need
+    /// attention.
+    ///
+    /// # Errors
+    /// As [`Client::note`].
+    pub async fn job_results(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+    ) -> Result<Page<JobResult>, CallError> {
+        let (prefix, after) = range(prefix, after)?;
+        match self.gather(Query::ListJobResults { failed: false, prefix, after, rows }).await? {
+            Reply::JobResults { read, rows, more } => Ok(Page { rows, more, read }),
             other => Err(unexpected(&other)),
         }
     }

@@ -55,6 +55,7 @@ codes! {
     TicketFinished = CONFLICT, "ticket_finished", "The claim or write is over";
     TicketMismatch = CONFLICT, "ticket_mismatch", "The ticket was used for something else";
     ClassMismatch = CONFLICT, "class_mismatch", "The key is of another class";
+    Paused = CONFLICT, "paused", "The job is paused";
     OtherShard = CONFLICT, "other_shard", "The request belongs to another shard";
     OwnedByOther = CONFLICT, "owned_by_other", "The ephemeral key is another session's";
     LimitReached = CONFLICT, "limit_reached", "A limit is reached";
@@ -177,7 +178,10 @@ impl Problem {
 
     pub(crate) fn held(holder: HolderInfo, waiting: u32) -> Problem {
         let owner = holder.owner.as_ref().map(|owner| format!(" of {owner}")).unwrap_or_default();
-        let detail = format!("session {}{owner} holds the key: give `wait_ms` to queue", holder.session);
+        let detail = match holder.session == SessionId::default() {
+            true => "all places of the pool are drained: give `wait_ms` to queue".to_owned(),
+            false => format!("session {}{owner} holds the key: give `wait_ms` to queue", holder.session),
+        };
         let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), ..Facts::default() };
         Problem::with(Code::Held, detail, facts)
     }
@@ -252,6 +256,7 @@ impl From<Refusal> for Problem {
                 return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy");
             }
             _ if refusal.is_not_allowed() => (Code::NotAllowed, none),
+            _ if refusal.is_paused() => (Code::Paused, none),
             _ if refusal.is_other_kind() => {
                 return Problem::new(Code::BadRequest, detail).conflict(Code::ClassMismatch);
             }

@@ -139,6 +139,27 @@ impl From<SlotRun> for Run {
     }
 }
 
+/// Who drained a place or paused a job, and why.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct OutOfService {
+    by: Name,
+    reason: Name,
+    ago_ms: u64,
+    /// The same as a time of day in UTC.
+    time: String,
+}
+
+impl From<palisade_types::OutOfService> for OutOfService {
+    fn from(out: palisade_types::OutOfService) -> OutOfService {
+        OutOfService {
+            by: Name(out.by),
+            reason: Name(out.reason),
+            ago_ms: out.ago_ms,
+            time: time_ago(out.ago_ms),
+        }
+    }
+}
+
 /// The time of day in UTC, by this host's clock.
 pub(crate) fn time_ago(ms: u64) -> String {
     format!("{:.0}", jiff::Timestamp::now().checked_sub(Duration::from_millis(ms)).unwrap_or_default())

@@ -76,7 +76,7 @@ pub(crate) fn put_job_result(w: &mut Writer<'_>, row: &JobResult) {
 }
 
 pub(crate) fn job_result(r: &mut Reader<'_>) -> Result<JobResult, DecodeError> {
-    Ok(JobResult { newest: run(r)?, success: r.optional(run)?, waiting: r.u32()? })
+    Ok(JobResult::new(run(r)?, r.optional(run)?, r.u32()?))
 }
 
 pub(crate) fn put_session_keys(w: &mut Writer<'_>, keys: &SessionKeys) {

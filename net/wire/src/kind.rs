@@ -189,6 +189,8 @@ kinds! {
     StandBy = 0x01e0, Request, since 7;
     /// [`crate::Request::Unreached`].
     Unreached = 0x01e1, Request, since 7;
+    /// [`crate::Request::SetService`].
+    SetService = 0x01e8, Request, since 8;
     /// [`crate::Request::OnceOnOffer`].
     OnceOnOffer = 0x01f0, Request, since 7;
     /// [`crate::Request::StopRun`].
@@ -310,6 +312,10 @@ kinds! {
     Matches = 0x02d8, Reply, since 8;
     /// `Reply::Leader`.
     LeaderIs = 0x02e0, Reply, since 7;
+    /// `Reply::Pools`, with drained places.
+    DrainedPools = 0x02e8, Reply, since 8;
+    /// `Reply::JobResults`, with failures, pauses and first runs.
+    JobStates = 0x02e9, Reply, since 8;
     /// `Reply::Pools`.
     Pools = 0x02f0, Reply, since 7;
     /// `Reply::Audit`, with times.

@@ -25,6 +25,7 @@ mod request;
 mod route;
 mod rows;
 mod search;
+mod service;
 mod signed;
 mod waits;
 

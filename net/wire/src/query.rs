@@ -118,7 +118,7 @@ pub enum Query {
     },
     /// A page of jobs, each with its newest run and its newest success.
     ListJobResults {
-        /// Only those whose newest run has failed, or has ended without a result.
+        /// Only those that count as failed.
         failed: bool,
         /// What the keys begin with; `None` for all.
         prefix: Option<Name>,

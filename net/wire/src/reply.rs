@@ -13,8 +13,8 @@ use palisade_types::{
 };
 
 use crate::findings::{
-    found_lock, job_result, overview, part, put_found_lock, put_job_result, put_overview, put_part,
-    put_session_keys, session_keys,
+    found_lock, job_result, overview, part, put_found_lock, put_overview, put_part, put_session_keys,
+    session_keys,
 };
 use crate::frame::{Frame, begin};
 use crate::health::{health, put_health};
@@ -33,6 +33,7 @@ use crate::rows::{
     resource_row, session_row, status, value_row,
 };
 use crate::search::{matches, put_matches};
+use crate::service::{drained_pool, has_drained, has_states, job_form, job_state, pool_form};
 use crate::signed::{put_signature, signature};
 use crate::waits::{put_waits, waits};
 use crate::{Group, Kind, MessageError, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED};
@@ -85,9 +86,11 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Audit { rows, .. } if has_owners(version, rows) => Kind::OwnedAuditRows,
         Reply::Audit { rows, .. } if has_times(version, rows) => Kind::DatedAuditRows,
         Reply::Audit { .. } => Kind::AuditRows,
+        Reply::Pools { rows, .. } if has_drained(version, rows) => Kind::DrainedPools,
         Reply::Pools { .. } => Kind::Pools,
         Reply::Overview(_) => Kind::OverviewIs,
         Reply::FoundLocks { .. } => Kind::FoundLocks,
+        Reply::JobResults { rows, .. } if has_states(version, rows) => Kind::JobStates,
         Reply::JobResults { .. } => Kind::JobResults,
         Reply::Waits { .. } => Kind::Waits,
         Reply::WaitExplained => Kind::WaitExplained,
@@ -253,9 +256,9 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Resources { read, rows, more } => put_rows(w, *read, rows, *more, put_resource_row),
         Reply::Notes { read, rows, more } => put_rows(w, *read, rows, *more, put_note_row),
         Reply::Runs { read, rows, more } => put_rows(w, *read, rows, *more, put_run),
-        Reply::Pools { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
+        Reply::Pools { read, rows, more } => put_rows(w, *read, rows, *more, pool_form(version, rows)),
         Reply::FoundLocks { read, rows, more } => put_rows(w, *read, rows, *more, put_found_lock),
-        Reply::JobResults { read, rows, more } => put_rows(w, *read, rows, *more, put_job_result),
+        Reply::JobResults { read, rows, more } => put_rows(w, *read, rows, *more, job_form(version, rows)),
         Reply::Waits { read, rows, next } => put_waits(after_read(w, *read), rows, *next),
         Reply::WaitExplained => {}
         Reply::SessionKeys { read, keys } => put_session_keys(after_read(w, *read), keys),
@@ -474,6 +477,8 @@ fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
         Kind::Notes => Reply::Notes { read, more, rows: list(r, note_row)? },
         Kind::Runs => Reply::Runs { read, more, rows: list(r, run)? },
         Kind::Pools => Reply::Pools { read, more, rows: list(r, PoolRow::decode)? },
+        Kind::DrainedPools => Reply::Pools { read, more, rows: list(r, drained_pool)? },
+        Kind::JobStates => Reply::JobResults { read, more, rows: list(r, job_state)? },
         Kind::FoundLocks => Reply::FoundLocks { read, more, rows: list(r, found_lock)? },
         Kind::JobResults => Reply::JobResults { read, more, rows: list(r, job_result)? },
         Kind::OwnedAuditRows => Reply::Audit { read, more, rows: list(r, owned_row)? },

@@ -11,7 +11,7 @@ use palisade_types::reply::Consistency;
 use palisade_types::write::Write;
 use palisade_types::{
     Class, Cursor, Key, LimitChanges, LogIndex, Mode, Name, NodeId, OnDeath, OperatorAct, PoolSize, Selector,
-    SessionId, SessionToken, Ticket, Value,
+    ServiceOrder, SessionId, SessionToken, Ticket, Value,
 };
 
 use crate::{Kind, Query};
@@ -292,6 +292,8 @@ pub enum Request {
     },
     /// Says which grants the caller of a queued claim holds. It finishes no ticket. The answer is `WaitExplained`.
     ExplainWait { session: SessionId, ticket: Ticket, holding: palisade_types::waits::HeldGrants },
+    /// Drains a place or pauses a job, or undoes that. The answer is `OperatorDone`, also if it is so already.
+    SetService(Box<ServiceOrder>),
     /// Changes keys of one shard together, if all guards are true. The answer is `Written` or `GuardFailed`.
     Write { session: SessionId, ticket: Ticket, write: Write },
 }
@@ -336,6 +338,7 @@ impl Request {
             Request::StopRun { .. } => Kind::StopRun,
             Request::AcquirePlace { .. } => Kind::AcquirePlace,
             Request::ResizePool { .. } => Kind::ResizePool,
+            Request::SetService(_) => Kind::SetService,
         }
     }
 

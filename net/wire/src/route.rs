@@ -17,6 +17,7 @@ impl Request {
             | Request::Delete { key, .. }
             | Request::ResizePool { key, .. }
             | Request::Operate { act: OperatorAct::ForceRelease { key, .. }, .. } => Some(key),
+            Request::SetService(order) => Some(&order.key),
             Request::Write { write, .. } => Some(write.as_ref().first_key()),
             // In the key's shard it would not meet the keys of other shards.
             Request::ClaimResource { resource, .. } => Some(resource),

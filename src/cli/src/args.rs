@@ -35,11 +35,11 @@ pub(crate) use limits::{LimitsArgs, LimitsVerb};
 pub(crate) use node::{
     BackupArgs, DevArgs, DoctorArgs, FormatArgs, LogArgs, LogVerb, RestoreArgs, ServeArgs,
 };
-pub(crate) use once::{NoteArgs, NoteVerb, OnceArgs};
+pub(crate) use once::{JobArgs, JobVerb, NoteArgs, NoteVerb, OnceArgs};
 pub(crate) use operator::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, ReportDeadArgs, RetireArgs, TransferArgs, Why,
 };
-pub(crate) use pool::{PoolArgs, PoolVerb, ResizeArgs};
+pub(crate) use pool::{PlaceArgs, PoolArgs, PoolVerb, ResizeArgs};
 pub(crate) use reads::{
     CheckArgs, DescribeArgs, GetArgs, HistoryArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging,
     ResourcesArgs, SessionsArgs, WatchArgs,
@@ -197,8 +197,12 @@ pub(crate) enum Verb {
     /// A free lock is listed too while the cluster keeps its record.
     Locks(LocksArgs),
     /// List jobs, each with its last run.
+    ///
+    /// It also shows a pause, and a failure that the last run has not made good.
     Jobs(LsArgs),
-    /// List pools, or change the size of one.
+    /// Pause a job, or resume it.
+    Job(JobArgs),
+    /// List pools, resize one, or drain a place.
     ///
     /// `lock --of N` makes a pool, and takes any free one of its places.
     Pool(PoolArgs),

@@ -25,6 +25,7 @@ pub(crate) mod proxy;
 pub(crate) mod put;
 pub(crate) mod reads;
 pub(crate) mod restore;
+pub(crate) mod service;
 pub(crate) mod slot;
 pub(crate) mod status;
 pub(crate) mod transfer;

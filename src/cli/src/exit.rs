@@ -12,6 +12,8 @@ pub(crate) const UNAVAILABLE: u8 = 69;
 pub(crate) const SOFTWARE: u8 = 70;
 /// The operating system refused.
 pub(crate) const OS: u8 = 71;
+/// The job is paused.
+pub(crate) const PAUSED: u8 = 75;
 /// Authentication has failed, or the caller lacks a right.
 pub(crate) const NOT_ALLOWED: u8 = 77;
 /// Bad configuration, or a directory that is not what it should be.

@@ -111,6 +111,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::History(args) => commands::history::run(&global, &args).await,
                     Verb::Locks(args) => reads::locks(&global, &args).await,
                     Verb::Jobs(args) => reads::jobs(&global, &args).await,
+                    Verb::Job(args) => commands::service::job(&global, &args).await,
                     Verb::Pool(args) => pool::run(&global, &args).await,
                     Verb::Sessions(args) => reads::sessions(&global, &args).await,
                     Verb::Resources(args) => reads::resources(&global, &args).await,

@@ -119,7 +119,7 @@ pub(crate) fn span(ms: u64) -> String {
     Span(ms).to_string()
 }
 
-fn holder_json(h: &HolderInfo) -> Value {
+pub(crate) fn holder_json(h: &HolderInfo) -> Value {
     json!({
         "session": h.session.to_string(),
         "owner": h.owner.as_deref(),
@@ -133,6 +133,10 @@ fn holder_json(h: &HolderInfo) -> Value {
 
 /// A holder in a line for people.
 pub(crate) fn holder_text(h: &HolderInfo) -> String {
+    // It stands in for the holder of a pool whose places are all drained, and its owner says so.
+    if h.session == palisade_client::SessionId::default() {
+        return h.owner.as_deref().unwrap_or("nobody").to_owned();
+    }
     let owner = h.owner.as_deref().map(|o| format!("{o}, ")).unwrap_or_default();
     let shared = if h.mode == Mode::Shared { ", shared" } else { "" };
     let standing = match h.standing {

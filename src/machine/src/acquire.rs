@@ -12,6 +12,7 @@ use crate::claims::{Claim, State, flag};
 use crate::locks::Lock;
 use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
 use crate::once::key_is_a_job;
+use crate::pools::nobody;
 use crate::slab::{NONE, Slot};
 use crate::tickets::TICKET_MAX;
 
@@ -242,7 +243,7 @@ impl Machine {
     }
 
     fn holder_box(&self, lock: Slot, clock_ms: u64) -> Box<HolderInfo> {
-        Box::new(self.holder_info(lock, clock_ms).expect("the key is held"))
+        Box::new(self.holder_info(lock, clock_ms).unwrap_or_else(|| nobody(self.locks.records[lock].epoch)))
     }
 }
 

@@ -35,6 +35,7 @@ impl Machine {
         self.check_notes();
         self.check_jobs();
         self.check_pools();
+        self.check_service();
         self.check_roll();
     }
 

@@ -166,6 +166,7 @@ impl Machine {
         if self.version >= ClusterVersion::REPEATS {
             d.u64(self.longest_ttl_opened_ms.into());
             self.digest_writes(&mut d);
+            self.digest_service(&mut d);
         }
         for record in self.acts.iter() {
             d.u64(record.revision.0);
@@ -189,6 +190,7 @@ impl Machine {
             [epoch.0, run.state.number().into(), run.tries.into(), run.clock_ms]
                 .into_iter()
                 .chain((run.stops > 0).then_some(run.stops.into()))
+                .chain(run.first.into_iter().flat_map(|(epoch, clock_ms)| [epoch.0, clock_ms]))
                 .for_each(|n| d.u64(n));
         }
         for (key, size) in self.pools.sizes.iter() {
@@ -222,6 +224,16 @@ impl Machine {
                 .kept
                 .iter()
                 .flat_map(|it| [it.ticket.0, it.revision.0, it.digest])
+                .for_each(|n| d.u64(n));
+        }
+    }
+
+    fn digest_service(&self, d: &mut Digest) {
+        d.u64(self.service.returned.0);
+        for ((key, place), mark) in self.service.marks.iter() {
+            [key, &mark.by, &mark.reason].into_iter().for_each(|name| d.name(Some(name)));
+            [place.map_or(u64::MAX, u64::from), mark.revision.0, mark.clock_ms]
+                .into_iter()
                 .for_each(|n| d.u64(n));
         }
     }

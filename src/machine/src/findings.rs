@@ -7,10 +7,11 @@ use alloc::vec::Vec;
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim, SessionKeys, SessionPart};
 use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::overview::Load;
-use palisade_types::{Happened, Key, LogIndex, Name, SessionId, SessionToken};
+use palisade_types::{Epoch, Happened, Key, LogIndex, Name, SessionId, SessionToken};
 
 use crate::claims::State;
 use crate::describe::session_row;
+use crate::jobs::Run;
 use crate::machine::Machine;
 use crate::page::{page, with_prefix};
 use crate::slab::{NONE, Slot};
@@ -92,14 +93,16 @@ impl Machine {
             false => Box::new(self.jobs.keys(prefix, after)),
         };
         page(keys.filter_map(|key| Some((key, self.jobs.newest(key)?))), rows, |(key, (epoch, run))| {
-            JobResult {
-                newest: run.row(key, epoch, self.calendar, now),
-                success: self
-                    .jobs
-                    .newest_success(key)
-                    .map(|(epoch, run)| run.row(key, epoch, self.calendar, now)),
-                waiting: self.locks.find(key.as_bytes()).map_or(0, |lock| self.locks.records[lock].queue.len),
-            }
+            let row = |(epoch, run): (Epoch, &Run)| run.row(key, epoch, self.calendar, now);
+            let waiting =
+                self.locks.find(key.as_bytes()).map_or(0, |lock| self.locks.records[lock].queue.len);
+            let mut result =
+                JobResult::new(row((epoch, run)), self.jobs.newest_success(key).map(row), waiting);
+            result.failure = self.jobs.failure(key).map(row);
+            result.paused = self.service.pause_of(key).map(|mark| self.out_of_service(mark, now));
+            result.first_run_ago_ms =
+                self.jobs.unsuccessful_since(key).map(|since| self.calendar.ago(now, since));
+            result
         })
     }
 

@@ -89,6 +89,7 @@ impl Machine {
         self.notes.by_key.discard(garbage);
         self.jobs.discard(garbage);
         self.pools.discard(garbage);
+        self.service.discard(garbage);
         self.lost.discard(garbage);
         self.receipts.discard(garbage);
         self.roll.discard(garbage);

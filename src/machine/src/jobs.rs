@@ -26,6 +26,9 @@ pub(crate) struct Run {
     pub(crate) owner: Option<Name>,
     /// When it came into this state.
     pub(crate) clock_ms: u64,
+    /// The epoch and the clock at which the slot first ran. Older snapshots lack them, so they are kept only from
+    /// [`palisade_types::ClusterVersion::SERVICE`] on.
+    pub(crate) first: Option<(Epoch, u64)>,
 }
 
 impl Run {
@@ -33,8 +36,19 @@ impl Run {
         SLOT_COST + self.slot.len() as u64 + bytes_of(self.owner.as_ref())
     }
 
-    fn has_failed(&self) -> bool {
-        matches!(self.state, RunState::Failed(_) | RunState::Lost)
+    /// What is known of the first run of the slot, if this run has this epoch.
+    pub(crate) fn first(&self, epoch: Epoch) -> (Epoch, u64) {
+        self.first.unwrap_or((epoch, self.clock_ms))
+    }
+
+    /// A second attempt is the usual takeover, and nobody is called while it runs. A later one stands for the failures
+    /// before it, whose record it has replaced.
+    fn is_failure(&self) -> bool {
+        match self.state {
+            RunState::Running => self.tries > 2,
+            RunState::Done => false,
+            RunState::Failed(_) | RunState::Lost => true,
+        }
     }
 
     /// Claims that allow at most this many tries have nothing left to wait for.
@@ -52,6 +66,19 @@ impl Run {
     }
 }
 
+/// Whether a slot is older than another. Each comes with the epoch of its first run, which decides unless both are named
+/// by dates: a missed day may first run after a later one.
+fn is_older((slot, first): (&str, Epoch), (other, other_first): (&str, Epoch)) -> bool {
+    let is_date = |name: &str| {
+        matches!(name.as_bytes(), [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b'-', ..])
+    };
+    if is_date(slot) && is_date(other) && slot.len() == other.len() {
+        slot < other
+    } else {
+        first < other_first
+    }
+}
+
 /// The indexes of one job's runs.
 #[derive(Default)]
 struct Job {
@@ -59,9 +86,29 @@ struct Job {
     /// Successes are counted apart, so that no number of failures makes a job forget one.
     done: BTreeSet<Epoch>,
     undone: BTreeSet<Epoch>,
+    /// The failures that no success of a newer slot has followed, each with its slot and that slot's first epoch.
+    failures: BTreeMap<Epoch, (Name, Epoch)>,
+    /// The earliest [`Run::first`].
+    first: Option<(Epoch, u64)>,
+    is_paused: bool,
 }
 
 impl Job {
+    fn has_failed(&self) -> bool {
+        !self.failures.is_empty() && !self.is_paused
+    }
+
+    /// Notes what the newest run means for the job's health.
+    fn weigh(&mut self, epoch: Epoch, run: &Run) {
+        let first = run.first(epoch);
+        self.first = Some(self.first.map_or(first, |known| known.min(first)));
+        if run.is_failure() {
+            self.failures.insert(epoch, (run.slot.clone(), first.0));
+        } else if run.state == RunState::Done {
+            self.failures.retain(|_, (slot, since)| is_older((&run.slot, first.0), (slot, *since)));
+        }
+    }
+
     fn like(&mut self, run: &Run) -> &mut BTreeSet<Epoch> {
         if run.state == RunState::Done { &mut self.done } else { &mut self.undone }
     }
@@ -88,7 +135,7 @@ impl Bid {
 pub(crate) struct Jobs {
     pub(crate) runs: FreezableMap<(Key, Epoch), Run>,
     by_key: BTreeMap<Key, Job>,
-    /// The jobs whose newest run has ended, and is no success.
+    /// The jobs that have a failure, and are not paused.
     failed: BTreeMap<Key, ()>,
     /// By their claims.
     pub(crate) bids: FreezableMap<Slot, Bid>,
@@ -144,6 +191,34 @@ impl Jobs {
         Some((epoch, &self.runs[&(key.clone(), epoch)]))
     }
 
+    /// The last failure that no success of a newer slot has followed.
+    pub(crate) fn failure(&self, key: &Key) -> Option<(Epoch, &Run)> {
+        let epoch = *self.by_key.get(key)?.failures.last_key_value()?.0;
+        Some((epoch, &self.runs[&(key.clone(), epoch)]))
+    }
+
+    /// The clock at which a job first ran, if it has never succeeded.
+    pub(crate) fn unsuccessful_since(&self, key: &Key) -> Option<u64> {
+        Some(self.by_key.get(key).filter(|job| job.done.is_empty())?.first?.1)
+    }
+
+    pub(crate) fn paused(&self) -> usize {
+        self.by_key.values().filter(|job| job.is_paused).count()
+    }
+
+    pub(crate) fn set_paused(&mut self, key: &Key, is_paused: bool) {
+        self.by_key.get_mut(key).expect("the key is a job").is_paused = is_paused;
+        self.list_if_failed(key);
+    }
+
+    fn list_if_failed(&mut self, key: &Key) {
+        if self.by_key[key].has_failed() {
+            self.failed.insert(key.clone(), ());
+        } else {
+            self.failed.remove(key);
+        }
+    }
+
     pub(crate) fn failed(&self) -> &BTreeMap<Key, ()> {
         &self.failed
     }
@@ -166,19 +241,16 @@ impl Jobs {
             Job::default()
         });
         job.by_slot.insert(run.slot.clone(), epoch);
+        job.weigh(epoch, &run);
         let alike = job.like(&run);
         alike.insert(epoch);
         let oldest = alike.first().copied().filter(|_| alike.len() > SLOTS_KEPT);
         self.run_bytes += run.bytes();
-        if run.has_failed() {
-            self.failed.insert(key.clone(), ());
-        } else {
-            self.failed.remove(key);
-        }
         self.runs.insert((key.clone(), epoch), run);
         if let Some(oldest) = oldest {
             self.forget_run(key, oldest);
         }
+        self.list_if_failed(key);
     }
 
     fn forget_run(&mut self, key: &Key, epoch: Epoch) {
@@ -187,6 +259,7 @@ impl Jobs {
         if let Some(job) = self.by_key.get_mut(key) {
             job.by_slot.remove(&run.slot);
             job.like(&run).remove(&epoch);
+            job.failures.remove(&epoch);
         }
     }
 
@@ -243,9 +316,10 @@ impl Jobs {
         for job in self.by_key.values() {
             assert!(job.done.len().max(job.undone.len()) <= SLOTS_KEPT && !job.by_slot.is_empty());
             assert_eq!(job.done.len() + job.undone.len(), job.by_slot.len());
+            assert!(job.failures.keys().all(|epoch| job.undone.contains(epoch)));
         }
         assert_eq!(self.by_key.values().map(|job| job.by_slot.len()).sum::<usize>(), self.runs.len());
-        let has_failed = |key: &&Key| self.newest(key).is_some_and(|(_, run)| run.has_failed());
+        let has_failed = |key: &&Key| self.by_key[*key].has_failed();
         assert!(self.failed.keys().eq(self.by_key.keys().filter(has_failed)));
         assert_eq!(self.bids.len(), self.bidders.len());
         assert!(self.bids.iter().all(|(claim, bid)| self.bidders[bid] == *claim));

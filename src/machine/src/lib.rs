@@ -12,6 +12,7 @@
 //! - A key that somebody waits for is held, and the first who waits cannot share it with those who hold it,
 //!   or could and is on the list of keys that sweeps go on with. Queues are first come, first served; who cancels or dies
 //!   leaves at once, so there is nobody to be skipped when the key is handed on.
+//! - Only a pool whose places are all drained is awaited and not held. Nobody waits for a paused job.
 //! - A session that has ended waits for nothing. What it still holds is in the backlog, closed to
 //!   everybody until a sweep releases it, keys that others wait for first; or in quarantine, until an
 //!   operator releases it.
@@ -24,7 +25,7 @@
 //!   as silence what has passed since the next one began.
 //! - Everything is bounded by the highest limits that the cluster has had, and one command does a bounded amount of work:
 //!   at most 50 releases, at most 1,000 grants, and the withdrawal of at most the waits of one session. The end of a
-//!   run also answers the waiters of its slot, which the length of a queue bounds. So does it bound the waiters
+//!   run also answers the waiters of its slot, and a pause those of its job, which the length of a queue bounds. So does it bound the waiters
 //!   that are passed over for lack of a right. A guard on a shared lock looks at that lock's holders. Only a change of the document's limits looks at the whole state,
 //!   and the raise to version 6 at all sessions.
 //!
@@ -62,7 +63,8 @@
 //! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle`. Shared mode adds `holders` and `downgrade`.
 //! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
 //! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` (what keys
-//!    protect), `operate` (operators) with `lost`, `access` (names, rights and their limits), `limits` (the cluster's).
+//!    protect), `operate` (operators) with `lost`, `service` (drained places and paused jobs), `access` (names, rights and
+//!    their limits), `limits` (the cluster's).
 //! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `tenures` for the history, `account` for the
 //!    count of bytes.
 //! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
@@ -119,6 +121,7 @@ mod resources;
 mod restored;
 mod roll;
 mod search;
+mod service;
 mod session;
 mod slab;
 mod snapshot;
@@ -141,6 +144,7 @@ pub use machine::{
 pub use news::Place;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored, Share};
 pub use roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
+pub use service::ServiceCounts;
 pub use snapshot::{Restore, SnapshotFault};
 pub use steps::Steps;
 pub use tickets::TICKET_MAX;

@@ -32,6 +32,7 @@ use crate::receipts::AllReceipts;
 use crate::repeats::Purpose;
 use crate::resources::Resources;
 use crate::roll::Roll;
+use crate::service::Service;
 use crate::session::{Session, Sessions};
 use crate::slab::Slot;
 use crate::snapshot::Freeze;
@@ -276,6 +277,7 @@ pub struct Machine {
     pub(crate) notes: Notes,
     pub(crate) jobs: Jobs,
     pub(crate) pools: Pools,
+    pub(crate) service: Service,
     pub(crate) calendar: Calendar,
     pub(crate) access: Access,
     /// Which keys claim to protect which resources.
@@ -326,6 +328,7 @@ impl Machine {
             notes: Notes::default(),
             jobs: Jobs::default(),
             pools: Pools::default(),
+            service: Service::default(),
             calendar: Calendar::default(),
             access: Access::new(),
             resources: Resources::default(),

@@ -11,8 +11,8 @@ use palisade_types::access::Need;
 use palisade_types::{
     Caller, Cause, Class, ClusterLimits, ClusterVersion, Description, Epoch, Event, Fence, Happened,
     HolderInfo, Key, LockRow, LogIndex, Members, Mode, Name, Note, NoteEvent, OnDeath, OperatorAct,
-    OperatorRow, Outcome, Refusal, Reply, ResourceRow, SessionId, SessionRow, SessionToken, ShardId, SlotRun,
-    Standing, Ticket, Transition, TransitionKind, Value, ValueRow, WaiterInfo,
+    OperatorRow, OutOfService, Outcome, Refusal, Reply, ResourceRow, SessionId, SessionRow, SessionToken,
+    ShardId, SlotRun, Standing, Ticket, Transition, TransitionKind, Value, ValueRow, WaiterInfo,
 };
 
 use crate::{Applied, ApplyError, Command, Deed, Effect, InForce, Named};
@@ -38,6 +38,7 @@ mod repeats;
 mod resources;
 mod rights;
 mod roll;
+mod service;
 mod sessions;
 mod tickets;
 mod values;
@@ -107,14 +108,35 @@ struct Lock {
     runs: Vec<SlotRun>,
     /// How often each slot among those was stopped without that counting.
     stops: BTreeMap<Name, u8>,
+    /// The epoch at which each slot first ran. Before version 7 that of its last run.
+    first_epochs: BTreeMap<Name, Epoch>,
+    /// The clock at which the job first ran.
+    first_run: Option<u64>,
     /// Of a pool.
     size: Option<u16>,
+    /// Its drained places, or its pause, each with its revision; the clock in place of the time since.
+    out: BTreeMap<Option<u16>, (LogIndex, OutOfService)>,
 }
 
 impl Lock {
     fn new(class: Class, epoch: u64) -> Lock {
         let (holders, queue, tenures, runs, stops) = Default::default();
-        Lock { class, resource: None, epoch, holders, queue, tenures, note: None, runs, stops, size: None }
+        let (resource, note, first_epochs, first_run, size, out) = Default::default();
+        Lock {
+            class,
+            resource,
+            epoch,
+            holders,
+            queue,
+            tenures,
+            note,
+            runs,
+            stops,
+            first_epochs,
+            first_run,
+            size,
+            out,
+        }
     }
 }
 
@@ -167,6 +189,8 @@ pub struct Model {
     epoch_floor: u64,
     /// Oldest first; the clock in place of the time since.
     operators: Vec<OperatorRow>,
+    /// When something last returned to service.
+    returned: LogIndex,
     values: values::Values,
     successes: Vec<writes::Success>,
     /// The index of the last command, and what it changed.
@@ -207,6 +231,7 @@ impl Model {
             quarantined: Vec::new(),
             epoch_floor: 0,
             operators: Vec::new(),
+            returned: LogIndex(0),
             values: values::Values::default(),
             successes: Vec::new(),
             now: LogIndex(0),

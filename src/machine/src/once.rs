@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! request     the slot is done, or has had its tries    -> answered at once, no claim
+//!             otherwise, the job is paused               -> refused
 //! grant       counts a try. One from the queue may only be an offer: then the repeated request counts it
 //! end of run  waiters for the slot that it exhausts     -> answered in the same step, before anyone is granted
 //! ```
@@ -14,7 +15,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, STOPS_MAX};
 use palisade_types::{
-    Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket,
+    ClusterVersion, Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket,
 };
 
 use crate::access::Use;
@@ -69,13 +70,15 @@ impl Machine {
         if !lock.is_job() {
             return refuse(Refusal::ClassMismatch { has: lock.class });
         }
+        let paused = self.service.pause_of(&lock.key).map(|mark| Refusal::paused(&mark.by, &mark.reason));
         let Some((epoch, run)) = self.jobs.run_of(&lock.key, &wish.slot) else {
-            return over(0).filter(|_| !self.jobs.is_at_limit(&lock.key)).and_then(refuse);
+            let full = || over(0).filter(|_| !self.jobs.is_at_limit(&lock.key));
+            return paused.or_else(full).and_then(refuse);
         };
         if wish.tries > run.exhausts()
             || (run.state == RunState::Done && self.mutants.has(Mutant::LateHostRunsAgain))
         {
-            return None;
+            return paused.and_then(refuse);
         }
         let session = self.id(self.sessions.records[owner].opened);
         let row = Box::new(run.row(&lock.key, epoch, self.calendar, at.clock_ms));
@@ -123,10 +126,13 @@ impl Machine {
     fn count_try(&mut self, at: Applied, claim: Slot) {
         let Bid { lock, slot, .. } = self.jobs.bids[&claim].clone();
         let Lock { key, epoch, .. } = &self.locks.records[lock];
-        let (tries, stops) = self.jobs.run_of(key, &slot).map_or((0, 0), |(_, run)| (run.tries, run.stops));
+        let before = self.jobs.run_of(key, &slot);
+        let (tries, stops) = before.map_or((0, 0), |(_, run)| (run.tries, run.stops));
+        let first = before.map_or((*epoch, at.clock_ms), |(epoch, run)| run.first(epoch));
+        let first = (self.version >= ClusterVersion::SERVICE).then_some(first);
         let owner = self.sessions.records[self.claims.records[claim].session].owner.clone();
         let (state, tries) = (RunState::Running, tries.saturating_add(1));
-        self.jobs.record(key, *epoch, Run { slot, state, tries, stops, owner, clock_ms: at.clock_ms });
+        self.jobs.record(key, *epoch, Run { slot, state, tries, stops, owner, clock_ms: at.clock_ms, first });
     }
 
     /// Records the result of a run and releases its key, in one step.

@@ -304,7 +304,7 @@ impl Machine {
             }
             return Err(Refusal::NotAtEpoch { asked: epoch, last });
         };
-        if self.shown_holding(slot) > 0 {
+        if self.is_in_use(slot) {
             return Err(Refusal::InUse);
         }
         let floor = self.locks.epoch_floor;
@@ -317,8 +317,13 @@ impl Machine {
         Ok(at.index)
     }
 
-    /// Removes the record of a free key, with its note, its slots or its size.
+    fn is_in_use(&self, slot: Slot) -> bool {
+        self.shown_holding(slot) > 0 || self.locks.records[slot].queue.len > 0
+    }
+
+    /// Removes the record of a free key, with its note, its slots and its pause, or its size and its drained places.
     pub(crate) fn forget_key(&mut self, slot: Slot, key: &Key) {
+        self.unmark_all(slot, key);
         self.write_note(slot, None, &[]);
         self.jobs.forget(key);
         self.pools.sizes.remove(key);
@@ -341,7 +346,7 @@ impl Machine {
             | OperatorAct::ChangeVoters { .. } => false,
             OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => true,
             OperatorAct::Retire { key, epoch } => match find(key) {
-                Some(slot) => self.locks.records[slot].epoch == *epoch && self.shown_holding(slot) == 0,
+                Some(slot) => self.locks.records[slot].epoch == *epoch && !self.is_in_use(slot),
                 None => self.locks.epoch_floor == *epoch && self.resources.is_claimant(key),
             },
         }

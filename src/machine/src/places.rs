@@ -1,4 +1,4 @@
-//! The records of pools: their sizes, and who holds which place.
+//! The records of pools: their sizes, who holds which place, and which places are drained.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -8,17 +8,21 @@ use crate::garbage::Garbage;
 use crate::slab::Slot;
 use crate::snapshot::frozen::FreezableMap;
 
-/// The places of one pool up to the highest that was taken: each is held or a gap.
+/// The places of one pool up to the highest that was taken: each is held, drained, both, or a gap. It exists while a
+/// place is held or drained.
 #[derive(Default)]
 struct Taken {
-    /// With the claims that hold them. Never empty.
+    /// With the claims that hold them.
     held: BTreeMap<u16, Slot>,
+    drained: BTreeSet<u16>,
     gaps: BTreeSet<u16>,
+    /// The first place above all of these.
+    end: u16,
 }
 
 impl Taken {
-    fn end(&self) -> u16 {
-        (self.held.len() + self.gaps.len()) as u16
+    fn lowest_free(&self) -> u16 {
+        self.gaps.first().copied().unwrap_or(self.end)
     }
 }
 
@@ -26,7 +30,7 @@ impl Taken {
 #[derive(Default)]
 pub(crate) struct Pools {
     pub(crate) sizes: FreezableMap<Key, PoolSize>,
-    /// By the records of the pools. It follows from the claims, so it is not archived.
+    /// By the records of the pools. It follows from the claims and the drained places, so it is not archived.
     taken: BTreeMap<Slot, Taken>,
 }
 
@@ -44,22 +48,54 @@ impl Pools {
         self.taken.get(&pool)?.held.get(&place).copied()
     }
 
+    /// The drained places of all pools.
+    pub(crate) fn drained(&self) -> usize {
+        self.taken.values().map(|taken| taken.drained.len()).sum()
+    }
+
+    /// The lowest place that is neither held nor drained.
     pub(crate) fn lowest_free(&self, pool: Slot) -> u16 {
-        self.taken.get(&pool).map_or(0, |taken| taken.gaps.first().copied().unwrap_or(taken.end()))
+        self.taken.get(&pool).map_or(0, Taken::lowest_free)
+    }
+
+    /// Holders of places that the pool has lost count too, so that no grant makes more holders than it has places.
+    pub(crate) fn has_room(&self, pool: Slot, size: PoolSize) -> bool {
+        let fits = |taken: &Taken| (taken.held.len() as u16).max(taken.lowest_free()) < size.get();
+        self.taken.get(&pool).is_none_or(fits)
     }
 
     pub(crate) fn take(&mut self, pool: Slot, place: u16, claim: Slot) {
+        self.close(pool, place).held.insert(place, claim);
+    }
+
+    pub(crate) fn drain(&mut self, pool: Slot, place: u16) {
+        self.close(pool, place).drained.insert(place);
+    }
+
+    fn close(&mut self, pool: Slot, place: u16) -> &mut Taken {
         let taken = self.taken.entry(pool).or_default();
-        taken.gaps.extend(taken.end()..place);
+        taken.gaps.extend(taken.end..place);
         taken.gaps.remove(&place);
-        taken.held.insert(place, claim);
+        taken.end = taken.end.max(place + 1);
+        taken
     }
 
     pub(crate) fn free(&mut self, pool: Slot, place: u16, garbage: &mut Garbage) {
-        let taken = self.taken.get_mut(&pool).expect("the place is held");
-        taken.held.remove(&place);
-        taken.gaps.insert(place);
+        self.reopen(pool, place, garbage, |taken| taken.held.remove(&place).is_some());
+    }
+
+    pub(crate) fn undrain(&mut self, pool: Slot, place: u16, garbage: &mut Garbage) {
+        self.reopen(pool, place, garbage, |taken| taken.drained.remove(&place));
+    }
+
+    /// Removes one of the two reasons for which a place may not be free.
+    fn reopen(&mut self, pool: Slot, place: u16, garbage: &mut Garbage, remove: impl Fn(&mut Taken) -> bool) {
+        let taken = self.taken.get_mut(&pool).expect("the place is held or drained");
+        if remove(taken) && !taken.held.contains_key(&place) && !taken.drained.contains(&place) {
+            taken.gaps.insert(place);
+        }
         if taken.held.is_empty()
+            && taken.drained.is_empty()
             && let Some(taken) = self.taken.remove(&pool)
             && taken.gaps.len() > 1_000
         {

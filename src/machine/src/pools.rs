@@ -11,7 +11,10 @@ use alloc::vec::Vec;
 use palisade_types::access::{Need, Verb};
 use palisade_types::limits::{POOLS_MAX, SHARED_GRANTS_PER_ENTRY};
 use palisade_types::pool::{PLACE_MARK, place_key, place_of};
-use palisade_types::{Caller, Epoch, Fence, Key, LimitKind, LogIndex, Mutant, PoolRow, PoolSize, Refusal};
+use palisade_types::{
+    Caller, Epoch, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, Mutant, Name, PoolRow, PoolSize,
+    Refusal, SessionId, Standing,
+};
 
 use crate::access::Use;
 use crate::claims::{Claim, State, flag};
@@ -55,6 +58,21 @@ pub(crate) fn other_size(has: PoolSize, expected: PoolSize) -> Refusal {
         expected.get()
     );
     Refusal::BadRequest { reason }
+}
+
+/// Stands for the holder in the answer to a claim, if all places of its pool are drained and none is held. Every client
+/// expects a holder there, and shows its owner.
+#[cold]
+pub(crate) fn nobody(epoch: Epoch) -> HolderInfo {
+    HolderInfo {
+        session: SessionId::default(),
+        owner: Name::new("nobody (all places are drained)").ok(),
+        incarnation: None,
+        epoch,
+        mode: Mode::Exclusive,
+        held_ms: 0,
+        standing: Standing::Live,
+    }
 }
 
 impl Machine {
@@ -112,11 +130,10 @@ impl Machine {
         self.pools.sizes.insert(record.key.clone(), size);
     }
 
-    /// Holders of places that the pool has lost count too, so that no grant makes more holders than it has places.
     #[cold]
     #[inline(never)]
     pub(crate) fn has_room(&self, pool: Slot) -> bool {
-        self.pools.held(pool) < self.pools.sizes[&self.locks.records[pool].key].get()
+        self.pools.has_room(pool, self.pools.sizes[&self.locks.records[pool].key])
     }
 
     /// Gives the lowest free place to a claim that is in no queue.
@@ -227,7 +244,7 @@ impl Machine {
         Some(PoolRow::new(key.clone(), size, self.pools.held(pool), self.locks.records[pool].queue.len))
     }
 
-    /// The pool with this key.
+    /// The pool with this key. [`Machine::with_drained`] completes its row.
     pub fn pool(&self, key: &Key) -> Option<PoolRow> {
         self.pool_row(key, *self.pools.sizes.get(key)?)
     }
@@ -256,7 +273,7 @@ impl Machine {
     /// Whether a pool keeps nobody waiting who could enter, and a place is neither a job nor a pool.
     pub(crate) fn pool_fits(&self, slot: Slot, lock: &Lock) -> bool {
         let is_open = || lock.queue.len > 0 && self.has_room(slot);
-        let is_sound = || (lock.queue.len == 0 || self.pools.held(slot) > 0) && (!is_open() || lock.is_due);
+        let is_sound = || !is_open() || (lock.is_due && self.pools.held(slot) > 0);
         lock.role == Role::Lock
             || (self.pool_of(&lock.key).is_none() && (lock.role == Role::Job || is_sound()))
     }

@@ -65,7 +65,7 @@ impl Machine {
     /// Makes this the first state of a new cluster, as of the next index: ends all sessions, which empties all
     /// queues, releases all holds that did not ask for quarantine, and removes all ephemeral keys; raises
     /// every epoch to the highest of `floor` and of all there are; and puts that on record. Keeps lasting keys, records of
-    /// keys with their classes, pasts, notes, slots and sizes, the registry of resources, the access document, the limits, and what
+    /// keys with their classes, pasts, notes, slots and sizes, what is out of service, the registry of resources, the access document, the limits, and what
     /// operators did. Equal states and arguments give equal states. Unlike a command it does as much work as there is state.
     ///
     /// # Errors

@@ -34,6 +34,7 @@ mod restored;
 mod rights;
 mod roll;
 mod search;
+mod service;
 mod set_limits;
 mod shared;
 mod snapshot;
@@ -175,6 +176,7 @@ impl World {
         self.watcher.compare(&self.model, &self.machine);
         self.compare_notes_and_jobs(keys);
         self.compare_waits();
+        self.compare_service();
         let pools = self.model.pools();
         assert_pages(&pools, |last| self.machine.list_pools("", last.map(|row| row.key.as_str()), 1));
         for key in keys {

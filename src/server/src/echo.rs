@@ -133,6 +133,7 @@ impl Echo {
             | Request::StopRun { .. }
             | Request::AcquirePlace { .. }
             | Request::ResizePool { .. }
+            | Request::SetService(_)
             | Request::FinishRun { .. }
             | Request::Put { .. }
             | Request::Delete { .. }

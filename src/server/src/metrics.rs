@@ -16,6 +16,8 @@ macro_rules! metrics {
             $($(#[doc = $doc])* pub(crate) $field: Metric,)*
             /// For how long the oldest waiter has waited. It is shown only in seconds.
             pub(crate) longest_wait_ms: Metric,
+            /// The age of the oldest pause or drained place. It is shown only in seconds.
+            pub(crate) out_of_service_ms: Metric,
             /// Where an operation spends its time.
             pub(crate) stages: [StageMetrics; STAGES.len()],
             /// In the order of [`Unfit::ALL`].
@@ -179,8 +181,12 @@ metrics! {
     waiters, "gauge", "palisade_waiters";
     /// Grants in quarantine.
     quarantined, "gauge", "palisade_locks_quarantined";
-    /// Jobs whose newest run has failed, or has ended without a result.
+    /// Jobs that count as failed. Paused jobs do not.
     failed_jobs, "gauge", "palisade_jobs_failed";
+    /// Jobs that an operator has paused.
+    paused_jobs, "gauge", "palisade_jobs_paused";
+    /// Places of pools that an operator has drained.
+    drained_places, "gauge", "palisade_places_drained";
     /// Members that vote.
     voters, "gauge", "palisade_voters";
     /// Those of them that answer and keep up, by the word of the leader. Without one, those that this node reaches.
@@ -296,6 +302,13 @@ fn render_seconds(cores: &[(ShardId, &Metrics)], out: &mut String) {
     one("palisade_longest_wait_seconds", "gauge", "For how long the oldest waiter has waited.", 1e3, |m| {
         &m.longest_wait_ms
     });
+    one(
+        "palisade_out_of_service_seconds",
+        "gauge",
+        "The age of the oldest pause or drained place.",
+        1e3,
+        |m| &m.out_of_service_ms,
+    );
     one("palisade_expiry_lag_seconds", "gauge", "How overdue the oldest silent session is.", 1e3, |m| {
         &m.expiry_lag_ms
     });

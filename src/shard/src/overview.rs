@@ -59,6 +59,12 @@ impl Shard {
         load
     }
 
+    /// How much is out of service in this node's state.
+    pub fn service_counts(&self, now: Time) -> palisade_machine::ServiceCounts {
+        let machine = &self.replica.machine;
+        machine.service_counts(machine.stamp(self.replica.clock.now_ms(now)))
+    }
+
     /// The leader's overview, or else this node's.
     pub fn overview(&self, now: Time) -> Option<&Overview> {
         self.replica.overview(now)

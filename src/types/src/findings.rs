@@ -6,8 +6,9 @@ use core::fmt;
 use crate::Cause;
 use crate::ids::{Epoch, SessionId, SessionToken};
 use crate::name::{Key, Name};
-use crate::once::SlotRun;
+use crate::once::{RunState, SlotRun};
 use crate::reply::{LockRow, SessionRow};
+use crate::service::OutOfService;
 
 /// Which locks to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,14 +39,36 @@ pub struct FoundLock {
     pub waited_ms: Option<u64>,
 }
 
-/// How a job is.
+/// The state of a job. Read it to learn whether the job needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct JobResult {
+    /// The run that began last.
     pub newest: SlotRun,
     /// The newest run that succeeded.
     pub success: Option<SlotRun>,
     /// How many hosts wait for it.
     pub waiting: u32,
+    /// The last failure that no success of the same slot, or of a newer one, has followed. It is a running attempt if
+    /// its slot has failed twice before.
+    pub failure: Option<SlotRun>,
+    /// Set while no new run starts.
+    pub paused: Option<OutOfService>,
+    /// Of a job that has never succeeded: the milliseconds since its first run began.
+    pub first_run_ago_ms: Option<u64>,
+}
+
+impl JobResult {
+    /// What follows from these values alone, which are all that a node of an older release tells.
+    pub fn new(newest: SlotRun, success: Option<SlotRun>, waiting: u32) -> JobResult {
+        let failure = matches!(newest.state, RunState::Failed(_) | RunState::Lost).then(|| newest.clone());
+        JobResult { newest, success, waiting, failure, paused: None, first_run_ago_ms: None }
+    }
+
+    /// Whether the job counts as failed. A paused job does not.
+    pub fn has_failed(&self) -> bool {
+        self.failure.is_some() && self.paused.is_none()
+    }
 }
 
 /// What is known of a session.

@@ -38,6 +38,7 @@ pub mod random;
 pub mod refusal;
 pub mod reply;
 pub mod search;
+pub mod service;
 pub mod shards;
 pub mod signature;
 pub mod snapshot;
@@ -82,6 +83,7 @@ pub use reply::{
     Class, Description, HolderInfo, LockRow, Mode, OnDeath, Outcome, Reply, ResourceRow, SessionRow,
     Standing, Transition, ValueRow, WaiterInfo,
 };
+pub use service::{OutOfService, ServiceOrder};
 pub use shards::{SHARDS_MAX, shard_of};
 pub use signature::{Signature, SignedFence};
 pub use snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};

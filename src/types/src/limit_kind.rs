@@ -76,6 +76,8 @@ limit_kinds! {
     LastingKeys = 17, "the number of lasting keys";
     /// The lasting keys' share of the state.
     LastingBytes = 18, "the size of all lasting keys in bytes";
+    /// The number of drained places.
+    DrainedPlaces = 19, "the number of drained places";
 }
 
 impl LimitKind {

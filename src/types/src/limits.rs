@@ -63,6 +63,8 @@ pub const JOBS_MAX: usize = 100_000;
 pub const FIND_SCAN_MAX: usize = 10_000;
 /// The most pools.
 pub const POOLS_MAX: usize = 100_000;
+/// The most drained places of all pools together. So many fit into one answer, whatever their reasons.
+pub const DRAINED_PLACES_MAX: usize = 1_000;
 /// How many runs of a slot may be stopped from outside before each further one counts as a try.
 pub const STOPS_MAX: u8 = 10;
 /// How many slots of a job are remembered as done, and how many others beside them.
@@ -92,6 +94,8 @@ pub const NOTE_COST: u64 = 96;
 pub const JOB_COST: u64 = 640;
 /// The same of a slot that is remembered or awaited, beside the bytes of its name and of its runner's owner tag.
 pub const SLOT_COST: u64 = 224;
+/// The same of a drained place or a paused job, beside the bytes of who ordered that, and why.
+pub const OUT_OF_SERVICE_COST: u64 = 256;
 
 /// The limits of a cluster. Those that it was formatted with are part of its identity for ever; those in force change
 /// by the log, see [`crate::ClusterLimit`].

@@ -53,7 +53,7 @@ pub struct Load {
     pub longest_wait_ms: u64,
     /// Grants in quarantine.
     pub quarantined: u64,
-    /// Jobs whose newest run has failed, or has ended without a result.
+    /// Jobs that count as failed: see [`crate::findings::JobResult::has_failed`].
     pub failed_jobs: u64,
     /// Commands that this node has timed as the leader.
     pub timed: u64,

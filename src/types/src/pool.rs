@@ -1,10 +1,12 @@
 //! Pools: any free one of so many places (`docs/pools.md`). Each place is a key of its own, `POOL#PLACE`.
 
 use alloc::format;
+use alloc::vec::Vec;
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::ids::digits;
 use crate::name::{Key, NameError};
+use crate::service::OutOfService;
 
 /// Stands between a pool's key and the number of a place.
 pub const PLACE_MARK: char = '#';
@@ -63,15 +65,17 @@ pub struct PoolRow {
     pub held: u16,
     /// How many claims wait for one.
     pub waiting: u32,
+    /// The places that are granted to nobody, in order. One may still be held, or be beyond a size that has shrunk.
+    pub drained: Vec<(u16, OutOfService)>,
 }
 
 impl PoolRow {
-    /// A row of these values.
+    /// A row of these values, without drained places.
     pub fn new(key: Key, size: PoolSize, held: u16, waiting: u32) -> PoolRow {
-        PoolRow { key, size: size.0, held, waiting }
+        PoolRow { key, size: size.0, held, waiting, drained: Vec::new() }
     }
 
-    /// Appends the row.
+    /// Appends the row, without its drained places.
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.name(&self.key);
         w.u16(self.size);

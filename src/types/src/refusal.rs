@@ -157,7 +157,7 @@ pub enum Refusal {
     )]
     ClusterReset,
     /// The request breaks a rule, or the caller lacks a right ([`Refusal::is_not_allowed`]). Sending it again is useless.
-    #[error("{}{reason}", if reason.starts_with(NOT_ALLOWED) { "" } else { "bad request: " })]
+    #[error("{}{reason}", if reason.starts_with(NOT_ALLOWED) || reason.starts_with(PAUSED) { "" } else { "bad request: " })]
     BadRequest { reason: String },
 }
 
@@ -167,6 +167,9 @@ const NOT_ALLOWED: &str = "not allowed: ";
 
 /// Begins the reason of [`Refusal::other_kind`], and never changes either.
 const OTHER_KIND: &str = "a key keeps its kind, and ";
+
+/// Begins the reason of [`Refusal::paused`], and never changes either.
+const PAUSED: &str = "the job is paused by ";
 
 struct Hint(Option<NodeId>);
 
@@ -235,6 +238,16 @@ impl Refusal {
     /// Whether it is [`Refusal::other_kind`].
     pub fn is_other_kind(&self) -> bool {
         matches!(self, Refusal::BadRequest { reason } if reason.starts_with(OTHER_KIND))
+    }
+
+    /// The refusal of a request to run a job that an operator has paused.
+    pub fn paused(by: &str, reason: &str) -> Refusal {
+        Refusal::BadRequest { reason: alloc::format!("{PAUSED}{by}: {reason}") }
+    }
+
+    /// Whether it is [`Refusal::paused`]. The slot has not run, and has used no attempt.
+    pub fn is_paused(&self) -> bool {
+        matches!(self, Refusal::BadRequest { reason } if reason.starts_with(PAUSED))
     }
 
     /// The refusal of a caller that lacks a right.

@@ -16,7 +16,7 @@ use core::fmt;
 /// | 4 | notes, jobs that run once, and snapshots of format 2 |
 /// | 5 | names of clients, the access document, and snapshots of format 3 |
 /// | 6 | lost claims that are kept until released, changes of the limits, pools, offers and stops of runs, dates, and snapshots of format 4 |
-/// | 7 | digests of finished writes, tokens that open again after an unused session, the longest TTL so far, lasting keys and guarded writes, and snapshots of format 5 |
+/// | 7 | digests of finished writes, tokens that open again after an unused session, the longest TTL so far, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -43,6 +43,8 @@ impl ClusterVersion {
     pub const WRITES: ClusterVersion = ClusterVersion::REPEATS;
     /// From here on a client can say what the caller of a waiting claim holds.
     pub const EXPLAINED_WAITS: ClusterVersion = ClusterVersion::REPEATS;
+    /// From here on places can be drained and jobs paused, and a slot remembers its first run.
+    pub const SERVICE: ClusterVersion = ClusterVersion::REPEATS;
     /// The highest that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::REPEATS;
 }

@@ -11,7 +11,7 @@ use palisade_types::write::{Change, Guard, Write};
 use palisade_types::{
     Block, BlockBuilder, Caller, Cause, Class, ClusterLimit, ClusterLimits, ClusterVersion, Epoch,
     Incarnation, LimitChanges, LogIndex, Members, Mode, Mutants, NodeId, OnDeath, OperatorAct, PoolSize,
-    SessionId, SessionToken, ShardId, Term, Ticket, Value,
+    ServiceOrder, SessionId, SessionToken, ShardId, Term, Ticket, Value,
 };
 
 use crate::checksums::{length_at, seal};
@@ -158,10 +158,18 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
     let rules = vec![Rule::new(&["cn:{t}"], &[Verb::Lock], &["{t}/"])];
     let changes = LimitChanges::new([(ClusterLimit::Sessions, 9), (ClusterLimit::LastingKeys, 2)])
         .expect("within bounds");
+    let service = |key, place, in_service| {
+        let (key, as_of, by, reason) = (name(key), LogIndex(u64::MAX), by.clone(), reason.clone());
+        Deed::SetService(ServiceOrder { key, place, in_service, as_of, by, reason })
+    };
     let deeds = [
         Deed::TakeOver { session: b, token: SessionToken(72) },
         Deed::ExplainWait { session: b, ticket: Ticket(1), holding: HeldGrants::new([GrantId(1)]) },
         Deed::ResizePool { key: name("p"), from: size, to: size },
+        service("p", Some(0), false),
+        service("p", Some(1), false),
+        service("p", Some(0), true),
+        service("j", None, false),
         Deed::SetLimits { changes, if_revision: LogIndex(0) },
         Deed::SetAccess { document: Document::new(rules, vec![]).expect("valid").into(), if_revision: None },
     ];

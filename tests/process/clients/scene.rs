@@ -234,7 +234,7 @@ impl Scene {
         self.operate(&["evict", self.only_session_of(client)["session_id"].as_str().expect("a name")]);
     }
 
-    fn operate(&self, words: &[&str]) {
+    pub(super) fn operate(&self, words: &[&str]) {
         let mut command = self.stage.cluster().command(words);
         let end = finish(command.args(["--reason", "a test"]));
         assert_eq!(end.code, Some(0), "{}", end.stderr);

@@ -71,6 +71,7 @@ impl Call {
             Request::SetAccess { .. }
             | Request::SetLimits { .. }
             | Request::ResizePool { .. }
+            | Request::SetService(_)
             | Request::Operate { .. }
             | Request::Status => true,
             Request::Read { query, .. } => match query {

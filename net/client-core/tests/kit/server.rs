@@ -130,6 +130,7 @@ impl Server {
             | Request::StopRun { .. }
             | Request::AcquirePlace { .. }
             | Request::ResizePool { .. }
+            | Request::SetService(_)
             | Request::OpenSessionFor { .. }
             | Request::AttachMany { .. }
             | Request::WithToken { .. }

@@ -24,7 +24,12 @@ use crate::rows::{Holder, Note, Run};
 use crate::rules;
 
 const TRIES_DEFAULT: NonZeroU16 = NonZeroU16::new(2).expect("not zero");
-const REFUSALS: &[Code] = &[
+/// How long the answer to a claim waits for the size of a pool that has only just been created.
+const SIZE_WAIT: Duration = Duration::from_secs(1);
+/// Those of all claims.
+const REFUSALS: &[Code] = JOB_REFUSALS.split_at(1).1;
+const JOB_REFUSALS: &[Code] = &[
+    Code::Paused,
     Code::Held,
     Code::TicketFinished,
     Code::TicketMismatch,
@@ -39,7 +44,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("/v1/locks/acquire", "Ask for a lock, or a place of a pool.", acquire)
             .refuses(REFUSALS),
         Operation::post("/v1/elections/campaign", "Ask to lead an election.", campaign).refuses(REFUSALS),
-        Operation::post("/v1/jobs/once", "Ask to run a slot of a job.", once).refuses(REFUSALS),
+        Operation::post("/v1/jobs/once", "Ask to run a slot of a job.", once).refuses(JOB_REFUSALS),
     ]
 }
 
@@ -142,9 +147,9 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
     });
     let Some((pool, size)) = pool else { return asked.await };
     let mut has = None;
-    // A stale read needs no quorum, so its answer comes before that of the claim, which never waits for it.
+    // A stale read needs no quorum, so its answer comes before that of the claim.
     let compare = async {
-        has = size_of_pool(&call, pool).await.filter(|has| *has != size.get());
+        has = size_of_pool(&call, pool.clone()).await;
         std::future::pending().await
     };
     let mut claimed = tokio::select! {
@@ -152,10 +157,14 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
         never = compare => never,
         claimed = asked => claimed?,
     };
+    if has.is_none() {
+        // There was no pool. Another caller may have created it just before this claim arrived.
+        has = tokio::time::timeout(SIZE_WAIT, size_of_pool(&call, pool)).await.ok().flatten();
+    }
     if let State::Granted { key, place, .. } = &mut claimed.state {
         *place = place_of(&key.0).map(|(_, place)| place);
     }
-    Ok(Claimed { of: has, ..claimed })
+    Ok(Claimed { of: has.filter(|has| *has != size.get()), ..claimed })
 }
 
 async fn size_of_pool(call: &Call, key: Key) -> Option<u16> {

@@ -13,7 +13,7 @@ use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, cause
 use crate::operation::Operation;
 use crate::problem::Problem;
 use crate::reader::Reader;
-use crate::rows::{Run, time_ago};
+use crate::rows::{OutOfService, Run, time_ago};
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -81,7 +81,7 @@ async fn find_locks(reader: Reader, request: FindLocks) -> Found<Page<Finding>> 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListResults {
-    /// Only jobs whose newest run has failed, or has ended without a result.
+    /// Only jobs that have a `failure` and are not paused.
     failed: Option<bool>,
     prefix: Option<Prefix>,
     /// Only what these shards have. Without it all must answer.
@@ -101,15 +101,23 @@ struct Job {
     #[serde(skip_serializing_if = "Option::is_none")]
     success: Option<Run>,
     waiting: u32,
+    /// The last failure that no success of the same slot, or of a newer one, has followed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<Run>,
+    /// Set while no new run starts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    paused: Option<OutOfService>,
 }
 
 impl From<JobResult> for Job {
-    fn from(JobResult { newest, success, waiting }: JobResult) -> Job {
+    fn from(JobResult { newest, success, waiting, failure, paused, .. }: JobResult) -> Job {
         Job {
             key: Name(newest.key.clone()),
             newest: newest.into(),
             success: success.map(Into::into),
             waiting,
+            failure: failure.map(Into::into),
+            paused: paused.map(Into::into),
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, Shown
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::reader::Reader;
-use crate::rows::{Class, Holder, Note, Run, Standing};
+use crate::rows::{Class, Holder, Note, OutOfService, Run, Standing};
 
 const ROWS_DEFAULT: u32 = 100;
 
@@ -411,11 +411,22 @@ struct Pool {
     /// How many are held. After the pool has shrunk, these may be more.
     held: u16,
     waiting: u32,
+    /// The places that are granted to nobody, in order. A holder keeps such a place until it finishes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    drained: Vec<Drained>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Drained {
+    place: u16,
+    #[serde(flatten)]
+    out: OutOfService,
 }
 
 impl From<PoolRow> for Pool {
-    fn from(PoolRow { key, size, held, waiting, .. }: PoolRow) -> Pool {
-        Pool { key: Name(key), size, held, waiting }
+    fn from(PoolRow { key, size, held, waiting, drained, .. }: PoolRow) -> Pool {
+        let drained = drained.into_iter().map(|(place, out)| Drained { place, out: out.into() }).collect();
+        Pool { key: Name(key), size, held, waiting, drained }
     }
 }
 

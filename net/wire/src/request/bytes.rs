@@ -8,7 +8,7 @@ use palisade_types::waits::HeldGrants;
 use palisade_types::write::WriteRef;
 use palisade_types::{
     Class, Cursor, DecodeError, LimitChanges, LogIndex, Name, NodeId, OperatorAct, PoolSize, Reader,
-    RequestId, Selector, SessionId, SessionToken, Ticket, Writer,
+    RequestId, Selector, ServiceOrder, SessionId, SessionToken, Ticket, Writer,
 };
 
 use super::{Request, Wait};
@@ -147,6 +147,7 @@ impl Request {
                 w.name(key);
                 w.opt_name(resource.as_deref());
             }
+            Request::SetService(order) => order.encode(w),
             Request::ResizePool { key, from, to } => {
                 w.u16(from.get());
                 w.u16(to.get());
@@ -251,6 +252,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
         | Kind::AcquirePlace
         | Kind::ExplainWait
         | Kind::Write => decode_rare(kind, &mut r)?,
+        Kind::SetService => Request::SetService(Box::new(ServiceOrder::decode(&mut r)?)),
         Kind::ResizePool => Request::ResizePool {
             from: PoolSize::decode(&mut r)?,
             to: PoolSize::decode(&mut r)?,

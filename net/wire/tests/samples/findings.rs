@@ -48,11 +48,8 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         owner: None,
         ago_ms: 5,
     };
-    let jobs = [Some(run(RunState::Done)), None].map(|success| JobResult {
-        newest: run(RunState::Lost),
-        success,
-        waiting: 2,
-    });
+    let jobs =
+        [Some(run(RunState::Done)), None].map(|success| JobResult::new(run(RunState::Lost), success, 2));
     let mut keys = SessionKeys::default();
     (keys.session, keys.owner, keys.cause) = (session, Some(name("host:1")), Some(Cause::Closed));
     keys.claims =

@@ -5,7 +5,9 @@ use palisade_types::{LimitKind, Refusal, Reply, RequestId};
 use super::Message;
 
 pub(crate) fn all() -> Vec<(String, Message)> {
-    let kinds = LimitKind::ALL.iter().filter(|kind| !super::writes::LIMITS.contains(kind));
+    let kinds = LimitKind::ALL
+        .iter()
+        .filter(|kind| **kind != LimitKind::DrainedPlaces && !super::writes::LIMITS.contains(kind));
     let limits = kinds.map(|kind| (format!("limit {kind:?}"), Reply::Refused(kind.exceeded(1000u32))));
     let refused = vec![Refusal::not_allowed("why"), LimitKind::Log.exceeded(1000u32)];
     let others = [

@@ -14,6 +14,7 @@ pub(crate) mod notes;
 mod parts;
 mod pools;
 mod search;
+mod service;
 mod set_limits;
 mod shards;
 mod standbys;
@@ -675,5 +676,5 @@ pub(crate) fn version_8() -> Vec<(String, Message)> {
         ("push awaited elsewhere", Message::Push(Push::AwaitedElsewhere { session })),
     ];
     let samples = samples.map(|(name, message)| (name.to_owned(), message)).into();
-    [samples, search::all(), writes::all(), waits::all(), history::all()].concat()
+    [samples, search::all(), service::all(), writes::all(), waits::all(), history::all()].concat()
 }

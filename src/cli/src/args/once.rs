@@ -86,3 +86,34 @@ pub(crate) enum NoteVerb {
         value: OsString,
     },
 }
+
+#[derive(Args, Debug)]
+pub(crate) struct JobArgs {
+    #[command(subcommand)]
+    pub(crate) verb: JobVerb,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum JobVerb {
+    /// Let no new run of a job start.
+    ///
+    /// A run in progress finishes. Until `job resume`, `once` runs nothing, prints the reason and exits with 75.
+    Pause {
+        /// The job.
+        key: String,
+        /// Say why, for `once`, `jobs` and the audit.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+        #[command(flatten)]
+        by: super::By,
+    },
+    /// Let a paused job run again.
+    ///
+    /// This starts nothing. To catch up on a slot that was missed, run `once` with its name as --slot.
+    Resume {
+        /// The job.
+        key: String,
+        #[command(flatten)]
+        why: super::Why,
+    },
+}

@@ -7,7 +7,7 @@ use super::{How, ShardsArg};
 /// The operator's name.
 #[derive(Args, Debug)]
 pub(crate) struct By {
-    /// Operator's name, shown by `acts`. The name of a certificate or token replaces it [default: USER@HOST].
+    /// Operator's name, for the record. The name of a certificate or token replaces it [default: USER@HOST].
     #[arg(long, env = "PALISADE_BY", value_name = "TEXT")]
     pub(crate) by: Option<String>,
 }
@@ -15,7 +15,7 @@ pub(crate) struct By {
 /// The operator's name and an optional reason.
 #[derive(Args, Debug)]
 pub(crate) struct Why {
-    /// The reason, shown by `acts`.
+    /// The reason, for the record.
     #[arg(long, value_name = "TEXT", default_value = "none given")]
     pub(crate) reason: String,
     #[command(flatten)]

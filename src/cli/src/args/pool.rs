@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use palisade_types::PoolSize;
 
-use super::LsArgs;
+use super::{By, LsArgs, Why};
 
 #[derive(Args, Debug)]
 pub(crate) struct PoolArgs {
@@ -13,12 +13,39 @@ pub(crate) struct PoolArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum PoolVerb {
-    /// List pools, with their sizes and waiters.
+    /// List pools, with their sizes, waiters and drained places.
     List(LsArgs),
     /// Change the number of places.
     ///
     /// Holders of places that the pool loses keep them to their end.
     Resize(ResizeArgs),
+    /// Take a place out of service.
+    ///
+    /// The place is granted to nobody until `pool undrain`. Its present holder keeps it until it finishes.
+    Drain {
+        #[command(flatten)]
+        place: PlaceArgs,
+        /// Say why, for `describe` and the audit.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+        #[command(flatten)]
+        by: By,
+    },
+    /// Return a drained place to service.
+    Undrain {
+        #[command(flatten)]
+        place: PlaceArgs,
+        #[command(flatten)]
+        why: Why,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PlaceArgs {
+    /// The pool, or the key of a place, such as 'gpus#0'.
+    pub(crate) key: String,
+    /// The number of the place, counted from 0.
+    pub(crate) place: Option<u16>,
 }
 
 #[derive(Args, Debug)]

@@ -102,6 +102,7 @@ const USE: &[Topic] = &[
         "1   the job still runs elsewhere",
         "64  wrong usage",
         NO_CLUSTER,
+        "75  the job is paused",
         NOT_ALLOWED,
         "78  the time zone cannot be loaded",
         "84  the run lost its lock, or its success could not be recorded",
@@ -166,7 +167,16 @@ const INSPECT: &[Topic] = &[
         ],
     ),
     topic("jobs", ALL, &["palisade jobs", "palisade jobs reports/ --json"]),
-    topic("pool", ALL, &["palisade pool list", "palisade pool resize gpus 12"]),
+    topic(
+        "pool",
+        ALL,
+        &[
+            "palisade pool list",
+            "palisade pool resize gpus 12",
+            "palisade pool drain gpus 0 --reason 'ECC errors'",
+            "palisade pool undrain gpus 0",
+        ],
+    ),
     topic("why", ALL, &["palisade why nightly", "palisade why accounts/eur --json"]),
     topic("describe", ALL, &["palisade describe report"]),
     topic(
@@ -198,6 +208,11 @@ const INTERVENE: &[Topic] = &[
     ),
     topic("evict", ALL, &["palisade evict 0-27 --reason 'the job hangs'"]),
     topic("force-release", ALL, &["palisade force-release report --epoch 5 --reason 'the job hangs'"]),
+    topic(
+        "job",
+        ALL,
+        &["palisade job pause nightly --reason 'the database is moving'", "palisade job resume nightly"],
+    ),
     topic("retire", ALL, &["palisade retire report"]),
     topic("acts", ALL, &["palisade acts"]),
 ];

@@ -144,6 +144,9 @@ fn judge(
             Ok(Got::End(Err(Failure::new(status_of(&last), message))))
         }
         Ok(Turn::Over(last)) => Ok(Got::End(Err(given_up(&last)))),
+        Err(AcquireError::Call(CallError::Refused(refusal))) if refusal.is_paused() => Ok(Got::End(Err(
+            Failure::new(exit::PAUSED, format!("{key}: slot {slot} was not started: {refusal}")),
+        ))),
         Err(error @ AcquireError::Taken) => Ok(Got::End(Err(nowhere(key, &error.to_string())))),
         Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => {
             Ok(Got::End(Err(Failure::usage(format!(

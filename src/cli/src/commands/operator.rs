@@ -293,6 +293,9 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
         object["removed_slots"] = removed.runs.len().into();
         text += &format!("\nremoved its slots, which can run again: {}", removed.runs.len());
     }
+    if removed.is_out_of_service() {
+        text += "\nremoved its pause or its drained places: the next caller creates it again, in service";
+    }
     let mut out = Output::new(global.json);
     out.line(|| object, || text)?;
     out.flush()?;

@@ -1,9 +1,9 @@
-//! `palisade pool`: lists pools, and changes their sizes.
+//! `palisade pool`: lists pools, changes their sizes, and drains places.
 
 use palisade_client::{CallError, Client, Refusal};
 use serde_json::json;
 
-use super::reads;
+use super::{reads, service};
 use crate::args::{Global, PoolArgs, PoolVerb, ResizeArgs};
 use crate::connect::{self, advice};
 use crate::exit::{self, Failure};
@@ -13,6 +13,8 @@ pub(crate) async fn run(global: &Global, args: &PoolArgs) -> Result<u8, Failure>
     match &args.verb {
         PoolVerb::List(args) => reads::pools(global, args).await,
         PoolVerb::Resize(args) => resize(global, args).await,
+        PoolVerb::Drain { place, reason, by } => service::drain(global, place, reason, by).await,
+        PoolVerb::Undrain { place, why } => service::undrain(global, place, why).await,
     }
 }
 

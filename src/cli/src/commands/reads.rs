@@ -1,8 +1,8 @@
 //! The verbs that only look: `describe`, `locks`, `jobs`, `pool list`, `sessions`, `resources`, `get`, `ls`.
 
 use palisade_client::{
-    Answer, CallError, Client, Consistency, LockRow, NoteRow, Page, PoolRow, ReadMark, SessionClaim,
-    SessionId, SessionKeys, SessionRow, SlotRun, Wait, shard_of,
+    Answer, CallError, Client, Consistency, JobResult, LockRow, NoteRow, Page, PoolRow, ReadMark,
+    SessionClaim, SessionId, SessionKeys, SessionRow, Wait, shard_of,
 };
 use palisade_os::stdio;
 use serde_json::json;
@@ -272,12 +272,12 @@ pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> 
         headings: columns::JOBS,
         cells: columns::job,
         origin: "a job is listed from its first `palisade once` until it is retired",
-        key: |run: &SlotRun| &run.key,
+        key: |job: &JobResult| &job.newest.key,
         json: stored::job_json,
         text: stored::job_text,
     };
     let read = async |client: &Client, after: Option<&str>, rows| {
-        ask!(args.how, client, jobs(&args.prefix, after, rows))
+        stored::job_results(client, args.how, &args.prefix, after, rows).await
     };
     kind.list(global, (&args.prefix, args.paging, args.after.clone()), read).await
 }

@@ -1,11 +1,11 @@
 //! The listings as tables, for a terminal: the headings of each, and the cells of a row.
 
 use palisade_client::{
-    HolderInfo, LockRow, NoteRow, OperatorRow, PoolRow, ResourceRow, SessionClaim, SessionRow, ShardId,
-    SlotRun, Standing, ValueRow,
+    HolderInfo, JobResult, LockRow, NoteRow, OperatorRow, PoolRow, ResourceRow, SessionClaim, SessionRow,
+    ShardId, Standing, ValueRow,
 };
 
-use super::stored::{Role, class_name};
+use super::stored::{Role, class_name, drained_places, earlier_failure};
 use super::time::TimeOfDay;
 use super::{act_object, bytes_text, protectors, span};
 
@@ -44,15 +44,24 @@ pub(crate) fn note(row: &NoteRow) -> Vec<String> {
 
 pub(crate) const JOBS: &[&str] = &["KEY", "LAST SLOT", "RESULT", "TRY", "TIME", "HOST"];
 
-pub(crate) fn job(run: &SlotRun) -> Vec<String> {
+pub(crate) fn job(job: &JobResult) -> Vec<String> {
+    let run = &job.newest;
+    let failure = earlier_failure(job).map(|run| format!("; {} {}", run.slot, run.state)).unwrap_or_default();
+    let result = format!("{}{failure}{}", run.state, if job.paused.is_some() { "; paused" } else { "" });
     let (time, host) = (TimeOfDay::ago(run.ago_ms).local(), who(run.owner.as_deref()));
-    vec![run.key.to_string(), run.slot.to_string(), run.state.to_string(), run.tries.to_string(), time, host]
+    vec![run.key.to_string(), run.slot.to_string(), result, run.tries.to_string(), time, host]
 }
 
-pub(crate) const POOLS: &[&str] = &["KEY", "PLACES", "HELD", "WAITING"];
+pub(crate) const POOLS: &[&str] = &["KEY", "PLACES", "HELD", "WAITING", "DRAINED"];
 
 pub(crate) fn pool(row: &PoolRow) -> Vec<String> {
-    vec![row.key.to_string(), row.size.to_string(), row.held.to_string(), row.waiting.to_string()]
+    vec![
+        row.key.to_string(),
+        row.size.to_string(),
+        row.held.to_string(),
+        row.waiting.to_string(),
+        drained_places(row),
+    ]
 }
 
 pub(crate) const SESSIONS: &[&str] = &["SESSION", "TTL", "HOLDS", "AWAITS", "HAS PUT", "OWNER"];

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use palisade_client::{
-    CallError, Class, Client, Description, Epoch, HolderInfo, LockRow, Note, NoteRow, Page, PoolRow, Refusal,
-    RunState, SessionId, SlotRun, Tenure, shard_of,
+    CallError, Class, Client, Description, Epoch, HolderInfo, JobResult, LockRow, Note, NoteRow,
+    OutOfService, Page, PoolRow, Refusal, RunState, SessionId, SlotRun, Tenure, shard_of,
 };
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::pool::{PLACE_MARK, place_of};
@@ -26,6 +26,23 @@ pub(crate) fn if_supported<T>(answer: Result<T, CallError>) -> Result<Option<T>,
     }
 }
 
+/// A page of jobs. The oldest nodes with jobs tell only the newest run of each.
+pub(crate) async fn job_results(
+    client: &Client,
+    how: How,
+    prefix: &str,
+    after: Option<&str>,
+    rows: u32,
+) -> Result<Page<JobResult>, CallError> {
+    match ask!(how, client, job_results(prefix, after, rows)) {
+        Err(CallError::Refused(Refusal::NotYet { .. })) => {
+            let Page { rows, more, read } = ask!(how, client, jobs(prefix, after, rows))?;
+            Ok(Page { rows: rows.into_iter().map(|run| JobResult::new(run, None, 0)).collect(), more, read })
+        }
+        answer => answer,
+    }
+}
+
 /// What a key is beside its class, which is all that the cluster lists.
 #[derive(Clone, Copy, Default)]
 pub(crate) enum Role {
@@ -44,6 +61,9 @@ pub(crate) struct Stored {
     pub(crate) pool: Option<PoolRow>,
     /// The grants among its transitions. `describe` fills them in.
     pub(crate) holders: Vec<Tenure>,
+    job: Option<JobResult>,
+    /// Of a place that is drained.
+    drained: Option<OutOfService>,
     /// Of a pool: which grant holds which place.
     places: BTreeMap<(SessionId, Epoch), u16>,
 }
@@ -56,7 +76,7 @@ impl Stored {
         of: &Description,
         slots: u32,
     ) -> Result<Stored, Failure> {
-        let mut stored = Stored::default();
+        let mut stored = Stored { drained: drain_of(client, how, &of.key).await?, ..Stored::default() };
         let Some(class) = of.class else { return Ok(stored) };
         stored.note = if_supported(ask!(how, client, note(&of.key)))?.and_then(|answer| answer.value);
         let mut left = if class == Class::Fenced { slots } else { 0 };
@@ -66,6 +86,12 @@ impl Stored {
             let Some(page) = if_supported(page)? else { break };
             left = if page.more { left.saturating_sub(page.rows.len() as u32) } else { 0 };
             stored.runs.extend(page.rows);
+        }
+        if stored.is_job() {
+            // A key is the first of those that begin with it. Other shards need not answer.
+            let home = client.shard(shard_of(&of.key, connect::shards::count(client).await?));
+            let page = if_supported(job_results(&home, how, &of.key, None, 1).await)?;
+            stored.job = page.and_then(|mut page| page.rows.pop()).filter(|job| job.newest.key == of.key);
         }
         if class != Class::Election && !stored.is_job() {
             stored.pool = if_supported(ask!(how, client, pool(&of.key)))?.and_then(|answer| answer.value);
@@ -89,6 +115,12 @@ impl Stored {
         self.places.get(&(holder.session, holder.epoch)).copied()
     }
 
+    /// Whether the job is paused, or the pool has drained places.
+    pub(crate) fn is_out_of_service(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.paused.is_some())
+            || self.pool.as_ref().is_some_and(|pool| !pool.drained.is_empty())
+    }
+
     pub(crate) fn is_job(&self) -> bool {
         !self.runs.is_empty()
     }
@@ -100,6 +132,13 @@ impl Stored {
         }
         if let Some(pool) = &self.pool {
             description["size"] = pool.size.into();
+            add_drained(&mut description, pool);
+        }
+        if let Some(out) = &self.drained {
+            description["drained"] = out_json(out);
+        }
+        if let Some(job) = &self.job {
+            add_job_state(&mut description, job);
         }
         if self.is_job() {
             description["slots"] = self.runs.iter().map(run_json).collect();
@@ -117,8 +156,28 @@ impl Stored {
         let run = |run: &SlotRun| {
             format!("  {} {} {}", run.slot, run_text(run), TimeOfDay::ago(run.ago_ms).local())
         };
-        note.chain(heading).chain(self.runs.iter().map(run))
+        let of_pool = self.pool.iter().flat_map(|pool| &pool.drained);
+        let drained = (of_pool.map(|(place, out)| format!("drained   place {place} {}", out_text(out))))
+            .chain(self.drained.iter().map(|out| format!("drained   {}", out_text(out))));
+        let paused =
+            self.job.iter().flat_map(|job| &job.paused).map(|out| format!("paused    {}", out_text(out)));
+        let failure = self.job.iter().filter_map(earlier_failure);
+        let failure = failure.map(|run| format!("failure   slot {} {}", run.slot, run_text(run)));
+        drained.chain(paused).chain(failure).chain(note).chain(heading).chain(self.runs.iter().map(run))
     }
+}
+
+/// Who drained this key, if it is a drained place of a pool that the caller may read.
+async fn drain_of(client: &Client, how: How, key: &str) -> Result<Option<OutOfService>, Failure> {
+    let Some((pool, place)) = place_of(key).filter(|(pool, _)| palisade_types::name::check(pool).is_ok())
+    else {
+        return Ok(None);
+    };
+    let pool = match ask!(how, client, pool(pool)) {
+        Err(error) if error.is_not_allowed() => None,
+        answer => if_supported(answer)?.and_then(|answer| answer.value),
+    };
+    Ok(pool.into_iter().flat_map(|pool| pool.drained).find(|(it, _)| *it == place).map(|(_, out)| out))
 }
 
 /// The grants that hold places of a pool. Places are keys, which stand together behind `POOL#`.
@@ -205,15 +264,59 @@ pub(crate) fn note_text(row: &NoteRow) -> String {
     format!("{:<32} epoch {:<8} {}", row.key.as_str(), row.note.epoch.0, bytes_text(&row.note.value))
 }
 
-pub(crate) fn job_text(run: &SlotRun) -> String {
-    let time = TimeOfDay::ago(run.ago_ms).local();
-    format!("{:<24} {:<20} {time:<25} {}", run.key.as_str(), word(&run.slot), run_text(run))
+/// The failure of a job, unless its newest run shows it.
+pub(crate) fn earlier_failure(job: &JobResult) -> Option<&SlotRun> {
+    job.failure.as_ref().filter(|run| run.epoch != job.newest.epoch)
 }
 
-pub(crate) fn job_json(run: &SlotRun) -> Value {
-    let mut object = run_json(run);
-    object["key"] = run.key.as_str().into();
+pub(crate) fn job_text(job: &JobResult) -> String {
+    let run = &job.newest;
+    let time = TimeOfDay::ago(run.ago_ms).local();
+    let mut text = format!("{:<24} {:<20} {time:<25} {}", run.key.as_str(), word(&run.slot), run_text(run));
+    text.extend(earlier_failure(job).map(|run| format!("; slot {} {}", word(&run.slot), run_text(run))));
+    text.extend(job.paused.as_ref().map(|out| format!("; paused {}", out_text(out))));
+    text
+}
+
+pub(crate) fn job_json(job: &JobResult) -> Value {
+    let mut object = run_json(&job.newest);
+    object["key"] = job.newest.key.as_str().into();
+    add_job_state(&mut object, job);
     object
+}
+
+fn add_job_state(object: &mut Value, job: &JobResult) {
+    if let Some(run) = &job.failure {
+        object["failure"] = run_json(run);
+    }
+    if let Some(out) = &job.paused {
+        object["paused"] = out_json(out);
+    }
+}
+
+/// Only the reason is free text, and it ends the line.
+fn out_text(out: &OutOfService) -> String {
+    format!("for {}, by {}: {}", span(out.ago_ms), word(&out.by), out.reason)
+}
+
+fn out_json(out: &OutOfService) -> Value {
+    let time = TimeOfDay::ago(out.ago_ms).utc();
+    json!({ "by": out.by.as_str(), "reason": out.reason.as_str(), "ago_ms": out.ago_ms, "time": time })
+}
+
+fn add_drained(object: &mut Value, pool: &PoolRow) {
+    let of_place = |(place, out): &(u16, OutOfService)| {
+        let mut object = out_json(out);
+        object["place"] = (*place).into();
+        object
+    };
+    if !pool.drained.is_empty() {
+        object["drained"] = pool.drained.iter().map(of_place).collect();
+    }
+}
+
+pub(crate) fn drained_places(pool: &PoolRow) -> String {
+    pool.drained.iter().map(|(place, _)| place.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 fn run_json(run: &SlotRun) -> Value {
@@ -247,9 +350,18 @@ pub(crate) fn run_text(run: &SlotRun) -> String {
 
 pub(crate) fn pool_text(pool: &PoolRow) -> String {
     let places = format!("{} of {} held", pool.held, pool.size);
-    format!("{:<32} {places:<21} waiting {}", pool.key.as_str(), pool.waiting)
+    let drained = if pool.drained.is_empty() { "" } else { "  drained " };
+    format!(
+        "{:<32} {places:<21} waiting {}{drained}{}",
+        pool.key.as_str(),
+        pool.waiting,
+        drained_places(pool)
+    )
 }
 
 pub(crate) fn pool_json(pool: &PoolRow) -> Value {
-    json!({ "key": pool.key.as_str(), "size": pool.size, "held": pool.held, "waiting": pool.waiting })
+    let mut object =
+        json!({ "key": pool.key.as_str(), "size": pool.size, "held": pool.held, "waiting": pool.waiting });
+    add_drained(&mut object, pool);
+    object
 }

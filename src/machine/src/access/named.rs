@@ -6,6 +6,7 @@
 //!                        3 set access: optional revision u64, document
 //!                        4 set limits: revision u64, changes
 //!                        5 resize pool: from u16, to u16, key name
+//!                        6 set service: as in `palisade_types::service`
 //!                        9 explain wait: session, ticket u64, how many u8, so many grants u64
 //! ```
 
@@ -16,8 +17,8 @@ use alloc::vec::Vec;
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::waits::HeldGrants;
 use palisade_types::{
-    Actor, Caller, DecodeError, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply, SessionId,
-    SessionToken, Ticket, Writer,
+    Actor, Caller, DecodeError, Key, LimitChanges, LogIndex, PoolSize, Reader, Refusal, Reply, ServiceOrder,
+    SessionId, SessionToken, Ticket, Writer,
 };
 
 use super::InForce;
@@ -64,6 +65,8 @@ pub enum Deed<'a> {
         from: PoolSize,
         to: PoolSize,
     },
+    /// Drains a place or pauses a job, or undoes that.
+    SetService(ServiceOrder),
 }
 
 impl<'a> Named<'a> {
@@ -104,6 +107,10 @@ impl<'a> Named<'a> {
                 w.u16(to.get());
                 w.name(key);
             }
+            Deed::SetService(order) => {
+                w.u8(6);
+                order.encode(w);
+            }
         }
         bytes
     }
@@ -138,6 +145,7 @@ impl<'a> Named<'a> {
                 to: PoolSize::decode(&mut r)?,
                 key: r.name()?,
             },
+            6 => Deed::SetService(ServiceOrder::decode(&mut r)?),
             other => return Err(DecodeError::Unknown { what: "deed", value: other.into() }),
         };
         r.finish()?;
@@ -174,6 +182,9 @@ impl Machine {
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
             Deed::SetLimits { changes, if_revision } => self
                 .set_limits(at, &caller, &changes, if_revision)
+                .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
+            Deed::SetService(order) => self
+                .set_service(at, &caller, order, effects)
                 .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
             Deed::ResizePool { key, from, to } => self
                 .resize(at, &caller, &key, [from, to], effects)

@@ -166,6 +166,9 @@ impl Model {
             Deed::ExplainWait { session, ticket, holding } => self.explain_wait(session, ticket, holding),
             Deed::SetAccess { document, if_revision } => self.set_access(&caller, document, if_revision),
             Deed::SetLimits { changes, if_revision } => self.set_limits(&caller, &changes, if_revision),
+            Deed::SetService(order) => self
+                .set_service(at, &caller, order, effects)
+                .map_or_else(Reply::Refused, |action| Reply::OperatorDone { action }),
             Deed::ResizePool { key, from, to } => self.resize(at, &caller, &key, [from, to], effects),
         };
         effects.insert(first, Effect::Reply(reply));

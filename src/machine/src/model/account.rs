@@ -20,7 +20,11 @@ impl Model {
         sessions.sum::<u64>()
             + keys.sum::<u64>()
             + claims.sum::<u64>()
-            + self.locks.values().map(|lock| lock.note_cost() + lock.job_cost()).sum::<u64>()
+            + self
+                .locks
+                .values()
+                .map(|lock| lock.note_cost() + lock.job_cost() + lock.service_cost())
+                .sum::<u64>()
             + self.values.cost()
             + self.registry_cost()
     }

@@ -34,7 +34,7 @@ impl Model {
         let Some(s) = self.live(session) else { return self.gone(session) };
         if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
             if let (Reply::Granted { .. }, Some(lock)) = (&reply, self.locks.get_mut(&key)) {
-                lock.start_run(at, &key);
+                lock.start_run(at, &key, self.version);
             }
             return reply;
         }
@@ -61,12 +61,12 @@ impl Model {
         if enters {
             self.idle.retain(|k| *k != key);
             let fence = self.grant(at, &key);
-            self.locks.get_mut(&key).expect("granted").start_run(at, &key);
+            self.locks.get_mut(&key).expect("granted").start_run(at, &key, self.version);
             return Reply::Granted { session, ticket, fence };
         }
         let place = lock.queue.len() as u32 - 1;
         self.sort_backlog();
-        let holder = self.holder(&key, at.clock_ms).expect("held");
+        let holder = self.in_the_way(&key, at.clock_ms);
         Reply::Queued { session, ticket, place, holder: Box::new(holder) }
     }
 
@@ -150,7 +150,7 @@ impl Model {
             if on_offer {
                 effects.push(Effect::Offered { session, ticket });
             } else {
-                self.locks.get_mut(key).expect("found").start_run(at, key);
+                self.locks.get_mut(key).expect("found").start_run(at, key, self.version);
                 effects.push(Effect::Granted { session, ticket, fence });
             }
         }

@@ -36,7 +36,7 @@ impl Model {
             if !same(&known, &lock.queue[place]) {
                 return mismatch;
             }
-            let holder = Box::new(self.holder(&known, at.clock_ms)?);
+            let holder = Box::new(self.in_the_way(&known, at.clock_ms));
             return Some(Reply::Queued { session, ticket, place: place as u32, holder });
         }
         if let Some(reply) = self.repeated(s, ticket) {
@@ -71,7 +71,7 @@ impl Model {
                 return Some(Reply::Refused(Refusal::ClassMismatch { has: lock.class }));
             }
             if !claim.wait && !self.may_enter(key, claim.mode) {
-                let holder = Box::new(self.holder(key, at.clock_ms)?);
+                let holder = Box::new(self.in_the_way(key, at.clock_ms));
                 let waiting = lock.queue.len() as u32;
                 return Some(Reply::Denied { session, ticket, waiting, holder });
             }

@@ -16,7 +16,7 @@ fn too_late(run: &SlotRun, tries: u16) -> Option<Outcome> {
     }
 }
 
-fn aged(run: &SlotRun, clock_ms: u64) -> SlotRun {
+pub(super) fn aged(run: &SlotRun, clock_ms: u64) -> SlotRun {
     SlotRun { ago_ms: clock_ms.saturating_sub(run.ago_ms), ..run.clone() }
 }
 
@@ -37,10 +37,14 @@ impl Lock {
     }
 
     /// Counts a try, if that is so.
-    pub(super) fn start_run(&mut self, at: Applied, key: &Key) {
+    pub(super) fn start_run(&mut self, at: Applied, key: &Key, version: ClusterVersion) {
         let Some(claim) = self.holders.first().filter(|_| self.is_offered()).cloned() else { return };
         let Some((slot, _)) = claim.once.clone() else { return };
         let tries = 1 + self.runs.iter().find(|run| run.slot == slot).map_or(0, |run| run.tries);
+        if version.0 < 7 || self.runs.iter().all(|run| run.slot != slot) {
+            self.first_epochs.insert(slot.clone(), Epoch(claim.epoch));
+        }
+        self.first_run.get_or_insert(at.clock_ms);
         self.runs.retain(|run| run.slot != slot);
         let (epoch, owner, ago_ms) = (Epoch(claim.epoch), claim.owner.clone(), at.clock_ms);
         self.runs.push(SlotRun {
@@ -171,6 +175,10 @@ impl Model {
             None => bytes += 640 + 448 + key.len() as u64,
             Some(lock) if lock.runs.is_empty() => return refuse(Refusal::ClassMismatch { has: lock.class }),
             Some(lock) => {
+                let is_over = |run: &SlotRun| run.slot == *slot && too_late(run, *tries).is_some();
+                if let Some(refusal) = self.paused(key).filter(|_| !lock.runs.iter().any(is_over)) {
+                    return refuse(refusal);
+                }
                 if let Some(run) = lock.runs.iter().find(|run| run.slot == *slot) {
                     let (outcome, run) = (too_late(run, *tries)?, Box::new(aged(run, at.clock_ms)));
                     return Some((
@@ -199,7 +207,7 @@ impl Model {
         };
         let Some((key, claim)) = self.as_holder(by, objection, effects) else { return };
         let lock = self.locks.get_mut(&key).expect("held");
-        lock.start_run(at, &key);
+        lock.start_run(at, &key, self.version);
         let run = lock.runs.last_mut().expect("it has started");
         let stops = lock.stops.entry(run.slot.clone()).or_default();
         if stopped && status != 0 && *stops < 10 {

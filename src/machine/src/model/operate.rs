@@ -133,8 +133,11 @@ impl Model {
             }
             return Err(refusal);
         };
-        if !self.holders(key).is_empty() {
+        if !self.holders(key).is_empty() || !lock.queue.is_empty() {
             return Err(Refusal::InUse);
+        }
+        if !lock.out.is_empty() {
+            self.returned = action;
         }
         let (session, epoch) = (SessionId::default(), Epoch(lock.epoch));
         self.epoch_floor = self.epoch_floor.max(epoch.0);

@@ -34,7 +34,17 @@ impl Model {
     }
 
     pub(super) fn has_room(&self, pool: &Key) -> bool {
-        self.locks[pool].size.is_some_and(|size| self.holders(pool).len() < usize::from(size))
+        let fits = |size| self.holders(pool).len() < usize::from(size) && self.lowest_free(pool).0 < size;
+        self.locks[pool].size.is_some_and(fits)
+    }
+
+    fn lowest_free(&self, pool: &Key) -> (u16, Key) {
+        let in_service = (0..).filter(|place| !self.locks[pool].out.contains_key(&Some(*place)));
+        let mut places =
+            in_service.map(|place| (place, Key::new(&format!("{pool}#{place}")).expect("a name")));
+        places
+            .find(|(_, key)| self.locks.get(key).is_none_or(|lock| lock.holders.is_empty()))
+            .expect("no end")
     }
 
     pub(super) fn no_place(&self, key: &Key, claim: &Claim) -> Option<Refusal> {
@@ -61,9 +71,7 @@ impl Model {
 
     /// Gives the first of a pool's queue the lowest free place.
     pub(super) fn grant_place(&mut self, at: Applied, pool: &Key) -> Fence {
-        let mut places = (0..).map(|place: u16| Key::new(&format!("{pool}#{place}")).expect("a name"));
-        let key =
-            places.find(|key| self.locks.get(key).is_none_or(|lock| lock.holders.is_empty())).expect("room");
+        let (_, key) = self.lowest_free(pool);
         let record = self.locks.get_mut(pool).expect("a pool");
         let (claim, class, epoch) = (record.queue.remove(0), record.class, record.epoch);
         record.resource = claim.resource.clone();

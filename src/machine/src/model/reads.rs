@@ -56,6 +56,11 @@ impl Model {
         self.holders(key).first().map(|(_, claim)| info(claim, clock_ms))
     }
 
+    /// The holder that the answer to a claim names.
+    pub(super) fn in_the_way(&self, key: &Key, clock_ms: u64) -> HolderInfo {
+        self.holder(key, clock_ms).unwrap_or_else(|| crate::pools::nobody(Epoch(self.locks[key].epoch)))
+    }
+
     /// See `Machine::list_locks`.
     pub fn list_locks(&self, after: Option<&str>, rows: u32, clock_ms: u64) -> (Vec<LockRow>, bool) {
         let mut all: Vec<LockRow> = Vec::new();

@@ -36,6 +36,7 @@ pub(crate) struct Freeze {
     limits: Option<v4::Limits>,
     longest_ttl_ms: Option<u32>,
     writes: Option<v5::Writes>,
+    service: Option<v5::Service>,
 }
 
 impl Machine {
@@ -65,6 +66,7 @@ impl Machine {
             limits: (format >= 4).then(|| self.limits_record()),
             longest_ttl_ms: (format >= 5).then_some(self.longest_ttl_opened_ms),
             writes: (format >= 5).then(|| self.writes_record()),
+            service: (format >= 5).then(|| self.service_record()),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -83,6 +85,7 @@ impl Machine {
         self.lost.freeze();
         self.receipts.freeze();
         self.pools.sizes.freeze();
+        self.service.marks.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -111,6 +114,7 @@ impl Machine {
         self.lost.thaw(garbage);
         self.receipts.thaw(garbage);
         self.pools.sizes.thaw(garbage);
+        self.service.marks.thaw(garbage);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -217,7 +221,7 @@ impl Machine {
             section::HEARD => self.heard_chunk(BYTES),
             section::KEPT => freeze.kept.take().map(|counts| chunk(at, &Vec::from([counts]))),
             section::NOTES => self.note_chunk(BYTES),
-            section::RUNS => self.run_chunk(BYTES),
+            section::RUNS => self.run_chunk(BYTES, freeze.format),
             section::BIDS => self.bid_chunk(BYTES),
             section::ACCESS => freeze.access.take().map(|access| chunk(at, &Vec::from([access]))),
             section::OWNERS => self.owner_chunk(BYTES),
@@ -228,6 +232,8 @@ impl Machine {
             section::WRITES => freeze.writes.take().map(|writes| chunk(at, &Vec::from([writes]))),
             section::RECEIPTS => self.receipt_chunk(BYTES),
             section::EXPLAINED => self.explained_chunk(BYTES),
+            section::SERVICE => freeze.service.take().map(|service| chunk(at, &Vec::from([service]))),
+            section::OUT_OF_SERVICE => self.mark_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

@@ -80,7 +80,9 @@ pub(crate) mod section {
     pub(crate) const WRITES: u16 = 32;
     pub(crate) const RECEIPTS: u16 = 33;
     pub(crate) const EXPLAINED: u16 = 34;
-    pub(crate) const LAST: u16 = EXPLAINED;
+    pub(crate) const SERVICE: u16 = 35;
+    pub(crate) const OUT_OF_SERVICE: u16 = 36;
+    pub(crate) const LAST: u16 = OUT_OF_SERVICE;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }

@@ -197,6 +197,7 @@ impl Restore {
         self.missing[usize::from(section::LIMITS)] = u64::from(format_at(self.machine.version) >= 4);
         self.missing[usize::from(section::LONGEST_TTL)] = u64::from(format_at(self.machine.version) >= 5);
         self.missing[usize::from(section::WRITES)] = u64::from(format_at(self.machine.version) >= 5);
+        self.missing[usize::from(section::SERVICE)] = u64::from(format_at(self.machine.version) >= 5);
         self.has_head = true;
         Ok(1)
     }
@@ -298,7 +299,11 @@ fn take_uncounted(
             true
         }),
         section::NOTES => to.all("a note does not fit its key", v2::note, |note| m.restore_note(note)),
-        section::RUNS => to.all("a run does not fit its job", v2::run, |run| m.restore_run(run)),
+        section::RUNS => {
+            let (what, format) = ("a run does not fit its job", format_at(m.version));
+            let put = |run| m.restore_run(run);
+            if format >= 5 { to.all(what, v5::run, put) } else { to.all(what, v2::run, put) }
+        }
         section::BIDS => to.all("a bid does not fit its claim", v2::bid, |bid| m.restore_bid(bid)),
         section::ACCESS => to.all("the access document is of later", v3::access, |(owners, in_force)| {
             missing[usize::from(section::OWNERS)] = owners;
@@ -324,6 +329,14 @@ fn take_uncounted(
         }),
         section::EXPLAINED => {
             to.all("an explained claim does not wait", explained::record, |it| m.restore_explained(it))
+        }
+        section::SERVICE => to.all("something returns to service later", v5::service, |(returned, marks)| {
+            missing[usize::from(section::OUT_OF_SERVICE)] = marks;
+            m.service.returned = returned;
+            returned <= m.applied
+        }),
+        section::OUT_OF_SERVICE => {
+            to.all("what is out of service does not fit its key", v5::mark, |it| m.restore_mark(it))
         }
         section::RECEIPTS => {
             to.all("receipts do not fit their session", v5::receipts, |it| m.restore_receipts(it))

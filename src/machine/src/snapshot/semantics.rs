@@ -50,6 +50,7 @@ impl Machine {
             require(!is_open || lock.is_due, "a waiter may enter and is not let in")?;
             require(!lock.is_due || lock.holder != NONE, "a key is due and free")?;
             require(self.runs_fit(lock), "a job runs and is not held")?;
+            require(self.pause_fits(lock), "a run of a paused job could start")?;
         }
         let mut candidates = 0;
         for (slot, claim) in self.claims.records.iter() {

@@ -11,8 +11,8 @@ use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
 use super::restore::{maybe, name, value};
-use super::section;
 use super::v1::{Bytes, Text};
+use super::{section, v5};
 use crate::jobs;
 use crate::locks::Role;
 use crate::machine::Machine;
@@ -69,20 +69,18 @@ impl Machine {
         Some(chunk(section::NOTES, &notes.collect()))
     }
 
-    pub(super) fn run_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+    pub(super) fn run_chunk(&mut self, bytes_max: usize, format: u16) -> Option<Vec<u8>> {
         let runs = self.jobs.runs.give(bytes_max, |(key, _), run| key.len() + run.bytes() as usize)?;
-        let runs = runs.into_iter().map(
-            |((key, epoch), jobs::Run { slot, state, tries, stops, owner, clock_ms })| Run {
-                key,
-                epoch: epoch.0,
-                slot,
-                state: state.number() | u16::from(stops) << STOPS_AT,
-                tries,
-                owner,
-                clock_ms,
-            },
-        );
-        Some(chunk(section::RUNS, &runs.collect()))
+        let runs = runs.into_iter().map(|((key, epoch), run)| {
+            let jobs::Run { slot, state, tries, stops, owner, clock_ms, first } = run;
+            let state = state.number() | u16::from(stops) << STOPS_AT;
+            let base = Run { key, epoch: epoch.0, slot, state, tries, owner, clock_ms };
+            v5::Run { base, first: first.map(|(epoch, clock_ms)| [epoch.0, clock_ms]) }
+        });
+        Some(match format {
+            5.. => chunk(section::RUNS, &runs.collect()),
+            _ => chunk(section::RUNS, &runs.map(|run| run.base).collect()),
+        })
     }
 
     pub(super) fn bid_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
@@ -153,6 +151,7 @@ pub(super) fn run(r: &ArchivedRun) -> Option<((Key, Epoch), jobs::Run)> {
         tries: r.tries.to_native(),
         owner: maybe(&r.owner)?,
         clock_ms: r.clock_ms.to_native(),
+        first: None,
     };
     Some(((name(&r.key)?, Epoch(r.epoch.to_native())), run))
 }

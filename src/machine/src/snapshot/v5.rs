@@ -1,19 +1,21 @@
-//! What format 5 changes in format 4: live and ended sessions have one more field each, the longest TTL is on record,
-//! and so are the limit of lasting keys and the receipts of writes.
+//! What format 5 changes in format 4: runs, and live and ended sessions, have one more field each. The longest TTL is on
+//! record, and so are the limit of lasting keys, the receipts of writes, and what is out of service.
 
 use alloc::vec::Vec;
 
 use palisade_types::limits::TTL_MAX;
-use palisade_types::{ClusterLimit, LogIndex, Ticket};
+use palisade_types::{ClusterLimit, Epoch, Key, LogIndex, Name, PoolSize, Ticket};
 use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
-use super::{restore, section, v1};
+use super::v1::Text;
+use super::{restore, section, v1, v2};
 use crate::ended::EndedSession;
 use crate::machine::Machine;
 use crate::receipts::{self, Receipt};
-use crate::session;
+use crate::service::{self, Target};
 use crate::slab::Slot;
+use crate::{jobs, session};
 
 #[derive(Archive, Serialize)]
 pub(crate) struct Session {
@@ -26,6 +28,34 @@ pub(crate) struct Session {
 pub(crate) struct Ended {
     pub(crate) base: v1::Ended,
     pub(crate) frees_token: bool,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Run {
+    pub(crate) base: v2::Run,
+    /// The epoch and the clock at which the slot first ran, unless this run is older than the format.
+    pub(crate) first: Option<[u64; 2]>,
+}
+
+/// The one record of [`section::SERVICE`].
+#[derive(Archive, Serialize)]
+pub(crate) struct Service {
+    returned: u64,
+    /// How many records [`section::OUT_OF_SERVICE`] has.
+    marks: u64,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Mark {
+    #[rkyv(with = Text)]
+    key: Key,
+    place: Option<u16>,
+    revision: u64,
+    clock_ms: u64,
+    #[rkyv(with = Text)]
+    by: Name,
+    #[rkyv(with = Text)]
+    reason: Name,
 }
 
 /// The one record of [`section::WRITES`].
@@ -47,6 +77,26 @@ pub(crate) struct Receipts {
 }
 
 impl Machine {
+    pub(super) fn service_record(&self) -> Service {
+        Service { returned: self.service.returned.0, marks: self.service.marks.len() as u64 }
+    }
+
+    pub(super) fn mark_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+        let all = self.service.marks.give(bytes_max, |(key, _), mark| key.len() + mark.bytes() as usize)?;
+        let record = |((key, place), mark): (Target, service::Mark)| {
+            let service::Mark { revision, clock_ms, by, reason } = mark;
+            Mark { key, place, revision: revision.0, clock_ms, by, reason }
+        };
+        Some(chunk(section::OUT_OF_SERVICE, &all.into_iter().map(record).collect()))
+    }
+
+    /// False if the mark does not follow the last, or does not fit its key.
+    pub(super) fn restore_mark(&mut self, (target, mark): (Target, service::Mark)) -> bool {
+        let follows = self.service.marks.last_key_value().is_none_or(|(last, _)| *last < target);
+        let lock = self.record_of_target(&target).filter(|_| follows && mark.revision <= self.applied);
+        lock.is_some_and(|lock| self.mark(lock, target.1, mark))
+    }
+
     pub(super) fn writes_record(&self) -> Writes {
         Writes {
             lasting_keys_max: self.lasting_keys_max,
@@ -70,6 +120,25 @@ impl Machine {
         let follows = self.receipts.last_key_value().is_none_or(|(last, _)| *last < session);
         follows && self.receipts_fit(session, &receipts) && self.receipts.insert(session, receipts).is_none()
     }
+}
+
+pub(super) fn run(r: &ArchivedRun) -> Option<((Key, Epoch), jobs::Run)> {
+    let (id, run) = v2::run(&r.base)?;
+    let first = r.first.as_ref().map(|[epoch, clock_ms]| (Epoch(epoch.to_native()), clock_ms.to_native()));
+    first.is_none_or(|(epoch, _)| epoch <= id.1).then_some((id, jobs::Run { first, ..run }))
+}
+
+pub(super) fn service(s: &ArchivedService) -> Option<(LogIndex, u64)> {
+    Some((LogIndex(s.returned.to_native()), s.marks.to_native()))
+}
+
+pub(super) fn mark(m: &ArchivedMark) -> Option<(Target, service::Mark)> {
+    let place = m.place.as_ref().map(|place| place.to_native());
+    let (revision, clock_ms) = (LogIndex(m.revision.to_native()), m.clock_ms.to_native());
+    let mark =
+        service::Mark { revision, clock_ms, by: restore::name(&m.by)?, reason: restore::name(&m.reason)? };
+    let key = restore::name(&m.key)?;
+    place.is_none_or(|place| place < PoolSize::MAX.get()).then_some(((key, place), mark))
 }
 
 pub(super) fn writes(w: &ArchivedWrites) -> Option<(u64, [u64; 2])> {

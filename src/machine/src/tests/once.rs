@@ -38,7 +38,7 @@ fn over(effects: &[Effect]) -> Vec<(SessionId, RunState, u16)> {
 }
 
 /// Runs a slot of `job` with one try. False if the slot is over.
-fn runs(w: &mut World, session: SessionId, slot: &str, status: u8) -> bool {
+pub(super) fn runs(w: &mut World, session: SessionId, slot: &str, status: u8) -> bool {
     let ticket = 100 + w.index;
     match w.reply(&once(session, ticket, "job", slot, 1)) {
         Reply::Granted { .. } => w.apply(&finish(session, ticket + 1, ticket, status)),

@@ -20,7 +20,13 @@ pub(super) fn claim(session: SessionId, ticket: u64, pool: &str, size: u16) -> C
     claim_until(session, ticket, pool, size, OnDeath::Release)
 }
 
-fn claim_until(session: SessionId, ticket: u64, pool: &str, size: u16, on_death: OnDeath) -> Command {
+pub(super) fn claim_until(
+    session: SessionId,
+    ticket: u64,
+    pool: &str,
+    size: u16,
+    on_death: OnDeath,
+) -> Command {
     let (ticket, key, class, size) =
         (Ticket(ticket), name(pool), Class::Advisory, PoolSize::new(size).unwrap());
     Command::AcquirePlace { session, ticket, key, class, resource: None, size, wait: true, on_death }
@@ -55,7 +61,7 @@ impl World {
     }
 
     /// The fences that a command grants, at once or from a queue.
-    fn fences(&mut self, command: &Command) -> Vec<String> {
+    pub(super) fn fences(&mut self, command: &Command) -> Vec<String> {
         let effects = self.apply(command);
         self.machine.check();
         let fence = |effect| match effect {

@@ -2,6 +2,7 @@
 
 mod named;
 mod pooled;
+mod service;
 mod written;
 
 use super::*;
@@ -33,6 +34,8 @@ struct Shape {
     repeats: u64,
     /// Of a thousand commands, how many are guarded writes. With any, the machine restarts from its snapshots.
     writes: u64,
+    /// Of a thousand commands, how many drain a place or pause a job, or undo that.
+    service: u64,
 }
 
 struct Run {
@@ -313,6 +316,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         let command = if is_kept { run.note_or_job_command(shape) } else { run.command(shape) };
         let command = if shape.pooled > 0 { run.pooled(shape, command) } else { command };
         let command = if shape.writes > 0 { run.written(shape, command) } else { command };
+        let command = if shape.service > 0 { run.serviced(shape, command) } else { command };
         let command = if shape.named { run.named(command) } else { command };
         let is_repeat = shape.repeats > 0 && run.rng.per_mille(shape.repeats);
         let repeat =
@@ -331,6 +335,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         let (pools, before) = (run.world.model.pools(), run.before_write(&command));
         let effects = run.world.apply(&command);
         run.note_pools(&pools, &command, &effects);
+        run.note_service(&effects);
         run.note_write(before, &command, &effects);
         run.note(&effects);
         run.note_access(&effects);
@@ -424,7 +429,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 16] {
+fn shapes() -> [Shape; 17] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     let usual = Shape {
         limits: small(),
@@ -440,6 +445,7 @@ fn shapes() -> [Shape; 16] {
         pooled: 0,
         repeats: 0,
         writes: 0,
+        service: 0,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },
@@ -467,6 +473,7 @@ fn shapes() -> [Shape; 16] {
         },
         Shape { limits: roomy, keys: 12, kept: 150, named: true, writes: 400, ..usual },
         Shape { limits: roomy, keys: 9, commands: 1_200, ends: 0, writes: 950, ..usual },
+        Shape { limits: roomy, keys: 8, kept: 500, pooled: 300, writes: 10, service: 120, ..usual },
     ]
 }
 
@@ -534,6 +541,7 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
     ]
     .into_iter()
     .chain(pooled::CASES)
+    .chain(service::CASES)
     .chain(written::CASES)
     {
         let count: u64 = reached.get(kind).copied().unwrap_or(0);

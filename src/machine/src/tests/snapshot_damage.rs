@@ -167,6 +167,11 @@ fn any_flipped_bit_of_pools_offers_and_dates_is_refused_or_gives_a_machine_that_
 }
 
 #[test]
+fn any_flipped_bit_of_drained_places_and_paused_jobs_is_refused_or_gives_a_machine_that_goes_on() {
+    flip_each_bit(service::some_of_everything().machine);
+}
+
+#[test]
 fn a_freeze_that_is_given_up_leaves_nothing_behind() {
     let (_, mut machine) = machine_at(3, 6);
     let (digest, whole) = (machine.digest(), chunks(&mut machine));

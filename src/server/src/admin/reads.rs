@@ -12,7 +12,7 @@ use palisade_client::upstream::read_waits;
 use palisade_os::clock;
 use palisade_proxy::page::{self, Access, Host, Unanswered};
 use palisade_types::findings::JobResult;
-use palisade_types::{Caller, Reply, RunState, ShardId};
+use palisade_types::{Caller, Reply, ShardId};
 use palisade_wire::Query;
 
 use super::port::Origin;
@@ -107,10 +107,14 @@ pub(super) async fn render_jobs(cores: Vec<&CoreView>, caller: Arc<Caller>, out:
         }
     };
     let now = clock::wall_ms();
+    series("palisade_job_failed", "Whether a job counts as failed. A paused job does not.", &|job| {
+        Some(job.has_failed().into())
+    });
+    series("palisade_job_paused", "Whether a job is paused.", &|job| Some(job.paused.is_some().into()));
     series(
-        "palisade_job_failed",
-        "Whether the newest run of a job has failed, or has ended without a result.",
-        &|job| Some(matches!(job.newest.state, RunState::Failed(_) | RunState::Lost).into()),
+        "palisade_job_first_run_timestamp_seconds",
+        "When a job that has never succeeded first ran.",
+        &|job| Some(now.saturating_sub(job.first_run_ago_ms?) / 1_000),
     );
     series("palisade_job_last_success_timestamp_seconds", "When a job last succeeded.", &|job| {
         Some(now.saturating_sub(job.success.as_ref()?.ago_ms) / 1_000)

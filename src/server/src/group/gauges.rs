@@ -61,6 +61,10 @@ impl Group {
         metrics.longest_wait_ms.set(load.longest_wait_ms);
         metrics.quarantined.set(load.quarantined);
         metrics.failed_jobs.set(load.failed_jobs);
+        let out = shard.service_counts(now);
+        metrics.paused_jobs.set(out.paused_jobs);
+        metrics.drained_places.set(out.drained_places);
+        metrics.out_of_service_ms.set(out.longest_ms);
         let (up, all) = shard.overview(now).map_or((0, 0), Overview::voters);
         metrics.voters_up.set(up as u64);
         metrics.voters.set(all as u64);

@@ -96,6 +96,9 @@ impl Lead {
             Request::ClaimResource { ref key, .. } => {
                 replica.must(conn, Need::Key(Verb::Lock, key)).map(|()| Counted::of([key.as_str()]))?
             }
+            Request::SetService(ref order) => {
+                replica.must(conn, Need::Key(Verb::Operate, &order.key)).map(|()| Counted::default())?
+            }
             Request::ResizePool { ref key, .. } => {
                 replica.must(conn, Need::Key(Verb::Operate, key)).map(|()| Counted::default())?
             }

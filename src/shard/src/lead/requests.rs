@@ -192,6 +192,11 @@ impl Lead {
                 self.requires(replica, ClusterVersion::POOLS)?;
                 self.submit_deed(replica, conn, Deed::ResizePool { key, from, to }, origin, Priority::Growth)
             }
+            Request::SetService(mut order) => {
+                self.requires(replica, ClusterVersion::SERVICE)?;
+                order.by = Name::new(&on_record(replica.clients.caller(conn), &order.by)).unwrap_or(order.by);
+                self.submit_deed(replica, conn, Deed::SetService(*order), origin, Priority::Growth)
+            }
             Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
             Request::Operate { by, reason, act } => {
                 self.take_order(replica, now, (conn, id), by, reason, act)

@@ -115,12 +115,14 @@ impl Replica {
                 Reply::Runs { read, rows, more }
             }
             Query::Pool { key } => {
-                Reply::Pools { read, rows: self.machine.pool(key).into_iter().collect(), more: false }
+                let row = self.machine.pool(key).map(|row| self.machine.with_drained(row, clock_ms));
+                Reply::Pools { read, rows: row.into_iter().collect(), more: false }
             }
             Query::ListPools { prefix, after, rows } => {
                 let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
                     self.machine.list_pools(prefix, after.as_deref(), rows)
                 });
+                let rows = rows.into_iter().map(|row| self.machine.with_drained(row, clock_ms)).collect();
                 Reply::Pools { read, rows, more }
             }
             Query::Overview => self.overview_reply(now),

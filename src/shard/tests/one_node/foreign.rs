@@ -100,6 +100,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         },
         R::OpenSession { .. } | R::OpenSessionFor { .. } | R::Watch { .. } | R::Unwatch { .. } => vec![],
         R::ClaimResource { .. } | R::ResizePool { .. } | R::SetAccess { .. } | R::SetLimits { .. } => vec![],
+        R::SetService(_) => vec![],
         R::Status | R::StandBy | R::Unreached { .. } => vec![],
     }
 }

@@ -40,6 +40,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         | Request::SetAccess { .. }
         | Request::SetLimits { .. }
         | Request::ResizePool { .. }
+        | Request::SetService(_)
         | Request::StandBy
         | Request::Unreached { .. }
         | Request::Operate { .. }

@@ -7,7 +7,7 @@ use palisade_types::findings::LockState;
 use palisade_types::history::{HistoryPosition, HistoryQuery};
 use palisade_types::search::Search;
 use palisade_types::write::{Change, Write};
-use palisade_types::{Epoch, PoolSize, Selector, SnapshotId, Value};
+use palisade_types::{Epoch, PoolSize, Selector, ServiceOrder, SnapshotId, Value};
 use palisade_wire::{Group, Kind};
 
 use super::access::{is_not_allowed, name, set_access, watch};
@@ -64,6 +64,12 @@ fn request(what: &str, session: SessionId) -> Request {
             Request::AcquirePlace { session, ticket, key, class, resource: None, size, wait, on_death }
         }
         "ResizePool" => Request::ResizePool { key, from: PoolSize::MAX, to: PoolSize::MAX },
+        "SetService" => {
+            let (as_of, by, reason) = (LogIndex(0), name("ann"), name("a test"));
+            Request::SetService(
+                ServiceOrder { key, place: None, in_service: false, as_of, by, reason }.into(),
+            )
+        }
         "Downgrade" => Request::Downgrade { session, ticket, holds },
         "Proclaim" => Request::Proclaim { session, ticket, leads: holds, value },
         "SetNote" => Request::SetNote { session, ticket, holds, value, release: false },

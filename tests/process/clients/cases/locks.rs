@@ -24,6 +24,7 @@ for_each_client!(
     a_slot_runs_until_it_is_done_or_has_had_its_tries,
     a_schedule_names_the_slot_and_a_pause_lies_between_tries,
     a_stopped_run_is_no_try_unless_there_is_only_one,
+    a_pause_ends_a_wait_for_a_job_and_a_drained_pool_keeps_its_waiter,
     only_a_waiter_that_takes_its_turn_uses_a_try,
 );
 
@@ -117,6 +118,7 @@ fn a_pool_gives_each_holder_a_place_and_keeps_its_size(scene: &Scene) {
             (&json!(place), &*format!("{key}#{place}"))
         );
     }
+    client.until_logged("size");
     ask(5, Some(0)).fails("busy");
     client.ask_lock(&key, false, Some(0)).fails("other");
     let waiter = ask(2, None);
@@ -253,6 +255,29 @@ fn a_stopped_run_is_no_try_unless_there_is_only_one(scene: &Scene) {
     }
     assert_eq!(once("a", 2, false), json!(["done", 1]));
     assert_eq!(once("b", 1, true), json!(["failed", 1]));
+}
+
+fn a_pause_ends_a_wait_for_a_job_and_a_drained_pool_keeps_its_waiter(scene: &Scene) {
+    let (client, job, pool) = (scene.client(HOUR), scene.key("k"), scene.key("pool"));
+    scene.post("/v1/jobs/once", json!({ "key": job, "slot": "a" }));
+    let waiter = client.ask("once", json!({ "key": job, "slot": "b" }));
+    scene.until_claims(&job, 1, 1);
+    scene.operate(&["job", "pause", &job, "--by", "ann"]);
+    let message = waiter.fails("other");
+    assert!(message.contains("the job is paused by ann: a test"), "{message}");
+    assert_eq!(newest_run(scene, &job), json!(["running", 1]));
+
+    let ask = |timeout_ms: Option<u64>| {
+        client.ask("lock", json!({ "key": pool, "of": 1, "timeout_ms": timeout_ms }))
+    };
+    ask(None).done().release();
+    scene.operate(&["pool", "drain", &pool, "0"]);
+    let message = ask(Some(0)).fails("busy");
+    assert!(message.contains("are drained"), "{message}");
+    let waiter = ask(None);
+    scene.until_claims(&pool, 0, 1);
+    scene.operate(&["pool", "undrain", &pool, "0"]);
+    assert_eq!(waiter.done().answer["place"], 0);
 }
 
 fn only_a_waiter_that_takes_its_turn_uses_a_try(scene: &Scene) {

@@ -347,6 +347,7 @@ pub(crate) fn kind_of_request(request: &Request) -> &'static str {
         Request::StopRun { .. } => "stop run",
         Request::AcquirePlace { .. } => "acquire place",
         Request::ResizePool { .. } => "resize",
+        Request::SetService(_) => "set service",
         Request::FinishRun { .. } => "finish run",
         Request::Delete { .. } => "delete",
         Request::Watch { .. } => "watch",

@@ -167,7 +167,8 @@ impl Run {
         snapshot::restore(shape.limits, &snapshot::chunks(&mut self.world.machine), 3, Mutants::NONE).unwrap()
     }
 
-    /// Restored into three shards, each has the model's lasting keys that belong to it, and no other key.
+    /// Restored into three shards, each has the model's lasting keys that belong to it, and no other key. The
+    /// same holds for what is out of service.
     pub(super) fn compare_restored(&mut self, shape: &Shape) {
         let at = Applied { index: LogIndex(self.world.index + 1), clock_ms: self.world.clock_ms };
         for shard in all_shards(3) {
@@ -178,6 +179,8 @@ impl Run {
             rows.retain(|row| row.is_lasting() && shard_of(&row.key, 3) == shard);
             *self.reached.entry("lasting key restored".into()).or_insert(0) += rows.len() as u64;
             assert_eq!(machine.list_values("", None, 1_000), (rows, false));
+            let marks = self.world.machine.service.marks.keys();
+            assert!(machine.service.marks.keys().eq(marks.filter(|(key, _)| shard_of(key, 3) == shard)));
         }
     }
 }

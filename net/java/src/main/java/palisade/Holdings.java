@@ -109,7 +109,7 @@ final class Holdings {
         var claim = add(wish.obtain(client.sessions), mode);
         if (claim.answer.poolSize != 0) {
             client.hub.log(System.Logger.Level.WARNING,
-                    "the pool `" + key + "` has " + claim.answer.poolSize + " places, not " + settings.poolSize);
+                    "the pool `" + key + "` has the size " + claim.answer.poolSize + ", not " + settings.poolSize);
         }
         return new Lock(client, claim, claim);
     }

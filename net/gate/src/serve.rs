@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::RedbLedger;
-use palisade_listener::{Limits, Link, Server, Service, Serving, TlsSet, raise_file_limit};
+use palisade_listener::{Limits, Link, Loan, Server, Service, Serving, TlsSet, raise_file_limit};
 use palisade_tls::rustls::{CommonState, ServerConfig};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -39,6 +39,8 @@ pub struct Gate {
     limits: Limits,
     end_within: Duration,
     tls: Tls,
+    /// Present while the administration port gives way to a proxy.
+    loan: Option<Loan>,
 }
 
 impl Gate {
@@ -66,7 +68,18 @@ impl Gate {
         let connections = wanted.min(raise_file_limit().saturating_sub(FILES_RESERVED) / 2).max(1);
         let limits = Limits { connections, idle: IDLE_MAX, unread: config.answer_within.max(UNREAD_MAX) };
         let end_within = config.answer_within + END_WITHIN;
-        Ok(Gate { proxy: Arc::new(Proxy::new(config, ledger, &tls)?), limits, end_within, tls })
+        Ok(Gate { proxy: Arc::new(Proxy::new(config, ledger, &tls)?), limits, end_within, tls, loan: None })
+    }
+
+    /// A listener for the administration port of [`Gate::serve`], on this port of loopback. It moves to `spare` if that
+    /// port is in use, or as soon as a proxy asks for it.
+    ///
+    /// # Errors
+    /// When neither port can be had.
+    pub async fn borrow_admin_port(&mut self, port: u16, spare: u16) -> std::io::Result<TcpListener> {
+        let listener;
+        (listener, self.loan) = Loan::take(port, spare).await?;
+        Ok(listener)
     }
 
     /// Serves until `stop` completes: requests on `listener`, and `/metrics` and `/healthz` on `admin`. Requests under
@@ -81,9 +94,9 @@ impl Gate {
         admin: TcpListener,
         stop: impl Future<Output = ()>,
     ) -> Result<(), GateError> {
-        let Gate { proxy, limits, end_within, tls } = self;
+        let Gate { proxy, limits, end_within, tls, loan } = self;
         let _reloading = tls.follow();
-        let (serves, has_ended) = oneshot::channel::<()>();
+        let (serves, mut has_ended) = oneshot::channel::<()>();
         let requests = async {
             let (server, port) = (Server::new(limits), Port { proxy: Arc::clone(&proxy), tls: tls.clone() });
             let mut deadline = Instant::now();
@@ -98,12 +111,26 @@ impl Gate {
             }
             drop(serves);
         };
-        let (server, port) =
-            (Server::new(Limits::ADMIN), AdminPort { proxy: Arc::clone(&proxy), tls: tls.clone() });
-        tokio::join!(
-            requests,
-            server.serve([(admin.into(), port)], async { drop(has_ended.await) }, END_WITHIN)
-        );
+        let ports =
+            |admin: TcpListener| [(admin.into(), AdminPort { proxy: Arc::clone(&proxy), tls: tls.clone() })];
+        let administration = async {
+            let mut admin = admin;
+            if let Some(loan) = loan {
+                let mut recalled = None;
+                let stop = async {
+                    tokio::select! {
+                        _ = &mut has_ended => {}
+                        next = loan.recalled() => recalled = Some(next),
+                    }
+                };
+                Server::new(Limits::ADMIN).serve(ports(admin), stop, END_WITHIN).await;
+                let Some((spare, asker)) = recalled else { return };
+                admin = spare;
+                drop(asker);
+            }
+            Server::new(Limits::ADMIN).serve(ports(admin), async { drop(has_ended.await) }, END_WITHIN).await;
+        };
+        tokio::join!(requests, administration);
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, UnixListener};
 
 use crate::address::Address;
 use crate::link::{Link, Peer, Stream};
+use crate::loan::recall;
 
 /// The kernel lowers it to `net.core.somaxconn`. When another proxy dies, all its callers come at once.
 const BACKLOG: i32 = 65_535;
@@ -42,7 +43,12 @@ impl Bound {
     fn tcp(address: SocketAddr) -> io::Result<Bound> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_reuse_address(true)?;
-        socket.bind(&address.into())?;
+        match socket.bind(&address.into()) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && recall(address) => {
+                socket.bind(&address.into())?
+            }
+            bound => bound?,
+        }
         let address = Address::Tcp(socket.local_addr()?.as_socket().unwrap_or(address));
         Ok(Bound { socket, address, file: None })
     }

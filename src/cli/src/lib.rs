@@ -130,7 +130,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     Verb::Audit(args) => audit::run(&global, &args).await,
                     Verb::Backup(args) => backup::backup(&global, &args).await,
                     Verb::Proxy(args) => proxy::run(&global, args).await,
-                    Verb::Gate(args) => gate::run(args).await,
+                    Verb::Gate(args) => gate::run(&global, args).await,
                     Verb::Serve(_)
                     | Verb::Format(_)
                     | Verb::Certs(_)

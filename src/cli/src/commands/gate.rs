@@ -1,19 +1,20 @@
 //! `palisade gate`: the only writer of a resource that cannot check a fence.
 
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use palisade_client::ClusterId;
 use palisade_fence::{ClusterIdentity, Epoch, Key, NotLowered, PublicKey, RedbLedger, Verifier};
 use palisade_gate::{Config, Gate, GateError, Route, Tls, Upstream};
 use tokio::net::TcpListener;
 
-use crate::args::duration;
+use crate::args::{Global, duration};
 use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
-use crate::output;
+use crate::{connect, output};
 
 #[derive(Args, Debug)]
 pub(crate) struct GateArgs {
@@ -26,6 +27,8 @@ pub(crate) struct GateArgs {
     #[arg(long, value_name = "IP:PORT", env = "PALISADE_GATE_LISTEN", default_value = "127.0.0.1:7600")]
     listen: SocketAddr,
     /// Where to serve /metrics and /healthz [default: the port plus 100, on loopback].
+    ///
+    /// The default gives way to a proxy or another program that needs that port, and is then the port plus 99.
     #[arg(long, value_name = "IP:PORT", env = "PALISADE_GATE_ADMIN")]
     admin: Option<SocketAddr>,
     /// The directory of the gate's ledger. If it is lost, old holders can write again.
@@ -45,9 +48,11 @@ pub(crate) struct GateArgs {
     require_signed: Vec<PathBuf>,
     /// The cluster whose signatures are accepted.
     ///
-    /// Give the cluster ID that `palisade status` shows.
+    /// Give the cluster ID that `palisade status` shows. For the 32 digits that `palisade format` prints, the gate asks
+    /// --endpoints for that ID whenever it starts.
     #[arg(long, value_name = "ID", env = "PALISADE_GATE_CLUSTER", requires = "require_signed")]
-    cluster: Option<ClusterIdentity>,
+    #[arg(value_parser = cluster)]
+    cluster: Option<Cluster>,
     /// Require a fence for GET, HEAD and OPTIONS too.
     #[arg(long)]
     fence_reads: bool,
@@ -110,6 +115,41 @@ pub(crate) struct GateArgs {
     upstream_key: Option<PathBuf>,
 }
 
+/// The cluster that signs, as any command has printed it.
+#[derive(Clone, Copy, Debug)]
+enum Cluster {
+    Id(ClusterIdentity),
+    /// Signatures cover the cluster ID, which does not follow from the format ID.
+    Format(ClusterId),
+}
+
+fn cluster(text: &str) -> Result<Cluster, String> {
+    let named = connect::unpinned([""; 0]).only_cluster(text).map_err(|e| e.to_string())?;
+    named
+        .identity
+        .map(Cluster::Id)
+        .or(named.cluster.map(Cluster::Format))
+        .ok_or_else(|| "it is empty".to_owned())
+}
+
+impl Cluster {
+    async fn id(self, global: &Global) -> Result<ClusterIdentity, Failure> {
+        let format = match self {
+            Cluster::Id(id) => return Ok(id),
+            Cluster::Format(format) => format,
+        };
+        let client = connect::client_in(format, global.endpoints.clone(), global.timeout)?;
+        let report = client.read_stale().members().await.map_err(|error| {
+            let why = format!(
+                "cannot look up the cluster {format} of --cluster: {error}\n\
+                 hint: give the 16 digits that `palisade status` shows, and the gate needs no endpoints"
+            );
+            Failure::new(connect::code(&error), why)
+        })?;
+        Ok(report.value.charter.identity())
+    }
+}
+
 impl GateArgs {
     /// Reads the certificates of both sides.
     fn tls(&self, upstream: &Upstream) -> Result<Tls, Failure> {
@@ -139,25 +179,18 @@ impl GateArgs {
 }
 
 /// Serves until SIGTERM or SIGINT, then finishes what is under way.
-pub(crate) async fn run(args: GateArgs) -> Result<u8, Failure> {
+pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> {
     if let (Some(key), Some(to)) = (&args.lower_floor, args.to) {
         let key = Key::new(key).map_err(|e| Failure::usage(format!("--lower-floor: {e}")))?;
         return lower_floor(&args.dir, &key, Epoch(to));
     }
     let Some(upstream) = args.upstream.clone() else { return Err(Failure::usage("give --upstream")) };
     let tls = args.tls(&upstream)?;
-    let require_signed = verifier(&args.require_signed, args.cluster)?;
-    let admin = match args.admin {
-        Some(admin) => admin,
-        None => {
-            let port = args.listen.port().checked_add(100);
-            let port = port.ok_or_else(|| Failure::usage("the port plus 100 is no port: give --admin"))?;
-            SocketAddr::from((Ipv4Addr::LOCALHOST, port))
-        }
-    };
     let may_write = "whoever reaches the gate may write unless it has --client-authorities";
     let open = args.client_authorities.is_none().then_some((args.listen, may_write));
-    for (address, risk) in open.into_iter().chain([(admin, "the administration port has no TLS")]) {
+    for (address, risk) in
+        open.into_iter().chain(args.admin.map(|admin| (admin, "the administration port has no TLS")))
+    {
         if !address.ip().is_loopback() && !args.insecure {
             let why = format!("{address} is not loopback, and {risk}: give --insecure if that is wanted");
             return Err(Failure::new(exit::CONFIG, why));
@@ -166,9 +199,14 @@ pub(crate) async fn run(args: GateArgs) -> Result<u8, Failure> {
     if args.upstream_max < args.answer_within {
         return Err(Failure::usage("--upstream-max is at least --answer-within"));
     }
+    let cluster = match args.cluster {
+        Some(cluster) => Some(cluster.id(global).await?),
+        None => None,
+    };
+    let require_signed = verifier(&args.require_signed, cluster)?;
     std::fs::create_dir_all(&args.dir)
         .map_err(|e| Failure::new(exit::CONFIG, format!("cannot make {}: {e}", args.dir.display())))?;
-    let (listener, admin) = (listen(args.listen).await?, listen(admin).await?);
+    let listener = listen(args.listen).await?;
     let mut ends = Ends::but_hang_up()?;
     let stop = async move {
         ends.next().await;
@@ -186,11 +224,26 @@ pub(crate) async fn run(args: GateArgs) -> Result<u8, Failure> {
         body_max: args.body_max,
         requests_max: args.requests_max,
     };
-    let gate = Gate::open_with(config, tls).map_err(|e| failure(&e))?;
+    let mut gate = Gate::open_with(config, tls).map_err(|e| failure(&e))?;
+    let admin = match args.admin {
+        Some(admin) => listen(admin).await?,
+        None => usual_admin_port(&mut gate, args.listen.port()).await?,
+    };
     // Nobody may be there to read it, or may be late.
     tokio::spawn(output::print_aside(format!("ready: {}", args.listen)));
     gate.serve_boxed(listener, admin, Box::pin(stop)).await.map_err(|e| failure(&e))?;
     Ok(0)
+}
+
+async fn usual_admin_port(gate: &mut Gate, own: u16) -> Result<TcpListener, Failure> {
+    let port =
+        own.checked_add(100).ok_or_else(|| Failure::usage("the port plus 100 is no port: give --admin"))?;
+    gate.borrow_admin_port(port, port - 1).await.map_err(|e| {
+        let why = format!(
+            "cannot listen on 127.0.0.1:{port} or the port below: {e}\nhint: choose another with --admin"
+        );
+        Failure::new(exit::CONFIG, why)
+    })
 }
 
 /// The ledger's file in its directory.

@@ -188,6 +188,15 @@ groups:
           summary: "{{ $value }} resources are protected by several keys, which do not exclude each other."
           runbook: docs/on-call.md#two-keys-protect-one-resource
 
+      # Keep the time above that of a rolling change of the settings.
+      - alert: PalisadeSettingsDiffer
+        expr: max by (job) (max_over_time(palisade_settings_differences[1m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes differ in a setting that should be the same on all. `palisade status` names it."
+          runbook: docs/on-call.md#the-settings-of-the-nodes-differ
+
       - alert: PalisadeCertificateExpiring
         expr: palisade_certificate_expires_seconds < clamp_max(palisade_certificate_lifetime_seconds / 5, 14 * 86400)
         for: 5m

@@ -215,6 +215,8 @@ fn a_lost_volume_is_replaced_only_where_allowed_and_until_no_founder_is_left() {
     refused(pods.serve(4).env("PALISADE_PEERS", four), "none to replace");
     assert!(!pods.volume(2).exists() && !pods.volume(4).exists());
     pods.comes_back(2, [1, 3, 4]);
+    let inherited = fs::read_to_string(pods.volume(2).join("inherited.toml")).expect("the leader's settings");
+    assert!(inherited.contains("election_min_ms"), "{inherited}");
     for (pod, voters) in [(2, [1, 3, 5]), (1, [3, 5, 6]), (3, [5, 6, 7])] {
         pods.lose(pod);
         pods.comes_back(pod, voters);

@@ -61,6 +61,7 @@ mod proxy_watches;
 mod readers;
 mod readme;
 mod reads;
+mod recovery;
 mod released;
 mod repair;
 mod reset;

@@ -1,8 +1,8 @@
 //! The file of a backup: one shard's state and log up to an index, apart from any node. `BACKUP.md`
 //! beside this crate gives every byte.
 //!
-//! A header, the chunks of a snapshot if there is one, the blocks behind it, a trailer with a digest of all
-//! before it. It is written and read piece by piece, and what was read counts only once the end was
+//! A header, the chunks of a snapshot if there is one, the blocks behind it, perhaps settings, and a trailer with a digest
+//! of all before it. It is written and read piece by piece, and what was read counts only once the end was
 //! reached: every byte is covered, and so is the length.
 
 use alloc::format;
@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::block::{BODY_BYTES_MAX, HEADER_BYTES};
 use palisade_types::hash::Xxh3;
+use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
 use palisade_types::{
     BackupPlan, Block, ClusterId, ClusterLimits, DecodeError, LogIndex, Name, Reader, ShardId, Writer,
@@ -31,6 +32,7 @@ const HEADER_MAX: usize = 4096;
 const PART: usize = 12;
 const CHUNK: u32 = u32::from_le_bytes(*b"CHNK");
 const BLOCK: u32 = u32::from_le_bytes(*b"BLCK");
+const SETTINGS: u32 = u32::from_le_bytes(*b"SETS");
 const END: u32 = u32::from_le_bytes(*b"PEND");
 /// The bytes of the trailer behind its kind and length: digest u128.
 const TRAILER: usize = 16;
@@ -151,6 +153,12 @@ impl BackupWriter {
         self.part(BLOCK, block.bytes())
     }
 
+    /// The configuration of a node, after the last block. One that is too long is left out. Builds before version 7 of the
+    /// cluster refuse a backup that has one.
+    pub fn settings(&mut self, text: &str) -> Vec<u8> {
+        if text.len() > SETTINGS_BYTES_MAX { Vec::new() } else { self.part(SETTINGS, text.as_bytes()) }
+    }
+
     /// The end.
     pub fn finish(mut self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(PART + TRAILER);
@@ -191,6 +199,7 @@ pub struct BackupReader<'a> {
     blocks: u64,
     /// Where what was read so far ends.
     edge: Edge,
+    settings: Option<String>,
 }
 
 impl<'a> BackupReader<'a> {
@@ -225,12 +234,26 @@ impl<'a> BackupReader<'a> {
         digest.update(&bytes);
         let edge = header.snapshot.map_or(Edge::default(), |id| id.edge());
         let offset = bytes.len() as u64;
-        Ok(BackupReader { pull, offset, digest, header, chunks: Sum::default(), blocks: 0, edge })
+        Ok(BackupReader {
+            pull,
+            offset,
+            digest,
+            header,
+            chunks: Sum::default(),
+            blocks: 0,
+            edge,
+            settings: None,
+        })
     }
 
     /// What the backup is of.
     pub fn header(&self) -> &BackupHeader {
         &self.header
+    }
+
+    /// The configuration of a node of the cluster, as TOML, if the backup has one. It is known at the end.
+    pub fn settings(&self) -> Option<&str> {
+        self.settings.as_deref()
     }
 
     /// The next part; `None` at the end, where everything has been checked. Build on nothing before.
@@ -244,9 +267,11 @@ impl<'a> BackupReader<'a> {
         let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let (kind, len, crc) = (word(0), word(4) as usize, word(8));
         let max = match kind {
+            END => return self.end(&head).map(|()| None),
+            _ if self.settings.is_some() => return Err(damaged(at, "a part follows the settings")),
             CHUNK => SNAPSHOT_CHUNK_MAX,
             BLOCK => HEADER_BYTES + BODY_BYTES_MAX,
-            END => return self.end(&head).map(|()| None),
+            SETTINGS => SETTINGS_BYTES_MAX,
             _ => return Err(damaged(at, "no part begins here")),
         };
         if len > max {
@@ -265,6 +290,11 @@ impl<'a> BackupReader<'a> {
         self.offset += (PART + len) as u64;
         match kind {
             CHUNK => self.take_chunk(at, body),
+            SETTINGS => {
+                self.settings =
+                    Some(String::from_utf8(body).map_err(|_| damaged(at, "the settings are not text"))?);
+                return self.next_part();
+            }
             _ => self.take_block(at, body),
         }
         .map(Some)

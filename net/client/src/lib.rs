@@ -117,7 +117,8 @@ pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::history::{GapCause, HistoryGap, TakenBy, Tenure, TenureEnd};
 pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Verdict};
 pub use palisade_types::reply::{
-    ClusterReport, Consistency, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark, TlsStatus,
+    ClusterReport, Consistency, Difference, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark,
+    TlsStatus,
 };
 pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{

@@ -53,6 +53,17 @@ pub fn explain_io(error: &io::Error, side: Side) -> Option<Explained> {
     error.get_ref()?.downcast_ref().map(|error| explain(error, side))
 }
 
+/// Whether a stream has failed because one side does not know the CA of the other side's certificate.
+pub fn is_unknown_ca(error: &io::Error) -> bool {
+    matches!(
+        error.get_ref().and_then(|inner| inner.downcast_ref()),
+        Some(
+            Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)
+                | Error::AlertReceived(Alert::UnknownCA | Alert::DecryptError)
+        )
+    )
+}
+
 /// Explains an error that was seen on this side.
 pub fn explain(error: &Error, side: Side) -> Explained {
     let (this, other) = if side == Side::Client { ("client", "server") } else { ("server", "client") };

@@ -89,6 +89,11 @@ impl Tokens {
         self.0.get(hash)
     }
 
+    /// The hash and the name of each token, in the order of the hashes.
+    pub fn entries(&self) -> impl Iterator<Item = (&TokenHash, &Name)> {
+        self.0.iter()
+    }
+
     fn parse(text: &str) -> Result<Tokens, Problem> {
         let mut tokens = BTreeMap::new();
         for (line, number) in text.lines().zip(1..) {

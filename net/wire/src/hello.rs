@@ -38,6 +38,8 @@ pub const VERSION_STANDBYS: u16 = 7;
 pub const VERSION_SHARDS: u16 = 7;
 /// From this version on a follower relays a client's connection to its leader.
 pub const VERSION_RELAYS: u16 = 8;
+/// From this version on members compare their settings, and a host tells the differences.
+pub const VERSION_SETTINGS: u16 = 8;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 

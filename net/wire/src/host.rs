@@ -1,12 +1,14 @@
 //! The status of a host. Before version 6 it ends behind the way to the disk, and before version 7 behind TLS.
+//! From version 8 on its settings may follow.
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::reply::{HostStatus, LinkStatus, TlsStatus};
+use palisade_types::limits::SETTINGS_BYTES_MAX;
+use palisade_types::reply::{Difference, HostStatus, LinkStatus, TlsStatus};
 use palisade_types::{DecodeError, NodeId, Reader, Writer};
 
-use crate::parts::{put_text, text};
-use crate::{LISTED_NODES_MAX, VERSION_ACCESS, VERSION_STANDBYS};
+use crate::parts::{plain, put_text, text};
+use crate::{LISTED_NODES_MAX, VERSION_ACCESS, VERSION_SETTINGS, VERSION_STANDBYS};
 
 pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     put_text(w, &host.io);
@@ -22,6 +24,17 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
         w.optional(link.down.as_deref(), put_text);
     });
     put_rows(w, &tls.due, put_expiry);
+    // A part of a configuration would pass for the whole.
+    let settings = host.settings.as_deref().filter(|text| text.len() <= SETTINGS_BYTES_MAX);
+    if version < VERSION_SETTINGS || (settings.is_none() && host.differences.is_empty()) {
+        return;
+    }
+    put_rows(w, &host.differences, |w, difference| {
+        put_text(w, &difference.setting);
+        put_rows(w, &difference.nodes, |w, node| w.u32(node.0));
+        put_text(w, &difference.text);
+    });
+    w.optional(settings, Writer::name);
 }
 
 fn put_expiry(w: &mut Writer<'_>, (which, seconds): &(String, i64)) {
@@ -55,6 +68,10 @@ fn expiry(r: &mut Reader<'_>) -> Result<(String, i64), DecodeError> {
     Ok((text(r)?, r.u64()?.cast_signed()))
 }
 
+fn difference(r: &mut Reader<'_>) -> Result<Difference, DecodeError> {
+    Ok(Difference::new(text(r)?, rows(r, |r| r.u32().map(NodeId))?, text(r)?))
+}
+
 pub(crate) fn host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
     let host = HostStatus::new(text(r)?, text(r)?);
     if r.remaining() == 0 {
@@ -67,5 +84,10 @@ pub(crate) fn host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
     }
     let links = rows(r, link)?;
     tls.due = rows(r, expiry)?;
-    Ok(host.with_tls(Some(tls)).with_links(links))
+    let mut host = host.with_tls(Some(tls)).with_links(links);
+    if r.remaining() > 0 {
+        host.differences = rows(r, difference)?;
+        host.settings = r.optional(|r| plain(r, "settings", SETTINGS_BYTES_MAX))?;
+    }
+    Ok(host)
 }

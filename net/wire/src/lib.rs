@@ -35,7 +35,8 @@ pub use health::health_for;
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
     VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN,
-    VERSION_NOTES, VERSION_RELAYS, VERSION_SHARDS, VERSION_SIGNED, VERSION_STANDBYS, common_version,
+    VERSION_NOTES, VERSION_RELAYS, VERSION_SETTINGS, VERSION_SHARDS, VERSION_SIGNED, VERSION_STANDBYS,
+    common_version,
 };
 pub use kind::{Group, Kind};
 pub use push::{Push, WatchEnd};

@@ -187,6 +187,19 @@ fn versions_before_7_get_limits_and_missing_rights_as_the_text_they_know() {
 }
 
 #[test]
+fn version_7_gets_a_host_without_settings_and_a_reason_that_it_knows() {
+    let Message::Reply(_, Reply::Host(host)) = sent(7, &sample("reply host, with settings")) else {
+        panic!("no host")
+    };
+    assert_eq!((host.differences, host.settings), (vec![], None));
+    let Message::Reply(_, Reply::Health(health)) = sample("reply health, settings differ") else {
+        panic!("no health")
+    };
+    let health = palisade_wire::health_for(7, *health);
+    assert_eq!(health.warning, Some(palisade_types::health::Reason::Degraded.because("`http` differs")));
+}
+
+#[test]
 fn the_term_of_a_leader_is_told_from_version_7_on() {
     let Message::Push(news) = sample("push leader changed, with the term") else { panic!("no push") };
     let mut out = Vec::new();

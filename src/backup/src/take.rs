@@ -2,6 +2,7 @@
 //! a stopped node has on its disk, and what may be missing from it.
 
 mod draft;
+mod encoder;
 mod running;
 mod shards;
 mod staging;
@@ -11,13 +12,15 @@ use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use palisade_client::CallError;
+use palisade_datadir::config::inherit::Inherited;
 use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
 use palisade_datadir::shards::ShardDir;
 use palisade_os::clock;
 use palisade_types::{Block, LogIndex, NodeId, ShardId};
-use palisade_wal::{BackupError, BackupHeader, BackupWriter, Note, Recovered, read_snapshot, recover_shard};
+use palisade_wal::{BackupError, BackupHeader, Note, Recovered, read_snapshot, recover_shard};
 
 use draft::{Draft, Target};
+use encoder::Encoder;
 
 pub use running::take_running;
 pub use shards::{ShardsError, TakenShards, take_offline_shards, take_running_shards};
@@ -101,7 +104,7 @@ pub fn take_offline(dir: &Path, file: &Path, force: bool) -> Result<Taken, TakeE
     if identity.shards != 1 {
         return Err(TakeError::Shards(identity.shards));
     }
-    Stopped::read(&ShardDir { shard: ShardId(0), dir: dir.to_owned(), identity })?.write(&target, force)
+    Stopped::read(&ShardDir { shard: ShardId(0), dir: dir.to_owned(), identity })?.write(dir, &target, force)
 }
 
 /// What a shard of a stopped node has. The caller has locked its directory.
@@ -135,11 +138,13 @@ impl Stopped<'_> {
         Ok(Stopped { of, recovered, header })
     }
 
-    fn write(self, target: &Target, force: bool) -> Result<Taken, TakeError> {
+    /// `node` is the directory of the whole node. A configuration that cannot be read there must not cost the backup.
+    fn write(self, node: &Path, target: &Target, force: bool) -> Result<Taken, TakeError> {
         let Stopped { of: ShardDir { shard, dir, identity }, recovered, header } = self;
         let blocks = behind_snapshot(&recovered);
         let mut draft = Draft::begin(target)?;
-        write(&mut draft, &header, blocks, |each| match recovered.snapshot {
+        let settings = Inherited::read(node).ok().map(|settings| settings.text());
+        write(&mut draft, &header, blocks, settings.as_deref(), |each| match recovered.snapshot {
             Some(id) => read_snapshot(&DirectorySource::new(dir), identity, *shard, id, each)
                 .map_err(|error| DirectoryError::Recover { dir: dir.clone(), error }),
             None => Ok(()),
@@ -162,9 +167,10 @@ fn write(
     draft: &mut Draft<'_>,
     header: &BackupHeader,
     blocks: &[Block],
+    settings: Option<&str>,
     chunks: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<(), DirectoryError>,
 ) -> Result<(), TakeError> {
-    let (mut writer, begin) = BackupWriter::begin(header);
+    let (mut writer, begin) = Encoder::begin(header);
     let mut done = draft.write(&begin);
     chunks(&mut |chunk: &[u8]| {
         let bytes = writer.chunk(chunk);
@@ -175,7 +181,7 @@ fn write(
     for block in blocks {
         done = done.and_then(|()| draft.write(&writer.block(block)));
     }
-    done.and_then(|()| draft.write(&writer.finish()))
+    done.and_then(|()| draft.write(&writer.finish(settings)))
 }
 
 /// Reads a file as [`palisade_wal::BackupReader`] wants it.

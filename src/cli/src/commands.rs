@@ -11,6 +11,7 @@ pub(crate) mod elect;
 pub(crate) mod gate;
 pub(crate) mod generate;
 pub(crate) mod history;
+pub(crate) mod inherit;
 pub(crate) mod limits;
 pub(crate) mod lock;
 pub(crate) mod log;

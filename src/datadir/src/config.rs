@@ -4,6 +4,8 @@
 mod cores;
 mod history;
 mod http;
+#[doc(hidden)]
+pub mod inherit;
 mod keys;
 mod security;
 mod shards;
@@ -257,6 +259,8 @@ pub struct NodeConfig {
     pub warnings: Vec<String>,
     /// Whether all variables count.
     pub has_all_variables: bool,
+    /// The keys that are set, as TOML, for a node that joins or is restored.
+    pub portable: String,
 }
 
 impl NodeConfig {
@@ -326,6 +330,7 @@ impl NodeConfig {
                 http_limits,
                 warnings,
                 has_all_variables: true,
+                portable: inherit::text_of(&sources.table),
             })
         };
         check(&sources.file).map_err(|error| sources.blame(error))

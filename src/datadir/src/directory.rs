@@ -287,6 +287,7 @@ fn is_ours(name: &str) -> bool {
         || name == crate::config::FILE
         || name == crate::config::FORMED_FILE
         || name == crate::damage::FILE
+        || name == crate::config::inherit::INHERITED_FILE
         || name == crate::passed::FILE
         || name == crate::shards::PEERS_FILE
         || is_of_log(name)

@@ -35,6 +35,11 @@ impl Passed {
         }
     }
 
+    /// Whether no node has been started on the directory.
+    pub fn is_new(&self) -> bool {
+        self.is_new
+    }
+
     /// Whether a trial was passed at the last start.
     pub fn has(&self, trial: &str) -> bool {
         self.trials.contains(trial)

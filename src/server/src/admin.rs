@@ -110,7 +110,17 @@ async fn readyz(
     headers: HeaderMap,
 ) -> Response {
     let node = NodeHealth::gather(&cores).await;
-    ready_or_not(&cores, &origin, &headers, node.first(Health::trouble))
+    let unready = node.first(Health::trouble);
+    // Every rolling change of a setting passes through a difference, so the node stays ready.
+    let Some(warning) = node.differences().filter(|_| unready.is_none()) else {
+        return ready_or_not(&cores, &origin, &headers, unready);
+    };
+    let text = if is_admitted(&cores, &origin, &headers) { &warning.text } else { "a setting differs" };
+    format!("warning: {text}\nready\n").into_response()
+}
+
+fn is_admitted(cores: &Cores, origin: &Origin, headers: &HeaderMap) -> bool {
+    origin.caller(headers).is_ok_and(|caller| cores[0].guard().shows_status(&caller).is_ok())
 }
 
 /// For what routes clients. If all nodes left a service because nothing can be locked, holders could not renew.
@@ -132,8 +142,7 @@ fn ready_or_not(
     let Some((status, trouble)) = unready else { return "ready\n".into_response() };
     // The text may name members and their addresses. But each handshake shows the certificate, and a client that
     // checks it cannot be admitted.
-    let is_shown = trouble.reason == Reason::Certificate
-        || origin.caller(headers).is_ok_and(|caller| cores[0].guard().shows_status(&caller).is_ok());
+    let is_shown = trouble.reason == Reason::Certificate || is_admitted(cores, origin, headers);
     (status, format!("{}\n", if is_shown { &trouble.text } else { "not ready" })).into_response()
 }
 

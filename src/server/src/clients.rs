@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use palisade_shard::admission_queue::AdmissionQueue;
 use palisade_shard::{Actions, Input};
-use palisade_types::reply::LinkStatus;
+use palisade_types::reply::{Difference, LinkStatus};
 use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
 use palisade_wire::{Push, Query, Request, ServerHello};
 
 use self::relays::Followed;
-pub(crate) use self::rights::host_status;
 use self::socket_cores::SocketCores;
 use crate::group::Group;
 use crate::metrics::Metrics;
@@ -37,6 +36,10 @@ pub(crate) struct Clients {
     asks_health: Vec<(ConnId, RequestId)>,
     /// Those to the other members, for whoever asks.
     pub(crate) links: Vec<LinkStatus>,
+    /// The settings in which they differ from this node, likewise.
+    pub(crate) differences: Vec<Difference>,
+    /// This node's configuration, for whoever adds a member or takes a backup.
+    pub(crate) settings: String,
     metrics: Arc<Metrics>,
 }
 
@@ -59,6 +62,8 @@ impl Clients {
             rights: None,
             asks_health: Vec::new(),
             links: Vec::new(),
+            differences: Vec::new(),
+            settings: String::new(),
             metrics,
         }
     }
@@ -68,7 +73,7 @@ impl Clients {
         for news in news.drain(..) {
             match news {
                 News::Request(conn, id, Request::Read { query: Query::Host, .. }) => {
-                    group.reply(conn, id, rights::host_reply(conn, sockets, group, &self.links));
+                    group.reply(conn, id, self.host_reply(conn, sockets, group));
                 }
                 News::Request(conn, id, Request::Read { query: Query::Health, .. }) => {
                     self.asks_health.push((conn, id));

@@ -28,6 +28,7 @@ mod process;
 mod repair;
 mod scrub;
 mod serve;
+mod settings;
 mod shard_threads;
 mod signing;
 mod sockets;

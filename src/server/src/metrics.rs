@@ -217,6 +217,8 @@ metrics! {
     resources, "gauge", "palisade_resources";
     /// Resources that more than one key claims to protect.
     resource_conflicts, "gauge", "palisade_resource_conflicts";
+    /// Differences between the settings of this node and those of other members.
+    settings_differences, "gauge", "palisade_settings_differences";
     /// Bytes of the log.
     log_bytes, "gauge", "palisade_log_bytes";
     /// Index of the state that the newest snapshot on this disk holds.

@@ -17,7 +17,7 @@ use palisade_types::shards::node_address;
 use palisade_types::{ConnId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
-use crate::clients::{Clients, host_status};
+use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::fitness::FitnessMonitor;
 use crate::group::Group;
@@ -26,6 +26,7 @@ use crate::health::{self, Facts, Journal};
 use crate::heartbeat::{Heartbeat, PULSE};
 use crate::inbox::{Done, Event, Inbox, Owner, Report};
 use crate::metrics::Metrics;
+use crate::settings::{self, Settings};
 use crate::signing;
 use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
@@ -54,6 +55,7 @@ pub(crate) struct Context {
     pub(crate) election_min: Duration,
     /// It goes to the sockets once it is known which cluster this is.
     pub(crate) signing_key: Option<SigningKey>,
+    pub(crate) settings: Settings,
 }
 
 /// A peer has turned the directory away for good.
@@ -163,6 +165,7 @@ impl Node {
         self.cluster.peers.act(now, &mut self.sockets);
         self.start_group_if_ready(now);
         self.fitness.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
+        self.compare_settings(now);
         self.share_overview(now);
         self.group.finish_turn(now);
         self.carry_out(now);
@@ -181,6 +184,7 @@ impl Node {
             self.clients.links = links;
             // Whoever has stopped one node asks at once whether the next may follow.
             self.next_overview = now;
+            self.context.settings.due = now;
         }
         self.clients.admit(now, &mut self.sockets, &mut self.group);
         self.clients.cores.watch(now);
@@ -224,7 +228,7 @@ impl Node {
 
     fn next_deadline(&self) -> Time {
         let stop = self.stopping.map_or(Time::FAR, Stopping::deadline);
-        let cluster = self.cluster.next_deadline(&self.group);
+        let cluster = self.cluster.next_deadline(&self.group).min(self.context.settings.due);
         self.group.next_deadline().min(cluster).min(self.sockets.next_deadline()).min(stop)
     }
 
@@ -433,6 +437,14 @@ impl Node {
         }
     }
 
+    fn compare_settings(&mut self, now: Time) {
+        let Node { sockets, clients, cluster, group, context, .. } = self;
+        if now >= context.settings.due {
+            clients.differences = context.settings.exchange(now, sockets, cluster, group);
+            context.metrics.settings_differences.set(clients.differences.len() as u64);
+        }
+    }
+
     /// Makes this node's overview now and then. That of a leader goes to all members.
     fn share_overview(&mut self, now: Time) {
         if now < self.next_overview {
@@ -455,14 +467,16 @@ impl Node {
             pending: self.context.pending.get(),
             missing: self.cluster.members.missing(),
         };
-        health::assess(self.group.shard(), facts)
+        let mut health = health::assess(self.group.shard(), facts);
+        health.warning = health.warning.or_else(|| settings::warning(&self.clients.differences));
+        health
     }
 
     fn report(&self) -> Report {
         Report {
             status: self.group.status(),
             health: self.health(),
-            host: host_status(&self.sockets, &self.group, &self.clients.links),
+            host: self.clients.host_status(&self.sockets, &self.group),
             missing: self.cluster.members.missing(),
             formed: self.cluster.members.is_formed(),
             serving: self.group.shard().is_some_and(Shard::is_serving),

@@ -34,6 +34,7 @@ use crate::history::{Keeper, Settings};
 use crate::node::{Context, Node};
 use crate::process::host::{self, Room};
 use crate::process::log;
+use crate::settings::Settings;
 use crate::sockets::{Secure, SocketLimits, Sockets};
 use crate::startup::{Startup, listen};
 use crate::tls::{self, Handshakes, Rights};
@@ -150,7 +151,8 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         plan,
     } = share;
     let (all, dir, view) = (&config, dir.as_path(), &view);
-    let NodeConfig { base: config, cores, .. } = all;
+    let NodeConfig { base: config, cores, portable, .. } = all;
+    let settings = Settings::new(all, signing_key.as_ref());
     let boot = directory::boot(dir, &identity)?;
     let recovered = repair::recover(dir, &identity, id)?;
     if let Some(what) = repair::damage_in(&recovered) {
@@ -200,8 +202,9 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         Arc::clone(&inbox),
         Arc::clone(&metrics),
     );
-    let clients =
+    let mut clients =
         Clients::new(socket_cores, room.clients, hello, identity.cluster_name.clone(), Arc::clone(&metrics));
+    clients.settings.clone_from(portable);
     let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
     let mut group = Group::new(id, parts, disk, identity, dir);
     group.history = history;
@@ -213,6 +216,7 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         spin: cores.spin,
         election_min: config.election_min,
         signing_key,
+        settings,
     };
     Ok(Node::new(sockets, clients, cluster, group, context))
 }

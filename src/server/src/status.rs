@@ -1,7 +1,7 @@
 //! What a node says of itself, as JSON: for its administration port and for `palisade status`.
 
 use palisade_types::health::{Health, Trouble};
-use palisade_types::reply::{HostStatus, LinkStatus, NodeStatus};
+use palisade_types::reply::{Difference, HostStatus, LinkStatus, NodeStatus};
 use serde_json::{Map, Value, json};
 
 /// The fields that say how a node uses its host.
@@ -17,6 +17,11 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
     }
     let link = |link: &LinkStatus| json!({ "node": link.node.0, "tls": link.has_tls, "down": link.down });
     fields.extend(host.links.as_ref().map(|links| ("links", links.iter().map(link).collect())));
+    let difference = |it: &Difference| {
+        let nodes: Vec<u32> = it.nodes.iter().map(|node| node.0).collect();
+        json!({ "setting": it.setting, "nodes": nodes, "text": it.text })
+    };
+    fields.push(("differences", host.differences.iter().map(difference).collect()));
     fields.into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 

@@ -60,7 +60,7 @@ pub use input::{CoreId, DrainId, Input, SLOT_BITS};
 pub use palisade_machine::{Machine, Restored};
 pub use replica::access::REVOKED_WITHIN;
 pub use replica::agreement::{Compared, StateReport};
-pub use replica::fitness::{Fact, Unfit};
+pub use replica::fitness::{Fact, Profile, Unfit};
 pub use replica::lag::LAG_MAX;
 pub use replica::snapshot::{StateError, read_state};
 pub use replica::versions::version_needed;

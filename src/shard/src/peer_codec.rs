@@ -19,7 +19,7 @@ use palisade_types::{
 
 use crate::input::Input;
 use crate::replica::agreement::{Compared, StateReport};
-use crate::replica::fitness::Fact;
+use crate::replica::fitness::{Fact, Profile};
 
 const PRE_VOTE: u8 = 1;
 const PRE_VOTE_REPLY: u8 = 2;
@@ -45,6 +45,7 @@ const DOUBT_REPLY: u8 = 27;
 const REPORT: u8 = 32;
 const DATE: u8 = 33;
 const OVERVIEW: u8 = 34;
+const SETTINGS: u8 = 35;
 
 /// From this version of the protocol on, an Append has the true commit index and asks for its promise, and the answer
 /// has the follower's whole condition.
@@ -229,18 +230,41 @@ pub fn encode_overview(shard: ShardId, overview: &Overview, out: &mut Vec<u8>) {
     palisade_wire::put_overview(&mut w, overview);
 }
 
+/// Appends how this node is configured. Only for a peer that speaks [`palisade_wire::VERSION_SETTINGS`].
+pub fn encode_settings(shard: ShardId, profile: &Profile, out: &mut Vec<u8>) {
+    let mut w = Writer(out);
+    w.u32(shard.0);
+    w.u8(SETTINGS);
+    w.bool(profile.signs);
+    w.bool(profile.is_fit);
+    let count = u8::try_from(profile.settings.len()).unwrap_or(u8::MAX);
+    w.u8(count);
+    for (key, value) in &profile.settings[..usize::from(count)] {
+        w.name(key);
+        w.name(value);
+    }
+}
+
+fn decode_profile(r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
+    let (signs, is_fit) = (r.bool("boolean")?, r.bool("boolean")?);
+    let settings = (0..r.u8()?).map(|_| Ok((r.name()?, r.name()?))).collect::<Result<_, DecodeError>>()?;
+    Ok(Profile { signs, is_fit, settings })
+}
+
 /// What a peer has sent, as an input of the shard that it names.
 ///
 /// # Errors
 /// When the bytes are no message of a shard, whatever they are instead.
 pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), PeerCodecError> {
-    if !matches!(bytes.get(4), Some(&(REPORT | DATE | OVERVIEW))) {
+    if !matches!(bytes.get(4), Some(&(REPORT | DATE | OVERVIEW | SETTINGS))) {
         return decode(bytes).map(|(shard, message)| (shard, Input::Peer { from, message }));
     }
     let mut r = Reader::new(bytes);
     let (shard, kind) = (ShardId(r.u32()?), r.u8()?);
     let input = if kind == DATE {
         Input::Fact(Fact::PeerDate { from, today: r.u64()?.cast_signed() })
+    } else if kind == SETTINGS {
+        Input::Fact(Fact::Settings { from, profile: decode_profile(&mut r)? })
     } else if kind == OVERVIEW {
         Input::Overview(palisade_wire::overview(&mut r)?.into())
     } else {
@@ -548,6 +572,19 @@ mod tests {
         let (from, bytes) = (NodeId(2), Bytes::from(bytes));
         let Ok((ShardId(4), Input::Fact(fact))) = decode_input(from, &bytes) else { panic!("no date") };
         assert_eq!(fact, Fact::PeerDate { from, today: 0x0102_0304 });
+        assert!((0..bytes.len()).all(|len| decode_input(from, &bytes.slice(..len)).is_err()));
+    }
+
+    #[test]
+    fn settings_keep_their_bytes_and_no_prefix_of_them_is_a_message() {
+        let setting = ["k", "v"].map(|text| palisade_types::Name::new(text).unwrap()).into();
+        let (profile, mut bytes) =
+            (Profile { signs: true, is_fit: false, settings: alloc::vec![setting] }, Vec::new());
+        encode_settings(ShardId(4), &profile, &mut bytes);
+        assert_eq!(bytes, [4, 0, 0, 0, 35, 1, 0, 1, 1, 0, b'k', 1, 0, b'v']);
+        let (from, bytes) = (NodeId(2), Bytes::from(bytes));
+        let Ok((ShardId(4), Input::Fact(fact))) = decode_input(from, &bytes) else { panic!("no settings") };
+        assert_eq!(fact, Fact::Settings { from, profile });
         assert!((0..bytes.len()).all(|len| decode_input(from, &bytes.slice(..len)).is_err()));
     }
 

@@ -69,6 +69,8 @@ pub struct FirstStates {
     pub longest_ttl_ms: u32,
     /// The old shards whose access document or limits are not those of shard 0. Their keys keep what they had.
     pub unlike: Vec<ShardId>,
+    /// The configuration of a node of the old cluster, from the first file that has one.
+    pub settings: Option<String>,
 }
 
 impl FirstStates {
@@ -83,6 +85,7 @@ pub struct Restoration {
     floor: Epoch,
     shards: u32,
     old: Vec<OldShard>,
+    settings: Option<String>,
 }
 
 /// A backup that was read, and what has become of it.
@@ -98,7 +101,7 @@ struct OldShard {
 impl Restoration {
     /// For a cluster of so many shards. Every epoch and revision there is above `floor`, and above all in its backup.
     pub fn new(floor: Epoch, shards: u32) -> Restoration {
-        Restoration { floor, shards, old: Vec::new() }
+        Restoration { floor, shards, old: Vec::new(), settings: None }
     }
 
     /// Reads the whole backup of the next old shard, and replays it. New shard j comes of old shard j modulo their number.
@@ -109,6 +112,7 @@ impl Restoration {
         let header = reader.header().clone();
         self.check(&header).map_err(RestoreError::Unfit)?;
         let mut machine = replay(reader, &header)?;
+        self.settings = self.settings.take().or_else(|| reader.settings().map(String::from));
         let document = machine.access().map(|in_force| Arc::clone(&in_force.document));
         let mut old = OldShard {
             digest: reader.digest(),
@@ -185,7 +189,12 @@ impl Restoration {
                 );
             }
         }
-        Ok(FirstStates { shards: shards.into_values().collect(), longest_ttl_ms, unlike })
+        Ok(FirstStates {
+            shards: shards.into_values().collect(),
+            longest_ttl_ms,
+            unlike,
+            settings: self.settings,
+        })
     }
 }
 

@@ -126,6 +126,7 @@ impl Shard {
                 self.replica.versions.heard(node, version);
                 if version.is_none() {
                     self.replica.lag.lost(node);
+                    self.replica.fitness.on_lost(node);
                 }
                 if version.is_some() {
                     self.replica.raft.on_linked(now, node);

@@ -1,12 +1,13 @@
 //! What a shard shows of itself to drivers, metrics and checkers. Nothing here changes it.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::Machine;
 use palisade_raft::{Raft, Role};
 use palisade_types::access::Document;
-use palisade_types::reply::{NodeStatus, REPAIR_ROLE};
+use palisade_types::reply::{Difference, NodeStatus, REPAIR_ROLE};
 use palisade_types::{
     ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SessionId, SnapshotId,
 };
@@ -149,7 +150,13 @@ impl Shard {
         self.lead.is_some()
     }
 
-    /// Why clients could not use this node as their leader: its certificate, its clock, or its share of the CPU.
+    /// The settings in which other members differ from this node.
+    pub fn differences(&self) -> Vec<Difference> {
+        self.replica.fitness.differences(self.replica.config.node)
+    }
+
+    /// Why clients could not use this node as their leader: its certificate, its clock, its share of the CPU, or the lack
+    /// of a key for signatures.
     pub fn unfit(&self) -> Option<Unfit> {
         self.replica.fitness.unfit
     }

@@ -99,6 +99,7 @@ reasons! {
     Clock = 12, "clock", "the node's clock is wrong";
     Starved = 13, "starved", "the node gets too little CPU";
     Degraded = 14, "degraded", "a voter is missing or behind";
+    Settings = 15, "settings", "a setting differs among the members";
     Tokens = 17, "tokens", "the changed token file is refused";
 }
 

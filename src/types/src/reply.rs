@@ -23,7 +23,7 @@ use crate::operator::OperatorRow;
 use crate::overview::Overview;
 use crate::pool::PoolRow;
 use crate::refusal::Refusal;
-pub use crate::status::{HostStatus, LinkStatus, NodeStatus, REPAIR_ROLE, TlsStatus};
+pub use crate::status::{Difference, HostStatus, LinkStatus, NodeStatus, REPAIR_ROLE, TlsStatus};
 use crate::value::Value;
 use crate::watch::ClusterIdentity;
 use crate::write::FailedGuard;

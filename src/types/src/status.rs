@@ -79,6 +79,30 @@ pub struct HostStatus {
     pub tls: Option<TlsStatus>,
     /// Its links to the other members. Nor does it say those.
     pub links: Option<Vec<LinkStatus>>,
+    /// The settings that should be the same on all members, and are not. Members of earlier builds are not compared.
+    pub differences: Vec<Difference>,
+    /// Its configuration as TOML, for a node that joins or is restored. It names files, and holds none of their contents.
+    /// Only a caller with the permission `members` or `backup` gets it.
+    pub settings: Option<String>,
+}
+
+/// A setting that is not the same on all members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Difference {
+    /// Its key in `palisade.toml`.
+    pub setting: String,
+    /// The members that differ from the node that reports it.
+    pub nodes: Vec<NodeId>,
+    /// For people: which node has which value.
+    pub text: String,
+}
+
+impl Difference {
+    /// Of these fields.
+    pub fn new(setting: String, nodes: Vec<NodeId>, text: String) -> Difference {
+        Difference { setting, nodes, text }
+    }
 }
 
 /// The link on which a node sends to another member.
@@ -139,7 +163,7 @@ impl TlsStatus {
 impl HostStatus {
     /// Of these fields. Servers and their stand-ins in tests need it.
     pub fn new(io: String, io_why: String) -> HostStatus {
-        HostStatus { io, io_why, tls: None, links: None }
+        HostStatus { io, io_why, tls: None, links: None, differences: Vec::new(), settings: None }
     }
 
     /// The same with this state of TLS.

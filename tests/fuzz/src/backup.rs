@@ -12,7 +12,7 @@ use crate::{name, state};
 /// Bytes before the fields of the header, and before the body of a part.
 const PREFIX: usize = 12;
 
-/// Backups with and without a snapshot, and with and without blocks.
+/// Backups with and without a snapshot, blocks and settings.
 pub(crate) fn files() -> Vec<Vec<u8>> {
     let file = |(commands, blocks): (usize, usize)| {
         let mut machine = state::after(ShardId(0), commands);
@@ -45,6 +45,9 @@ fn write(header: &BackupHeader, parts: &[BackupPart]) -> Vec<u8> {
             BackupPart::Chunk(chunk) => writer.chunk(chunk),
             BackupPart::Block(block) => writer.block(block),
         });
+    }
+    if header.blocks == 1 {
+        file.extend(writer.settings("lease_reads = true\n"));
     }
     [file, writer.finish()].concat()
 }

@@ -86,6 +86,7 @@ pub(crate) fn peer_messages() -> Vec<Vec<u8>> {
     seeds.retain(|seed| decode_input(NodeId(1), &Bytes::copy_from_slice(seed)).is_ok());
     let answer = [&plain(24, 8)[..], &plain(14, 37)[4..]].concat();
     seeds.push(answer);
+    seeds.push([&plain(35, 3)[..], b"\x03\0tls\x03\0off"].concat());
     let id = snapshot_of(Edge { index: LogIndex(1), term: Term(1), ..Edge::default() }, [&b"chunk"[..]]);
     for (kind, rest) in [(11, &b"\0\0\0\0\x05\0\0\0chunk"[..]), (12, &[0; 4])] {
         let mut message = plain(kind, 16);
@@ -123,6 +124,9 @@ pub(crate) fn peer(input: &[u8]) -> bool {
             Input::Report { report, .. } => peer_codec::encode_report(shard, report, &mut out),
             Input::Overview(overview) => peer_codec::encode_overview(shard, overview, &mut out),
             Input::Fact(Fact::PeerDate { today, .. }) => peer_codec::encode_date(shard, *today, &mut out),
+            Input::Fact(Fact::Settings { profile, .. }) => {
+                peer_codec::encode_settings(shard, profile, &mut out)
+            }
             other => panic!("a peer cannot send {other:?}"),
         }
         out

@@ -116,6 +116,26 @@ fn parts_that_do_not_follow_are_refused_though_their_checksums_fit() {
 }
 
 #[test]
+fn settings_come_once_and_last_and_are_covered_by_the_checksums() {
+    let (header, log, _) = sample(1, &[]);
+    let file = |order: &str| {
+        let (mut writer, mut bytes) = BackupWriter::begin(&header);
+        for part in order.chars() {
+            bytes.extend(if part == 's' { writer.settings("a = 1") } else { writer.block(&log[0]) });
+        }
+        [bytes, writer.finish()].concat()
+    };
+    let good = file("bs");
+    assert_eq!(read(&good), read(&file("b")));
+    assert!(read(&good).is_ok() && read(&file("sb")).is_err() && read(&file("bss")).is_err());
+    for at in 0..good.len() {
+        let mut bad = good.clone();
+        bad[at] ^= 1;
+        assert!(read(&bad).is_err(), "byte {at}");
+    }
+}
+
+#[test]
 fn a_newer_format_is_named() {
     let (_, _, mut bytes) = sample(1, &[]);
     bytes[4] = 2;

@@ -16,6 +16,7 @@ mod pools;
 mod search;
 mod service;
 mod set_limits;
+mod settings;
 mod shards;
 mod standbys;
 mod tokens;
@@ -676,5 +677,6 @@ pub(crate) fn version_8() -> Vec<(String, Message)> {
         ("push awaited elsewhere", Message::Push(Push::AwaitedElsewhere { session })),
     ];
     let samples = samples.map(|(name, message)| (name.to_owned(), message)).into();
-    [samples, search::all(), service::all(), writes::all(), waits::all(), history::all()].concat()
+    [samples, search::all(), service::all(), settings::all(), writes::all(), waits::all(), history::all()]
+        .concat()
 }

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use palisade_client::{Backup, BackupPiece, CallError, Client, Refusal};
 use palisade_os::clock;
-use palisade_wal::{BackupHeader, BackupWriter};
+use palisade_wal::BackupHeader;
 
-use super::{Draft, TakeError, Taken, Target};
+use super::{Draft, Encoder, TakeError, Taken, Target};
 
 /// How often a backup is begun anew because no node has the rest of it any more.
 const ATTEMPTS: u32 = 10;
@@ -24,7 +24,7 @@ pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<T
         let mut backup = client.backup().await?;
         let header = BackupHeader::of_plan(backup.plan(), clock::wall_ms());
         let mut draft = Draft::begin(&target)?;
-        match fetch(&mut backup, &header, &mut draft).await {
+        match fetch(client, &mut backup, &header, &mut draft).await {
             Ok(()) => {
                 let bytes = draft.finish(&header, force)?;
                 let (node, to_stdout) = (backup.plan().node, target == Target::Stdout);
@@ -42,8 +42,13 @@ pub async fn take_running(client: &Client, file: &Path, force: bool) -> Result<T
     Err(TakeError::Outrun(ATTEMPTS))
 }
 
-async fn fetch(backup: &mut Backup, header: &BackupHeader, draft: &mut Draft<'_>) -> Result<(), TakeError> {
-    let (mut writer, begin) = BackupWriter::begin(header);
+async fn fetch(
+    client: &Client,
+    backup: &mut Backup,
+    header: &BackupHeader,
+    draft: &mut Draft<'_>,
+) -> Result<(), TakeError> {
+    let (mut writer, begin) = Encoder::begin(header);
     let mut bytes = begin;
     loop {
         draft.write(&bytes)?;
@@ -53,5 +58,7 @@ async fn fetch(backup: &mut Backup, header: &BackupHeader, draft: &mut Draft<'_>
             None => break,
         };
     }
-    draft.write(&writer.finish())
+    // The state is whole by now, and is worth more than the settings. A restore says if they are missing.
+    let host = if writer.takes_settings { client.host_status().await.ok() } else { None };
+    draft.write(&writer.finish(host.and_then(|host| host.settings).as_deref()))
 }

@@ -106,7 +106,7 @@ pub fn take_offline_shards(dir: &Path, backup: &Path, force: bool) -> Result<Tak
             Some(there) if reach(there) >= reach(&stopped.header) => taken.kept.push(*shard),
             Some(_) if !force => taken.behind.push(*shard),
             _ => {
-                let one = stopped.write(&Target::File(file_of(into, *shard)), force)?;
+                let one = stopped.write(dir, &Target::File(file_of(into, *shard)), force)?;
                 taken.files.push((file_of(&backup, *shard), one));
             }
         }

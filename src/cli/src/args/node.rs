@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use palisade_types::SHARDS_MAX;
 
 use super::{DEFAULT_PORT, duration};
+use crate::commands::inherit::SettingsArg;
 
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
@@ -163,6 +164,8 @@ pub(crate) struct RestoreArgs {
     /// lock can have two holders.
     #[arg(long)]
     pub(crate) no_wait: bool,
+    #[command(flatten)]
+    pub(crate) settings: SettingsArg,
     /// The file or directory that `palisade backup` wrote, or `-` for stdin.
     pub(crate) file: PathBuf,
     #[command(flatten)]

@@ -13,6 +13,7 @@ use palisade_types::{ShardId, address};
 use serde_json::json;
 
 use super::each_shard::Chosen;
+use super::inherit::SettingsArg;
 use super::operator::operator_of;
 use crate::args::{Global, ShardsArg, Why};
 use crate::connect;
@@ -31,7 +32,7 @@ pub(crate) enum MemberVerb {
     List(ShardsArg),
     /// Add a node. Run this on its host.
     ///
-    /// It creates the node's directory. The node joins as a learner, which receives the log and does not
+    /// It creates the node's directory, with the settings of the leader. The node joins as a learner, which receives the log and does not
     /// vote. The command can be repeated. With --shard, the node has only those shards.
     Add(MemberAddArgs),
     /// Record the new address of a node.
@@ -97,6 +98,8 @@ pub(crate) struct MemberAddArgs {
     /// Allow listening beyond loopback without requiring TLS.
     #[arg(long)]
     pub(crate) insecure: bool,
+    #[command(flatten)]
+    pub(crate) settings: SettingsArg,
     #[command(flatten)]
     pub(crate) shards: ShardsArg,
     #[command(flatten)]

@@ -14,6 +14,7 @@ use palisade_types::time::Span;
 use serde_json::{Value, json};
 
 use super::each_shard::named;
+use super::inherit::Source;
 use super::node;
 use crate::args::{Global, RestoreArgs};
 use crate::dev::layout::format_failure;
@@ -35,7 +36,7 @@ pub(crate) fn verify(global: &Global, backup: &Path) -> Result<u8, Failure> {
         let mut json = json!({
             "file": file, "cluster": h.cluster.to_string(), "name": h.name.as_str(), "index": h.end.index.0,
             "term": h.end.term.0, "taken_ms": h.taken_ms, "sessions": restored.sessions,
-            "longest_ttl_ms": first.longest_ttl_ms,
+            "longest_ttl_ms": first.longest_ttl_ms, "settings": first.settings,
         });
         let mut of = h.name.to_string();
         if h.shards > 1 {
@@ -59,6 +60,7 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let (spec, now) = (node::spec(&args.node)?, wall_ms() / 1_000);
     let mut start = Start::at(args.as_of.unwrap_or(now));
     (start.epoch_floor, start.shards) = (Epoch(args.epoch_floor), shards_asked(args.node.shards)?);
+    let given = args.settings.read()?;
     let mut progress = Some(reading("restore", &args.file));
     let wait = |assumed: Duration| {
         let ttl = args.wait.unwrap_or(assumed);
@@ -71,11 +73,18 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     drop(progress);
     let (identity, first) = made.map_err(|e| not_made(&e))?;
     warn(&first);
+    given.unwrap_or_else(|| Source::of("the backup", first.settings.as_deref())).hand_to(&args.node.dir)?;
     let mut out = Output::new(global.json);
     node::said(&mut out, &args.node, &identity)?;
     let total = total(&first);
     out.line(|| made_json(&first, &total, start), || made_text(&first, &total, start))?;
     out.flush()?;
+    remark(
+        "the new cluster has a new ID, which `palisade status` will show. A gate that requires signatures accepts only old \
+         holders until it has that ID\n\
+         hint: stop such gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, and restart \
+         `palisade audit --follow` without --from",
+    );
     Ok(0)
 }
 

@@ -3,12 +3,13 @@
 mod lines;
 mod table;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use palisade_client::{CallError, Client, HealthStatus, HostStatus, LimitsReport, ShardId, Trouble};
 use palisade_tls::{EXPIRY_WARNING, expiry};
 use palisade_types::SHARDS_MAX;
-use palisade_types::shards::all_shards;
+use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::time::Span;
 use tokio::task::JoinHandle;
 
@@ -24,6 +25,11 @@ use crate::output::remark;
 /// How long `status` waits for a node that says nothing, if `--timeout` is not shorter.
 const STATUS_TIME: Duration = Duration::from_secs(3);
 
+/// If shard 0 is silent, so many ports after its own are tried for a sign of other shards.
+const NEIGHBOURS: u32 = 3;
+/// How long such a port may take to accept a connection.
+const NEIGHBOUR_TIME: Duration = Duration::from_millis(500);
+
 /// The question to a shard's leader, which runs beside the survey.
 type LeaderAsked = JoinHandle<Result<Option<Trouble>, CallError>>;
 
@@ -35,7 +41,7 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
     let client = connect::quiet_client(global, time)?;
     let surveyor = Surveyor::new(&global.endpoints, time);
     let (shards, mut surveys, leaders) = match meant.shard[..] {
-        [] => look_at_all(&client, surveyor).await?,
+        [] => look_at_all(&client, surveyor, &global.endpoints).await?,
         _ => look_at_some(&client, surveyor, meant).await?,
     };
     endpoint_status::compare(&mut surveys);
@@ -88,8 +94,8 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
 /// How many shards there are, and what was asked of those that are meant.
 type Look = (u32, Vec<Survey>, Vec<LeaderAsked>);
 
-/// Shard 0 says which others there are: no port is guessed.
-async fn look_at_all(client: &Client, surveyor: Surveyor) -> Result<Look, Failure> {
+/// Shard 0 says which others there are. If it is silent, the client finds one of those by itself.
+async fn look_at_all(client: &Client, surveyor: Surveyor, endpoints: &[String]) -> Result<Look, Failure> {
     // They begin with the first hello, so that a silent node is waited for only once.
     let others = tokio::spawn({
         let (client, surveyor) = (client.clone(), surveyor.clone());
@@ -100,16 +106,30 @@ async fn look_at_all(client: &Client, surveyor: Surveyor) -> Result<Look, Failur
     });
     let (mut surveys, mut leaders) = look_at(client, surveyor, vec![ShardId(0)]).await?;
     let mut shards = surveys[0].shards.unwrap_or(1);
-    if shards > 1
+    if (shards > 1 || (surveys[0].is_silent() && has_neighbours(endpoints).await?))
         && let Ok(Some((count, others))) = others.await
     {
         // Nodes that were formatted differently do not agree on it.
         shards = count;
+        surveys[0].shards = surveys[0].shards.or((count > 1).then_some(count));
         let (more, more_leaders) = others?;
         surveys.extend(more);
         leaders.extend(more_leaders);
     }
     Ok((shards, surveys, leaders))
+}
+
+/// Whether anything listens where the next shards would. The client's search takes seconds, which nobody should wait for
+/// if the whole cluster is down.
+async fn has_neighbours(endpoints: &[String]) -> Result<bool, Failure> {
+    let of_shard =
+        |shard| endpoints.iter().filter_map(move |endpoint| shard_address(endpoint, ShardId(shard)));
+    let is_open = |address: String| async move {
+        let reached =
+            tokio::time::timeout(NEIGHBOUR_TIME, palisade_dial::reach(&address, NEIGHBOUR_TIME, 0)).await;
+        matches!(reached, Ok(Ok(_)))
+    };
+    Ok(shards::each((1..=NEIGHBOURS).flat_map(of_shard).map(is_open)).await?.contains(&true))
 }
 
 async fn look_at_some(client: &Client, surveyor: Surveyor, meant: &ShardsArg) -> Result<Look, Failure> {
@@ -190,7 +210,13 @@ fn warnings(survey: &Survey) -> impl Iterator<Item = String> {
              inspect` on each, and put back what was lost from a backup"
         )
     });
-    survey.seen.iter().flat_map(expiry_warnings).chain(repair)
+    survey.seen.iter().flat_map(expiry_warnings).chain(repair).chain(settings_warnings(survey))
+}
+
+/// Each once, although all members report it.
+fn settings_warnings(survey: &Survey) -> BTreeSet<String> {
+    let differences = survey.seen.iter().flat_map(|seen| &seen.host).flat_map(|host| &host.differences);
+    differences.map(|difference| format!("warning: {}", difference.text)).collect()
 }
 
 fn expiry_warnings(seen: &EndpointStatus) -> Vec<String> {

@@ -373,7 +373,9 @@ impl EndpointStatus {
 
     /// What its verdict adds to its status, for people.
     pub(crate) fn troubles(&self) -> impl Iterator<Item = String> {
-        let is_news = |reason| !matches!(reason, Reason::Forming | Reason::Repair | Reason::NoLeader);
+        let is_news = |reason| {
+            !matches!(reason, Reason::Forming | Reason::Repair | Reason::NoLeader | Reason::Settings)
+        };
         let parts = self.health.iter().flat_map(|it| [("not ready", &it.node), ("warning", &it.warning)]);
         parts.filter_map(move |(what, trouble)| {
             trouble.as_ref().filter(|it| is_news(it.reason)).map(|it| format!("{what}: {it}"))

@@ -19,7 +19,7 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
     if !survey.is_silent() {
         return "";
     }
-    if survey.shard != ShardId(0) {
+    if survey.shard != ShardId(0) || survey.shards.is_some() {
         "; if a shard has moved to other hosts, add them to --endpoints or PALISADE_ENDPOINTS"
     } else if is_default(global) {
         "; where no cluster is running yet, `palisade dev` starts one on this machine; for one elsewhere set --endpoints \

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use palisade_client::{CallError, Client, ClusterReport, MembersError, NodeId, Operator, Refusal};
 use palisade_datadir::config::NodeConfig;
+use palisade_datadir::config::inherit::{Adopted, Inherited};
 use palisade_datadir::join::{Newcomer, join_shard};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 use palisade_datadir::volume::{self, Volume};
@@ -75,6 +76,7 @@ pub(super) async fn enter(
     // First, so that no member is removed for a directory that cannot be written.
     if !vacated.is_empty() {
         joined = make_directory(dir, found, wanted, node, &vacated)?;
+        inherit(dir, &seats[0].client).await?;
     }
     for (seat, old) in vacated.into_iter().filter_map(|(seat, old)| Some((seat, old?))) {
         operator(&seat.client)?.change_voters(None, Some(old), REASON).await?;
@@ -85,6 +87,29 @@ pub(super) async fn enter(
         operator(&seat.client)?.add_member(node, own.identity.incarnation, &seat.address, REASON).await?;
     }
     tracing::info!(%node, "added as a learner");
+    Ok(())
+}
+
+/// Takes over those settings of the leader that were on the lost volume, as far as the node can start with them.
+async fn inherit(dir: &Path, leader: &Client) -> Result<(), Halt> {
+    let text = match leader.host_status().await {
+        Err(CallError::Refused(_)) => None,
+        host => host?.settings,
+    };
+    let Some(Ok(settings)) = text.map(|text| Inherited::parse(Path::new("the leader"), &text)) else {
+        tracing::warn!("the leader has not handed on its settings, so this node has only its own");
+        return Ok(());
+    };
+    let Adopted { taken, left, .. } = settings.adopt_unattended(dir).map_err(unusable)?;
+    if !taken.is_empty() {
+        tracing::info!(keys = taken.join(", "), "settings of the leader are taken over");
+    }
+    if !left.is_empty() {
+        tracing::warn!(
+            keys = left.join(", "),
+            "the leader has settings that this node lacks: set their variables"
+        );
+    }
     Ok(())
 }
 

@@ -1,4 +1,5 @@
-//! Where the value of each key comes from: a variable, or else `palisade.toml`, or else what the node was formatted with.
+//! Where the value of each key comes from: a variable, or else `palisade.toml`, or else what the node was formatted with,
+//! or else what it has inherited.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -6,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
+use super::inherit::INHERITED_FILE;
 use super::keys::{KEYS, variable_of};
 use super::{ConfigError, FILE, Raw, cores, http, security};
 use crate::{directory, format};
@@ -31,8 +33,9 @@ impl Sources {
     }
 
     pub(super) fn of_directory(dir: &Path) -> Result<Sources, ConfigError> {
-        let formed = Sources::new(&dir.join(FILE)).and_file(&dir.join(FORMED_FILE), false)?;
-        let is_needed = formed.table.is_empty();
+        let inherited = Sources::new(&dir.join(FILE)).and_file(&dir.join(INHERITED_FILE), false)?;
+        let formed = inherited.and_file(&dir.join(FORMED_FILE), false)?;
+        let is_needed = !formed.table.contains_key("peers");
         formed.and_file(&dir.join(FILE), is_needed)
     }
 

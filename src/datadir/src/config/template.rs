@@ -22,6 +22,9 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
     };
     line(format_args!("# One node of a Palisade cluster. Unknown keys are refused."));
     line(format_args!(
+        "# After `member add` or `restore`, inherited.toml may set keys that are not set here."
+    ));
+    line(format_args!(
         "# Clients and peers connect here; the administration port is {ADMIN_PORT_OFFSET} above."
     ));
     line(format_args!("listen = \"{listen}\""));

@@ -88,6 +88,11 @@ impl NodeHealth {
         }
     }
 
+    /// The warning that settings differ, which another warning may hide in the health status.
+    pub(super) fn differences(&self) -> Option<Trouble> {
+        self.each.iter().find_map(|shard| crate::settings::warning(&shard.report.as_ref()?.host.differences))
+    }
+
     /// The node is as well as the worst of its shards.
     pub(crate) fn whole(&self) -> Health {
         let first = |part| self.first(part).map(|(_, trouble)| trouble);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use palisade_shard::Input;
 use palisade_types::health::Health;
-use palisade_types::reply::{HostStatus, LinkStatus};
+use palisade_types::reply::HostStatus;
 use palisade_types::{ConnId, Refusal, Reply, Time};
 use palisade_wire::health_for;
 
@@ -34,6 +34,25 @@ impl Clients {
         }
     }
 
+    /// How this node uses its host.
+    pub(crate) fn host_status(&self, sockets: &Sockets, group: &Group) -> HostStatus {
+        let mut host =
+            group.disk.status().with_tls(Some(sockets.tls_status())).with_links(self.links.clone());
+        host.differences.clone_from(&self.differences);
+        host
+    }
+
+    /// The answer to [`palisade_wire::Query::Host`].
+    pub(super) fn host_reply(&self, conn: ConnId, sockets: &Sockets, group: &Group) -> Reply {
+        if let Some(refusal) = status_refusal(conn, sockets) {
+            return Reply::Refused(refusal);
+        }
+        let mut host = self.host_status(sockets, group);
+        let sees_settings = sockets.caller(conn).is_some_and(|caller| sockets.guard().shows_settings(caller));
+        host.settings = sees_settings.then(|| self.settings.clone());
+        Reply::Host(Box::new(host))
+    }
+
     /// Hands a new document to the administration, which must judge even while this core is held up.
     pub(crate) fn follow_access(&mut self, sockets: &Sockets, group: &Group) {
         let Some(shard) = group.shard() else { return };
@@ -56,17 +75,6 @@ pub(super) fn identify(conn: ConnId, now: Time, sockets: &Sockets, group: &mut G
     if let Some(caller) = sockets.caller(conn) {
         group.handle(now, Input::Identified { conn, caller: Arc::clone(caller) });
     }
-}
-
-/// How this node uses its host.
-pub(crate) fn host_status(sockets: &Sockets, group: &Group, links: &[LinkStatus]) -> HostStatus {
-    group.disk.status().with_tls(Some(sockets.tls_status())).with_links(links.to_vec())
-}
-
-/// The answer to [`palisade_wire::Query::Host`].
-pub(super) fn host_reply(conn: ConnId, sockets: &Sockets, group: &Group, links: &[LinkStatus]) -> Reply {
-    let host = || Reply::Host(Box::new(host_status(sockets, group, links)));
-    status_refusal(conn, sockets).map_or_else(host, Reply::Refused)
 }
 
 /// Why a client may not see the status of this node. For answers that do not come from the shard.

@@ -9,10 +9,11 @@ use palisade_tls::NotMember;
 use palisade_types::{ConnId, NodeId, Time};
 
 use super::Cluster;
+use super::peers::Mismatch;
 use crate::group::Group;
 use crate::sockets::conn::Role;
 use crate::sockets::{DialEnded, Sockets};
-use crate::tls::{Channel, Proof};
+use crate::tls::{Channel, Failure, Proof};
 
 impl Cluster {
     /// An attempt to connect to a peer has ended.
@@ -52,8 +53,10 @@ impl Cluster {
             group.handle(now, Input::Unlinked { node });
         }
         let (Role::Dialled(node) | Role::PeerOut(node)) = role else { return };
-        let alert = sockets.take_alert(id);
-        self.peers.on_closed(node, id, now, alert.as_deref().unwrap_or("the peer closed the connection"));
+        match sockets.take_alert(id) {
+            Some(failure) => self.on_tls_failure(id, node, &failure, now),
+            None => self.peers.on_closed(node, id, now, "the peer closed the connection"),
+        }
         if self.peers.conn(node).is_none() {
             group.set_supported(now, node, None);
             if role == Role::PeerOut(node) {
@@ -78,9 +81,20 @@ impl Cluster {
                 self.peers.fall_back(node, address, now, sockets);
             }
             Err(failure) => {
-                self.peers.on_closed(node, id, now, &failure.why);
+                self.on_tls_failure(id, node, &failure, now);
                 sockets.close(id);
             }
+        }
+    }
+
+    /// Nodes without a link cannot compare their settings, so the failure has to show which one differs.
+    fn on_tls_failure(&mut self, id: ConnId, node: NodeId, failure: &Failure, now: Time) {
+        let cause = if failure.has_other_ca { "the nodes have different CAs: " } else { "" };
+        self.peers.on_closed(node, id, now, &format!("{cause}{}", failure.why));
+        if failure.has_other_ca {
+            self.peers.blame(node, Mismatch::Authorities);
+        } else if failure.is_plain {
+            self.peers.blame(node, Mismatch::Mode);
         }
     }
 

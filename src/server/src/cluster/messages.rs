@@ -1,10 +1,10 @@
 //! The messages of Raft, between the links and the group.
 
 use bytes::Bytes;
-use palisade_shard::{Actions, peer_codec};
+use palisade_shard::{Actions, Profile, peer_codec};
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
-use palisade_wire::{Frame, VERSION_STANDBYS};
+use palisade_wire::{Frame, VERSION_SETTINGS, VERSION_STANDBYS};
 
 use super::Cluster;
 use crate::group::Group;
@@ -52,18 +52,23 @@ impl Cluster {
 
     /// Tells the peers that understand it what this node's wall clock shows.
     pub(crate) fn tell_date(&mut self, shard: ShardId, today: i64, sockets: &mut Sockets) {
-        self.tell_all(sockets, |out| peer_codec::encode_date(shard, today, out));
+        self.tell_all(VERSION_STANDBYS, sockets, |out| peer_codec::encode_date(shard, today, out));
     }
 
     /// The same for a leader's overview.
     pub(crate) fn tell_overview(&mut self, shard: ShardId, overview: &Overview, sockets: &mut Sockets) {
-        self.tell_all(sockets, |out| peer_codec::encode_overview(shard, overview, out));
+        self.tell_all(VERSION_STANDBYS, sockets, |out| peer_codec::encode_overview(shard, overview, out));
     }
 
-    fn tell_all(&mut self, sockets: &mut Sockets, encode: impl Fn(&mut Vec<u8>)) {
+    /// The same for this node's settings.
+    pub(crate) fn tell_settings(&mut self, shard: ShardId, profile: &Profile, sockets: &mut Sockets) {
+        self.tell_all(VERSION_SETTINGS, sockets, |out| peer_codec::encode_settings(shard, profile, out));
+    }
+
+    fn tell_all(&mut self, since: u16, sockets: &mut Sockets, encode: impl Fn(&mut Vec<u8>)) {
         for node in self.peers.linked() {
             let link = self.peers.conn(node).and_then(|id| sockets.get(id));
-            if link.is_some_and(|conn| conn.version >= VERSION_STANDBYS) {
+            if link.is_some_and(|conn| conn.version >= since) {
                 self.send(node, sockets, |_, out| encode(out));
             }
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_datadir::config::TlsMode;
-use palisade_types::reply::LinkStatus;
+use palisade_types::reply::{Difference, LinkStatus};
 use palisade_types::{ConnId, NodeId, Rng, Time};
 
 use super::names::Names;
@@ -59,6 +59,16 @@ struct Link {
     fallback: Option<ConnId>,
     /// Why it does not stand.
     why_down: String,
+    /// The setting for which the last attempt has failed.
+    mismatch: Option<Mismatch>,
+}
+
+/// A difference in the settings that keeps two nodes apart.
+#[derive(Clone, Copy)]
+pub(super) enum Mismatch {
+    Authorities,
+    /// This node requires TLS, and the peer does not speak it.
+    Mode,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,6 +219,7 @@ impl Peers {
             link.state = State::Linked { conn };
             link.pause = PAUSE_MIN;
             link.reported.clear();
+            link.mismatch = None;
             (link.why_down, self.has_news) = ("it was lost".to_owned(), true);
         }
     }
@@ -234,6 +245,33 @@ impl Peers {
             Some(State::Dialling { conn: c, .. }) if c == conn => self.fail(node, now, why, PAUSE_MIN),
             _ => {}
         }
+    }
+
+    /// The attempt that was just reported has failed for this.
+    pub(super) fn blame(&mut self, node: NodeId, mismatch: Mismatch) {
+        if let Some(link) = self.links.get_mut(&node) {
+            link.mismatch = Some(mismatch);
+        }
+    }
+
+    /// The settings that keep this node, `own`, from its peers.
+    pub(crate) fn mismatches(&self, own: NodeId) -> Vec<Difference> {
+        let difference = |(&node, link): (&NodeId, &Link)| {
+            let (setting, how) = match link.mismatch? {
+                Mismatch::Authorities => (
+                    "tls_authorities",
+                    format!(
+                        "nodes {} and {} have different CAs, or a certificate lacks an intermediate",
+                        own.min(node),
+                        own.max(node)
+                    ),
+                ),
+                Mismatch::Mode => ("tls", format!("require on node {own}; off on node {node}")),
+            };
+            let text = format!("`{setting}` differs: {how}. They cannot connect to each other");
+            Some(Difference::new(setting.to_owned(), vec![node], text))
+        };
+        self.links.iter().filter_map(difference).collect()
     }
 
     /// A peer has dialled this node: the connection it had before, if it is still there, is to be
@@ -313,6 +351,7 @@ impl Peers {
     fn report(&mut self, node: NodeId, why: &str) {
         let Some(link) = self.links.get_mut(&node) else { return };
         why.clone_into(&mut link.why_down);
+        link.mismatch = None;
         if link.reported.len() == REPORTED_MAX {
             link.reported.clear();
         }
@@ -351,6 +390,7 @@ impl Link {
             reported: BTreeSet::new(),
             fallback: None,
             why_down: "it is being made".to_owned(),
+            mismatch: None,
         }
     }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use palisade_tls::{MEMBER_PROTOCOL, STANDBY_PROTOCOL, Side, explain_io, server_name};
+use palisade_tls::{MEMBER_PROTOCOL, STANDBY_PROTOCOL, Side, server_name};
 use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, ConnId, NodeId, Time};
 use palisade_wire::ProtocolError;
@@ -34,7 +34,7 @@ pub(crate) struct Secure {
     /// [`Guard::withdrawals`] when all passes were last looked at.
     withdrawals: u64,
     /// What dialled peers have said in their alerts.
-    alerts: BTreeMap<ConnId, String>,
+    alerts: BTreeMap<ConnId, Failure>,
     /// Standbys included.
     pub(super) plain_clients: usize,
     pub(super) plain_standbys: BTreeSet<ConnId>,
@@ -71,8 +71,8 @@ impl Secure {
 
     /// A receive has failed. A peer that refuses this node's certificate says so after the handshake.
     pub(super) fn note_failure(&mut self, conn: &Conn, error: &io::Error) {
-        if let (Role::Dialled(_), Some(explained)) = (conn.role, explain_io(error, Side::Client)) {
-            self.alerts.insert(conn.id, explained.text);
+        if let (Role::Dialled(_), Some(failure)) = (conn.role, Failure::of(error, Side::Client)) {
+            self.alerts.insert(conn.id, failure);
         }
     }
 }
@@ -124,7 +124,7 @@ impl Sockets {
     }
 
     /// Why a dialled peer has closed a connection, if it has said so.
-    pub(crate) fn take_alert(&mut self, id: ConnId) -> Option<String> {
+    pub(crate) fn take_alert(&mut self, id: ConnId) -> Option<Failure> {
         self.secure.alerts.remove(&id)
     }
 

@@ -65,6 +65,12 @@ impl Certificates {
         &self.http.certificate
     }
 
+    /// The certificates in the files of `tls_authorities` and of `tls_peer_authorities`.
+    pub(crate) fn bundles(&self) -> (&[Certificate], &[Certificate]) {
+        let all = self.authorities.certificates();
+        all.split_at(all.len() - self.peer_authorities.as_ref().map_or(0, |peers| peers.certificates().len()))
+    }
+
     pub(super) fn log_warnings(&self) {
         self.authorities.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     }

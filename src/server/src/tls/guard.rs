@@ -13,7 +13,7 @@ use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
 use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, expiry, unix_now};
-use palisade_types::access::{Document, Need};
+use palisade_types::access::{Document, Need, Verb};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
 use palisade_types::{Caller, Name, Refusal, ShardId, Time};
@@ -128,6 +128,11 @@ impl Guard {
     /// The set in use, unless TLS is off.
     pub(crate) fn certificates(&self) -> Option<Arc<Certificates>> {
         self.certificates.as_ref().map(Reloading::current)
+    }
+
+    /// The tokens in use, if there is a list.
+    pub(crate) fn tokens(&self) -> Option<Arc<Tokens>> {
+        self.tokens.as_ref().map(Reloading::current)
     }
 
     /// How the set in use would fare in a place. There are none without TLS.
@@ -355,8 +360,18 @@ impl Guard {
         }
     }
 
-    /// Whether a caller may see the status and the metrics of this node: by the lowest shard that knows.
+    /// Whether a caller may see the status and the metrics of this node.
     pub(crate) fn shows_status(&self, caller: &Caller) -> Result<(), Refusal> {
+        self.allows(caller, Need::Status)
+    }
+
+    /// Whether a caller may see its configuration, which names the admins and the files of its keys.
+    pub(crate) fn shows_settings(&self, caller: &Caller) -> bool {
+        [Verb::Members, Verb::Backup].into_iter().any(|verb| self.allows(caller, Need::All(verb)).is_ok())
+    }
+
+    /// By the lowest shard that knows.
+    fn allows(&self, caller: &Caller, need: Need<'_>) -> Result<(), Refusal> {
         // One that still reads its log has no document either.
         let rights =
             lock(&self.rights).values().min_by_key(|it| (it.is_joining, it.document.is_none())).cloned();
@@ -364,7 +379,7 @@ impl Guard {
         if is_joining && self.has_files() && !caller.is_admin() {
             return Err(Refusal::NotLeader { leader: None });
         }
-        document.map_or(Ok(()), |document| document.allows(caller, Need::Status))
+        document.map_or(Ok(()), |document| document.allows(caller, need))
     }
 
     /// For `palisade status`.

@@ -5,7 +5,7 @@ use std::net::Shutdown;
 use std::sync::Arc;
 
 use palisade_tls::rustls::pki_types::ServerName;
-use palisade_tls::{ANSWER_START, Cause, Negotiation, Side, UNFINISHED_MAX, explain_io};
+use palisade_tls::{ANSWER_START, Cause, Negotiation, Side, UNFINISHED_MAX, explain_io, is_unknown_ca};
 
 use super::Guard;
 use super::certificates::Certificates;
@@ -31,11 +31,22 @@ pub(crate) struct Failure {
     pub(crate) why: String,
     /// The other side has answered in another protocol.
     pub(crate) is_plain: bool,
+    /// One side does not know the CA of the other side's certificate.
+    pub(crate) has_other_ca: bool,
+}
+
+impl Failure {
+    /// `None` for an error that is not one of TLS.
+    pub(crate) fn of(error: &io::Error, side: Side) -> Option<Failure> {
+        let explained = explain_io(error, side)?;
+        let (is_plain, has_other_ca) = (explained.cause == Cause::NotTls, is_unknown_ca(error));
+        Some(Failure { why: explained.text, is_plain, has_other_ca })
+    }
 }
 
 impl From<String> for Failure {
     fn from(why: String) -> Failure {
-        Failure { why, is_plain: false }
+        Failure { why, is_plain: false, has_other_ca: false }
     }
 }
 
@@ -108,17 +119,16 @@ impl Handshake {
             Err(error) => error,
         };
         let side = if let Purpose::Dial(_) = self.purpose { Side::Client } else { Side::Server };
-        let Some(explained) = explain_io(&error, side) else {
+        let Some(failure) = Failure::of(&error, side) else {
             return Some(Err(format!("the connection ended in the TLS handshake: {error}").into()));
         };
         guard.note_failure(&error);
         let is_told = flush(&self.conn.stream, &mut self.unsent).is_ok();
         if side == Side::Server {
-            guard.refused(&self.conn.remote, &explained.text);
+            guard.refused(&self.conn.remote, &failure.why);
             self.is_refused = is_told && self.conn.stream.shutdown(Shutdown::Write).is_ok();
         }
-        (!self.is_refused)
-            .then_some(Err(Failure { is_plain: explained.cause == Cause::NotTls, why: explained.text }))
+        (!self.is_refused).then_some(Err(failure))
     }
 
     /// Returns whether the handshake is complete.

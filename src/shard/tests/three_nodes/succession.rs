@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use palisade_shard::{Fact, Unfit};
+use palisade_shard::{Fact, Profile, Unfit};
 use palisade_types::access::{Rule, Verb};
 
 use super::*;
@@ -262,4 +262,30 @@ fn a_connection_that_stands_by_speaks_for_no_session_until_it_attaches_again() {
     assert_eq!(c.ask(at, acquire(session, 1)), Reply::Refused(Refusal::NotAttached { session }));
     c.ask(at, Request::Attach { token: SessionToken(1), session });
     assert!(matches!(c.ask(at, acquire(session, 1)), Reply::Granted { .. }));
+}
+
+/// All tell each other whether they sign. A node for which `signs` gives nothing is of an earlier release.
+fn tell_settings(c: &mut Cluster, signs: impl Fn(usize) -> Option<bool>) {
+    for (at, signs) in (0..3).filter_map(|at| Some((at, signs(at)?))) {
+        let profile = Profile { signs, is_fit: c.nodes[at].shard.unfit().is_none(), settings: Vec::new() };
+        let fact = Fact::Settings { from: NodeId(at as u32 + 1), profile };
+        (0..3).for_each(|to| c.turn(to, Some(Input::Fact(fact.clone()))));
+    }
+}
+
+#[test]
+fn a_leader_that_does_not_sign_gives_way_only_to_a_fit_voter_that_does() {
+    let mut c = Cluster::new(|_| ());
+    let (first, signer) = (leader(&c), (leader(&c) + 1) % 3);
+    assert_eq!(play(&mut c, 3, |c| tell_settings(c, |_| Some(false))), []);
+    assert_eq!(play(&mut c, 3, |c| tell_settings(c, |at| (at != signer).then_some(false))), []);
+    assert_eq!(leader(&c), first);
+    let one_signs = |c: &mut Cluster| tell_settings(c, |at| Some(at == signer));
+    assert_eq!((play(&mut c, 10, one_signs), leader(&c)), (vec![Unfit::Unsigned], signer));
+    let its_certificate_expires = |c: &mut Cluster| {
+        tell_dates(c, |at| (0, if at == signer { -2 * DAY..=-DAY } else { VALID }));
+        one_signs(c);
+    };
+    assert_eq!(play(&mut c, 10, its_certificate_expires), [Unfit::Certificate, Unfit::Unsigned]);
+    assert_ne!(leader(&c), signer);
 }

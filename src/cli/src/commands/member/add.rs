@@ -1,7 +1,9 @@
 //! `member add`: the directory of a new member, which joins as a learner.
 
-use palisade_client::{ClusterReport, MembersError, NodeId};
+use palisade_client::{CallError, ClusterReport, MembersError, NodeId};
+use palisade_datadir::config::inherit::INHERITED_FILE;
 use palisade_datadir::join::{Newcomer, join_shard};
+use palisade_datadir::passed::Passed;
 use palisade_datadir::shards::shard_dirs;
 use palisade_types::ShardId;
 use palisade_wal::IDENTITY_FILE;
@@ -9,11 +11,13 @@ use serde_json::json;
 
 use super::{MemberAddArgs, Place, find, first_port, refused, voters_but};
 use crate::commands::each_shard::{Chosen, named};
+use crate::commands::inherit::Source;
 use crate::commands::node::warn_unless_servable;
 use crate::commands::operator::operator_of;
 use crate::connect;
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
+use crate::output::remark;
 
 pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddArgs) -> Result<(), Failure> {
     let Place { node, address } = place;
@@ -21,6 +25,7 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
     let reports = chosen.all_reports().await?;
     let is_repeated = args.dir.join(IDENTITY_FILE).exists();
     check(chosen, place, args, &reports, is_repeated)?;
+    let settings = settings(chosen, args).await?;
     let newcomer =
         Newcomer { node, address: address.to_owned(), listen: args.listen, insecure: args.insecure };
     let dir = args.dir.display();
@@ -39,6 +44,7 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
         Ok((json, action))
     };
     let mut added = chosen.each(add).await?;
+    settings.map_or(Ok(()), |source| source.hand_to(&args.dir))?;
     warn_unless_servable(&args.dir);
     let (json, detail, again) = match added.pop().filter(|_| chosen.count == 1) {
         Some((json, action)) => (json, format!("action {action}"), ""),
@@ -58,6 +64,22 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
         reports[0].charter.name
     );
     chosen.conclude(json, text)
+}
+
+/// What the node is to inherit. A repeated command leaves the settings of a node alone, unless it names others.
+async fn settings(chosen: &Chosen<'_>, args: &MemberAddArgs) -> Result<Option<Source>, Failure> {
+    let given = args.settings.read()?;
+    if given.is_some() || args.dir.join(INHERITED_FILE).exists() || !Passed::read(&args.dir).is_new() {
+        return Ok(given);
+    }
+    // The client has just read the members there, so it is connected to the leader.
+    let host = match chosen.client(chosen.shards[0]).host_status().await {
+        Ok(host) => host,
+        Err(CallError::Refused(_)) => return Ok(Some(Source::of("the leader", None))),
+        Err(error) => return Err(connect::failure(&error)),
+    };
+    host.differences.iter().for_each(|difference| remark(&format!("warning: {}", difference.text)));
+    Ok(Some(Source::of("the leader", host.settings.as_deref())))
 }
 
 /// Before anything is written: a number that was given makes a new directory of no use.

@@ -2,17 +2,22 @@
 //! that a leader knows who would do better (`lead/succession.rs`).
 
 mod dates;
+mod settings;
 mod starvation;
 mod stranded;
 
+use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use palisade_raft::Standing;
 use palisade_types::health::{Reason, Trouble};
+use palisade_types::reply::Difference;
 use palisade_types::{ConnId, NodeId, Time};
 
 use self::dates::Dates;
+pub use self::settings::Profile;
+use self::settings::Profiles;
 use self::starvation::Starvation;
 use self::stranded::Stranded;
 use crate::replica::Replica;
@@ -32,6 +37,8 @@ pub enum Fact {
     },
     /// What the wall clock of another member shows.
     PeerDate { from: NodeId, today: i64 },
+    /// How a member is configured, this node included. Each says so again and again.
+    Settings { from: NodeId, profile: Profile },
     /// A client's certificate was refused as expired, or as not valid yet.
     Outdated {
         /// The nearest date at which it is valid.
@@ -61,17 +68,20 @@ pub enum Unfit {
     Starved,
     /// Most clients reach only its followers.
     Unreached,
+    /// It has no key to sign fences with, and another voter has.
+    Unsigned,
 }
 
 impl Unfit {
     /// All of them, each at the place of its number.
-    pub const ALL: [Unfit; 6] = [
+    pub const ALL: [Unfit; 7] = [
         Unfit::DiskFull,
         Unfit::Certificate,
         Unfit::CertificateEnds,
         Unfit::Clock,
         Unfit::Starved,
         Unfit::Unreached,
+        Unfit::Unsigned,
     ];
 
     /// Its name in the metrics and in the log.
@@ -83,6 +93,7 @@ impl Unfit {
             Unfit::Clock => "clock",
             Unfit::Starved => "starved",
             Unfit::Unreached => "unreached",
+            Unfit::Unsigned => "unsigned",
         }
     }
 
@@ -104,6 +115,9 @@ impl Unfit {
                 "more clients fail to reach this node than it hears from: look at its address, its certificate and the \
                  network between them"
             }
+            Unfit::Unsigned => {
+                "this node does not sign fences, and another voter does: set `fence_signing_key`"
+            }
         }
     }
 
@@ -113,7 +127,7 @@ impl Unfit {
             Unfit::Certificate => Reason::Certificate,
             Unfit::Clock => Reason::Clock,
             Unfit::Starved => Reason::Starved,
-            Unfit::DiskFull | Unfit::CertificateEnds | Unfit::Unreached => return None,
+            Unfit::DiskFull | Unfit::CertificateEnds | Unfit::Unreached | Unfit::Unsigned => return None,
         };
         Some(reason.because(self.text()))
     }
@@ -123,6 +137,7 @@ impl Unfit {
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
     dates: Dates,
+    profiles: Profiles,
     starvation: Starvation,
     stranded: Stranded,
     /// As of the last look.
@@ -134,14 +149,24 @@ impl Fitness {
     pub(crate) fn on_closed(&mut self, conn: ConnId) {
         self.stranded.forget(conn);
     }
+
+    /// A member may come back with other settings, or with an earlier build.
+    pub(crate) fn on_lost(&mut self, node: NodeId) {
+        self.profiles.forget(node);
+    }
+
+    pub(crate) fn differences(&self, own: NodeId) -> Vec<Difference> {
+        self.profiles.differences(own)
+    }
 }
 
 impl Replica {
     pub(crate) fn take_fact(&mut self, now: Time, fact: Fact) {
-        let Fitness { dates, starvation, .. } = &mut self.fitness;
+        let Fitness { dates, profiles, starvation, .. } = &mut self.fitness;
         match fact {
             Fact::Dates { today, certificate } => dates.own(today, certificate),
             Fact::PeerDate { from, today } => dates.of_peer(now, from, today),
+            Fact::Settings { from, profile } => profiles.hear(now, from, profile),
             Fact::Outdated { valid_at } => dates.refused(valid_at),
             Fact::HeldUp { lasted, cpu } => starvation.held_up(now, lasted, cpu),
         }
@@ -157,13 +182,17 @@ impl Replica {
 
     /// Judges this node if that is due, and tells Raft.
     pub(crate) fn look_at_fitness(&mut self, now: Time) {
-        let Fitness { dates, starvation, stranded, unfit, next_look } = &mut self.fitness;
+        let Fitness { dates, profiles, starvation, stranded, unfit, next_look } = &mut self.fitness;
         if now < *next_look {
             return;
         }
         *next_look = now + LOOK_EVERY;
         let is_starved = starvation.judge(now, self.raft.leads());
-        *unfit = dates.judge(now, self.raft.membership()).or(is_starved.then_some(Unfit::Starved));
+        profiles.forget_old(now);
+        let lacks_key = profiles.lacks_key(self.config.node, |node| self.raft.is_voter(node));
+        *unfit = (dates.judge(now, self.raft.membership()))
+            .or(is_starved.then_some(Unfit::Starved))
+            .or(lacks_key.then_some(Unfit::Unsigned));
         let standing = Standing {
             is_fit: unfit.is_none() && starvation.has_cpu_to_lead(now),
             stranded: stranded.count(now, self.raft.term()).try_into().unwrap_or(u16::MAX),

@@ -1,0 +1,108 @@
+//! The settings that should be the same on all members. Each member tells the others its own.
+//!
+//! A difference is only ever a warning, because every rolling change passes through one. A member that says nothing, as
+//! those of earlier releases do, differs from nobody.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use palisade_types::reply::Difference;
+use palisade_types::{Name, NodeId, Time};
+
+/// How long the word of a member counts. Members repeat it every second.
+const FRESH: Duration = Duration::from_secs(5);
+
+/// What a member says of its configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Profile {
+    /// Whether it signs fences.
+    pub signs: bool,
+    /// Whether it is fit to lead.
+    pub is_fit: bool,
+    /// Keys of `palisade.toml`, each with a value or a fingerprint that is no secret.
+    pub settings: Vec<(Name, Name)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Profiles(BTreeMap<NodeId, (Time, Profile)>);
+
+impl Profiles {
+    pub(super) fn hear(&mut self, now: Time, from: NodeId, profile: Profile) {
+        self.0.insert(from, (now, profile));
+    }
+
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
+    pub(super) fn forget_old(&mut self, now: Time) {
+        self.0.retain(|_, (heard, _)| now < *heard + FRESH);
+    }
+
+    /// Whether this node does not sign, and a voter that does could lead in its place. An unfit voter does not count,
+    /// because it must be able to transfer its leadership to this node.
+    pub(super) fn lacks_key(&self, own: NodeId, is_voter: impl Fn(NodeId) -> bool) -> bool {
+        self.0.get(&own).is_some_and(|(_, profile)| !profile.signs)
+            && self.0.iter().any(|(node, (_, other))| other.signs && other.is_fit && is_voter(*node))
+    }
+
+    pub(super) fn differences(&self, own: NodeId) -> Vec<Difference> {
+        let settings = self.0.get(&own).into_iter().flat_map(|(_, profile)| &profile.settings);
+        settings.filter_map(|(key, value)| self.difference(key, value)).collect()
+    }
+
+    fn difference(&self, key: &Name, own: &Name) -> Option<Difference> {
+        // By their lowest nodes, so that all members give the same text.
+        let mut groups: Vec<(&Name, Vec<NodeId>)> = Vec::new();
+        let mut others = Vec::new();
+        for (node, (_, profile)) in &self.0 {
+            let Some((_, value)) = profile.settings.iter().find(|(its, _)| its == key) else { continue };
+            others.extend((value != own).then_some(*node));
+            match groups.iter_mut().find(|(known, _)| *known == value) {
+                Some((_, nodes)) => nodes.push(*node),
+                None => groups.push((value, Vec::from([*node]))),
+            }
+        }
+        if others.is_empty() {
+            return None;
+        }
+        let each: Vec<String> =
+            groups.iter().map(|(value, nodes)| format!("{value} on {}", named(nodes))).collect();
+        Some(Difference::new(key.to_string(), others, format!("`{key}` differs: {}", each.join("; "))))
+    }
+}
+
+fn named(nodes: &[NodeId]) -> String {
+    let numbers: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    format!("{} {}", if nodes.len() == 1 { "node" } else { "nodes" }, numbers.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn profile(settings: &[(&str, &str)]) -> Profile {
+        let pair = |(key, value): &(&str, &str)| (Name::new(key).unwrap(), Name::new(value).unwrap());
+        Profile { settings: settings.iter().map(pair).collect(), ..Profile::default() }
+    }
+
+    #[test]
+    fn a_difference_names_the_setting_and_the_nodes_and_silence_is_none() {
+        let (mut profiles, later) = (Profiles::default(), Time::ZERO + FRESH);
+        profiles.hear(later, NodeId(1), profile(&[("tls", "accept"), ("tls_authorities", "a")]));
+        profiles.hear(Time::ZERO, NodeId(2), profile(&[("tls", "off"), ("of_a_later_build", "x")]));
+        profiles.hear(later, NodeId(3), profile(&[("tls", "accept"), ("tls_authorities", "a")]));
+        let text = "`tls` differs: accept on nodes 1, 3; off on node 2";
+        for (own, others) in [(1, &[NodeId(2)][..]), (2, &[NodeId(1), NodeId(3)][..])] {
+            assert_eq!(
+                profiles.differences(NodeId(own)),
+                [Difference::new("tls".into(), others.into(), text.into())]
+            );
+        }
+        profiles.forget_old(later);
+        assert_eq!(profiles.differences(NodeId(1)), []);
+    }
+}

@@ -7,7 +7,7 @@ use crate::browser::{Browser, section};
 use crate::night::{followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter};
 use crate::sharing::free_ports;
 use crate::shell::has;
-use crate::support::{Process, half_the_host, palisade, until};
+use crate::support::{Cluster, Process, half_the_host, palisade, until};
 
 const MARKUP: &str = r#"-<img src=x onerror="document.title='taken'">'$(touch taken)</td>&amp;#/%zz"#;
 
@@ -97,6 +97,81 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     cluster.kill_node(shown);
     browser.sees("#verdict", &["try another node"]);
     assert_eq!(browser.value("document.body.innerText.includes('restart')"), false);
+}
+
+/// Runs the command that the page offers under this heading, and whose purpose has these words.
+fn run_offered(cluster: &Cluster, browser: &mut Browser, title: &str, purpose: &str) {
+    let button = json!(format!("{} button[aria-label*='{purpose}']", section(title)));
+    let offered = || {
+        browser.value(&format!("document.querySelector({button})?.dataset.copy")).as_str().map(str::to_owned)
+    };
+    cluster.prints(&until(purpose, offered));
+}
+
+#[test]
+fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let cluster = newest_cluster();
+    let _scripts = [("ledger", "eur", "usd"), ("payout", "usd", "eur")].map(|(owner, held, awaited)| {
+        let inner = format!("touch {held}; until [ -e {awaited} ]; do sleep 0.1; done; palisade lock --advisory {awaited} -- true");
+        cluster.spawn(&format!("palisade lock --advisory --owner {owner} {held} -- sh -c '{inner}'"))
+    });
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
+    browser.sees(
+        "main > :first-child",
+        &["Deadlock", "ledger holds eur and waits for usd", "payout holds usd and waits for eur"],
+    );
+    browser.value("location.hash = '#/key/eur'");
+    browser.sees(&section("Who waits for whom"), &["held by ledger", "waits for usd", "held by payout"]);
+    browser.value(&format!("document.querySelector({}).click()", json!(format!("{} a", section("Holders")))));
+    browser.sees(&section("Nested commands await"), &["usd"]);
+
+    browser.value("location.hash = ''");
+    let taken = if browser.sees("main > :first-child code", &["force-release"]).contains("eur") {
+        "eur"
+    } else {
+        "usd"
+    };
+    run_offered(&cluster, &mut browser, "Deadlocks", "ends the deadlock");
+    browser.value(&format!("location.hash = '#/key/{taken}'"));
+    browser.sees(&section("Time line"), &["taken by an operator", ": deadlock"]);
+    browser.value("document.querySelector('.question a').click()");
+    browser.sees(&section("History"), &["taken by an operator", ": deadlock"]);
+    browser.value("const form = document.querySelector('.question'); form.at.value = '2001-02-03T04:05'; form.requestSubmit()");
+    browser.sees(&section("History"), &["No holder is on record for that minute"]);
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
+}
+
+#[test]
+fn its_commands_drain_a_place_and_pause_a_job_and_bring_both_back() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let cluster = newest_cluster();
+    cluster.prints(
+        "palisade lock --advisory --of 2 --key=-gpus -- true; palisade once --key=-nightly --slot s -- true",
+    );
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
+    for (key, list, state, [out, back]) in [
+        ("-gpus", "Pools", "drained", ["Take place 0", "Return place 0"]),
+        ("-nightly", "Jobs", "paused", ["Pause it", "Let it run again"]),
+    ] {
+        browser.value(&format!("location.hash = '#/key/{key}'"));
+        run_offered(&cluster, &mut browser, "To intervene", out);
+        browser.sees("main", &[&format!("{state} for"), ": why"]);
+        browser.value("location.hash = ''");
+        browser.sees(&section(list), &[state]);
+        browser.value(&format!("location.hash = '#/key/{key}'"));
+        run_offered(&cluster, &mut browser, "To intervene", back);
+        browser.sees(&section("To intervene"), &[out]);
+    }
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
 
 #[test]

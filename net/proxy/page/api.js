@@ -68,7 +68,7 @@
  */
 
 const PATIENCE_MS = 4000;
-const REMEMBERED_MAX = 50;
+const REMEMBERED_MAX = 200;
 
 /**
  * The answers to reads that are not repeated in every renewal.

@@ -63,7 +63,7 @@ export async function sessionView(cluster, id) {
 
   const claims = parts.flatMap((part) => part.claims.map((claim) => ({ ...claim, shard: shardOf(part) }))).sort(byKey);
   const keys = parts.flatMap((part) => part.keys.map((key) => ({ key, shard: shardOf(part) }))).sort(byKey);
-  const nested = await nestedWaits(cluster, id);
+  const nested = await nestedWaits(cluster, parts);
   const nothing = omitted ? "None in the shards that could be asked." : "Nothing.";
   /** @type {import("./parts.js").Columns<{ shard?: string }>} */
   const where = cluster.shards ? { Shard: (row) => row.shard } : {};

@@ -6,7 +6,7 @@ import { ROWS } from "./lists.js";
 import { listing, pager, sliced } from "./pages.js";
 import { badge, command, count, keyLink, section, sessionLink, span, trouble, who } from "./parts.js";
 
-/** @import { Blocker, Deadlock, Overview, Wait, WhyStep } from "./api.js" */
+/** @import { Blocker, Deadlock, Overview, Part, Wait, WhyStep } from "./api.js" */
 
 const DEADLOCKS_EVERY_MS = 3000;
 const CHAINS_EVERY_MS = 5000;
@@ -34,7 +34,7 @@ export async function deadlocks(cluster) {
   if (cluster.waiters === 0) return false;
   const [title, page] = ["Deadlocks", await seldom(DEADLOCKS_EVERY_MS, "deadlocks/list", within(cluster))];
   if (page instanceof Problem) return !isAbsent(page) && section(title, trouble(page));
-  const note = page.more && tag("p.aside", "There are too many waits to examine all, so there may be deadlocks that are not listed.");
+  const note = page.more && tag("p.aside", "There may be deadlocks that are not listed: not all waits could be examined here.");
   if (page.items.length === 0) return note && section(title, note);
   const sheet = sliced(title, DEADLOCKS_A_PAGE, page.items);
   const all = section(title, sheet.items.map((it) => cycle(cluster, it)), note, pager(title, sheet));
@@ -99,14 +99,21 @@ export async function why(cluster, key) {
 /**
  * What the commands await that run under a session's locks. Each of them has a session of its own.
  * @param {Overview} cluster
- * @param {string} id
+ * @param {Part[]} parts
  */
-export async function nestedWaits(cluster, id) {
+export async function nestedWaits(cluster, parts) {
   if (cluster.waiters === 0) return false;
   const title = "Nested commands await";
-  const session = await seldom(CHAINS_EVERY_MS, "sessions/describe", { session_id: id, nested: true });
-  if (session instanceof Problem) return !isAbsent(session) && section(title, trouble(session));
-  const waits = session.nested_waits ?? [];
+  /** @type {Map<string, Wait>} */
+  const found = new Map();
+  for (const { session_id, claims } of parts) {
+    if (claims.every((claim) => claim.epoch === undefined)) continue;
+    const part = await seldom(CHAINS_EVERY_MS, "sessions/describe", { session_id, nested: true });
+    if (part instanceof Problem) return !isAbsent(part) && section(title, trouble(part));
+    // A command that runs under locks in two shards is listed by both parts.
+    for (const wait of part.nested_waits ?? []) found.set(`${wait.session_id} ${wait.key}`, wait);
+  }
+  const waits = [...found.values()];
   return waits.length > 0 && listing(title, sliced(title, ROWS, waits), "", {
     Key: (wait) => keyLink(wait.key),
     Waiter: who,

@@ -70,7 +70,9 @@ async function compiles(project, node) {
       const paid: Promise<number> = pay("a", 1);
       // @ts-expect-error: a skipped call has no result
       const skipped: Promise<number> = client.locked("k", { advisory: true, skipIfBusy: true }, () => 1)();
-      const updated: Promise<string> = client.update("k", (old = "") => old + "x", { ifHeld: text });
+      const updated: Promise<string> = client.update("k", (old = "") => old + "x", { ifHeld: "k@1/1" });
+      // @ts-expect-error: a guard that is undefined would not guard
+      client.set("k", "v", { ifHeld: text });
       client.lead("k", { signal, onLeader: (leader) => leader?.value }, (leader) => leader.set("k", "v"));
       return client;
     }

@@ -1,6 +1,7 @@
 package palisade;
 
 import java.lang.System.Logger.Level;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
@@ -12,6 +13,8 @@ public final class Candidate implements AutoCloseable {
     private final Client client;
     private final Hub hub;
     private final String key;
+    /** Null for no limit. */
+    private final Duration maxHold;
     private final Signal stopped;
     private final List<Thread> threads = new ArrayList<>();
     private Throwable failure;
@@ -20,10 +23,11 @@ public final class Candidate implements AutoCloseable {
         void run() throws Exception;
     }
 
-    Candidate(Client client, String key, String value, Work<Leadership, ?> onElected,
+    Candidate(Client client, String key, String value, Duration maxHold, Work<Leadership, ?> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
         this.client = client;
         this.key = key;
+        this.maxHold = maxHold;
         hub = client.hub;
         stopped = hub.get(hub.closed::child);
         threads.add(Hub.daemon("candidate", () -> repeat(() -> serve(value, onElected, onLost))));
@@ -61,7 +65,7 @@ public final class Candidate implements AutoCloseable {
             throws Exception {
         Leadership leadership;
         try {
-            leadership = hub.call(() -> client.campaign(key, value, true, new Limit(client.proxies, stopped)));
+            leadership = hub.call(() -> client.campaign(key, value, true, new Limit(client.proxies, stopped), maxHold));
         } catch (UnavailableException outage) {
             waitOut(outage);
             return;

@@ -91,20 +91,33 @@ public final class Client extends Reads implements AutoCloseable {
 
     /** Waits until this client leads the election. Others read the value with {@link #leader} or {@link #observe}. */
     public Leadership campaign(String key, String value) throws InterruptedException {
-        return hub.call(() -> campaign(key, value, true, proxies.limit()));
+        return hub.call(() -> campaign(key, value, true, proxies.limit(), null));
     }
 
     /** Does {@link #campaign(String, String)}, but throws {@link BusyException} if another leads at the timeout. */
     public Leadership campaign(String key, String value, Duration timeout) throws InterruptedException {
-        boolean waits = !Clock.notNegative(timeout, "the timeout").isZero();
-        var limit = proxies.limit().until(waits ? Clock.after(timeout) : Clock.NEVER);
-        return hub.call(() -> campaign(key, value, waits, limit));
+        return campaign(key, value, Objects.requireNonNull(timeout, "timeout"), null);
     }
 
-    Leadership campaign(String key, String value, boolean waits, Limit limit) throws InterruptedException {
+    /**
+     * Does {@link #campaign(String, String, Duration)}, and makes the leadership lost after a
+     * {@link LockOptions#maxHold longest hold}. Each of the two durations may be null, for no limit.
+     */
+    public Leadership campaign(String key, String value, Duration timeout, Duration maxHold)
+            throws InterruptedException {
+        Clock.checkMaxHold(maxHold);
+        boolean waits = timeout == null || !Clock.notNegative(timeout, "the timeout").isZero();
+        var limit = proxies.limit().until(waits ? Clock.after(timeout) : Clock.NEVER);
+        return hub.call(() -> campaign(key, value, waits, limit, maxHold));
+    }
+
+    Leadership campaign(String key, String value, boolean waits, Limit limit, Duration maxHold)
+            throws InterruptedException {
         String members = Json.members("value", Objects.requireNonNull(value, "value"));
-        var wish = new Wish("/v1/elections/campaign", Objects.requireNonNull(key, "key"), members, waits, limit);
-        return new Leadership(this, holdings.add(wish.obtain(sessions)));
+        var wish = new Wish(Request.CAMPAIGN, Objects.requireNonNull(key, "key"), members, waits, limit);
+        var claim = holdings.add(wish.obtain(sessions));
+        claim.limitTo(maxHold);
+        return new Leadership(this, claim);
     }
 
     /**
@@ -123,7 +136,17 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public Candidate lead(String key, String value, Work<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
-        return new Candidate(this, Objects.requireNonNull(key), Objects.requireNonNull(value),
+        return lead(key, value, null, onElected, onLost, onLeader);
+    }
+
+    /**
+     * Does {@link #lead(String, String, Work, Consumer, Consumer)}, and makes each leadership lost after a
+     * {@link LockOptions#maxHold longest hold}, unless that is null.
+     */
+    public Candidate lead(String key, String value, Duration maxHold, Work<Leadership, Exception> onElected,
+            Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
+        Clock.checkMaxHold(maxHold);
+        return new Candidate(this, Objects.requireNonNull(key), Objects.requireNonNull(value), maxHold,
                 Objects.requireNonNull(onElected), onLost, onLeader);
     }
 

@@ -58,6 +58,13 @@ final class Clock {
         return most / 2 + ThreadLocalRandom.current().nextLong(most / 2);
     }
 
+    /** Null stands for no limit. */
+    static void checkMaxHold(Duration longest) {
+        if (longest != null && (longest.isNegative() || longest.isZero())) {
+            throw new IllegalArgumentException("the longest hold is " + longest + ": give more than zero");
+        }
+    }
+
     static Duration notNegative(Duration span, String what) {
         if (span.isNegative()) {
             throw new IllegalArgumentException(what + " is " + span + ": give zero or more");

@@ -71,9 +71,7 @@ public final class LockOptions {
 
     /** Makes the lock lost this long after the grant, and then releases the key. Other locks are not affected. */
     public LockOptions maxHold(Duration longest) {
-        if (longest.isNegative() || longest.isZero()) {
-            throw new IllegalArgumentException("the longest hold is " + longest + ": give more than zero");
-        }
+        Clock.checkMaxHold(Objects.requireNonNull(longest));
         return with(copy -> copy.maxHold = longest);
     }
 

@@ -17,6 +17,7 @@ class Request {
     static final String TIE = "/v1/sessions/tie";
     static final String CLOSE = "/v1/sessions/close";
     static final String RELEASE = "/v1/release";
+    static final String CAMPAIGN = "/v1/elections/campaign";
     static final String ONCE = "/v1/jobs/once";
     static final String FINISH = "/v1/jobs/finish";
     static final String WRITE = "/v1/keys/write";

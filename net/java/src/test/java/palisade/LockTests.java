@@ -173,6 +173,21 @@ final class LockTests {
         }
     }
 
+    void aLeadershipIsLostAfterItsLongestHold() throws Exception {
+        var longest = Duration.ofMillis(50);
+        var losses = new LinkedBlockingQueue<LostException>();
+        try (var client = client()) {
+            fails(IllegalArgumentException.class, () -> client.campaign(key, "me", null, Duration.ZERO));
+            has(lossOf(client.campaign(key, "me", null, longest)), "longest hold");
+            var candidate = client.lead(key, "me", longest, leadership -> Thread.sleep(Long.MAX_VALUE), losses::add,
+                    null);
+            for (int term = 0; term < 2; term++) {
+                has(losses.take(), "longest hold");
+            }
+            candidate.close();
+        }
+    }
+
     void aCandidateStopsAtAnExceptionOfItsWorkOrARefusal() throws Exception {
         try (var client = client()) {
             var epochs = new ArrayList<Long>();

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -38,7 +39,8 @@ type wish struct {
 	fields           fields
 	queues           bool
 	isShared, isPool bool
-	holder           *Holder // Who was last heard to hold the key.
+	holder           *Holder  // Who was last heard to hold the key.
+	earlier          []*Grant // What LockAll holds before this key.
 }
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
@@ -69,6 +71,8 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 	c := &claim{turn: turn{isShared: w.isShared || w.isPool}}
 	s.lines.join(&c.turn, w.key, queues)
 	if c.admitted != nil {
+		w.explain(ctx, s, c, time.Now())
+		defer s.client.explainer.forget(c)
 		if grant, isOver, err := w.awaitTurn(ctx, s, &c.turn); isOver {
 			s.lines.leave(&c.turn)
 			return grant, err
@@ -101,6 +105,14 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 		return nil, err
 	}
 	return nil, &givenUp{w.key, *answer.run}
+}
+
+// explain tells the explainer that the caller waits: in the session's line, or under the ticket of the claim.
+func (w *wish) explain(ctx context.Context, s *session, c *claim, since time.Time) {
+	if w.path != campaignPath {
+		grants := slices.Concat(grantsOf(ctx), w.earlier)
+		s.client.explainer.add(&waiter{claim: c, session: s, key: w.key, ticket: c.ticket, since: since, grants: grants})
+	}
 }
 
 // awaitTurn waits in the session's line, and tells whether the call is over without a claim of that turn.
@@ -159,6 +171,12 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 		isClaim: true, isPool: w.isPool, isHasty: !w.queues,
 	}
 	var alarm <-chan time.Time
+	sent, isQueued := time.Now(), false
+	defer func() {
+		if isQueued {
+			s.client.explainer.forget(c)
+		}
+	}()
 	for isFirst := true; ; isFirst = false {
 		in, hasOwn := s.lane, false
 		switch {
@@ -183,6 +201,8 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 		s.lines.hear(&c.turn, *answer.holder)
 		if isFirst {
 			alarm, _ = beforeDeadline(ctx)
+			isQueued = true
+			w.explain(ctx, s, c, sent)
 		}
 		if ps.isPlain() {
 			continue

@@ -44,7 +44,7 @@ type Config struct {
 	ClusterID string
 	// Logger gets failovers, outages, lost locks and URLs of other clusters. The default is [slog.Default].
 	Logger *slog.Logger
-	// IgnoreEnvironment takes no URL, credentials or cluster ID from the environment.
+	// IgnoreEnvironment takes no URL, credentials, cluster ID or fences from the environment.
 	IgnoreEnvironment bool
 }
 
@@ -67,6 +67,8 @@ type Client struct {
 	closing  func() error
 	lookups  *lane // For calls that a proxy answers alone.
 	lists    *lane // For reads that need every shard, and for stale reads.
+
+	explainer explainer
 
 	mu          sync.Mutex
 	sessions    map[int]*session // The latest of each shard.
@@ -106,6 +108,8 @@ func New(config Config) (*Client, error) {
 		ids:      map[string]bool{},
 		results:  map[*task]bool{},
 	}
+	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}
+	c.explainer.inherited = inheritedFences(config.getenv("PALISADE_HOLDING"))
 	c.Reader = c.Read(Linearizable)
 	proxies.cluster.moved = c.startOver
 	c.closing = sync.OnceValue(c.close)

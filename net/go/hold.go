@@ -18,6 +18,8 @@ type Hold struct {
 	writing chan struct{} // Full while a write may still take effect.
 	isGiven atomic.Bool   // The application has it, and no longer waits for it.
 
+	hasCallback atomic.Bool // Its work is a callback, which was given a context that names the grant.
+
 	limit  atomic.Pointer[holdLimit] // Nil without a longest hold.
 	outer  *Hold                     // Of a lock that was re-entered: the hold that releases the key.
 	grants []*Grant                  // What the caller holds, including this hold.
@@ -33,8 +35,9 @@ func (h *Hold) Context() context.Context {
 	return leaseContext{h.ctx, func() { h.check() }, h.grants}
 }
 
-// under returns a context that ends with ctx and with the hold.
+// under returns the context of a callback, which ends with ctx and with the hold.
 func (h *Hold) under(ctx context.Context) (_ context.Context, release func()) {
+	h.hasCallback.Store(true)
 	ctx, cancel := context.WithCancelCause(ctx)
 	check := func() {
 		if err := h.Err(); err != nil {

@@ -40,6 +40,12 @@ func (f fields) with(name string, content any) fields {
 		f.text = strconv.AppendInt(f.text, v, 10)
 	case uint64:
 		f.text = strconv.AppendUint(f.text, v, 10)
+	case []string:
+		f.text = append(f.text, '[')
+		for _, text := range v {
+			f.text = append(appendText(f.text, text), ',')
+		}
+		f.text = closeWith(f.text, ']')
 	case []fields:
 		f.text = append(f.text, '[')
 		for _, object := range v {

@@ -44,7 +44,9 @@ func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (
 	return c.lock(ctx, key, options, false)
 }
 
-func (c *Client) lock(ctx context.Context, key string, options LockOptions, queues bool) (*Lock, error) {
+func (c *Client) lock(
+	ctx context.Context, key string, options LockOptions, queues bool, earlier ...*Grant,
+) (*Lock, error) {
 	if options.Advisory == (options.Resource != "") {
 		return nil, errors.New("palisade: set either Resource, to name what the lock protects, or Advisory")
 	}
@@ -57,6 +59,7 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 		}
 	}
 	w := wish{path: "/v1/locks/acquire", key: key, queues: queues, isShared: options.Shared, isPool: options.Of != 0}
+	w.earlier = earlier
 	if options.Advisory {
 		w.fields = w.fields.with("advisory", true)
 	} else {
@@ -102,7 +105,7 @@ func (c *Client) TryCampaign(ctx context.Context, key, value string) (*Leadershi
 
 func (c *Client) campaign(ctx context.Context, key, value string, queues bool) (*Leadership, error) {
 	content := fields{}.withValue(value)
-	grant, err := c.obtain(ctx, wish{path: "/v1/elections/campaign", key: key, fields: content, queues: queues})
+	grant, err := c.obtain(ctx, wish{path: campaignPath, key: key, fields: content, queues: queues})
 	if err != nil {
 		return nil, err
 	}

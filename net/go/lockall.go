@@ -95,7 +95,7 @@ func (ls *Locks) take(ctx context.Context, c *Client, set LockSet, keys []string
 	defer cancel()
 	for _, key := range keys {
 		options := LockOptions{Resource: set.Resources[key], Advisory: len(set.Advisory) > 0, Shared: set.Shared}
-		lock, err := c.lock(ctx, key, options, queues)
+		lock, err := c.lock(ctx, key, options, queues, ls.grants...)
 		if err != nil {
 			return err
 		}

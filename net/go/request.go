@@ -13,15 +13,16 @@ const answerTime = 5 * time.Second
 
 // The paths whose answers or connections are treated specially.
 const (
-	openPath    = "/v1/sessions/open"
-	renewPath   = "/v1/sessions/renew"
-	tiePath     = "/v1/sessions/tie"
-	releasePath = "/v1/release"
-	oncePath    = "/v1/jobs/once"
-	writePath   = "/v1/keys/write"
-	batchPath   = "/v1/batch"
-	waitPath    = "/v1/wait"
-	watchPath   = "/v1/watch"
+	openPath     = "/v1/sessions/open"
+	renewPath    = "/v1/sessions/renew"
+	tiePath      = "/v1/sessions/tie"
+	releasePath  = "/v1/release"
+	campaignPath = "/v1/elections/campaign"
+	oncePath     = "/v1/jobs/once"
+	writePath    = "/v1/keys/write"
+	batchPath    = "/v1/batch"
+	waitPath     = "/v1/wait"
+	watchPath    = "/v1/watch"
 )
 
 // anyKey stands for the key of a request that is about all keys.

@@ -72,6 +72,7 @@ mod cases {
     mod batches;
     mod clusters;
     mod ends;
+    mod explained;
     mod features;
     mod keys;
     mod leases;

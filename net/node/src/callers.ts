@@ -33,9 +33,21 @@ interface Level {
 }
 
 const storage = new AsyncLocalStorage<Level[]>();
+const tracked = new WeakSet<object>();
 
-function openLevels(): Level[] {
-  return storage.getStore()?.filter(({ isOpen }) => isOpen) ?? [];
+function openLevels(levels = storage.getStore()): Level[] {
+  return levels?.filter(({ isOpen }) => isOpen) ?? [];
+}
+
+/** Whether the caller that holds this grant is known. */
+export function isTracked(lock: object): boolean {
+  return tracked.has(lock);
+}
+
+/** The result tells, in any context, which grants the present caller still has. The newest comes first. */
+export function callerNow(): () => Lock[] {
+  const levels = storage.getStore() ?? [];
+  return () => openLevels(levels).flatMap(({ hold }) => hold.grants.map(({ lock }) => lock).reverse());
 }
 
 /** `entered` is the lock that this level has asked for again. */
@@ -51,13 +63,11 @@ function nest<T>(hold: Hold, work: () => T, entered?: Lock): Promise<Awaited<T>>
 }
 
 export class Callers {
-  readonly #tracked = new WeakSet<object>();
-
   constructor(readonly tracksAll: boolean) {}
 
   /** Runs the work as the holder of these grants, and then disposes of what was `taken`. */
   track<T>(grants: Grant[], work: () => T, taken?: AsyncDisposable): Promise<Awaited<T>> {
-    for (const { lock } of grants) this.#tracked.add(lock);
+    for (const { lock } of grants) tracked.add(lock);
     return nest({ owner: this, grants, taken, levels: 0 }, work);
   }
 
@@ -80,7 +90,7 @@ export class Callers {
   /** `held` are all grants of the key that the client has. An untracked one could be the caller's. */
   holds(key: string, held: object[]): boolean {
     if (this.#grantsOf(key).some(([, { lock }]) => lock.valid)) return true;
-    if (this.tracksAll || held.every((lock) => this.#tracked.has(lock))) return false;
+    if (this.tracksAll || held.every(isTracked)) return false;
     throw new TypeError(
       `cannot tell which caller holds ${key}. Take it with \`reentrant: true\`, or make the client with ` +
         "`trackCallers: true`",

@@ -3,6 +3,8 @@
 import type { Answer } from "./answers.js";
 import { now } from "./clock.js";
 import { BusyError, LostError, problemOf, UnavailableError } from "./errors.js";
+import { Wait, type Explainer } from "./explain.js";
+import type { Lock } from "./held.js";
 import type { Position } from "./lines.js";
 import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
@@ -46,6 +48,10 @@ interface Wish {
   until: () => number;
   caller?: AbortSignal;
   closed: Trigger;
+  /** A campaign has none. */
+  explainer?: Explainer;
+  /** The keys that `lockAll` has taken before this one. */
+  earlier?: readonly Lock[];
   /** The session in which the caller is known to be queued: at the cluster, or behind a claim that is. */
   queuedIn?: Session;
 }
@@ -57,11 +63,13 @@ export async function claim<F extends Fields>(
   fields: F,
   { timeoutMs = Infinity, signal: caller }: WaitOptions,
   closed: Trigger,
+  earlier?: readonly Lock[],
 ): Promise<Claim> {
   const signals = [caller, closed];
   const deadline = deadlineOf(timeoutMs);
   const until = (): number => (deadline === Infinity ? Infinity : Math.max(deadline + GRACE_MS, now() + REQUEST_MS));
-  const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed };
+  const explainer = path === "/v1/elections/campaign" ? undefined : sessions.explainer;
+  const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed, explainer, earlier };
   const end = until();
   for (let tries = 1, rounds = 0; ; ) {
     throwIfAborted(signals);
@@ -100,11 +108,13 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
   let ticket: number | undefined;
   try {
     if (wasBehind) {
+      wish.explainer?.add(wish, new Wait(session, key, undefined, now(), wish.earlier));
       await turnOf(session, position, signals, deadline);
       until = Math.max(until, now() + GRACE_MS);
     }
     ticket = session.draw(taken);
     const answer = await wait(session, ticket, wish, position, signals, until);
+    wish.explainer?.forget(wish);
     session.remainingMs();
     throwIfAborted(signals);
     if (answer.state === "granted") {
@@ -117,6 +127,7 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
     }
     return { key, session, ticket, taken, position, answer, caller };
   } catch (error) {
+    wish.explainer?.forget(wish);
     lines.move(position, "left");
     if (wasBehind && line.isBusy) wish.queuedIn = session;
     if (ticket !== undefined) await finish(session, ticket, wish, error);
@@ -162,6 +173,7 @@ async function wait(
     return session.call(path, () => ({ ...request, wait_ms: waitMs() }), { signals, until, waitMs });
   };
   let answer: Answer;
+  const sentAt = now();
   // In a crowd most claims are granted immediately, and a batch is cheaper.
   const isAlone = session.asking++ < (proxies.isPlain ? PLAIN_MAX : POLLS_MAX);
   try {
@@ -169,6 +181,7 @@ async function wait(
   } finally {
     session.asking--;
   }
+  if (answer.state === "queued") wish.explainer?.add(wish, new Wait(session, fields.key, ticket, sentAt, wish.earlier));
   while (answer.state === "queued") {
     [wish.queuedIn, line.isBusy, line.holder] = [session, true, answer.holder];
     if (deadline - now() < 1) throw new BusyError(fields.key, answer.holder);

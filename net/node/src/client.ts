@@ -106,9 +106,9 @@ export class Client implements AsyncDisposable {
     checkMaxHold(maxHoldMs);
     if (work) checkWork(work);
     const resources = inOrder(keys, advisory);
-    const take = async (key: string, timeoutMs: number, stop: Trigger): Promise<Lock> => {
+    const take = async (key: string, timeoutMs: number, stop: Trigger, earlier: readonly Lock[]): Promise<Lock> => {
       const fields = { key, resource: resources.get(key), advisory: advisory || undefined, shared };
-      const granted = await claim(this.#sessions, "/v1/locks/acquire", fields, { timeoutMs, signal }, stop);
+      const granted = await claim(this.#sessions, "/v1/locks/acquire", fields, { timeoutMs, signal }, stop, earlier);
       return new Lock(granted, this.#keys);
     };
     const locks = await pending(takeAll([...resources.keys()], take, deadlineOf(timeoutMs), signal, this.#closed));

@@ -222,6 +222,11 @@ export class Lock extends Held {
     return this.#claim.answer.fence;
   }
 
+  /** @internal As `fence`, but without the check. */
+  get grantedFence(): string {
+    return this.#claim.answer.fence;
+  }
+
   /** What an earlier holder has left, or this one has set. */
   get note(): Note | undefined {
     return this.#note;

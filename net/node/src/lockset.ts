@@ -98,7 +98,7 @@ export function inOrder(keys: readonly string[] | ByKey<string>, advisory?: bool
 /** Takes all keys or none. `take` must end when its trigger aborts. */
 export async function takeAll(
   keys: string[],
-  take: (key: string, timeoutMs: number, stop: Trigger) => Promise<Lock>,
+  take: (key: string, timeoutMs: number, stop: Trigger, earlier: readonly Lock[]) => Promise<Lock>,
   deadline: number,
   signal: AbortSignal | undefined,
   closed: Trigger,
@@ -110,7 +110,7 @@ export async function takeAll(
     const forgets = [onAbort([closed], end)];
     try {
       for (const key of keys) {
-        const lock = await take(key, Math.max(deadline - now(), 0), stop);
+        const lock = await take(key, Math.max(deadline - now(), 0), stop, locks);
         locks.push(lock);
         forgets.push(onAbort([lock.signal], end));
         lock.signal.throwIfAborted();

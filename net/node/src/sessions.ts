@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 
 import { now } from "./clock.js";
 import { LostError, problemOf, UnavailableError } from "./errors.js";
+import { Explainer } from "./explain.js";
 import type { Proxies } from "./proxies.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -38,6 +39,7 @@ function closeAtExit(): void {
 
 export class Sessions {
   readonly shards: Shards;
+  readonly explainer: Explainer;
   readonly #proxies: Proxies;
   readonly #settings: Settings;
   readonly #entries = new Map<Shard, Entry>();
@@ -48,6 +50,7 @@ export class Sessions {
     this.#proxies = proxies;
     this.#settings = settings;
     this.shards = new Shards(proxies);
+    this.explainer = new Explainer(() => this.held(), settings.holding);
     proxies.cluster.onMoved = () => {
       this.#forgetShards();
       for (const { session } of [...this.#entries.values()]) session.lose("cluster_reset");

@@ -29,6 +29,8 @@ export interface Settings extends Credentials {
   tied: boolean;
   trackCallers: boolean;
   pin?: string;
+  /** The fences of the commands around this process, the innermost first. */
+  holding: string[];
   log: Log;
   /** What to tell the user if nothing answers, unless it is the usual advice. */
   advice?: string;
@@ -73,7 +75,15 @@ export function resolveSettings(options: ClientOptions): Settings {
   }
   const advice = url === undefined ? "Start `palisade dev`, or set PALISADE_URL" : undefined;
   const pin = pinOf(options);
-  return { endpoints, ttlMs, owner, tied, trackCallers, pin, log, advice, ...credentialsOf(options, endpoints, log) };
+  const holding = (variable(options, "PALISADE_HOLDING") ?? "").split("\n").filter(isFence).reverse();
+  const credentials = credentialsOf(options, endpoints, log);
+  return { endpoints, ttlMs, owner, tied, trackCallers, pin, holding, log, advice, ...credentials };
+}
+
+/** A line that is not a fence would make the cluster refuse the others too. */
+function isFence(line: string): boolean {
+  const [epoch = 0n, barrier = 0n] = /^\P{C}+(?:@|%40)(\d+)\/(\d+)$/u.exec(line)?.slice(1).map(BigInt) ?? [];
+  return 0n < barrier && barrier <= epoch && epoch < 2n ** 63n;
 }
 
 function pinOf(options: ClientOptions): string | undefined {

@@ -12,7 +12,7 @@ export interface ClientOptions {
   owner?: string | undefined;
   /** Frees the locks at once when this process dies. It needs a `unix:` URL. */
   tied?: boolean | undefined;
-  /** Lets `holds` know the caller in every callback, and not only in those of `reentrant` locks. */
+  /** Lets `holds` and the search for deadlocks know the caller in every callback, not only under `reentrant` locks. */
   trackCallers?: boolean | undefined;
   token?: string | undefined;
   /** By default `PALISADE_TOKEN_FILE`. It may be replaced while the client runs. */

@@ -58,6 +58,14 @@ const operations = {
     held.set(name, await client.lockAll(resources, { timeoutMs: timeout_ms, signal: stoppable(name) }));
     return { fences: held.get(name).fences };
   },
+  nest({ name, keys }) {
+    const signal = stoppable(name);
+    const enter = ([key, ...rest]) =>
+      key === undefined
+        ? once(new EventEmitter(), "never", { signal })
+        : client.lock(key, { resource: `test://${key}`, reentrant: true, signal }, () => enter(rest));
+    return enter(keys);
+  },
   is_locked: async ({ key }) => ({ locked: await client.isLocked(key) }),
   lead({ name, key, value }) {
     const fences = [];

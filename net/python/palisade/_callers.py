@@ -10,6 +10,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from contextvars import ContextVar
 from types import FrameType
 from typing import Any, TypeVar, cast
@@ -48,6 +49,20 @@ def is_on_loop() -> bool:
     return asyncio is not None and asyncio._get_running_loop() is not None
 
 
+def _awaiting(future: Any) -> Iterator[Any]:
+    """The futures that wait for this one by `await`, `gather` or a `TaskGroup`. asyncio has no public way to ask."""
+    for callback, _ in getattr(future, "_callbacks", None) or ():
+        owner = getattr(callback, "__self__", None)
+        if getattr(owner, "_fut_waiter", None) is future:
+            yield owner
+        elif getattr(callback, "__module__", None) == "asyncio.taskgroups":
+            yield getattr(owner, "_on_completed_fut", None)
+        elif getattr(callback, "__module__", None) == "asyncio.tasks":
+            # The variable may be missing, or not yet set.
+            with suppress(AttributeError, ValueError):
+                yield callback.__closure__[callback.__code__.co_freevars.index("outer")].cell_contents
+
+
 class Caller:
     """A thread, a greenlet, a task, or one piece of work in a pool. Each has a context of `contextvars` of its own."""
 
@@ -61,6 +76,22 @@ class Caller:
         self.latest: weakref.WeakKeyDictionary[object, Any] = weakref.WeakKeyDictionary()
         self._work = weakref.ref(work) if work else None
         self._token = _probe.set(None)
+        task = sys.modules["asyncio.tasks"].current_task() if is_on_loop() else None
+        self._task = weakref.ref(task) if task else None
+
+    @property
+    def task(self) -> object:
+        return self._task() if self._task else None
+
+    def awaiters(self) -> set[object]:
+        """The tasks and other futures that wait for this caller's task, directly or through each other."""
+        found: set[object] = set()
+        pending = [self.task]
+        while pending:
+            if (future := pending.pop()) is not None and future not in found:
+                found.add(future)
+                pending += _awaiting(future)
+        return found
 
     @staticmethod
     def current() -> Caller:

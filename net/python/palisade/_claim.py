@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from ._answers import PUT, Request
+from ._answers import CAMPAIGN, PUT, Request
 from ._callers import Block, Caller, is_on_loop
 from ._core import Core
 from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable
@@ -133,8 +133,10 @@ class Claim:
         self._place = place = Place((is_put, self.key), is_shared, loop, self.abandon)
         self._is_behind = timeout != 0 and queues.join(place, io)
         if self._is_behind and not place.is_admitted:
+            self._explain(None, now())
             await self._until_admitted(io, place)
         answer = await self._insist(io, {"key": self.key, **fields})
+        self.core.explainer.forget(self)
         if self.ticket and self.grant:
             queues.hold(place)
             self.ticket.lost.listen(self._leave_queue)
@@ -203,6 +205,10 @@ class Claim:
         if place.failure:
             raise LockLost(place.failure)
         return None
+
+    def _explain(self, ticket: Ticket | None, since: float) -> None:
+        if self._path not in (CAMPAIGN, PUT):
+            self.core.explainer.add(self, ticket, since)
 
     def _leave_queue(self) -> None:
         # In a forked child, the mutex of the queues may belong to a thread that is gone.
@@ -305,7 +311,7 @@ class Claim:
 
     async def _queue(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         try:
-            if now() >= self._deadline:
+            if (sent := now()) >= self._deadline:
                 answer = await ticket.send(io, self._path, fields, self._terms(ticket.session.ended))
             else:
                 answer = await self._ask(io, ticket, fields)
@@ -317,6 +323,7 @@ class Claim:
                     except Error:
                         ticket.abandon()
                     raise self._busy(answer)
+                self._explain(ticket, sent)
                 answer = await self._wait(io, ticket, fields)
         except Refused as error:
             if error.code != "held":
@@ -498,6 +505,7 @@ class Claim:
         self._listeners = ()
         self.ended_at = min(self.ended_at, now())
         self._forget()
+        self.core.explainer.forget(self)
         self._leave_queue()
 
     def review(self) -> bool:

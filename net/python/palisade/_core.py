@@ -15,6 +15,7 @@ from typing import Protocol
 from ._callers import Caller, modules_on_stack
 from ._errors import Closed, Error
 from ._expiry import Expiry
+from ._explain import Claiming, Explainer
 from ._io import BLOCKING, Io, Signal, now, run
 from ._lanes import LISTS, Call
 from ._proxies import Proxies, Terms
@@ -28,14 +29,8 @@ from ._shards import Shards
 EXIT_TIME = 2.0
 
 
-class Holding(Protocol):
+class Holding(Claiming, Protocol):
     ticket: Ticket | None
-    caller: Caller
-    thread: threading.Thread
-    is_on_loop: bool
-    grant: Json
-
-    def remaining(self) -> float: ...
 
     def review(self) -> bool: ...
 
@@ -55,6 +50,7 @@ class Core:
         self.callbacks = Worker("on-lost", spawn_for_application)
         # The grants, by the caller or the thread that has taken them, the kind of key, and the key.
         self.claims: dict[tuple[object, bool, str], Holding] = {}
+        self.explainer = Explainer(self.proxies, self.claims, self.closed)
         self.registered: weakref.WeakValueDictionary[str, Ticket] = weakref.WeakValueDictionary()
         self._is_exiting = False
         # Re-entrant, because a signal handler may call the client.

@@ -82,6 +82,12 @@ def _pin(given: str | None, variable: str | None) -> str | None:
     return pin or None
 
 
+def _fences(lines: str) -> list[str]:
+    """The last line comes first. A line that is not a fence would make the cluster refuse the others too."""
+    found = (re.fullmatch(r".+(?:@|%40)([0-9]{1,19})/([0-9]{1,19})", line) for line in reversed(lines.split("\n")))
+    return [line[0] for line in found if line and line[0].isprintable() and 0 < int(line[2]) <= int(line[1]) < 2**63]
+
+
 class Settings:
     def __init__(
         self,
@@ -103,6 +109,8 @@ class Settings:
         self.endpoints = endpoints((variable("PALISADE_URL") or DEFAULT_URL) if url is None else url)
         self.ttl, self.owner, self.tied, self.patience = ttl, owner, tied, seconds("patience", patience)
         self.pin = _pin(cluster_id, variable("PALISADE_CLUSTER_ID"))
+        # The fences of the commands around this process.
+        self.holding = _fences(variable("PALISADE_HOLDING") or "")
         schemes = {endpoint.scheme for endpoint in self.endpoints}
         if not 0.5 <= seconds("ttl", ttl) <= 3600:
             raise ValueError(f"ttl is in seconds and lies between 0.5 and 3600, not {ttl}")

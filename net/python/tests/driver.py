@@ -6,7 +6,7 @@ import json
 import signal
 import sys
 import threading
-from contextlib import suppress
+from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
@@ -60,6 +60,10 @@ class Driver:
         self.held[name] = self.client.lock_all({key: f"test://{key}" for key in keys}, timeout=seconds(timeout_ms))
         await self.enter(name, self.held[name])
         return {"fences": self.held[name].fences}
+
+    async def op_nest(self, name, keys):
+        locks = [self.client.lock(key, resource=f"test://{key}") for key in keys]
+        await self.cancellable(name, partial(self.nest, locks))
 
     async def op_is_locked(self, key):
         return {"locked": await self.call(self.client.is_locked, key)}
@@ -221,6 +225,12 @@ class Asyncio(Driver):
         finally:
             self.waits.pop(name, None)
 
+    async def nest(self, locks):
+        async with AsyncExitStack() as stack:
+            for lock in locks:
+                await stack.enter_async_context(lock)
+            await lock.lost.wait()
+
     async def next(self, views):
         return await anext(views, END)
 
@@ -280,6 +290,12 @@ class Blocking(Driver):
             await in_thread(work)
         finally:
             self.waits.pop(name, None)
+
+    def nest(self, locks):
+        with ExitStack() as stack:
+            for lock in locks:
+                stack.enter_context(lock)
+            lock.lost.wait()
 
     async def next(self, views):
         return await in_thread(next, views, END)

@@ -39,7 +39,7 @@ impl Commands {
     fn complete(&self, op: &str, command: &mut Value) -> u64 {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         (command["id"], command["op"]) = (id.into(), op.into());
-        if ["lock", "lock_all", "elect", "lead", "observe", "put", "follow"].contains(&op) {
+        if ["lock", "lock_all", "nest", "elect", "lead", "observe", "put", "follow"].contains(&op) {
             command["name"] = format!("name-{id}").into();
         }
         id

@@ -20,6 +20,7 @@ use crate::support::{PATIENCE, until};
 pub(super) const ACQUIRE: &str = "/v1/locks/acquire";
 pub(super) const CAMPAIGN: &str = "/v1/elections/campaign";
 pub(super) const CLUSTER_ID: &str = "/v1/cluster/id";
+pub(super) const EXPLAIN: &str = "/v1/waits/explain";
 pub(super) const GET: &str = "/v1/keys/get";
 pub(super) const NOTE: &str = "/v1/notes/set";
 pub(super) const RELEASE: &str = "/v1/release";

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::driver::{Asked, Driver, Held};
 use super::http::Answer;
-use super::meddler::{CAMPAIGN, Exchange};
+use super::meddler::{CAMPAIGN, EXPLAIN, Exchange};
 use super::scene::{Rival, Scene};
 use crate::support::until;
 
@@ -50,7 +50,8 @@ impl<'a> Standby<'a> {
 pub(super) fn falls_back(scene: &Scene, client: &Driver, refusal: &Answer) {
     let is_alike =
         |answer: &Answer| answer.status == refusal.status && answer.body["code"] == refusal.body["code"];
-    let is_refusal = |seen: &&Exchange| seen.answer.as_ref().is_some_and(is_alike);
+    let is_refusal =
+        |seen: &&Exchange| seen.request.path != EXPLAIN && seen.answer.as_ref().is_some_and(is_alike);
     let refusals = || scene.meddler.exchanges().iter().filter(is_refusal).count();
     let (rival, before) = (scene.rival(), refusals());
     let keys: Vec<String> = (0..8).map(|n| scene.key_beside_k(&format!("fallback/{n}-"))).collect();

@@ -115,7 +115,7 @@ func (d *driver) start(c command) {
 		d.client, err = palisade.New(palisade.Config{TTL: ttl, Owner: c.Owner, Tied: c.Tied, ClusterID: c.ClusterID})
 		d.answer(c, nil, err)
 		return
-	case "lock", "lock_all", "elect", "put", "follow", "lead", "observe":
+	case "lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe":
 		t := &thing{settled: make(chan struct{}), stream: stream{changed: make(chan struct{})}}
 		if c.Op == "lead" {
 			t.loopEnded = make(chan struct{})
@@ -174,6 +174,8 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 	case "lock", "lock_all", "elect", "put":
 		defer close(t.settled)
 		return t.acquire(client, c)
+	case "nest":
+		return nest(t.ctx, client, c.Keys)
 	case "cancel":
 		if t.cancel(); t.loopEnded != nil {
 			<-t.loopEnded
@@ -218,6 +220,19 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 		return t.use(c)
 	}
 	return nil, fmt.Errorf("there is no op %q", c.Op)
+}
+
+func nest(ctx context.Context, client *palisade.Client, keys []string) (result, error) {
+	if len(keys) == 0 {
+		<-ctx.Done()
+		return nil, context.Cause(ctx)
+	}
+	locking := palisade.Locking[string]{Key: func(key string) (string, palisade.LockOptions) {
+		return key, palisade.LockOptions{Resource: "test://" + key}
+	}}
+	return palisade.Locked(client, locking, func(ctx context.Context, _ *palisade.Lock, _ string) (result, error) {
+		return nest(ctx, client, keys[1:])
+	})(ctx, keys[0])
 }
 
 func value(text string, err error) (result, error) {

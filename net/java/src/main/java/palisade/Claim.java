@@ -3,6 +3,9 @@ package palisade;
 /** A ticket that asks for a key or holds it. It is on record before it is sent, so a loss can overtake the grant. */
 final class Claim extends Tenure {
     final long ticket;
+    /** The caller. */
+    final Thread thread = Thread.currentThread();
+    final long began = Clock.now();
     ClaimAnswer answer;
 
     /** Null for a ticket that the client had finished before it heard of the loss. */

@@ -395,7 +395,8 @@ public final class Client extends Reads implements AutoCloseable {
                 throw new IllegalArgumentException("a tied client needs a proxy on this host: give it as unix:/PATH");
             }
             String name = owner != null ? owner : host() + ":" + ProcessHandle.current().pid();
-            return new Client(new Sessions(proxies, ttl.toMillis() * Clock.MILLISECOND, name, isTied));
+            return new Client(new Sessions(proxies, ttl.toMillis() * Clock.MILLISECOND, name, isTied,
+                    setting(null, "PALISADE_HOLDING")));
         }
 
         private String setting(String given, String variable) {

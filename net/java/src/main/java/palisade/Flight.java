@@ -110,7 +110,7 @@ final class Flight {
     }
 
     /** The best route that this round has not tried and that a call may use, or null. */
-    private Route next() {
+    Route next() {
         Route best = null;
         for (var route : proxies.routes()) {
             if (!tried.contains(route) && (best == null || route.shunned < best.shunned)

@@ -45,8 +45,8 @@ final class Lines {
     final class Turn {
         /** Set when the caller may send its claim. */
         final Signal admitted = new Signal();
+        final String key;
 
-        private final String key;
         private final Line line;
         private final boolean isShared;
         private Stage stage = Stage.TRYING;

@@ -6,6 +6,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.stream.Stream;
 
 /** The sessions and lanes of a client, by shard. */
 final class Sessions {
@@ -16,6 +17,7 @@ final class Sessions {
     final long ttl;
     final String owner;
     final boolean isTied;
+    final Explainer explainer;
     /** For calls that a proxy answers alone. */
     final Lane lookups;
     /** For reads that need every shard, and for stale reads. */
@@ -38,11 +40,12 @@ final class Sessions {
         T run(Session session) throws InterruptedException;
     }
 
-    Sessions(Proxies proxies, long ttl, String owner, boolean isTied) {
+    Sessions(Proxies proxies, long ttl, String owner, boolean isTied, String holding) {
         this.proxies = proxies;
         this.ttl = ttl;
         this.owner = owner;
         this.isTied = isTied;
+        explainer = new Explainer(this, holding);
         lookups = new Lane(proxies);
         lists = new Lane(proxies);
         proxies.identity.onMove = () -> {
@@ -110,6 +113,12 @@ final class Sessions {
         shards.put(key, shard);
         hasOneShard = shard.count == 1;
         return shard;
+    }
+
+    /** The locks, leaderships and runs that the application has. */
+    Stream<Claim> grants() {
+        return latest.values().stream().flatMap(session -> session.claims.values().stream())
+                .filter(claim -> claim.isGiven && !claim.over.isSet());
     }
 
     Lane laneOf(Shard shard) {

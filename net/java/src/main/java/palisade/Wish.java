@@ -72,11 +72,18 @@ final class Wish {
             }
             throw failure;
         } finally {
+            session.all.explainer.forget(turn);
             if (claim == null) {
                 turn.leave();
             } else if (!claim.isGiven && session.claims.get(claim.ticket) == claim) {
                 claim.stop(Failure.RELEASED);
             }
+        }
+    }
+
+    private void explain(Session session, Lines.Turn turn, Claim claim, long since) {
+        if (!path.equals(Request.CAMPAIGN)) {
+            session.all.explainer.add(turn, claim, since);
         }
     }
 
@@ -88,6 +95,7 @@ final class Wish {
 
     /** Waits in the session's line. It returns null when it is admitted, or what an inquiry has got before that. */
     private Claim awaitTurn(Session session, Lines.Turn turn) throws InterruptedException {
+        explain(session, turn, null, Clock.now());
         long alarm = alarm();
         // Callers whose deadlines are close together share one inquiry.
         if (!limit.awaitUntil(alarm, turn.admitted, session.over) && !limit.isOver()
@@ -120,6 +128,9 @@ final class Wish {
             }
             holder = answer.holder;
             turn.hear(holder);
+            if (isFirst) {
+                explain(session, turn, claim, claim.began);
+            }
             alarm = isFirst ? alarm() : alarm > Clock.now() ? alarm : Clock.NEVER;
             var grant = session.proxies.isPlain() ? null : session.waits.awaitGrant(call, claim.over, limit, alarm);
             if (grant != null) {

@@ -40,7 +40,8 @@ import palisade.Write;
  * and answers each with one line.
  */
 public final class Driver {
-    private static final List<String> NAMING = List.of("lock", "lock_all", "elect", "put", "follow", "lead", "observe");
+    private static final List<String> NAMING =
+            List.of("lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe");
 
     private final PrintStream output =
             new PrintStream(new FileOutputStream(FileDescriptor.out), false, StandardCharsets.UTF_8);
@@ -238,6 +239,7 @@ public final class Driver {
         switch (command.text("op")) {
             case "client" -> client = Client.builder().ttl(command.millis("ttl_ms")).owner(command.text("owner"))
                     .tied(command.flag("tied")).clusterId(command.text("cluster_id")).build();
+            case "nest" -> nest(command.list("keys"), options(command));
             case "put" -> thing.made.complete(client.register(key, value));
             case "release" -> thing.as(AutoCloseable.class).close();
             case "set_note" -> thing.as(Grant.class).setNote(value);
@@ -261,6 +263,16 @@ public final class Driver {
             case "close" -> client.close();
             default -> throw new IllegalArgumentException("there is no op " + command.text("op"));
         }
+    }
+
+    private void nest(List<String> keys, LockOptions options) throws InterruptedException {
+        if (keys.isEmpty()) {
+            Thread.sleep(Long.MAX_VALUE);
+        }
+        client.locked((String key) -> key, key -> options, (key, lock) -> {
+            nest(keys.subList(1, keys.size()), options);
+            return null;
+        }).call(keys.get(0));
     }
 
     private static LockOptions options(Command command) {

@@ -1,0 +1,189 @@
+package palisade
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+)
+
+const (
+	explainDelay       = time.Second // How old a wait must be, and the pause between two reviews.
+	explainFencesMax   = 8
+	explainAttemptsMax = 5
+)
+
+// An explainer tells the cluster which grants the callers of long waits hold, so that it can find deadlocks. One
+// goroutine reviews all waits once a second, while there are some. It sends each explanation that has changed.
+type explainer struct {
+	client    *Client
+	inherited []string // The fences of the commands around this process, the innermost first.
+
+	mu        sync.Mutex
+	waiters   map[*claim]*waiter
+	isRunning bool
+}
+
+// A waiter is a caller that is queued. Only the explainer's goroutine uses it once it has been added.
+type waiter struct {
+	claim   *claim
+	session *session
+	key     string
+	ticket  uint64 // 0 while the caller is in the client's own line.
+	since   time.Time
+	grants  []*Grant // Of the caller, the oldest first.
+
+	holding, told []string
+	isTold        bool
+	failures      int
+}
+
+var fenceLine = regexp.MustCompile(`^\PC+(?:@|%40)([0-9]+)/([0-9]+)$`)
+
+// inheritedFences reads PALISADE_HOLDING. A line that is not a fence would make the cluster refuse the others too.
+func inheritedFences(lines string) (fences []string) {
+	for _, line := range slices.Backward(strings.Split(trim(lines), "\n")) {
+		if parts := fenceLine.FindStringSubmatch(line); parts != nil && utf8.ValidString(line) {
+			epoch, err := strconv.ParseInt(parts[1], 10, 64)
+			if barrier, _ := strconv.ParseUint(parts[2], 10, 64); err == nil && 0 < barrier && barrier <= uint64(epoch) {
+				fences = append(fences, line)
+			}
+		}
+	}
+	return fences
+}
+
+func (e *explainer) add(w *waiter) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.waiters[w.claim] = w
+	if !e.isRunning {
+		e.isRunning = e.client.routines.spawn(e.run)
+	}
+}
+
+func (e *explainer) forget(c *claim) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.waiters, c)
+}
+
+func (e *explainer) has(w *waiter) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.waiters[w.claim] == w
+}
+
+// run ends a review at a failure, so an outage or an old proxy gets one request a second.
+func (e *explainer) run() {
+	for {
+		e.mu.Lock()
+		waiters := slices.Collect(maps.Values(e.waiters))
+		e.isRunning = len(waiters) > 0
+		e.mu.Unlock()
+		if len(waiters) == 0 {
+			return
+		}
+		changes, end := e.changes(waiters), time.Now().Add(explainDelay)
+		for _, w := range changes {
+			if time.Now().After(end) || (e.has(w) && !w.tell()) {
+				break
+			}
+		}
+		if !sleep(e.client.routines.ctx, time.Until(end)) {
+			return
+		}
+	}
+}
+
+// changes returns the waiters whose explanations are to be sent, the most useful first.
+func (e *explainer) changes(waiters []*waiter) (changes []*waiter) {
+	waiters = slices.DeleteFunc(waiters, func(w *waiter) bool { return time.Since(w.since) < explainDelay })
+	slices.SortFunc(waiters, func(a, b *waiter) int { return a.since.Compare(b.since) })
+	knowsAll := len(waiters) > 0 && e.client.knowsAllHolders()
+	// The cluster does not see the callers in the client's line, so the oldest claim of their key speaks for them.
+	behind := map[string][]string{}
+	for _, w := range waiters {
+		if w.ticket == 0 {
+			behind[w.key] = addFences(behind[w.key], w.fences())
+		}
+	}
+	for _, w := range waiters {
+		if w.ticket != 0 {
+			w.holding = addFences(nil, slices.Concat(w.fences(), e.inherited, behind[w.key]))
+			delete(behind, w.key)
+			// Without an explanation, the cluster makes its own guess.
+			if (w.isTold && !slices.Equal(w.holding, w.told)) || (!w.isTold && (knowsAll || len(w.holding) > 0)) {
+				changes = append(changes, w)
+			}
+		}
+	}
+	slices.SortStableFunc(changes, func(a, b *waiter) int {
+		return cmp.Or(min(len(b.holding), 1)-min(len(a.holding), 1), a.failures-b.failures)
+	})
+	return changes
+}
+
+// knowsAllHolders tells whether the client has grants, and all of them are held by callbacks. The context of a call
+// cannot show that its goroutine has not taken any of the other grants.
+func (c *Client) knowsAllHolders() bool {
+	c.mu.Lock()
+	sessions := slices.Collect(maps.Values(c.sessions))
+	c.mu.Unlock()
+	var claims []*claim
+	for _, s := range sessions {
+		s.mu.Lock()
+		claims = slices.AppendSeq(claims, maps.Values(s.claims))
+		s.mu.Unlock()
+	}
+	claims = slices.DeleteFunc(claims, func(c *claim) bool { return !c.isGiven.Load() || c.ctx.Err() != nil })
+	return len(claims) > 0 && !slices.ContainsFunc(claims, func(c *claim) bool { return !c.hasCallback.Load() })
+}
+
+func addFences(to, fences []string) []string {
+	for _, fence := range fences {
+		if len(to) < explainFencesMax && !slices.Contains(to, fence) {
+			to = append(to, fence)
+		}
+	}
+	return to
+}
+
+// fences returns those of the caller, the newest first.
+func (w *waiter) fences() (fences []string) {
+	for _, g := range slices.Backward(w.grants) {
+		if g.session.client == w.session.client && g.ctx.Err() == nil {
+			fences = append(fences, g.Fence)
+		}
+	}
+	return fences
+}
+
+// tell makes one attempt, and tells whether it has succeeded. Its failure does not count against the route.
+func (w *waiter) tell() bool {
+	s, ps := w.session, w.session.client.proxies
+	content := fields{}.with("key", w.key).with("holding", w.holding)
+	c := s.newCall(request{path: "/v1/waits/explain", ticket: w.ticket, fields: content})
+	route, _, _ := newFlight(ps, nil, []*call{c}).next()
+	if route == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, answerTime)
+	defer cancel()
+	_, err := ps.exchange(ctx, &attempt{route: route, request: &c.request, isFresh: w.failures > 0})
+	if w.failures++; err == nil {
+		w.failures = 0
+	}
+	isRefused := isFinal(err) || isDoubtful(err) || errors.As(err, new(misfit)) || refused(err, "not_yet") != nil
+	if err == nil || isRefused || w.failures >= explainAttemptsMax {
+		w.told, w.isTold = w.holding, true
+	}
+	return err == nil
+}

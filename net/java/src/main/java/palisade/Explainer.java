@@ -1,0 +1,155 @@
+package palisade;
+
+import java.math.BigInteger;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+
+/**
+ * Tells the cluster which grants the callers of long waits hold, so that it can find deadlocks. One thread reviews all
+ * waits once a second, while there are some. It sends each explanation that has changed.
+ */
+final class Explainer {
+    /** How old a wait must be, and the pause between two reviews. */
+    private static final long DELAY = Clock.SECOND;
+    private static final int FENCES_MAX = 8;
+    private static final int ATTEMPTS_MAX = 5;
+    private static final Pattern FENCE = Pattern.compile("\\P{C}+(?:@|%40)([0-9]+)/([0-9]+)");
+
+    private final Sessions sessions;
+    /** The fences of the commands around this process, the innermost first. */
+    private final List<String> inherited = new ArrayList<>();
+    private final Map<Lines.Turn, Waiter> waiters = new HashMap<>();
+    private boolean isRunning;
+
+    private static final class Waiter {
+        final Thread thread = Thread.currentThread();
+        final Lines.Turn turn;
+        /** Null while the caller is in the client's own line. */
+        final Claim claim;
+        final long since;
+        List<String> holding;
+        List<String> told;
+        int failures;
+
+        Waiter(Lines.Turn turn, Claim claim, long since) {
+            this.turn = turn;
+            this.claim = claim;
+            this.since = since;
+        }
+    }
+
+    /** Takes PALISADE_HOLDING. A line that is not a fence would make the cluster refuse the others too. */
+    Explainer(Sessions sessions, String lines) {
+        this.sessions = sessions;
+        for (String line : lines.split("\n")) {
+            var parts = FENCE.matcher(line);
+            if (parts.matches()) {
+                var epoch = new BigInteger(parts.group(1));
+                var barrier = new BigInteger(parts.group(2));
+                if (barrier.signum() > 0 && barrier.compareTo(epoch) <= 0 && epoch.bitLength() < Long.SIZE) {
+                    inherited.add(0, line);
+                }
+            }
+        }
+    }
+
+    /** Records that this thread waits. */
+    void add(Lines.Turn turn, Claim claim, long since) {
+        waiters.put(turn, new Waiter(turn, claim, since));
+        if (!isRunning) {
+            isRunning = true;
+            sessions.proxies.hub.task(this::run);
+        }
+    }
+
+    void forget(Lines.Turn turn) {
+        waiters.remove(turn);
+    }
+
+    /** A failure ends a review, so an outage or an old proxy gets one request a second. */
+    private void run() throws InterruptedException {
+        var limit = sessions.proxies.limit();
+        try {
+            while (!waiters.isEmpty() && !limit.isOver()) {
+                var changes = changes();
+                long end = Clock.now() + DELAY;
+                for (var waiter : changes) {
+                    if (Clock.now() >= end || (waiters.get(waiter.turn) == waiter && !tell(waiter))) {
+                        break;
+                    }
+                }
+                // The lock is given up even if the time is over, so that other threads get their turn.
+                limit.awaitUntil(Math.max(end, Clock.now() + Clock.MILLISECOND));
+            }
+        } finally {
+            isRunning = false;
+        }
+    }
+
+    /** The waiters whose explanations are to be sent, the most useful first. */
+    private List<Waiter> changes() {
+        long latest = Clock.now() - DELAY;
+        var due = waiters.values().stream().filter(waiter -> waiter.since <= latest)
+                .sorted(Comparator.comparingLong(waiter -> waiter.since)).toList();
+        var held = new HashMap<Thread, List<String>>();
+        if (!due.isEmpty()) {
+            sessions.grants().sorted(Comparator.comparingLong(grant -> -grant.began)).forEach(
+                    grant -> held.computeIfAbsent(grant.thread, unused -> new ArrayList<>()).add(grant.answer.fence));
+        }
+        if (held.isEmpty() && inherited.isEmpty()) {
+            return List.of();
+        }
+        // The cluster does not see the callers in the client's line, so the oldest claim of their key speaks for them.
+        var behind = new HashMap<String, List<String>>();
+        for (var waiter : due) {
+            if (waiter.claim == null && held.containsKey(waiter.thread)) {
+                behind.computeIfAbsent(waiter.turn.key, unused -> new ArrayList<>()).addAll(held.get(waiter.thread));
+            }
+        }
+        var changes = new ArrayList<Waiter>();
+        for (var waiter : due) {
+            if (waiter.claim != null) {
+                waiter.holding = Stream.of(held.get(waiter.thread), inherited, behind.remove(waiter.turn.key))
+                        .filter(fences -> fences != null).flatMap(List::stream).distinct().limit(FENCES_MAX).toList();
+                if (!waiter.holding.equals(waiter.told)) {
+                    changes.add(waiter);
+                }
+            }
+        }
+        changes.sort(Comparator.<Waiter, Boolean>comparing(waiter -> waiter.holding.isEmpty())
+                .thenComparingInt(waiter -> waiter.failures));
+        return changes;
+    }
+
+    /** Makes one attempt, and tells whether it has succeeded. Its failure does not count against the route. */
+    private boolean tell(Waiter waiter) throws InterruptedException {
+        var proxies = sessions.proxies;
+        var claim = waiter.claim;
+        var call = claim.session.call("/v1/waits/explain", Json.members("key", claim.key, "holding", waiter.holding));
+        call.ticket = claim.ticket;
+        var route = new Flight(proxies, null, List.of(call)).next();
+        if (route == null) {
+            return false;
+        }
+        var attempt = new Attempt(proxies, route, call, claim.session.over);
+        attempt.isFresh = waiter.failures > 0;
+        try {
+            attempt.start(call::finish);
+            proxies.limit().awaitUntil(Clock.now() + Request.ANSWER_TIME, call.done);
+        } finally {
+            attempt.cancel();
+        }
+        var why = call.isOver() ? call.done.cause() : Failure.NO_ANSWER;
+        waiter.failures = why == null ? 0 : waiter.failures + 1;
+        if (why == null || why.isFinal() || why.isDoubtful() || why.kind == Failure.Kind.MISFIT || why.is("not_yet")
+                || waiter.failures >= ATTEMPTS_MAX) {
+            waiter.told = waiter.holding;
+        }
+        return why == null;
+    }
+}

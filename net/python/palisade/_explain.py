@@ -1,0 +1,152 @@
+"""Tells the cluster which grants the callers of long waits hold, so that it can find deadlocks.
+
+One thread reviews all waits once a second, while there are some. It sends each explanation that has changed.
+"""
+
+from __future__ import annotations
+
+import threading
+from typing import Any, Protocol
+
+from ._answers import Request
+from ._attempt import Attempt
+from ._callers import Caller
+from ._errors import Error, Failure, Refused, Unusable
+from ._io import BLOCKING, Signal, now, run
+from ._proxies import ANSWER_TIME, Proxies
+from ._records import Json
+from ._runtime import original, spawn
+from ._session import Ticket
+
+# How old a wait must be, and the pause between two reviews.
+DELAY = 1.0
+FENCES_MAX = 8
+ATTEMPTS_MAX = 5
+
+
+class Claiming(Protocol):
+    key: str
+    caller: Caller
+    thread: threading.Thread
+    is_on_loop: bool
+    began_at: float
+    grant: Json
+
+    def remaining(self) -> float: ...
+
+
+class _Wait:
+    __slots__ = ("claim", "failures", "since", "ticket", "told")
+
+    def __init__(self, claim: Claiming, ticket: Ticket | None, since: float) -> None:
+        self.claim = claim
+        # None while the caller is in the client's own queue.
+        self.ticket = ticket
+        self.since = since
+        self.told: list[str] | None = None
+        self.failures = 0
+
+
+class Explainer:
+    def __init__(self, proxies: Proxies, grants: dict[Any, Any], closed: Signal) -> None:
+        self._proxies = proxies
+        # The client's claims that were granted, under any names.
+        self._grants = grants
+        self._closed = closed
+        self._waits: dict[Claiming, _Wait] = {}
+        self._busy = original("_thread", "allocate_lock")()
+
+    def add(self, claim: Claiming, ticket: Ticket | None, since: float) -> None:
+        if (known := self._waits.get(claim)) and known.ticket is ticket:
+            return
+        self._waits[claim] = _Wait(claim, ticket, since)
+        if not self._busy.locked():
+            spawn("explainer", self._work)
+
+    def forget(self, claim: Claiming) -> None:
+        self._waits.pop(claim, None)
+
+    def _work(self) -> None:
+        while self._waits and not self._closed.is_set and self._busy.acquire(False):
+            try:
+                run(self._review())
+            finally:
+                self._busy.release()
+
+    async def _review(self) -> None:
+        """A failure ends the review, so an outage or an old proxy gets one request a second."""
+        changes, end = self._changes(), now() + DELAY
+        for wait, ticket, holding in changes:
+            if now() >= end:
+                break
+            if self._waits.get(wait.claim) is wait and not await self._tell(wait, ticket, holding):
+                break
+        await BLOCKING.wait(self._closed, end)
+
+    def _changes(self) -> list[tuple[_Wait, Ticket, list[str]]]:
+        """The explanations to send, the most useful first."""
+        due = now() - DELAY
+        waits = sorted((wait for wait in self._waits.copy().values() if wait.since <= due), key=lambda wait: wait.since)
+        held: dict[Caller, list[Claiming]] = {}
+        for grant in set(self._grants.copy().values()) if waits else ():
+            if "fence" in grant.grant and grant.remaining():
+                held.setdefault(grant.caller, []).append(grant)
+        if not (inherited := self._proxies.settings.holding) and not held:
+            return []
+        # The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.
+        behind: dict[str, list[str]] = {}
+        for wait in waits:
+            if not wait.ticket:
+                behind.setdefault(wait.claim.key, []).extend(_fences_of(wait.claim, held))
+        changes = []
+        for wait in waits:
+            if (ticket := wait.ticket) and ticket.remaining():
+                fences = [*_fences_of(wait.claim, held), *inherited, *behind.pop(wait.claim.key, ())]
+                if (holding := list(dict.fromkeys(fences))[:FENCES_MAX]) != wait.told:
+                    changes.append((wait, ticket, holding))
+        return sorted(changes, key=lambda change: (not change[2], change[0].failures))
+
+    async def _tell(self, wait: _Wait, ticket: Ticket, holding: list[str]) -> bool:
+        """Makes one attempt, and says whether it has succeeded. Its failure does not count against the route."""
+        session = ticket.session
+        route = next((route for route in self._proxies.routes.in_order() if route.url.pause[1] <= now()), None)
+        if route is None:
+            return False
+        body = {"session": session.handle, "ticket": ticket.number, "key": wait.claim.key, "holding": holding}
+        attempt = Attempt(self._proxies, route, Request("/v1/waits/explain", body), not wait.failures, session.key)
+        try:
+            while not attempt.advance():
+                if session.ended.is_set or now() >= attempt.sent + ANSWER_TIME:
+                    raise Failure("gave no answer in time")
+                # DNS has no socket to wait for.
+                sockets = [awaited.interest] if (awaited := attempt.awaited) else []
+                await BLOCKING.wait(session.ended, now() + (DELAY if sockets else 0.005), sockets)
+        except (Error, OSError) as error:
+            if isinstance(error, Refused):
+                session.hear(error)
+            wait.failures += 1
+            if wait.failures >= ATTEMPTS_MAX or _is_final(error) or attempt.answer.get("code") == "not_yet":
+                wait.told = holding
+            return False
+        finally:
+            attempt.close()
+        wait.told, wait.failures = holding, 0
+        return True
+
+
+def _is_final(error: Exception) -> bool:
+    return isinstance(error, (Refused, Unusable)) or (isinstance(error, Failure) and error.refusal is not None)
+
+
+def _fences_of(claim: Claiming, held: dict[Caller, list[Claiming]]) -> list[str]:
+    """Those of its caller, and of the callers that have started that one and now wait for it. The newest come first."""
+    grants = held.get(claim.caller, [])
+    if outer := [grant for ancestor in claim.caller.ancestors for grant in held.get(ancestor, ())]:
+        awaiters = claim.caller.awaiters()
+        # A thread cannot release its grants while it runs an event loop.
+        grants = grants + [
+            grant
+            for grant in outer
+            if grant.caller.task in awaiters or (grant.thread is claim.thread and not grant.is_on_loop)
+        ]
+    return [grant.grant["fence"] for grant in sorted(grants, key=lambda grant: -grant.began_at)]

@@ -1,0 +1,65 @@
+"""Which grants count as those of a waiting task."""
+
+import asyncio
+import sys
+import unittest
+
+import palisade
+
+from .support import HOUR, PATIENCE, Server, granting, response, until
+
+
+class Callers(unittest.TestCase):
+    def setUp(self):
+        self.explained = {}
+        self.client = palisade.Client(Server(self, self.answer).url, ttl=HOUR)
+        self.addCleanup(self.client.close)
+        self.tasks = palisade.aio.Client()
+        self.tasks._core = self.client._core
+
+    def answer(self, path, body):
+        if path == "/v1/waits/explain":
+            self.explained[body["key"]] = body["holding"]
+        elif path == "/v1/wait":
+            return b""
+        elif "ticket" in body and body.get("key", "").startswith("busy"):
+            return response({"state": "queued", "ticket": body["ticket"]}, 202)
+        return granting(path, body)
+
+    def lock(self, key):
+        return self.tasks.lock(key, advisory=True)
+
+    def explanations(self, count, *coroutines):
+        async def main():
+            tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
+            await asyncio.to_thread(until, lambda: len(self.explained) >= count)
+            self.assertFalse(any(task.done() for task in tasks))
+
+        asyncio.run(asyncio.wait_for(main(), PATIENCE))
+        return self.explained
+
+    def test_a_task_has_the_grants_of_the_task_that_has_started_it_only_while_that_awaits_it(self):
+        async def in_group(work):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(work)
+
+        async def beside(work):
+            task = asyncio.create_task(work)
+            await asyncio.Event().wait()
+            await task
+
+        async def holding(key, start):
+            async with self.lock(key):
+                await start(self.lock(f"busy/{key}").acquire())
+
+        ways = {"task": asyncio.create_task, "nested": lambda work: asyncio.gather(asyncio.gather(work))}
+        if sys.version_info >= (3, 11):
+            ways["group"] = in_group
+        expected = {"busy/beside": [], **{f"busy/{key}": [f"{key}@1/1"] for key in ways}}
+        callers = [holding(*way) for way in {**ways, "beside": beside}.items()]
+        self.assertEqual(self.explanations(len(expected), *callers), expected)
+
+    def test_a_task_has_the_grants_of_the_code_that_runs_its_loop_and_a_campaign_is_not_explained(self):
+        with self.client.lock("outer", advisory=True):
+            waits = self.tasks.elect("busy/election").acquire(), self.lock("busy").acquire()
+            self.assertEqual(self.explanations(1, *waits), {"busy": ["outer@1/1"]})

@@ -1,0 +1,166 @@
+//! A client tells the cluster what the caller of a long wait holds, so that only real deadlocks are reported.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::clients::driver::{Asked, Driver, epoch_of};
+use crate::clients::http::Answer;
+use crate::clients::meddler::{Call, EXPLAIN, Trap, WAIT};
+use crate::clients::scene::{HOUR, Scene};
+use crate::support::until;
+
+// An explanation is never in a batch.
+for_each_client!(
+    uncrowded;
+    a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_it,
+    a_claim_is_explained_with_the_grants_of_the_callers_that_queue_behind_it,
+    a_wait_that_continues_in_a_new_session_is_explained_again,
+    callers_that_hold_something_are_explained_first,
+    a_refused_explanation_is_given_up_and_does_no_harm,
+);
+
+/// One caller takes the keys in this order, and keeps them.
+fn nest<'a>(client: &'a Driver, keys: &[&String]) -> Asked<'a> {
+    client.ask("nest", json!({ "keys": keys }))
+}
+
+/// The fence of the last grant of an exclusive lock.
+fn fence(scene: &Scene, key: &str) -> String {
+    format!("{key}@{0}/{0}", epoch_of(&scene.describe(key)))
+}
+
+/// Accepts explanations until one has these fences.
+fn until_explained(explanations: &Trap, key: &str, holding: &[String]) -> Call {
+    loop {
+        let call = explanations.expect(&format!("an explanation of {key} with {holding:?}"));
+        if call.request.body["key"] == key && call.request.body["holding"] == json!(holding) {
+            return call;
+        }
+        accept(call);
+    }
+}
+
+fn accept(call: Call) {
+    call.answer_itself(Answer::new(200, json!({})));
+}
+
+fn a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_it(scene: &Scene) {
+    let lines = "outer@7/7\nnot a fence\n\nk@1/2\nk@0/0\nk@9223372036854775808/1\nk\t@1/1\n%C3%BC%409/8\n";
+    let client = scene.start(scene.driver().env("PALISADE_HOLDING", lines), HOUR);
+    let (rival, explanations) = (scene.rival(), scene.meddler.trap(EXPLAIN));
+    let with_inherited = |keys: &[&String]| -> Vec<String> {
+        let own = keys.iter().map(|key| fence(scene, key));
+        own.chain(["%C3%BC%409/8".to_owned(), "outer@7/7".to_owned()]).take(8).collect()
+    };
+    let [a, b, busy, last] = ["a", "b", "busy", "z"].map(|name| scene.key(name));
+    let many: Vec<String> = (0..7).map(|number| scene.key(&format!("many{number}"))).collect();
+    let _held = [&busy, &last].map(|key| rival.claim(key));
+
+    let _nested = nest(&client, &[&b, &a, &busy]);
+    scene.until_claims(&busy, 1, 1);
+    let lost = until_explained(&explanations, &busy, &with_inherited(&[&a, &b]));
+    let (body, claim) = (lost.request.body.clone(), scene.meddler.claim_of(&busy).expect("a claim"));
+    assert_eq!([&body["session"], &body["ticket"]], [&claim["session"], &claim["ticket"]]);
+    drop(lost);
+    let retry = explanations.next();
+    assert_eq!(retry.request.body, body);
+    accept(retry);
+
+    let _all = client.ask("lock_all", json!({ "keys": many.iter().chain([&last]).collect::<Vec<_>>() }));
+    scene.until_claims(&last, 1, 1);
+    let next = explanations.next();
+    assert_eq!(next.request.body["key"], *last, "an accepted explanation is not sent again");
+    assert_eq!(next.request.body["holding"], json!(with_inherited(&many.iter().rev().collect::<Vec<_>>())));
+}
+
+fn a_claim_is_explained_with_the_grants_of_the_callers_that_queue_behind_it(scene: &Scene) {
+    let (client, explanations) = (scene.client(HOUR), scene.meddler.trap(EXPLAIN));
+    let [kept, own, busy] = ["kept", "own", "busy"].map(|name| scene.key(name));
+    scene.rival().claim(&busy);
+    let _others = [nest(&client, &[&kept]), client.wait_for(&busy), client.wait_for(&busy)];
+    scene.until_claims(&busy, 1, 2);
+    let behind = nest(&client, &[&own, &busy]);
+    scene.until_claims(&own, 1, 0);
+    let call = until_explained(&explanations, &busy, &[fence(scene, &own)]);
+    let ticket = call.request.body["ticket"].clone();
+    accept(call);
+    assert_eq!(scene.describe(&busy)["waiting"], 2);
+
+    behind.cancel();
+    until("the explanation is replaced", || {
+        let call = until_explained(&explanations, &busy, &[]);
+        let is_replaced = call.request.body["ticket"] == ticket;
+        accept(call);
+        is_replaced.then_some(())
+    });
+}
+
+fn a_wait_that_continues_in_a_new_session_is_explained_again(scene: &Scene) {
+    let (key, holding) = (scene.key("k"), ["outer@7/7".to_owned()]);
+    let client = scene.start(scene.driver().env("PALISADE_HOLDING", &holding[0]), HOUR);
+    let explanations = scene.meddler.trap(EXPLAIN);
+    scene.rival().claim(&key);
+    let _waiter = client.wait_for(&key);
+    let first = until_explained(&explanations, &key, &holding);
+    let (session, mut ended) = (first.request.body["session"].clone(), Answer::problem(410, "session_ended"));
+    ended.body["cause"] = "expired".into();
+    first.answer_itself(ended);
+    assert_ne!(until_explained(&explanations, &key, &holding).request.body["session"], session);
+}
+
+fn callers_that_hold_something_are_explained_first(scene: &Scene) {
+    const OTHERS: usize = 60;
+    let (client, rival, explanations) = (scene.client(HOUR), scene.rival(), scene.meddler.trap(EXPLAIN));
+    let [kept, own, busy] = ["kept", "own", "busy"].map(|name| scene.key(name));
+    let keys: Vec<String> = (0..OTHERS).map(|number| scene.key(&number.to_string())).collect();
+    let _held: Vec<Value> = keys.iter().chain([&busy]).map(|key| rival.claim(key)).collect();
+    let _holder = nest(&client, &[&kept]);
+    let _others: Vec<Asked> = keys.iter().map(|key| client.wait_for(key)).collect();
+    let mut call = explanations.next();
+    let _last = nest(&client, &[&own, &busy]);
+    for _ in 1..OTHERS {
+        call.delay(Duration::from_millis(500));
+        accept(call);
+        call = explanations.next();
+        if call.request.body["key"] == *busy {
+            return;
+        }
+    }
+    panic!("all other waits were explained first");
+}
+
+fn a_refused_explanation_is_given_up_and_does_no_harm(scene: &Scene) {
+    let (client, rival, explanations) = (scene.client(HOUR), scene.rival(), scene.meddler.trap(EXPLAIN));
+    let (_short, _holder) = (scene.meddler.shorten_claims(), nest(&client, &[&scene.key("kept")]));
+    scene.until_claims(&scene.key("kept"), 1, 0);
+    let refusals = [
+        Answer::problem(404, "no_route"),
+        Answer::page(404),
+        Answer::problem(403, "not_allowed"),
+        Answer::problem(503, "not_yet"),
+    ];
+    let keys: Vec<String> = (0..=refusals.len()).map(|number| scene.key(&number.to_string())).collect();
+    let held: Vec<Value> = keys.iter().map(|key| rival.claim(key)).collect();
+    let mut waiters: Vec<Asked> = keys[1..].iter().map(|key| client.wait_for(key)).collect();
+    let mut explained = Vec::new();
+    for refusal in refusals {
+        let call = explanations.next();
+        explained.push((call.request.body["key"].clone(), call.door));
+        call.answer_itself(refusal);
+    }
+
+    // The client still has its route and its shared wait.
+    let waits = scene.meddler.trap(WAIT);
+    waiters.push(client.wait_for(&keys[0]));
+    let wait = waits.next();
+    drop(waits);
+    assert!(explained.iter().all(|(_, door)| *door == wait.door), "{explained:?}");
+    std::thread::spawn(|| wait.pass());
+    accept(until_explained(&explanations, &keys[0], &[]));
+    held.into_iter().for_each(|ticket| rival.release(ticket));
+    waiters.into_iter().for_each(|waiter| waiter.done().release());
+    let sent = scene.meddler.exchanges().into_iter().filter(|seen| seen.request.path == EXPLAIN).count();
+    assert!(sent == keys.len() && explanations.try_next().is_none(), "{}", scene.meddler.story(EXPLAIN));
+    assert_eq!(client.log(), "");
+}

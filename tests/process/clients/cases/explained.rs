@@ -13,12 +13,16 @@ use crate::support::until;
 // An explanation is never in a batch.
 for_each_client!(
     uncrowded;
+    a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one,
     a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_it,
     a_claim_is_explained_with_the_grants_of_the_callers_that_queue_behind_it,
     a_wait_that_continues_in_a_new_session_is_explained_again,
     callers_that_hold_something_are_explained_first,
     a_refused_explanation_is_given_up_and_does_no_harm,
 );
+
+/// The pause between two reads of all waits.
+const PACE: Duration = Duration::from_millis(250);
 
 /// One caller takes the keys in this order, and keeps them.
 fn nest<'a>(client: &'a Driver, keys: &[&String]) -> Asked<'a> {
@@ -43,6 +47,60 @@ fn until_explained(explanations: &Trap, key: &str, holding: &[String]) -> Call {
 
 fn accept(call: Call) {
     call.answer_itself(Answer::new(200, json!({})));
+}
+
+/// What `why` shows of the wait for `awaited` by the holder of `held`, or null.
+fn wait_of_holder(scene: &Scene, held: &str, awaited: &str) -> Value {
+    let why = scene.post("/v1/locks/why", json!({ "key": held }));
+    let mut waits = why["steps"][0]["holders"][0]["waits"].as_array().into_iter().flatten();
+    waits.find(|wait| wait["key"] == awaited).cloned().unwrap_or_default()
+}
+
+/// The sorted keys of each deadlock among the keys of the scene.
+fn deadlocks(scene: &Scene) -> Vec<Vec<String>> {
+    let keys_of = |deadlock: &Value| {
+        let links = deadlock["links"].as_array().expect("links").iter();
+        let mut keys: Vec<String> = links.map(|link| link["key"].as_str().expect("a key").into()).collect();
+        keys.sort();
+        keys
+    };
+    let list = scene.post("/v1/deadlocks/list", json!({}));
+    let all = list["items"].as_array().expect("items").iter().map(keys_of);
+    all.filter(|keys| keys[0].starts_with(&scene.key(""))).collect()
+}
+
+fn a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one(scene: &Scene) {
+    let (one, two, rival) = (scene.client(HOUR), scene.client(HOUR), scene.rival());
+    let [a, b, x, y] = ["a", "b", "x", "y"].map(|name| scene.key(name));
+    // Each client holds a key that the other awaits, but by different callers.
+    let _holders = [nest(&one, &[&x]), nest(&two, &[&y])];
+    [&x, &y].into_iter().for_each(|key| scene.until_claims(key, 1, 0));
+    let _waiters = [one.wait_for(&y), two.wait_for(&x)];
+    for (held, awaited) in [(&x, &y), (&y, &x)] {
+        until("the only wait of the session is known to block nothing", || {
+            std::thread::sleep(PACE);
+            (wait_of_holder(scene, held, awaited)["blocks"] == false).then_some(())
+        });
+    }
+
+    // The rival keeps the second caller from taking both keys before the first has its own.
+    let ticket = rival.claim(&b);
+    let backwards = nest(&two, &[&b, &a]);
+    scene.until_claims(&b, 1, 1);
+    let _forwards = nest(&one, &[&a, &b]);
+    scene.until_claims(&b, 1, 2);
+    rival.release(ticket);
+    let found = until("a deadlock is reported", || {
+        std::thread::sleep(PACE);
+        Some(deadlocks(scene)).filter(|found| !found.is_empty())
+    });
+    assert_eq!(found, [[a.clone(), b.clone()]]);
+    assert_eq!(wait_of_holder(scene, &a, &b)["blocks"], true);
+    assert_eq!(wait_of_holder(scene, &x, &y)["blocks"], false);
+
+    backwards.cancel();
+    scene.until_held_by(&b, &one.owner);
+    until("the deadlock is over", || deadlocks(scene).is_empty().then_some(()));
 }
 
 fn a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_it(scene: &Scene) {

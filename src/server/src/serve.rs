@@ -30,7 +30,7 @@ use crate::disk::{Disk, OpenError, Plan};
 use crate::error::{CoreError, ServeError};
 use crate::exit::fatal;
 use crate::group::{Group, Parts, shard_config};
-use crate::history::{Keeper, Settings};
+use crate::history::{self, Keeper};
 use crate::node::{Context, Node};
 use crate::process::host::{self, Room};
 use crate::process::log;
@@ -284,7 +284,7 @@ fn open_disk(dir: &Path, plan: Plan, view: &CoreView) -> Result<Disk, ServeError
 }
 
 fn start_history(dir: &Path, config: &NodeConfig, view: &CoreView) -> Result<Option<Keeper>, ServeError> {
-    let settings = Settings::new(dir.to_owned(), view.shard, config);
+    let settings = history::Settings::new(dir.to_owned(), view.shard, config);
     let start = || Keeper::start(view.thread_name("history"), settings, Arc::clone(&view.inbox));
     let keeper = config.history.is_on().then(start).transpose();
     keeper.map_err(|error| ServeError::Host { what: "starting the thread for the history", error })

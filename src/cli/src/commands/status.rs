@@ -214,9 +214,12 @@ fn warnings(survey: &Survey) -> impl Iterator<Item = String> {
 }
 
 /// Each once, although all members report it.
-fn settings_warnings(survey: &Survey) -> BTreeSet<String> {
+fn settings_warnings(survey: &Survey) -> impl Iterator<Item = String> {
     let differences = survey.seen.iter().flat_map(|seen| &seen.host).flat_map(|host| &host.differences);
-    differences.map(|difference| format!("warning: {}", difference.text)).collect()
+    let texts: BTreeSet<String> = differences.map(|it| format!("warning: {}", it.text)).collect();
+    let hint = "hint: unless a rolling change is under way, give all nodes the same settings";
+    let hint = (!texts.is_empty()).then(|| hint.to_owned());
+    texts.into_iter().chain(hint)
 }
 
 fn expiry_warnings(seen: &EndpointStatus) -> Vec<String> {

@@ -1,12 +1,26 @@
 //! `palisade why`, and deadlocks in `status`, the metrics and the HTTP API, on four shards.
 
 use palisade_client::{Client, ClientConfig, Session};
+use palisade_types::ClusterVersion;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::shell::has;
 use crate::snapshots::run;
 use crate::support::{Cluster, half_the_host, one_cluster, until};
+
+/// Waits are explained only once the cluster has reached its version.
+fn four_shards() -> Cluster {
+    let cluster = Cluster::start_sharded(4);
+    let is_newest = |line: &str| {
+        serde_json::from_str::<Value>(line).is_ok_and(|node| node["version"] == ClusterVersion::NEWEST.0)
+    };
+    until("the version", || {
+        let nodes = cluster.prints("palisade --json status; true");
+        (nodes.lines().filter(|line| is_newest(line)).count() == 12).then_some(())
+    });
+    cluster
+}
 
 fn read(cluster: &Cluster, path: &str, mut body: Value) -> Value {
     body["consistency"] = "stale".into();
@@ -17,7 +31,7 @@ fn read(cluster: &Cluster, path: &str, mut body: Value) -> Value {
 #[test]
 fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_command() {
     let _one = one_cluster();
-    let cluster = Cluster::start_sharded(4);
+    let cluster = four_shards();
     let mut scripts = [("eur", "usd"), ("usd", "eur")].map(|(first, second)| {
         let [mine, other] = [first, second].map(|name| cluster.path(name).display().to_string());
         let inner = format!("touch {mine}; until [ -e {other} ]; do sleep 0.1; done; palisade lock --advisory {second} -- true");
@@ -37,7 +51,10 @@ fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_com
     {
         has(&why, words);
     }
-    has(&cluster.prints("palisade status 2>&1"), "holds usd and waits for eur");
+    // `status` gives the nodes only 3 s.
+    until("the status", || {
+        cluster.prints("palisade status 2>&1; true").contains("holds usd and waits for eur").then_some(())
+    });
     has(&cluster.prints(&format!("palisade sessions {}", links[0]["session"])), " for usd");
     until("the metric", || (cluster.metric(1, "palisade_deadlocks") == 1).then_some(()));
     assert_eq!(read(&cluster, "deadlocks/list", json!({}))["items"][0]["command"], deadlock["command"]);
@@ -77,7 +94,7 @@ async fn open(client: &Client) -> Session {
 }
 
 fn deadlocks_are_found_among(waits: usize) {
-    let cluster = Cluster::start_sharded(4);
+    let cluster = four_shards();
     run(async {
         let client = Client::connect(ClientConfig::new(cluster.endpoints())).expect("a client");
         let (mut tasks, mut guards) = (JoinSet::new(), Vec::new());

@@ -131,9 +131,10 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             // The errand of a standby is that of a visit, and a byte.
             let stands_by = matches!(message, Message::ClientHello(_, Some(Errand::StandBy)));
             let early = early || (stands_by && cut == frame.body.len() - 2);
-            // A host has grown twice.
+            // A host has grown three times.
             let is_host = matches!(message, Message::Reply(_, Reply::Host(_)));
-            let early = early || (is_host && cut == message.encode_in(6).len() - HEADER_BYTES);
+            let early = early
+                || (is_host && [6, 7].iter().any(|old| cut == message.encode_in(*old).len() - HEADER_BYTES));
             let fits = peer || early || Some(cut) == earlier_end(&message, frame.body);
             assert!(fits != read.is_err(), "{:?} cut at {cut}: {read:?}", frame.kind);
         }
@@ -171,7 +172,7 @@ fn a_body_with_something_behind_it_is_refused() {
         body.push(0);
         let read = Message::decode(&Frame { body: &body, ..frame });
         // Behind a host of an earlier version, the byte is the beginning of what the next one adds.
-        let is_early = matches!(&message, Message::Reply(_, Reply::Host(host)) if host.links.is_none());
+        let is_early = matches!(&message, Message::Reply(_, Reply::Host(host)) if host.settings.is_none() && host.differences.is_empty());
         let error = if is_early { DecodeError::Short } else { DecodeError::Trailing(1) };
         assert_eq!(read, Err(MessageError::Body { kind: frame.kind, error }), "{name}");
     }

@@ -158,24 +158,35 @@ fn sizes(rows: Vec<WaitRow>) -> Vec<usize> {
     WaitGraph::new(rows, false).deadlocks().iter().map(|deadlock| deadlock.links.len()).collect()
 }
 
+/// The rows as a search would take them that knows only sessions: each wait blocks its session's grants of other keys.
+fn as_if_one_thread(rows: &[WaitRow]) -> Vec<WaitRow> {
+    let grant = |wait: &WaitRow, row: &WaitRow| match row.state {
+        ClaimState::Holds(held) if row.group == wait.group && row.key != wait.key => {
+            Some(GrantId::new(&row.key, held.epoch))
+        }
+        _ => None,
+    };
+    let mut all = rows.to_vec();
+    for wait in all.iter_mut().filter(|row| matches!(row.state, ClaimState::Waits { .. })) {
+        let holding = Some(HeldGrants::new(rows.iter().filter_map(|row| grant(wait, row))));
+        wait.state = ClaimState::Waits { holding };
+    }
+    all
+}
+
 #[test]
 fn an_hour_of_contention_has_no_deadlock_and_real_ones_are_then_found_within_ten_seconds() {
     let mut world = World::new(55);
     (0..24).for_each(|client| world.add_client(1 + client % 3, client % 6 != 0));
     let (mut long_waits, mut cycles_of_sessions) = (0, 0);
     while world.now < 3_600_000 {
-        let mut rows = world.look();
+        let rows = world.look();
         long_waits += rows
             .iter()
             .filter(|row| row.for_ms > 10_000 && !matches!(row.state, ClaimState::Holds(_)))
             .count();
         assert_eq!(sizes(rows.clone()), [], "at {} ms", world.now);
-        for row in &mut rows {
-            if let ClaimState::Waits { holding } = &mut row.state {
-                *holding = None;
-            }
-        }
-        cycles_of_sessions += sizes(rows).len();
+        cycles_of_sessions += sizes(as_if_one_thread(&rows)).len();
     }
     let counts = [world.grants as usize, long_waits, cycles_of_sessions];
     assert!(counts[0] > 5_000 && counts[1] > 5_000 && counts[2] > 20, "the hour was too quiet: {counts:?}");
@@ -189,7 +200,6 @@ fn an_hour_of_contention_has_no_deadlock_and_real_ones_are_then_found_within_ten
                 (vec![first + (n + 1) % size], 0);
         }
     }
-    world.look();
     world.look();
     let mut found = sizes(world.look());
     found.sort_unstable();

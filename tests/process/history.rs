@@ -28,7 +28,7 @@ fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
     let seen = ["key", "owner", "ended", "by", "reason"];
     for (key, command, act, ended) in [
         ("k", "lock --advisory --hold", "force-release k --epoch 1 --reason", "forced"),
-        ("e", "elect --hold", "evict $SESSION --reason", "session-ended"),
+        ("e", "elect --value v", "evict $SESSION --reason", "session-ended"),
         ("j", "once --slot s", "report-dead --session $SESSION --evidence", "session-ended"),
         ("p#0", "lock --advisory --of 2 --hold", "force-release p --epoch 1 --reason", "forced"),
     ] {

@@ -189,8 +189,8 @@ pub(crate) enum Verb {
     Why(DescribeArgs),
     /// List who had a lock, an election, a job or a pool, and when.
     ///
-    /// Present holders come first, and then the others, latest end first. A line that begins with GAP says for which time
-    /// no node has a record.
+    /// Present holders come first, and then the others, latest end first. Each node keeps its own record, and the most
+    /// complete one answers. A line that begins with GAP names a time that this record lacks.
     History(HistoryArgs),
     /// List locks.
     ///

@@ -72,6 +72,7 @@ function advice(cluster, { node, trouble, may_restart, leads }) {
   const before = trouble === undefined ? "" : `${sentence(trouble)}. `;
   if (cluster.shards && needing.length === 0) return `${before}Whether ${named(unknown(cluster))} can spare it is not known here.`;
   if (cluster.verdict === "down") return `${before}Do not restart: bring the others back.`;
+  if (needing.length > 1) return `${before}Do not restart: ${needing.length === cluster.shards?.length ? "all shards" : named(needing)} need it for a majority.`;
   return `${before}Do not restart: a majority ${cluster.shards ? `of ${named(needing)} ` : ""}needs it.`;
 }
 

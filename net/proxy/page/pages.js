@@ -10,9 +10,9 @@ import { count, section, table, trouble } from "./parts.js";
 
 /**
  * One page of a list. `next` is the cursor of the following page, `last` the number of the last page if that is known,
- * and `note` says what the list leaves out. Pages count from 0.
+ * and `note` says what the list leaves out. A list that `isCut` may have rows that cannot be read. Pages count from 0.
  * @template T
- * @typedef {{ items: T[], number: number, next?: string, last?: number, note?: Child }} Sheet
+ * @typedef {{ items: T[], number: number, next?: string, last?: number, note?: Child, isCut?: boolean }} Sheet
  */
 
 /** The most rows that one read returns. */
@@ -103,7 +103,7 @@ export async function leading(title, rows, ask, advice) {
   const sheet = sliced(title, rows, page.items);
   if (!page.more) return sheet;
   if (page.items.length === limit && limit < LIMIT_MAX) return { ...sheet, last: undefined, next: "" };
-  return { ...sheet, last: undefined, note: `There may be more than can be listed here. ${advice}` };
+  return { ...sheet, last: undefined, isCut: true, note: `There may be more than can be listed here. ${advice}` };
 }
 
 /**
@@ -134,7 +134,7 @@ export function pager(list, { number, next, last }) {
  */
 export function listing(title, sheet, ifEmpty, columns, intro) {
   if (sheet instanceof Problem) return section(title, intro, trouble(sheet), pager(title, { items: [], ...position(title) }));
-  const empty = sheet.next === undefined && (sheet.number > 0 ? "There are no more." : ifEmpty);
+  const empty = sheet.next === undefined && !sheet.isCut && (sheet.number > 0 ? "There are no more." : ifEmpty);
   return section(
     title,
     intro,

@@ -136,11 +136,12 @@ export function writerOf(item) {
 /**
  * @param {Holder | undefined} holder
  * @param {number} holding
+ * @param {Child} [name]
  */
-export function holderOf(holder, holding) {
+export function holderOf(holder, holding, name = holder && who(holder)) {
   if (!holder) return tag("span.aside", "free");
   const closed = holder.standing === "quarantined" && badge("bad", "in quarantine");
-  return tag("div", who(holder), holding > 1 && tag("div.aside", `and ${count(holding - 1)} more`), closed);
+  return tag("div", name, holding > 1 && tag("div.aside", `and ${count(holding - 1)} more`), closed);
 }
 
 /** @param {Run} run */

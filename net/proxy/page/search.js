@@ -4,7 +4,7 @@ import { Problem, isUnsupported, read, within } from "./api.js";
 import { element, tag } from "./dom.js";
 import { HELD, JOBS, jobPage } from "./lists.js";
 import { hasRows, leading, listing, paged, position } from "./pages.js";
-import { address, badge, byKey, keyLink, since, span, stacked, writerOf } from "./parts.js";
+import { address, badge, byKey, count, holderOf, keyLink, since, span, stacked, writerOf } from "./parts.js";
 import { renewSoon } from "./renewal.js";
 
 /** @import { Item, Lock, Overview, Step } from "./api.js" */
@@ -105,12 +105,13 @@ function lockColumns(text, age) {
     ...HELD,
     Key: ({ key }) => marked(address("key", key), key, text),
     Holder: (lock) => {
-      const { matched, holder } = lock;
-      const isShown = !matched || matched.waits || matched.session_id === holder?.session_id;
-      return isShown ? HELD.Holder(lock) : stacked(ownerOf(lock), `one of ${lock.holding} holders`);
+      const { matched, holder, holding } = lock;
+      if (!matched || matched.waits) return HELD.Holder(lock);
+      if (matched.session_id !== holder?.session_id) return stacked(ownerOf(lock), `one of ${count(holding)} holders`);
+      return holderOf(holder, holding, stacked(ownerOf(lock), `session ${holder.session_id}`));
     },
     "Held for": ({ holder }) => holder && since(holder.held_ms + age),
-    Waiters: (lock) => (lock.matched?.waits ? tag("div", HELD.Waiters(lock), ", among them ", ownerOf(lock)) : HELD.Waiters(lock)),
+    Waiters: (lock) => (lock.matched?.waits ? tag("div", HELD.Waiters(lock), lock.waiting > 1 ? ", among them " : ": ", ownerOf(lock)) : HELD.Waiters(lock)),
   };
 }
 

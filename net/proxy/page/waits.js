@@ -60,18 +60,19 @@ function waitLine({ key, waited_ms, blocks }) {
 
 /**
  * @param {WhyStep} step
+ * @param {string} subject The key whose page this is.
  * @param {boolean} isComplete Whether all waits were examined.
  */
-function stepOf({ key, waiting, holders }, isComplete) {
+function stepOf({ key, waiting, holders }, subject, isComplete) {
   const holderLines = (/** @type {Blocker} */ holder) => {
-    const idle = holder.standing === "quarantined" ? badge("bad", "in quarantine") : isComplete && badge("warn", "waits for no lock");
+    const idle = holder.standing === "quarantined" ? badge("bad", "in quarantine") : isComplete && badge("plain", "waits for no lock");
     return tag(
       "div",
       tag("div", holder.key !== key && [keyLink(holder.key), " is "], "held by ", sessionLink(holder), " ", tag("span.aside", `for ${span(holder.held_ms)}`), " ", holder.waits.length === 0 && idle),
       some(holder.waits, waitLine, "waits"),
     );
   };
-  const title = tag("div", tag("b", keyLink(key)), " ", waiting > 0 && tag("span.aside", `${count(waiting)} waiting`));
+  const title = tag("div", tag("b", key === subject ? tag("span.name", key) : keyLink(key)), " ", waiting > 0 && tag("span.aside", `${count(waiting)} waiting`));
   return tag("li", title, holders.length === 0 && tag("div", "has no holder"), some(holders, holderLines, "holders"));
 }
 
@@ -89,7 +90,7 @@ export async function why(cluster, key) {
   const sheet = sliced(title, ROWS, steps);
   const chain = section(
     title,
-    tag("ol.chain.plain", sheet.items.map((step) => stepOf(step, !more))),
+    tag("ol.chain.plain", sheet.items.map((step) => stepOf(step, key, !more))),
     more && tag("p.aside", "The chain may go on: not all waits could be examined."),
     pager(title, sheet),
   );

@@ -286,6 +286,10 @@ fn the_page_shows_every_shard_and_loads_without_one() {
         &["Healthy: shards 0, 1, 3 of 4; this node lacks shard 2", "this page lack shard 2"],
     );
     assert!(!browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]).contains(&keys[2]));
+    let pool = proxy.post("/v1/locks/describe", &json!({"key": keys[0]})).ok();
+    browser.value(&format!("location.hash = '#/session/' + {}", pool["holders"][0]["session_id"]));
+    let page = browser.sees("main", &[&keys[0], "What it has in shard 2 is not shown"]);
+    assert!(!page.contains("Nothing."), "{page}");
 
     take_away(&mut cluster, 2, &[1, 2]);
     browser.open(&format!("http://{}/", proxy.address));

@@ -132,7 +132,7 @@ fn among_ten_thousand_locks_all_can_be_found_and_no_view_is_wider_than_a_phone()
     wanted.sort();
     assert_eq!(all_pages(&mut browser, "Keys"), wanted);
     go(&mut browser, "find", "ledger-close");
-    browser.sees(&section("Keys"), &[&held, &awaited, "among them ledger-close"]);
+    browser.sees(&section("Keys"), &[&held, &awaited, "1: ledger-close"]);
     go(&mut browser, "session", first["session_id"].as_str().expect("a session"));
     browser.sees(&section("Holds"), &[&held]);
     browser.sees(&section("Awaits"), &[&awaited]);

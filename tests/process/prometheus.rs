@@ -54,7 +54,9 @@ impl Prometheus {
         std::fs::write(cluster.path("alerts.yml"), hurried(&rules, "[", u64::MAX)).expect("a file");
         let address = format!("127.0.0.1:{}", cluster.base() + 9);
         let line = format!(
-            "prometheus --config.file=prometheus.yml --storage.tsdb.path=tsdb --web.listen-address={address}"
+            "prometheus --config.file=prometheus.yml --storage.tsdb.path=tsdb --web.listen-address={address} \
+             --query.lookback-delta={}s",
+            5 * 60 / SPEED
         );
         Prometheus { address, config: (config, file), process: cluster.spawn(&line) }
     }

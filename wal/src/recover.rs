@@ -462,9 +462,9 @@ fn site(segments: &[Segment], seq: u64) -> (String, u64) {
     let rest = &segments[reached.unwrap_or(0)..];
     let beyond = rest.iter().position(|s| s.first_seq.is_some_and(|first| first > seq)).filter(|at| *at > 0);
     let rest = &rest[..beyond.unwrap_or(rest.len())];
-    let has_trace = |s: &&Segment| s.stray.seq >= seq || s.marks.iter().any(|m| m.seq >= seq);
-    let is_harmed = |s: &&Segment| s.junk > 0 || s.file_len < DATA_START;
-    let found = rest.iter().find(has_trace).or_else(|| rest.iter().rfind(is_harmed));
+    let has_trace = |s: &Segment| s.stray.seq >= seq || s.marks.iter().any(|m| m.seq >= seq);
+    let found = rest.iter().find(|s| has_trace(s) || s.file_len < DATA_START);
+    let found = found.or_else(|| rest.iter().rfind(|s| s.junk > 0));
     let found = found.or(if beyond.is_some() { rest.last() } else { rest.first() });
     found.map_or_else(|| (String::new(), 0), |s| (s.file.clone(), s.used))
 }

@@ -237,9 +237,9 @@ fn slow_disks_that_then_hang_are_noticed_within_half_a_minute_and_quick_ones_soo
 
 #[test]
 fn a_follower_that_falls_behind_before_each_sync_stays_out_until_its_disk_is_quick() {
-    let mut c = Cluster::new(|config| config.raft.inflight_messages_max = 4);
+    let mut c = Cluster::new(|config| config.raft.inflight_messages_max = 2);
     let (leader, slow) = (c.leader().expect("a leader"), c.follower());
-    let seen = c.readiness_on(&[slow], 8 * SECOND, SECOND / 5, 12);
+    let seen = c.readiness_on(&[slow], 8 * SECOND, SECOND / 2, 5);
     assert_eq!(seen[leader], [true]);
     assert_eq!(seen[slow], [true, false, true, false]);
     c.finish_writes(slow, false);

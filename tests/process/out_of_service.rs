@@ -33,7 +33,7 @@ fn a_drained_place_stays_with_its_holder_and_a_waiter_gets_it_after_its_return()
     holder.signal(Signal::TERM);
     assert!(holder.wait().success(), "{}", holder.stderr());
     assert_eq!(cluster.prints(&format!("{lock} -- printenv PALISADE_PLACE")), "1");
-    has(&cluster.prints("palisade pool list"), "drained 0");
+    has(&cluster.prints("palisade pool list"), "drained #0");
     has(&cluster.prints("palisade describe gpus"), "by ann: ECC errors");
     assert_eq!(cluster.object("describe 'gpus#0'")["drained"]["by"], "ann");
     until_listed(&cluster, "pools/list", "/drained/0/reason", "ECC errors");

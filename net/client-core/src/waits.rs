@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use palisade_types::findings::SessionKeys;
 use palisade_types::pool::place_key;
-use palisade_types::waits::{ClaimState, GrantId, Held, SessionGroup, WaitRow};
+use palisade_types::waits::{ClaimState, GrantId, HOLDING_MAX, Held, HeldGrants, SessionGroup, WaitRow};
 use palisade_types::{Epoch, Key, Mode, Name, SessionId, Standing};
 
 pub use deadlocks::{DEADLOCK_AFTER_MS, Deadlock, DeadlockLink};
@@ -64,6 +64,8 @@ impl Wait {
 struct Holder {
     grant: Grant,
     group: SessionGroup,
+    /// The lock or the pool.
+    of: Key,
 }
 
 /// A lock or a pool.
@@ -98,7 +100,11 @@ impl WaitGraph {
             match &row.state {
                 ClaimState::Holds(held) => {
                     node.places_held = node.places_held.max(held.place.map(|(_, places)| places));
-                    node.holders.push(Holder { grant: grant(&row, *held), group: row.group });
+                    node.holders.push(Holder {
+                        grant: grant(&row, *held),
+                        group: row.group,
+                        of: row.key.clone(),
+                    });
                     graph.held.insert((row.group, row.key));
                 }
                 ClaimState::Waits { holding } => {
@@ -116,7 +122,7 @@ impl WaitGraph {
         graph
     }
 
-    /// Whether some waits are missing, because there are too many or a shard was left out.
+    /// Whether some waits may be missing, because there are too many, a shard was left out, or the reader may not read all keys.
     pub fn is_partial(&self) -> bool {
         self.is_partial
     }
@@ -144,15 +150,22 @@ impl WaitGraph {
         let Grant { key, epoch, standing, .. } = &holder.grant;
         let is_live = *standing == Standing::Live;
         let explained = self.explained.get(&GrantId::new(key, *epoch)).into_iter().flatten().copied();
-        explained.chain(self.presumed(holder)).filter(move |_| is_live)
+        // A caller that asks for a key or pool that it holds is commonly handing its grants to other threads.
+        let (group, of) = (holder.group, holder.of.clone());
+        let is_for_itself = move |at: usize| self.waits[at].group == group && self.waits[at].key == of;
+        explained.chain(self.presumed(holder)).filter(move |at| is_live && !is_for_itself(*at))
     }
 
-    /// A wait that nobody has explained counts as the holder's own unless something shows that the session has several
-    /// callers: it has another wait, it holds the key that it awaits, or it got the grant while it was waiting.
+    /// A wait without an explanation, or with a full one that may have left this grant out, counts as the holder's own.
+    /// That is, unless something shows that the session has several callers: it has another wait, it holds the key that it
+    /// awaits, or it got the grant while it was waiting.
     fn presumed(&self, holder: &Holder) -> Option<usize> {
         let &[at] = self.of_session.get(&holder.group)?.as_slice() else { return None };
         let wait = &self.waits[at];
-        let is_own = wait.state == ClaimState::Waits { holding: None }
+        let grant = GrantId::new(&holder.grant.key, holder.grant.epoch);
+        let may_lack_it =
+            |named: &HeldGrants| named.ids().len() == HOLDING_MAX && !named.ids().contains(&grant);
+        let is_own = matches!(&wait.state, ClaimState::Waits { holding } if holding.as_ref().is_none_or(may_lack_it))
             && holder.grant.held_ms.saturating_add(SKEW_MS) >= wait.for_ms
             && !self.held.contains(&(holder.group, wait.key.clone()));
         is_own.then_some(at)

@@ -1,7 +1,7 @@
 //! Which waits are a deadlock, and the chain behind a key.
 
 use palisade_client_core::waits::{DEADLOCK_AFTER_MS, WaitGraph};
-use palisade_types::waits::{ClaimState, GrantId, Held, HeldGrants, SessionGroup, WaitRow};
+use palisade_types::waits::{ClaimState, GrantId, HOLDING_MAX, Held, HeldGrants, SessionGroup, WaitRow};
 use palisade_types::{Epoch, Key, LogIndex, Mode, Rng, SessionId, ShardId, Standing};
 
 const OLD: u64 = 60_000;
@@ -56,6 +56,7 @@ fn a_wait_blocks_a_grant_if_its_client_says_so_or_the_session_shows_only_one_cal
         ("another thread", vec![explains(1, "b", &[])], false),
         ("a thread with another lock", vec![explains(1, "b", &[("c", 1)])], false),
         ("an earlier grant", vec![explains(1, "b", &[("a", 7)])], false),
+        ("more grants than fit", vec![explains(1, "b", &[("c", 1); HOLDING_MAX])], true),
         ("two waits", vec![waits(1, "b"), waits(1, "c")], false),
         ("granted while waiting", vec![before_the_grant], false),
     ] {
@@ -65,8 +66,10 @@ fn a_wait_blocks_a_grant_if_its_client_says_so_or_the_session_shows_only_one_cal
 }
 
 #[test]
-fn a_wait_for_the_sessions_own_key_is_a_deadlock_only_if_its_caller_holds_that_key() {
+fn a_wait_for_the_holders_own_key_is_a_deadlock_only_in_a_nested_command() {
     assert!(cycles([holds(1, "a"), waits(1, "a")]).is_empty());
+    let place = holds_as(1, "a", Some((0, 1)), Standing::Live);
+    assert!(cycles([place, explains(1, "a", &[("a#0", 1)])]).is_empty(), "it hands places to workers");
     assert_eq!(cycles([holds(1, "a"), explains(2, "a", &[("a", 1)])]), ["a"]);
     assert!(
         cycles([holds_as(1, "a", None, Standing::Quarantined), explains(2, "a", &[("a", 1)])]).is_empty()
@@ -125,7 +128,9 @@ fn there_is_a_deadlock_exactly_if_some_caller_can_never_finish() {
             });
             let own: Vec<String> = own.collect();
             let own: Vec<_> = own.iter().map(|key| (key.as_str(), session)).collect();
-            rows.extend(rng.per_mille(450).then(|| explains(session, keys[rng.below(6) as usize], &own)));
+            let wanted = keys[rng.below(6) as usize];
+            let waits = rng.per_mille(700) && !own.iter().any(|(key, _)| key.starts_with(wanted));
+            rows.extend(waits.then(|| explains(session, wanted, &own)));
         }
         let deadlocks = WaitGraph::new(rows.clone(), false).deadlocks();
         assert_eq!(deadlocks.is_empty(), can_all_finish(rows.clone()), "{rows:?}");
@@ -137,7 +142,7 @@ fn there_is_a_deadlock_exactly_if_some_caller_can_never_finish() {
         }
         found += usize::from(!deadlocks.is_empty());
     }
-    assert!((400..1_600).contains(&found), "{found} of 2,000 had a deadlock");
+    assert!((200..1_800).contains(&found), "{found} of 2,000 had a deadlock");
 }
 
 #[test]

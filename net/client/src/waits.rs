@@ -1,12 +1,13 @@
 //! Reads the waits of all shards, to say why a key is not free and to find deadlocks.
 
+use std::time::Duration;
+
 use futures_util::future::try_join_all;
 use palisade_client_core::Query;
 use palisade_client_core::scatter::joined;
 use palisade_client_core::waits::{WaitGraph, Why};
-use palisade_types::reply::ReadMark;
 use palisade_types::waits::WaitRow;
-use palisade_types::{Key, Reply, ShardId};
+use palisade_types::{Key, Reply, ShardId, shard_of};
 
 use crate::client::{Client, unexpected};
 use crate::error::{CallError, name};
@@ -14,12 +15,14 @@ use crate::reads::Answer;
 
 /// One search reads at most this many waits and holders of each shard.
 const SHARD_ROWS_MAX: usize = 250_000;
+/// A question about one key waits this long for the other shards, and then does without them.
+const OTHER_SHARDS_WITHIN: Duration = Duration::from_secs(4);
 
 /// Reads the waits of these shards, of so many in all, and the holders of the key `also`. The revision of the answer is
 /// the sum of theirs.
 ///
 /// # Errors
-/// The first error of `ask`, or what `unexpected` makes of an answer that is not a page of waits.
+/// The first error of `ask` in a shard that is needed, or what `unexpected` makes of an answer that is not a page of waits.
 pub async fn read_waits<E, F: Future<Output = Result<Reply, E>>>(
     (asked, shards): (&[ShardId], u32),
     also: Option<&Key>,
@@ -27,26 +30,33 @@ pub async fn read_waits<E, F: Future<Output = Result<Reply, E>>>(
     unexpected: impl Fn(&Reply) -> E,
 ) -> Result<Answer<WaitGraph>, E> {
     let (ask, unexpected) = (&ask, &unexpected);
-    let of_shard = |shard: ShardId| async move {
+    let pages = |shard: ShardId| async move {
         let (mut all, mut from): (Vec<WaitRow>, u32) = (Vec::new(), 0);
         loop {
             let reply = ask(shard, Query::ListWaits { also: also.cloned(), from }).await?;
-            let Reply::Waits { read, rows, next } = reply else { return Err(unexpected(&reply)) };
+            let Reply::Waits { read, rows, next, is_partial } = reply else { return Err(unexpected(&reply)) };
             all.extend(rows);
             match next.filter(|next| *next > from && all.len() < SHARD_ROWS_MAX) {
                 Some(next) => from = next,
-                None => return Ok((read, all, next.is_some())),
+                None => return Ok((read, all, is_partial || next.is_some())),
             }
         }
     };
-    let (mut all, mut is_partial) = (Vec::new(), asked.len() < shards as usize);
-    let mut marks: Vec<ReadMark> = Vec::new();
-    for (read, rows, is_cut) in try_join_all(asked.iter().copied().map(of_shard)).await? {
-        marks.push(read);
-        all.extend(rows);
-        is_partial |= is_cut;
-    }
-    Ok(Answer { value: WaitGraph::new(all, is_partial), read: joined(marks) })
+    let of_shard = |shard: ShardId| {
+        let pages = pages(shard);
+        async move {
+            match also.is_some_and(|key| shard_of(key, shards) != shard) {
+                true => Ok(tokio::time::timeout(OTHER_SHARDS_WITHIN, pages).await.ok().and_then(Result::ok)),
+                false => pages.await.map(Some),
+            }
+        }
+    };
+    let answers: Vec<_> =
+        try_join_all(asked.iter().copied().map(of_shard)).await?.into_iter().flatten().collect();
+    let is_partial = answers.len() < shards as usize || answers.iter().any(|(.., is_partial)| *is_partial);
+    let read = joined(answers.iter().map(|(read, ..)| *read));
+    let rows = answers.into_iter().flat_map(|(_, rows, _)| rows).collect();
+    Ok(Answer { value: WaitGraph::new(rows, is_partial), read })
 }
 
 impl Client {
@@ -54,7 +64,7 @@ impl Client {
     /// shards and nested commands, but only through keys that you may read.
     ///
     /// # Errors
-    /// As [`Client::note`]. With several shards, all must answer.
+    /// As [`Client::note`]. If a shard other than the key's does not answer, [`Why::more`] is set.
     pub async fn why(&self, key: &str) -> Result<Answer<Why>, CallError> {
         let key = name("key", key)?;
         let Answer { value, read } = self.read_waits(&self.reach().await?, Some(&key)).await?;
@@ -64,7 +74,7 @@ impl Client {
     /// Reads all waits for keys that you may read. [`WaitGraph::deadlocks`] finds the deadlocks among them.
     ///
     /// # Errors
-    /// As [`Client::why`].
+    /// As [`Client::note`]. With several shards, all must answer.
     pub async fn waits(&self) -> Result<Answer<WaitGraph>, CallError> {
         self.read_waits(&self.reach().await?, None).await
     }

@@ -201,12 +201,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
             put_claim(w, *session, *ticket);
             put_outcome(w, *outcome);
         }
-        Reply::Status(status) => {
-            put_status(w, status);
-            if version >= VERSION_SIGNED {
-                put_since_2(w, status);
-            }
-        }
+        Reply::Status(status) => put_status_in(w, version, status),
         Reply::Health(health) => put_health(w, health),
         Reply::Host(host) => put_host(w, version, host),
         Reply::OperatorDone { action } => w.u64(action.0),
@@ -259,7 +254,9 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Pools { read, rows, more } => put_rows(w, *read, rows, *more, pool_form(version, rows)),
         Reply::FoundLocks { read, rows, more } => put_rows(w, *read, rows, *more, put_found_lock),
         Reply::JobResults { read, rows, more } => put_rows(w, *read, rows, *more, job_form(version, rows)),
-        Reply::Waits { read, rows, next } => put_waits(after_read(w, *read), rows, *next),
+        Reply::Waits { read, rows, next, is_partial } => {
+            put_waits(after_read(w, *read), rows, *next, *is_partial)
+        }
         Reply::WaitExplained => {}
         Reply::SessionKeys { read, keys } => put_session_keys(after_read(w, *read), keys),
         Reply::Part { read, part } => after_read(w, *read).optional(part.as_deref(), put_part),
@@ -269,6 +266,13 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Limits { read, report } => put_limits(after_read(w, *read), version, report),
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
         Reply::Actors { read, rows } => put_actors(after_read(w, *read), rows),
+    }
+}
+
+fn put_status_in(w: &mut Writer<'_>, version: u16, status: &palisade_types::reply::NodeStatus) {
+    put_status(w, status);
+    if version >= VERSION_SIGNED {
+        put_since_2(w, status);
     }
 }
 

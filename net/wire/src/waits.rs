@@ -7,14 +7,20 @@ use palisade_types::{DecodeError, Epoch, Reader, Reply, Writer};
 use crate::parts::{mode, put_mode, put_standing, standing};
 use crate::rows::list;
 
-pub(crate) fn put_waits(w: &mut Writer<'_>, rows: &[WaitRow], next: Option<u32>) {
+pub(crate) fn put_waits(w: &mut Writer<'_>, rows: &[WaitRow], next: Option<u32>, is_partial: bool) {
+    w.bool(is_partial);
     w.optional(next, Writer::u32);
     w.u32(rows.len() as u32);
     rows.iter().for_each(|row| put_row(w, row));
 }
 
 pub(crate) fn waits(read: ReadMark, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
-    Ok(Reply::Waits { read, next: r.optional(Reader::u32)?, rows: list(r, row)? })
+    Ok(Reply::Waits {
+        read,
+        is_partial: r.bool("is_partial")?,
+        next: r.optional(Reader::u32)?,
+        rows: list(r, row)?,
+    })
 }
 
 fn put_row(w: &mut Writer<'_>, row: &WaitRow) {

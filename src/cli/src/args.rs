@@ -247,7 +247,7 @@ pub(crate) enum Verb {
     Transfer(TransferArgs),
     /// List, add, replace or remove nodes.
     Member(crate::commands::member::MemberArgs),
-    /// List what operators did, and why.
+    /// List what operators did to locks, sessions and nodes, and why.
     ///
     /// It prints the last 1,000 actions, oldest first.
     Acts(ActsArgs),

@@ -88,7 +88,7 @@ struct Job {
     undone: BTreeSet<Epoch>,
     /// The failures that no success of a newer slot has followed, each with its slot and that slot's first epoch.
     failures: BTreeMap<Epoch, (Name, Epoch)>,
-    /// The earliest [`Run::first`].
+    /// The [`Run::first`] with the lowest epoch. Clocks do not say which is the earliest, because the date may jump.
     first: Option<(Epoch, u64)>,
     is_paused: bool,
 }
@@ -101,7 +101,7 @@ impl Job {
     /// Notes what the newest run means for the job's health.
     fn weigh(&mut self, epoch: Epoch, run: &Run) {
         let first = run.first(epoch);
-        self.first = Some(self.first.map_or(first, |known| known.min(first)));
+        self.first = self.first.filter(|known| known.0 <= first.0).or(Some(first));
         if run.is_failure() {
             self.failures.insert(epoch, (run.slot.clone(), first.0));
         } else if run.state == RunState::Done {

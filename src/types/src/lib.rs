@@ -37,6 +37,7 @@ pub mod pool;
 pub mod random;
 pub mod refusal;
 pub mod reply;
+mod rows;
 pub mod search;
 pub mod service;
 pub mod shards;

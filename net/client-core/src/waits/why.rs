@@ -21,7 +21,7 @@ pub struct Why {
     pub steps: Vec<WhyStep>,
     /// The deadlock that the key is in, or is waiting behind.
     pub deadlock: Option<Deadlock>,
-    /// Some keys, holders or waits are left out.
+    /// Some keys, holders or waits may be missing.
     pub more: bool,
 }
 
@@ -63,6 +63,7 @@ impl WaitGraph {
                 holders.into_iter().take(ITEMS_MAX).map(|holder| self.show(holder, &mut why.more)).collect();
             let waits = holders.iter().flat_map(|holder| &holder.waits);
             keys.extend(waits.map(|wait| wait.key.clone()).filter(|key| seen.insert(key.clone())));
+            let awaited = if why.steps.is_empty() && holders.is_empty() { key.clone() } else { awaited };
             why.steps.push(WhyStep { key: awaited, waiting: node.map_or(0, |node| node.waiting), holders });
         }
         why.more |= keys.len() > why.steps.len();

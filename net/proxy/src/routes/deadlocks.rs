@@ -61,7 +61,7 @@ struct Why {
     /// The deadlock that the key is in, or is waiting behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     deadlock: Option<Deadlock>,
-    /// Some keys, holders or waits are left out.
+    /// Some keys, holders or waits may be missing.
     more: bool,
 }
 

@@ -24,7 +24,10 @@ pub(crate) fn all() -> Vec<(String, Message)> {
             Message::Request(id, Request::Read { consistency: Consistency::Stale, query }),
         ),
         ("request explain wait", Message::Request(id, Request::ExplainWait { session, ticket, holding })),
-        ("reply waits", Message::Reply(id, Reply::Waits { read: read(), rows, next: Some(1_000) })),
+        (
+            "reply waits",
+            Message::Reply(id, Reply::Waits { read: read(), rows, next: Some(1_000), is_partial: true }),
+        ),
         ("reply wait explained", Message::Reply(id, Reply::WaitExplained)),
     ];
     all.map(|(name, message)| (name.to_owned(), message)).into()

@@ -10,33 +10,40 @@ use palisade_os::clock;
 const FORMS: &str = "a time looks like 03:00, 'yesterday 03:00', '2026-12-28 03:00', 2026-12-28T03:00:00Z, or 8h for 8 hours ago";
 
 /// The milliseconds since 1970 that a text names: the whole day, minute or second, as far as it is given.
-pub(crate) type When = RangeInclusive<u64>;
+type Period = RangeInclusive<u64>;
+
+/// A time that the user has given.
+#[derive(Clone, Debug)]
+pub(crate) struct When {
+    pub(crate) period: Period,
+    /// If only a time of day was given, that time today. It may be in the future.
+    pub(crate) today: Option<Period>,
+}
 
 /// Reads a time in this host's zone.
 pub(crate) fn when(text: &str) -> Result<When, String> {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
-    read(text, clock::wall_ms(), &zone).ok_or_else(|| FORMS.to_owned())
+    let read = |text: &str| read(text, clock::wall_ms(), &zone);
+    let period = read(text).ok_or_else(|| FORMS.to_owned())?;
+    Ok(When { period, today: read(&format!("today {}", text.trim())) })
 }
 
-fn read(text: &str, now_ms: u64, zone: &TimeZone) -> Option<When> {
+fn read(text: &str, now_ms: u64, zone: &TimeZone) -> Option<Period> {
     let text = text.trim();
-    if let Some(ms) = ago_ms(text) {
+    if let Some(ms) = ago_ms(text).or(text.eq_ignore_ascii_case("now").then_some(0)) {
         let then = now_ms.saturating_sub(ms);
         return Some(then..=then);
     }
     // The command prints times with the name of their zone, and they may be pasted.
-    let (text, zone) = match text.rsplit_once(' ') {
-        Some((rest, "UTC")) => (rest, &TimeZone::UTC),
-        Some((rest, name)) if is_name_of(zone, name, now_ms) => (rest, zone),
-        _ => (text, zone),
-    };
+    let named = text.rsplit_once(' ').and_then(|(rest, name)| Some((rest, zone_named(name, zone, now_ms)?)));
+    let (text, zone) = named.as_ref().map_or((text, zone), |(rest, zone)| (*rest, zone));
     if let Ok(instant) = text.parse::<Timestamp>() {
         let ms = u64::try_from(instant.as_millisecond()).ok()?;
         let clock = text.split_once(['T', 't', ' '])?.1.split(['Z', 'z', '+', '-']).next()?;
         return Some(ms..=ms + unit_ms(clock) - 1);
     }
     let today = zone.to_datetime(Timestamp::from_millisecond(now_ms.try_into().ok()?).ok()?).date();
-    let day = |word: &str| match word {
+    let day = |word: &str| match word.to_ascii_lowercase().as_str() {
         "today" => Some(today),
         "yesterday" => today.yesterday().ok(),
         _ => word.parse::<Date>().ok(),
@@ -59,13 +66,16 @@ fn read(text: &str, now_ms: u64, zone: &TimeZone) -> Option<When> {
     }
 }
 
-/// Whether this is the abbreviation of the zone, in summer or in winter.
-fn is_name_of(zone: &TimeZone, name: &str, now_ms: u64) -> bool {
+/// The fixed offset that a name stands for: UTC, or the abbreviation of the local zone in summer or in winter.
+fn zone_named(name: &str, zone: &TimeZone, now_ms: u64) -> Option<TimeZone> {
     const QUARTER_MS: u64 = 91 * 86_400_000;
-    (0..4).any(|quarters| {
-        let then = Timestamp::from_millisecond(now_ms.saturating_sub(quarters * QUARTER_MS).cast_signed());
-        then.is_ok_and(|then| then.to_zoned_datetime(zone.clone()).strftime("%Z").to_string() == name)
-    })
+    let local = (0..4).find_map(|quarters| {
+        let then =
+            Timestamp::from_millisecond(now_ms.saturating_sub(quarters * QUARTER_MS).cast_signed()).ok()?;
+        let is_named = then.to_zoned_datetime(zone.clone()).strftime("%Z").to_string() == name;
+        is_named.then(|| TimeZone::fixed(zone.to_offset(then)))
+    });
+    local.or((name == "UTC").then_some(TimeZone::UTC))
 }
 
 /// Reads `90m`, `8h`, `2d` or `8h ago`. A number alone is refused, because `3` could mean 03:00.
@@ -98,7 +108,7 @@ mod tests {
         format!("{text}Z").parse::<Timestamp>().unwrap().as_millisecond().cast_unsigned()
     }
 
-    fn in_berlin(text: &str) -> Option<When> {
+    fn in_berlin(text: &str) -> Option<Period> {
         read(text, utc("2026-12-29T08:00:00"), &TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap())
     }
 
@@ -111,6 +121,9 @@ mod tests {
             ("yesterday 03:00", "2026-12-28T02:00:00", 60_000),
             ("2026-07-01 03:00", "2026-07-01T01:00:00", 60_000),
             ("2026-07-01 03:00:05 CEST", "2026-07-01T01:00:05", 1_000),
+            ("2026-12-28 03:00:05 CEST", "2026-12-28T01:00:05", 1_000),
+            ("Yesterday 3:00", "2026-12-28T02:00:00", 60_000),
+            ("now", "2026-12-29T08:00:00", 1),
             ("2026-07-01 03:00:05 UTC", "2026-07-01T03:00:05", 1_000),
             ("2026-12-28T03:00:00.250", "2026-12-28T02:00:00.250", 1),
             ("2026-12-28T03:00:00-05:00", "2026-12-28T08:00:00", 1_000),

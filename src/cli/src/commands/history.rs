@@ -12,8 +12,14 @@ use crate::output::time::TimeOfDay;
 use crate::output::{self, Output, names, remark, span, word};
 
 pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failure> {
-    let since_ms = args.at.as_ref().or(args.since.as_ref()).map_or(0, |when| *when.start());
-    let until_ms = args.at.as_ref().or(args.until.as_ref()).map_or(u64::MAX, |when| *when.end());
+    let since_ms = args.at.as_ref().or(args.since.as_ref()).map_or(0, |when| *when.period.start());
+    // `--since 22:00 --until 06:00` means this night, even if it is not over yet.
+    let until_ms = args.at.as_ref().or(args.until.as_ref()).map_or(u64::MAX, |when| {
+        *when.today.as_ref().filter(|_| *when.period.end() < since_ms).unwrap_or(&when.period).end()
+    });
+    if since_ms > clock::wall_ms() {
+        return Err(Failure::usage(format!("{} is in the future", local(since_ms))));
+    }
     if since_ms > until_ms {
         let (since, until) = (local(since_ms), local(until_ms));
         return Err(Failure::usage(format!("--since {since} is after --until {until}")));
@@ -29,7 +35,8 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
         out.line(|| tenure_json(tenure), || tenure_text(tenure, &args.key))?;
     }
     if *more {
-        let text = || "there are more: raise --limit, or give an earlier --until".to_owned();
+        let text =
+            || "there are more: raise --limit, or give a shorter period, such as --at 03:00:15".to_owned();
         out.line(|| json!({ "more": true }), text)?;
     }
     if *unlisted > 0 {
@@ -52,7 +59,10 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
             (_, u64::MAX) => format!(" since {}", local(since_ms)),
             _ => format!(" from {} to {}", local(since_ms), local(until_ms)),
         };
-        remark(&format!("no holder of {} is on record{period}", word(&args.key)));
+        remark(&format!(
+            "no holder of {} is on record{period}; `palisade locks --search TEXT` finds a key by a part",
+            word(&args.key)
+        ));
     }
     Ok(0)
 }

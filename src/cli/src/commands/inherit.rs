@@ -57,7 +57,11 @@ impl Source {
             return Ok(());
         };
         let Adopted { taken, left, missing } = settings.adopt(dir).map_err(|e| format_failure(&e))?;
-        if !taken.is_empty() {
+        if taken.is_empty() {
+            remark(&format!(
+                "no settings were taken over from {name}; if the nodes get theirs from variables, set those for this node too"
+            ));
+        } else {
             let file = dir.join(INHERITED_FILE);
             remark(&format!("settings from {name} are in {}: {}", file.display(), taken.join(", ")));
         }

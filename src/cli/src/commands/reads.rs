@@ -378,7 +378,12 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
         return Err(Failure::new(exit::REFUSED, format!("session {session}{} {why}", of_owner(keys))));
     }
     // Older nodes have no list of waits, and a shard that is down must not hide the session.
-    let waits = ask!(how, client, waits()).map(|answer| answer.value).unwrap_or_default();
+    let waits = stored::if_supported(ask!(how, client, waits()).map(|answer| answer.value))
+        .inspect_err(|failure| {
+            remark(&format!("the waits of commands under this session are not known: {failure}"))
+        })
+        .unwrap_or_default()
+        .unwrap_or_default();
     let mut out = Output::new(global.json);
     for Answer { value: keys, read } in &parts {
         match (&keys.row, keys.cause) {

@@ -58,13 +58,7 @@ pub(crate) async fn job(global: &Global, args: &JobArgs) -> Result<u8, Failure> 
         JobVerb::Resume { key, why } => {
             let revision = judged(key, operator_of(&client, &why.by)?.resume(key, &why.reason).await)?;
             let object = json!({ "key": key, "paused": false });
-            say(
-                global,
-                object,
-                revision,
-                &format!("{key} is not paused"),
-                "it runs when a host next starts it",
-            )
+            say(global, object, revision, &format!("{key} is resumed"), "it runs when a host next starts it")
         }
     }
 }

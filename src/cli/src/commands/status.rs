@@ -14,6 +14,7 @@ use palisade_types::time::Span;
 use tokio::task::JoinHandle;
 
 use super::each_shard::named;
+use super::why;
 use crate::args::{Global, ShardsArg};
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey, Surveyor};
 use crate::connect::shards::{self, Access, grouped, told};
@@ -45,13 +46,22 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
         _ => look_at_some(&client, surveyor, meant).await?,
     };
     endpoint_status::compare(&mut surveys);
+    let led: Vec<ShardId> = surveys
+        .iter()
+        .filter(|survey| survey.newest().is_some_and(|status| status.leader.is_some()))
+        .map(|it| it.shard)
+        .collect();
+    let deadlocks = why::deadlocks_in(&client, &led).await;
     if global.json || !terminal::shows_stdout() {
-        surveys.iter().try_for_each(|survey| lines::print(global, shards, survey))?;
+        surveys
+            .iter()
+            .try_for_each(|survey| lines::print(global, shards, survey, deadlocks.as_ref().map(Vec::len)))?;
         // Stdout has a line for each endpoint, and these may be few.
         told(shards, surveys.iter().filter_map(degradation)).iter().for_each(|text| remark(text));
     } else {
         table::show(shards, &surveys)?;
     }
+    why::reports(deadlocks.as_deref().unwrap_or_default()).for_each(|text| remark(&text));
     let warnings = surveys.iter().flat_map(|survey| warnings(survey).map(|text| (survey.shard, text)));
     told(shards, warnings).iter().for_each(|text| remark(text));
     if let Some(wrong) = surveys.iter().find_map(|survey| survey.wrong_cluster(connect::meant(global))) {
@@ -71,9 +81,6 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
             Some(trouble) => troubles.push((survey.shard, trouble)),
             None => serving.push(survey.shard),
         }
-    }
-    if !serving.is_empty() {
-        super::why::deadlock_reports(&client, &serving).await.iter().for_each(|text| remark(text));
     }
     if serving.len() > 1 {
         differences(&client, serving).await?.iter().for_each(|text| remark(text));

@@ -8,12 +8,13 @@ use palisade_client::{
 use serde_json::{Value, json};
 
 use super::reads::{ask, say_how};
-use crate::args::{DescribeArgs, Global};
+use crate::args::{DescribeArgs, Global, How};
 use crate::connect;
 use crate::exit::Failure;
+use crate::output::stored::Stored;
 use crate::output::{Output, span, word};
 
-/// `status` shows at most this many deadlocks.
+/// `status` shows at most this many deadlocks, and `why` looks for drains and pauses in as many keys.
 const SHOWN_MAX: usize = 10;
 /// Keys that are deeper in the chain are indented no further.
 const DEPTH_MAX: usize = 8;
@@ -21,22 +22,36 @@ const DEPTH_MAX: usize = 8;
 pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let answer = ask!(args.how, client, why(&args.key)).map_err(|e| connect::failure(&e))?;
+    let mut notes = Vec::new();
+    for step in answer.value.steps.iter().take(SHOWN_MAX).filter(|_| !global.json) {
+        notes.extend(out_of_service(&client, args.how, &step.key).await.into_iter().flatten());
+    }
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
-    out.line(|| why_json(&answer.value), || why_text(&answer.value))?;
+    out.line(|| why_json(&answer.value), || why_text(&answer.value, notes))?;
     out.flush().map(|()| 0)
 }
 
-/// The reports of the deadlocks in these shards. There are none if the nodes are too old, or the client may read no key.
-pub(crate) async fn deadlock_reports(client: &Client, shards: &[ShardId]) -> Vec<String> {
-    let deadlocks = match client.waits_in(shards).await {
-        Ok(graph) => graph.value.deadlocks(),
-        Err(palisade_client::CallError::Refused(_)) => return Vec::new(),
-        Err(error) => return vec![format!("warning: could not look for deadlocks: {error}")],
-    };
+/// A line for the pause of a job, and for each drained place of a pool.
+async fn out_of_service(client: &Client, how: How, key: &str) -> Option<Vec<String>> {
+    let description = ask!(how, client, describe(key)).ok()?.value;
+    let stored = Stored::read(client, how, &description, 1).await.ok()?;
+    Some(stored.out_of_service().map(|(what, how)| format!("{}: {what} {how}", word(key))).collect())
+}
+
+/// The deadlocks in these shards. They are not known if a leader does not answer or is too old, or if the client may read no key.
+pub(crate) async fn deadlocks_in(client: &Client, shards: &[ShardId]) -> Option<Vec<Deadlock>> {
+    if shards.is_empty() {
+        return None;
+    }
+    client.waits_in(shards).await.ok().map(|graph| graph.value.deadlocks())
+}
+
+/// What `status` says about deadlocks.
+pub(crate) fn reports(deadlocks: &[Deadlock]) -> impl Iterator<Item = String> {
     let others = deadlocks.len().checked_sub(SHOWN_MAX).filter(|others| *others > 0);
     let shown = deadlocks.iter().take(SHOWN_MAX).map(deadlock_text);
-    shown.chain(others.map(|others| format!("and {others} more deadlocks"))).collect()
+    shown.chain(others.map(|others| format!("and {others} more deadlocks")))
 }
 
 fn who(owner: Option<&str>, session: palisade_client::SessionId) -> String {
@@ -49,17 +64,22 @@ fn deadlock_text(deadlock: &Deadlock) -> String {
         format!("\n  {holder} holds {} and waits for {}", word(&grant.key), word(&wait.key))
     };
     let links: String = deadlock.links.iter().map(link).collect();
-    format!("deadlock for {}:{links}\nhint: to end it, run: {}", span(deadlock.for_ms()), deadlock.command())
+    format!(
+        "deadlock for {}:{links}\nhint: to end it, stop one of these processes, or take a lock away from a holder that may then go on without it:\n  {}",
+        span(deadlock.for_ms()),
+        deadlock.command()
+    )
 }
 
 /// The chain as a tree, and what follows from it.
-fn why_text(why: &Why) -> String {
+fn why_text(why: &Why, notes: Vec<String>) -> String {
     let mut tree =
         Tree { why, lines: Vec::new(), path: Vec::new(), shown: BTreeSet::new(), has_cycle: false };
     why.steps.first().into_iter().for_each(|step| tree.step(step));
     let Tree { mut lines, has_cycle, .. } = tree;
+    lines.extend(notes);
     if why.more {
-        lines.push("Some holders or waits are not shown.".to_owned());
+        lines.push("Some waits may be missing: there are many, a shard is down or not upgraded, or you may not read all keys.".to_owned());
     }
     let holders = || why.steps.iter().flat_map(|step| &step.holders);
     let verdict = if let Some(deadlock) = &why.deadlock {
@@ -74,7 +94,7 @@ fn why_text(why: &Why) -> String {
         )
     } else if let Some(last) = holders().find(|holder| !holder.waits.iter().any(|wait| wait.blocks)) {
         let holder = who(last.grant.owner.as_deref(), last.grant.session);
-        format!("hint: {holder} is not blocked by a lock; if it takes too long, look at that process")
+        format!("hint: no lock is known to block {holder}; if it takes too long, look at that process")
     } else {
         return lines.join("\n");
     };
@@ -103,21 +123,20 @@ impl<'a> Tree<'a> {
             0 => String::new(),
             waiting => format!("; {waiting} waiting"),
         };
-        if step.holders.is_empty() && step.waiting == 0 {
-            self.say(0, &format!("{} is not held", word(&step.key)));
-        } else if step.holders.is_empty() {
-            self.say(
-                0,
-                &format!(
-                    "{} is not held{waiting}; `palisade describe` shows what is out of service",
-                    word(&step.key)
-                ),
-            );
+        if step.holders.is_empty() {
+            self.say(0, &format!("{} is not held{waiting}", word(&step.key)));
         }
         for WhyHolder { grant, waits, .. } in &step.holders {
             self.say(0, &format!("{}{waiting}", grant_text(grant)));
             if waits.is_empty() && grant.standing == Standing::Live {
-                self.say(2, "the holder waits for nothing");
+                self.say(
+                    2,
+                    if self.why.more {
+                        "no wait of the holder is known"
+                    } else {
+                        "the holder waits for nothing"
+                    },
+                );
             }
             waits.iter().for_each(|wait| self.wait(grant, wait));
         }

@@ -146,6 +146,14 @@ impl Stored {
         description
     }
 
+    /// What is drained or paused: that word, and then which place, by whom and why.
+    pub(crate) fn out_of_service(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let of_pool = self.pool.iter().flat_map(|pool| &pool.drained);
+        let drained = of_pool.map(|(place, out)| format!("place {place} {}", out_text(out)));
+        let drained = drained.chain(self.drained.iter().map(out_text)).map(|how| ("drained", how));
+        drained.chain(self.job.iter().flat_map(|job| &job.paused).map(|out| ("paused", out_text(out))))
+    }
+
     /// The same for people.
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
         let note = self
@@ -156,14 +164,10 @@ impl Stored {
         let run = |run: &SlotRun| {
             format!("  {} {} {}", run.slot, run_text(run), TimeOfDay::ago(run.ago_ms).local())
         };
-        let of_pool = self.pool.iter().flat_map(|pool| &pool.drained);
-        let drained = (of_pool.map(|(place, out)| format!("drained   place {place} {}", out_text(out))))
-            .chain(self.drained.iter().map(|out| format!("drained   {}", out_text(out))));
-        let paused =
-            self.job.iter().flat_map(|job| &job.paused).map(|out| format!("paused    {}", out_text(out)));
+        let out = self.out_of_service().map(|(what, how)| format!("{what:<9} {how}"));
         let failure = self.job.iter().filter_map(earlier_failure);
         let failure = failure.map(|run| format!("failure   slot {} {}", run.slot, run_text(run)));
-        drained.chain(paused).chain(failure).chain(note).chain(heading).chain(self.runs.iter().map(run))
+        out.chain(failure).chain(note).chain(heading).chain(self.runs.iter().map(run))
     }
 }
 
@@ -316,7 +320,7 @@ fn add_drained(object: &mut Value, pool: &PoolRow) {
 }
 
 pub(crate) fn drained_places(pool: &PoolRow) -> String {
-    pool.drained.iter().map(|(place, _)| place.to_string()).collect::<Vec<_>>().join(", ")
+    pool.drained.iter().map(|(place, _)| format!("#{place}")).collect::<Vec<_>>().join(", ")
 }
 
 fn run_json(run: &SlotRun) -> Value {

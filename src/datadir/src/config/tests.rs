@@ -189,7 +189,9 @@ fn every_key_has_a_variable_that_gives_what_its_line_gives() {
     let read = |text: &str, set: &BTreeMap<String, String>| {
         NodeConfig::parse(Path::new(FILE), text, &|name| set.get(name).cloned())
     };
-    assert_eq!(read("", &set).unwrap(), read(&text, &BTreeMap::new()).unwrap());
+    // `portable` has only the keys that are set, and the template leaves the defaults as comments.
+    let values = |config: NodeConfig| NodeConfig { portable: String::new(), ..config };
+    assert_eq!(values(read("", &set).unwrap()), values(read(&text, &BTreeMap::new()).unwrap()));
     for (key, value) in [
         ("election_min_ms", "1s"),
         ("election_min_ms", "7"),

@@ -9,7 +9,7 @@ use palisade_types::access::{AccessReport, Prefixes, Verb};
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::search::{Matches, Search};
-use palisade_types::{Actor, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Time};
+use palisade_types::{Actor, ClusterVersion, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, Time};
 use palisade_wire::Query;
 
 use crate::action::Actions;
@@ -141,7 +141,8 @@ impl Replica {
             Query::ListWaits { also, from } => {
                 let is_shown = |key: &str| readable.is_none_or(|readable| readable.covers(key));
                 let (rows, next) = self.machine.list_waits(also.as_deref(), is_shown, *from, clock_ms);
-                Reply::Waits { read, rows, next }
+                let is_partial = !is_shown("") || self.machine.version() < ClusterVersion::EXPLAINED_WAITS;
+                Reply::Waits { read, rows, next, is_partial }
             }
             Query::Access | Query::WhoAmI => {
                 Reply::Access { read, report: self.access_report(conn, *query == Query::Access) }

@@ -12,7 +12,12 @@ use crate::exit::Failure;
 use crate::output::Output;
 
 /// What scripts read.
-pub(super) fn print(global: &Global, shards: u32, survey: &Survey) -> Result<(), Failure> {
+pub(super) fn print(
+    global: &Global,
+    shards: u32,
+    survey: &Survey,
+    deadlocks: Option<usize>,
+) -> Result<(), Failure> {
     let mut out = Output::new(global.json);
     let mut line = |json: &dyn Fn() -> Value, text: &dyn Fn() -> String| {
         let object = || {
@@ -34,6 +39,7 @@ pub(super) fn print(global: &Global, shards: u32, survey: &Survey) -> Result<(),
                 &|| {
                     let mut all = as_json(endpoint, status);
                     all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
+                    all["deadlocks"] = deadlocks.into();
                     all["access_revision"] = access.map(|revision| revision.0).into();
                     let verdict = health.iter().flat_map(status::health_fields);
                     for (name, value) in host.iter().flat_map(status::host_fields).chain(verdict) {

@@ -6,7 +6,7 @@ use super::*;
 use crate::tests::service::order;
 
 /// What [`Run::note_service`] counts.
-pub(super) const CASES: [&str; 8] = [
+const CASES: [&str; 8] = [
     "place-drained",
     "place-undrained",
     "job-paused",
@@ -55,5 +55,15 @@ impl Run {
         for case in [of_reply].into_iter().chain(is_behind.then_some("failure behind a newer run")) {
             *self.reached.entry(case.into()).or_insert(0) += 1;
         }
+    }
+}
+
+#[test]
+fn random_drains_and_pauses_have_the_same_effects_as_in_the_model() {
+    let shape = shapes().into_iter().find(|shape| shape.service > 0).unwrap();
+    let runs: Vec<_> = (0..20).map(|seed| run(seed, &shape)).collect();
+    for case in CASES {
+        let count: u64 = runs.iter().filter_map(|reached| reached.get(case)).sum();
+        assert!(count >= 20, "{case} was reached {count} times only");
     }
 }

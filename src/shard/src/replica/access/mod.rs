@@ -127,6 +127,7 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
     Some(match query {
         Query::WhoAmI | Query::Health => return None,
         Query::Describe { key }
+        | Query::ListWaits { also: Some(key), .. }
         | Query::Get { key }
         | Query::GetNote { key }
         | Query::Pool { key }
@@ -134,7 +135,7 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         | Query::KeyActors { key } => Need::Key(Verb::Read, key),
         Query::RecentHolders { key } | Query::TakenBy { key, .. } => Need::Key(Verb::Read, key),
         Query::History(query) => Need::Key(Verb::Read, &query.key),
-        Query::ListLocks { .. } | Query::ListWaits { .. } => Need::Some(Verb::Read, ""),
+        Query::ListLocks { .. } | Query::ListWaits { also: None, .. } => Need::Some(Verb::Read, ""),
         Query::Search(search) => Need::Some(Verb::Read, search.prefix.as_deref().unwrap_or_default()),
         Query::ListValues { prefix, .. }
         | Query::ListNotes { prefix, .. }

@@ -204,7 +204,7 @@ async fn installs_a_snapshot(cluster: &mut Cluster, node: u16, build: &Path) {
 
 fn old_commands_meet_what_is_out_of_service(cluster: &Cluster, commit: &str) {
     if commit != FIRST {
-        cluster.prints("palisade job pause j --reason moving; ./old jobs");
+        cluster.prints("palisade job pause j --reason moving; ./old describe j");
         cluster.ends("./old once j --slot paused -- echo ran", 64, "is paused by");
         cluster.prints("palisade job resume j");
     }

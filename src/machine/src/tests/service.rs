@@ -83,7 +83,7 @@ impl World {
     /// The places that a command grants.
     fn places(&mut self, command: &Command) -> Vec<String> {
         let fences = self.fences(command);
-        fences.iter().map(|fence| fence.split('@').next().unwrap().to_string()).collect()
+        fences.iter().map(|fence| fence.split(' ').next().unwrap().to_string()).collect()
     }
 
     /// The result of `job`, which a machine from a snapshot must have too.

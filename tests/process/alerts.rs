@@ -219,6 +219,8 @@ fn clients_and_operators_misbehave(cluster: &Cluster, prometheus: &Prometheus) {
     prometheus.until_fired("LeaderUnstable", "");
     drop(transfers);
     prometheus.until_fired("ResourceConflict", "");
+    let _deadlock = cluster.spawn("palisade lock --advisory twice -- palisade lock --advisory twice -- true");
+    prometheus.until_fired("Deadlock", "");
     let mut large = cluster.spawn(&format!("palisade put --ttl 5m large {}", "x".repeat(16_000)));
     large.line();
     cluster.prints("palisade limits set state-bytes=16KiB");

@@ -78,7 +78,7 @@ impl Keeper {
                 searches.fetch_add(1, Ordering::Relaxed);
                 Work::Search(search, visitor.take())
             }
-            Job::Search(search) => return answer(search, visitor.take(), &self.inbox, Search::give_up),
+            Job::Search(search) => return answer(*search, visitor.take(), &self.inbox, Search::give_up),
         };
         // The thread runs as long as this end lives.
         let _ = self.work.send(work);
@@ -90,13 +90,13 @@ fn cost(slice: &Slice) -> usize {
 }
 
 fn answer(
-    search: Box<Search>,
+    search: Search,
     visitor: Option<oneshot::Sender<Reply>>,
     inbox: &Inbox,
     run: impl FnOnce(Search) -> Reply,
 ) {
     let (conn, id) = (search.conn, search.id);
-    let reply = run(*search);
+    let reply = run(search);
     match visitor {
         // The visitor may have given up.
         Some(visitor) => drop(visitor.send(reply)),
@@ -114,7 +114,7 @@ fn keep(settings: &Settings, waiting: &Receiver<Work>, backlog: &Backlog, inbox:
                 backlog.bytes.fetch_sub(cost(&slice), Ordering::Relaxed);
             }
             Ok(Work::Search(search, visitor)) => {
-                answer(search, visitor, inbox, |search| match &mut store {
+                answer(*search, visitor, inbox, |search| match &mut store {
                     Some(store) => store.search(search),
                     None => search.give_up(),
                 });

@@ -69,12 +69,12 @@ impl Replica {
             Query::Describe { key } => {
                 Reply::Described { read, description: Box::new(self.machine.describe(key, clock_ms)) }
             }
-            Query::ListLocks { after, rows } => {
-                let (rows, more) = visible(readable, None, *rows, |prefix, rows| {
-                    self.machine.list_locks_under(prefix, after.as_deref(), rows, clock_ms)
-                });
-                Reply::Locks { read, rows, more }
-            }
+            Query::ListLocks { .. }
+            | Query::ListValues { .. }
+            | Query::ListNotes { .. }
+            | Query::ListJobs { .. }
+            | Query::ListPools { .. }
+            | Query::ListJobResults { .. } => list_readable(&self.machine, query, readable, read, clock_ms),
             Query::Search(search) => {
                 Reply::Matches { read, matches: matches(&self.machine, search, readable, clock_ms).into() }
             }
@@ -87,43 +87,18 @@ impl Replica {
                 Reply::OperatorActs { read, rows, more }
             }
             Query::Get { key } => Reply::Value { read, row: self.machine.get(key) },
-            Query::ListValues { prefix, after, rows } => {
-                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
-                    self.machine.list_values(prefix, after.as_deref(), rows)
-                });
-                Reply::Values { read, rows, more }
-            }
             Query::ListResources { conflicts, after, rows } => {
                 let (rows, more) = self.machine.list_resources(*conflicts, after.as_deref(), page(*rows));
                 Reply::Resources { read, rows, more }
             }
             Query::GetNote { key } => Reply::Note { read, note: self.machine.note(key).cloned() },
-            Query::ListNotes { prefix, after, rows } => {
-                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
-                    self.machine.list_notes(prefix, after.as_deref(), rows)
-                });
-                Reply::Notes { read, rows, more }
-            }
             Query::ListRuns { key, before, rows } => {
                 let (rows, more) = self.machine.list_runs(key, *before, page(*rows), clock_ms);
-                Reply::Runs { read, rows, more }
-            }
-            Query::ListJobs { prefix, after, rows } => {
-                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
-                    self.machine.list_jobs(prefix, after.as_deref(), rows, clock_ms)
-                });
                 Reply::Runs { read, rows, more }
             }
             Query::Pool { key } => {
                 let row = self.machine.pool(key).map(|row| self.machine.with_drained(row, clock_ms));
                 Reply::Pools { read, rows: row.into_iter().collect(), more: false }
-            }
-            Query::ListPools { prefix, after, rows } => {
-                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
-                    self.machine.list_pools(prefix, after.as_deref(), rows)
-                });
-                let rows = rows.into_iter().map(|row| self.machine.with_drained(row, clock_ms)).collect();
-                Reply::Pools { read, rows, more }
             }
             Query::Overview => self.overview_reply(now),
             Query::FindLocks { state, prefix, rows } => {
@@ -131,12 +106,6 @@ impl Replica {
                 let prefix = prefix.as_deref().unwrap_or_default();
                 let (rows, more) = self.machine.find_locks(*state, prefix, is_shown, *rows, clock_ms);
                 Reply::FoundLocks { read, rows, more }
-            }
-            Query::ListJobResults { failed, prefix, after, rows } => {
-                let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
-                    self.machine.list_job_results(*failed, prefix, after.as_deref(), rows, clock_ms)
-                });
-                Reply::JobResults { read, rows, more }
             }
             Query::ListWaits { also, from } => {
                 let is_shown = |key: &str| readable.is_none_or(|readable| readable.covers(key));
@@ -175,6 +144,56 @@ impl Replica {
                 unreachable!("the callers answer what is of a backup or of the history")
             }
         }
+    }
+}
+
+/// A page of a list in the order of its keys, without the keys that the caller may not read.
+fn list_readable(
+    machine: &Machine,
+    query: &Query,
+    readable: Option<&Prefixes>,
+    read: ReadMark,
+    clock_ms: u64,
+) -> Reply {
+    match query {
+        Query::ListLocks { after, rows } => {
+            let (rows, more) = visible(readable, None, *rows, |prefix, rows| {
+                machine.list_locks_under(prefix, after.as_deref(), rows, clock_ms)
+            });
+            Reply::Locks { read, rows, more }
+        }
+        Query::ListValues { prefix, after, rows } => {
+            let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                machine.list_values(prefix, after.as_deref(), rows)
+            });
+            Reply::Values { read, rows, more }
+        }
+        Query::ListNotes { prefix, after, rows } => {
+            let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                machine.list_notes(prefix, after.as_deref(), rows)
+            });
+            Reply::Notes { read, rows, more }
+        }
+        Query::ListJobs { prefix, after, rows } => {
+            let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                machine.list_jobs(prefix, after.as_deref(), rows, clock_ms)
+            });
+            Reply::Runs { read, rows, more }
+        }
+        Query::ListPools { prefix, after, rows } => {
+            let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                machine.list_pools(prefix, after.as_deref(), rows)
+            });
+            let rows = rows.into_iter().map(|row| machine.with_drained(row, clock_ms)).collect();
+            Reply::Pools { read, rows, more }
+        }
+        Query::ListJobResults { failed, prefix, after, rows } => {
+            let (rows, more) = visible(readable, prefix.as_deref(), *rows, |prefix, rows| {
+                machine.list_job_results(*failed, prefix, after.as_deref(), rows, clock_ms)
+            });
+            Reply::JobResults { read, rows, more }
+        }
+        _ => unreachable!("`look_up` answers the other queries"),
     }
 }
 

@@ -156,6 +156,18 @@ fn holders_come_to_the_new_leader_one_after_the_other_and_a_call_ends_that_pause
 }
 
 #[test]
+fn a_holder_whose_renewal_is_due_does_not_let_the_others_go_first() {
+    for seed in 0..20 {
+        let (mut c, _) = lasting(seed);
+        c.advance(194_900);
+        c.kill(1);
+        c.advance(200);
+        c.elect(2, [2, 3]);
+        assert_eq!(c.times(2, Kind::Renew), [c.now], "{seed}");
+    }
+}
+
+#[test]
 fn holders_ask_nothing_in_vain_while_the_news_and_the_new_leader_are_as_slow_as_a_crowd_makes_them() {
     for seed in 0..20 {
         let mut c = client(CoreConfig { silence_timeout: ms(2_000), ..config(1..=3) }, ALLOWED, seed);

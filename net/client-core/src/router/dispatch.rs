@@ -209,13 +209,16 @@ impl Router {
             && parts.in_shard(shard).all(is_at_rest)
     }
 
-    /// All clients learn of a new leader at once, so those that only hold something let the others go first.
+    /// All clients learn of a new leader at once, so those that only hold something let the others go first. They
+    /// never put off a renewal that is due, because this leader may not last.
     fn reattach(&mut self, shard: ShardId) {
         if !self.out.peer(shard).is_some_and(|peer| peer.leads()) || !self.only_holds(shard) {
             return self.queue_all(shard);
         }
         let now = self.out.now();
-        let within = (self.sessions.parts.time_left(shard, now) / REATTACH_SHARE).min(REATTACH_MAX);
+        let parts = &self.sessions.parts;
+        let longest = (parts.time_left(shard, now) / REATTACH_SHARE).min(REATTACH_MAX);
+        let within = parts.in_shard(shard).map(|part| part.until_renewal(now)).fold(longest, Duration::min);
         let at = now + up_to(within, &mut self.out.channel.rng);
         self.out.set_reattach(shard, at);
     }

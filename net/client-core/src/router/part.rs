@@ -130,6 +130,11 @@ impl Part {
         self.lease_start + (self.ttl - margin(self.ttl))
     }
 
+    /// How long it is until a renewal is due, even while the part is not attached.
+    pub(super) fn until_renewal(&self, now: Time) -> Duration {
+        (self.lease_start + self.ttl / 3).since(now)
+    }
+
     /// When a part that cannot be closed has expired by itself.
     fn lease_end(&self) -> Time {
         self.first_sent.map_or(Time::ZERO, |first| first.max(self.lease_start)) + self.ttl

@@ -16,7 +16,7 @@ fn four_shards() -> Cluster {
         serde_json::from_str::<Value>(line).is_ok_and(|node| node["version"] == ClusterVersion::NEWEST.0)
     };
     until("the version", || {
-        let nodes = cluster.prints("palisade --json status; true");
+        let nodes = cluster.prints("palisade --json status || true");
         (nodes.lines().filter(|line| is_newest(line)).count() == 12).then_some(())
     });
     cluster
@@ -52,7 +52,7 @@ fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_com
     }
     // `status` gives the nodes only 3 s.
     until("the status", || {
-        cluster.prints("palisade status 2>&1; true").contains("holds usd and waits for eur").then_some(())
+        cluster.prints("palisade status 2>&1 || true").contains("holds usd and waits for eur").then_some(())
     });
     has(&cluster.prints(&format!("palisade sessions {}", links[0]["session"])), " for usd");
     until("the metric", || (cluster.metric(1, "palisade_deadlocks") == 1).then_some(()));

@@ -183,7 +183,7 @@ pub(crate) enum Verb {
     Ls(LsArgs),
     /// Show the state, holders, queue, note and slots of a key.
     Describe(DescribeArgs),
-    /// Show who holds a key, what that holder waits for, and any deadlock.
+    /// Show who holds a key, and what that holder waits for.
     ///
     /// The chain is followed across shards and nested `lock` commands, down to a holder that waits for nothing.
     Why(DescribeArgs),

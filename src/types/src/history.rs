@@ -188,7 +188,10 @@ impl Tenure {
             owner: r.opt_name()?,
             actor: r.optional(Actor::decode)?,
             end: match revision {
-                HistoryPosition::HELD => None,
+                HistoryPosition::HELD if until_ms == u64::MAX => None,
+                HistoryPosition::HELD => {
+                    return Err(DecodeError::Unknown { what: "the end of a held grant", value: until_ms });
+                }
                 _ => Some(TenureEnd { revision, at_ms: until_ms, how: TransitionKind::decode(r)? }),
             },
             taken_by: r.optional(|r| Ok(TakenBy { by: r.name()?, reason: r.name()? }))?,

@@ -1,4 +1,4 @@
-# Three nodes on one machine: docs/containers.md. No port is published, because TLS is off.
+# Three nodes on one machine: docs/deploy/containers.md. No port is published, because TLS is off.
 name: palisade
 
 x-node: &node

@@ -116,12 +116,15 @@ fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
 
 #[test]
 fn every_page_is_in_a_table_of_contents() {
-    let (readme, development) = (read("README.md"), read("docs/development.md"));
+    let (readme, development) = (read("README.md"), read("docs/internals/development.md"));
     for page in manual() {
         let page = page.strip_prefix(root().join("docs")).expect("below docs/");
         let link = page.display();
         if page.starts_with("internals") {
-            assert!(development.contains(&format!("]({link}) |")), "docs/development.md lacks {link}");
+            assert!(
+                development.contains(&format!("]({link}) |")),
+                "docs/internals/development.md lacks {link}"
+            );
         } else {
             let mut first_cells = readme.lines().filter_map(|line| line.strip_prefix('|')?.split('|').next());
             assert!(
@@ -198,7 +201,7 @@ fn template() -> String {
 
 #[test]
 fn every_key_of_the_configuration_has_its_row_with_its_default() {
-    let page = read("docs/configuration.md");
+    let page = read("docs/reference/configuration.md");
     let template = template();
     let mut keys = 0;
     for line in template.lines().take_while(|line| *line != "[peers]") {
@@ -213,7 +216,7 @@ fn every_key_of_the_configuration_has_its_row_with_its_default() {
 
 #[test]
 fn every_metric_has_its_row() {
-    let page = read("docs/metrics.md");
+    let page = read("docs/reference/metrics.md");
     let mut names = Vec::new();
     for source in [
         "src/server/src/metrics.rs",
@@ -238,7 +241,7 @@ fn every_metric_has_its_row() {
 
 #[test]
 fn every_command_is_in_the_table_of_commands() {
-    let page = read("docs/cli.md");
+    let page = read("docs/reference/cli.md");
     let (_, rest) = page.split_once("\n## Commands").expect("the commands");
     let (table, _) = rest.split_once("\n## ").expect("what follows them");
     let code = read("src/cli/src/args.rs");
@@ -263,7 +266,7 @@ fn every_command_is_in_the_table_of_commands() {
 
 #[test]
 fn every_exit_status_has_its_row() {
-    let page = read("docs/cli.md");
+    let page = read("docs/reference/cli.md");
     let (_, table) = page.split_once("## Exit statuses").expect("the statuses");
     let cells = table.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
     let listed: Vec<&str> = cells.flat_map(|cell| cell.split([' ', ','])).collect();
@@ -292,10 +295,10 @@ fn size(bytes: u64) -> String {
     format!("{} {}", bytes >> (10 * power), ["bytes", "KiB", "MiB", "GiB"][power as usize])
 }
 
-/// The row of docs/limits.md that begins with these words has a value that begins with those.
+/// The row of docs/reference/limits.md that begins with these words has a value that begins with those.
 #[track_caller]
 fn limit_is(words: &str, value: impl Display) {
-    let page = read("docs/limits.md");
+    let page = read("docs/reference/limits.md");
     let mut rows = page.lines().filter_map(|row| row.strip_prefix("| ")).filter(|row| row.starts_with(words));
     let cell =
         rows.next().and_then(|row| row.split(" | ").nth(1)).unwrap_or_else(|| panic!("no row {words}"));
@@ -307,7 +310,7 @@ fn limit_is(words: &str, value: impl Display) {
 
 #[test]
 fn every_limit_that_can_change_has_a_row_with_its_bounds() {
-    let page = read("docs/limits.md");
+    let page = read("docs/reference/limits.md");
     for &limit in ClusterLimit::ALL {
         let shown = |value| if limit == ClusterLimit::StateBytes { size(value) } else { count(value) };
         let bounds = format!("| {} | {} |", shown(*limit.bounds().start()), shown(*limit.bounds().end()));
@@ -393,7 +396,7 @@ fn every_message_that_is_explained_is_one_of_ours() {
     for dir in ["src", "net/client/src", "net/client-core/src", "net/tls/src", "wal/src"] {
         sources(&root().join(dir), &mut code);
     }
-    let page = read("docs/troubleshooting.md");
+    let page = read("docs/operate/troubleshooting.md");
     let cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
     let (mut wrong, mut looked_up) = (Vec::new(), 0);
     for cell in cells {
@@ -418,7 +421,7 @@ fn every_message_that_is_explained_is_one_of_ours() {
 fn every_call_that_the_page_of_the_client_names_is_there() {
     let mut code = String::new();
     sources(&root().join("net/client/src"), &mut code);
-    let page = read("docs/rust-client.md");
+    let page = read("docs/clients/rust.md");
     let mut calls = 0;
     for span in
         page.lines().filter(|line| line.starts_with('|')).flat_map(|row| row.split('`').skip(1).step_by(2))
@@ -436,7 +439,7 @@ fn every_call_that_the_page_of_the_client_names_is_there() {
 
 #[test]
 fn every_answer_of_the_gate_is_explained() {
-    let page = read("docs/gate.md");
+    let page = read("docs/fencing/gate.md");
     let code = read("net/gate/src/answers.rs");
     let errors: Vec<&str> =
         code.split("answer(StatusCode::").skip(1).filter_map(|call| call.split('"').nth(1)).collect();

@@ -12,7 +12,7 @@ import (
 
 // blocks returns the manual's code in one language.
 func blocks(t *testing.T, language string) (found []string) {
-	page, err := os.ReadFile("../../docs/go.md")
+	page, err := os.ReadFile("../../docs/clients/go.md")
 	check(t, err)
 	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		found = append(found, match[1])

@@ -23,7 +23,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Predicate;
 import java.util.regex.Pattern;
 
-/** One fenced lock in a session of its own, by Palisade's HTTP API. See docs/java.md. */
+/** One fenced lock in a session of its own, by Palisade's HTTP API. See docs/clients/java.md. */
 public final class FencedLock {
     public static void main(String[] args) throws InterruptedException {
         if (args.length != 3 || !args[2].matches("[0-9]{1,8}")) {

@@ -165,7 +165,7 @@ func TestAPausedLeaderWakesWithAnEndedContextAndCannotWrite(t *testing.T) {
 
 func TestTheManualsProgramLeadsAndResigns(t *testing.T) {
 	cluster := start(t)
-	page, err := os.ReadFile("../../docs/kubernetes.md")
+	page, err := os.ReadFile("../../docs/clients/kubernetes.md")
 	check(t, err)
 	source, binary := filepath.Join(t.TempDir(), "main.go"), filepath.Join(t.TempDir(), "controller")
 	check(t, os.WriteFile(source, regexp.MustCompile("(?s)```go\n(.*?)```").FindSubmatch(page)[1], 0o600))

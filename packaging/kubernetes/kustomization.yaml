@@ -1,4 +1,4 @@
-# Three nodes in Kubernetes: docs/containers.md
+# Three nodes in Kubernetes: docs/deploy/containers.md
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 # The addresses in settings.env contain the namespace too.

@@ -1,4 +1,4 @@
-# Scrapes a Palisade cluster, and evaluates its alerts (docs/monitoring.md). Put in your addresses.
+# Scrapes a Palisade cluster, and evaluates its alerts (docs/operate/monitoring.md). Put in your addresses.
 # Give each cluster a job of its own, with a name that begins with "palisade": rules and dashboard tell clusters apart
 # by it.
 global:

@@ -22,7 +22,7 @@ const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/alerts");
 #[test]
 fn the_files_are_well_formed_and_each_rule_names_metrics_and_a_section_that_exist() {
     let (rules, metrics, manual) =
-        (read("alerts.yml"), read("../../docs/metrics.md"), read("../../docs/on-call.md"));
+        (read("alerts.yml"), read("../../docs/reference/metrics.md"), read("../../docs/on-call.md"));
     for name in rules
         .split(|c: char| !c.is_ascii_lowercase() && c != '_')
         .filter(|word| word.starts_with("palisade_"))

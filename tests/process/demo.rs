@@ -70,7 +70,7 @@ fn the_late_write_is_refused_with_the_fence_and_taken_without_it() {
         "A writes 150, and its fence accounts/7@4/4 is shown to nobody: written.",
         "In the file: 150. By its entries 100 -30 +50 = 120: CORRUPTED.",
         "WHAT YOU SAW",
-        "docs/fencing.md",
+        "docs/fencing/overview.md",
         "`palisade dev`",
     ] {
         let Some(at) = rest.find(part) else { panic!("{part:?} is not there, or not here: {told}") };

@@ -1,4 +1,4 @@
-//! The commands of docs/deploy.md and docs/upgrade.md, run as they stand on three empty hosts with systemd.
+//! The commands of docs/deploy/hosts.md and docs/operate/upgrade.md, run as they stand on three empty hosts with systemd.
 
 use std::path::{Path, PathBuf};
 
@@ -68,12 +68,12 @@ fn comes_to_show(host: &Container, line: &str, shows: &str) {
 
 /// The commands of the pages: to deploy, to upgrade, to remove, and to install without the package.
 fn parts_of_the_page() -> [Vec<Example>; 4] {
-    let mut rest = examples("docs/deploy.md", &["sh", "console"]);
+    let mut rest = examples("docs/deploy/hosts.md", &["sh", "console"]);
     let [by_hand, remove] = ["## Without the package", "## Remove"].map(|heading| {
         let first = rest.iter().position(|example| example.introduction.contains(heading));
         rest.split_off(first.expect(heading))
     });
-    [rest, examples("docs/upgrade.md", &["sh"]), remove, by_hand]
+    [rest, examples("docs/operate/upgrade.md", &["sh"]), remove, by_hand]
 }
 
 fn package(revision: &str, out: &Path) -> PathBuf {

@@ -1,4 +1,4 @@
-//! Members that come and go while clients work (docs/operations.md).
+//! Members that come and go while clients work (docs/operate/operations.md).
 
 use palisade_client::{Client, ClientConfig};
 use palisade_types::Rng;

@@ -96,7 +96,7 @@ fn the_examples_of_the_quick_start_show_what_the_page_says() {
     let endpoints = endpoints.join(",");
     assert_eq!(dev.line(), format!("ready: {endpoints}"));
 
-    let mut all = examples("docs/quickstart.md", &["console"]);
+    let mut all = examples("docs/start/quickstart.md", &["console"]);
     all.extend(examples("README.md", &["console"]));
     assert!(all.len() >= 10, "the tour has become short: {} commands", all.len());
     for Example { command, shows, .. } in &all {
@@ -120,7 +120,7 @@ fn the_examples_of_the_quick_start_show_what_the_page_says() {
 fn the_nodes_of_the_deployment_page_are_formatted_as_one_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let mut clusters = Vec::new();
-    let all = examples("docs/deploy.md", &["sh"]);
+    let all = examples("docs/deploy/hosts.md", &["sh"]);
     for Example { command, .. } in all.iter().filter(|e| e.command.contains("palisade format")) {
         let target = dir.path().join(clusters.len().to_string());
         let command = command.strip_prefix("sudo -u palisade ").expect("the user of the service");

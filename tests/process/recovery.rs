@@ -193,7 +193,7 @@ impl Procedure {
 #[test]
 fn by_the_manual_one_shard_becomes_four_and_a_signed_gate_takes_only_new_holders() {
     let _one = one_cluster();
-    let mut all = examples("docs/shards.md", &["sh"]);
+    let mut all = examples("docs/deploy/shards.md", &["sh"]);
     let mut from = |words: &str| {
         all.split_off(all.iter().position(|example| example.introduction.contains(words)).expect(words))
     };

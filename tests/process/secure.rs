@@ -1,4 +1,4 @@
-//! The first part of docs/secure.md, run as it stands but on free ports.
+//! The first part of docs/security/tls.md, run as it stands but on free ports.
 
 use std::fs::File;
 use std::io::Write;
@@ -33,7 +33,7 @@ fn the_guide_gives_a_cluster_that_refuses_plain_clients_and_keys_without_a_rule(
     let dir = tempfile::tempdir().unwrap();
     let base = free_ports();
     let (mut exports, mut nodes, mut statuses) = (String::new(), Vec::new(), Vec::new());
-    let all = examples("docs/secure.md", &["sh", "console", "toml"]);
+    let all = examples("docs/security/tls.md", &["sh", "console", "toml"]);
     for example in all.iter().take_while(|example| !example.introduction.contains("## On real hosts")) {
         let line = (1..=3_u16).fold(example.command.clone(), |line, node| {
             line.replace(&format!(":740{node}"), &format!(":{}", base + node))

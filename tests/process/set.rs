@@ -41,7 +41,8 @@ fn a_key_keeps_its_bytes_until_it_is_deleted_and_a_stale_revision_changes_nothin
     cluster.ends("palisade get mode", 1, "palisade set");
     assert_eq!(cluster.prints("palisade ls; palisade --json sessions"), "");
 
-    let (_, section) = include_str!("../../docs/cli.md").split_once("## Lasting keys").expect("a section");
+    let (_, section) =
+        include_str!("../../docs/reference/cli.md").split_once("## Lasting keys").expect("a section");
     cluster
         .prints(section.split("```").nth(1).and_then(|block| block.strip_prefix("sh")).expect("an example"));
     assert_eq!(cluster.prints("palisade get visits"), "1");

@@ -1,4 +1,4 @@
-//! Every exit status has its meaning, the same for `lock`, `elect` and `put`: docs/cli.md, "Exit statuses".
+//! Every exit status has its meaning, the same for `lock`, `elect` and `put`: docs/reference/cli.md, "Exit statuses".
 
 use std::process::Command;
 

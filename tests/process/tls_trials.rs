@@ -187,7 +187,8 @@ fn the_recipe_for_openssl_gives_a_node_and_a_client() {
     }
     let _one = one_cluster();
     let mut cluster = Cluster::format(&format!("tls = \"require\"\n{FILES}"));
-    let all = crate::readme::examples("docs/own-ca.md", &["sh"]).into_iter().map(|it| it.command);
+    let all =
+        crate::readme::examples("docs/security/certificates.md", &["sh"]).into_iter().map(|it| it.command);
     let recipe: Vec<String> = all.collect();
     cluster.prints(&format!("{}\npalisade serve --check node-1", recipe.join("\n")));
     cluster.start_node(1);

@@ -5,7 +5,7 @@
 //! requests of a proxy. [`Watches`] follows any number of watches. Each owns a `Channel` (`channel.rs`), the one layer
 //! that connects, and the tokio client and the simulator drive all three through [`Driven`].
 //!
-//! Rules kept here (docs/concepts.md explains sessions and leases):
+//! Rules kept here (docs/start/concepts.md explains sessions and leases):
 //! - A lease runs from when the acknowledged renewal, or the *first* attempt at the open, was sent. A new connection,
 //!   an attach, or an answer to anything else does not lengthen it.
 //! - A session whose deadline passes is lost, with all its claims, before anything else that has arrived is looked at.

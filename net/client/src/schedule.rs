@@ -1,4 +1,4 @@
-//! Names of slots by the clock: the instants of a schedule, and the periods of the calendar (`docs/once.md`).
+//! Names of slots by the clock: the instants of a schedule, and the periods of the calendar (`docs/use/once.md`).
 
 use std::time::SystemTime;
 

@@ -1,4 +1,4 @@
-//! Lasting keys and guarded writes (`docs/keys.md`).
+//! Lasting keys and guarded writes (`docs/use/keys.md`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@
 //! floor to the barrier if that is higher. The number must be read, compared and raised in the same
 //! atomic and durable step as the write, or so that no other write comes between.
 //!
-//! - A resource that is a database does it in one statement: see `docs/fencing.md`.
+//! - A resource that is a database does it in one statement: see `docs/fencing/overview.md`.
 //! - A resource that is a file: [`FencedFile`].
 //! - Anything that only one process writes to: a [`FenceGate`] in that process.
 //! - A resource that cannot take part: `palisade gate`, a process that is its only writer.
@@ -16,7 +16,7 @@
 //! makes verification mandatory.
 //!
 //! [`OperationId`]s make a retried operation happen once, also when a successor under a newer fence
-//! retries it. `docs/fencing.md` tells the whole story, and what a fence does not promise.
+//! retries it. `docs/fencing/overview.md` tells the whole story, and what a fence does not promise.
 //!
 //! ```
 //! use palisade_fence::{Fence, Floor};

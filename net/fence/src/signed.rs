@@ -70,7 +70,7 @@ pub struct Unverified {
 pub struct NoKeys;
 
 /// Checks offline that the cluster signed a fence. Use it when a writer could forge an epoch. During a key
-/// rotation, give it both public keys: see `docs/security.md`.
+/// rotation, give it both public keys: see `docs/security/threat-model.md`.
 ///
 /// ```
 /// # use palisade_fence::{Fence, PublicKey, SignedFence, Signer, SigningKey, Verifier};

@@ -1,5 +1,5 @@
 //! SQL statements that check fences, for data in PostgreSQL or SQLite. They are tested against both databases
-//! (`docs/fencing.md`).
+//! (`docs/fencing/overview.md`).
 //!
 //! [`POSTGRES_ADMIT`] and [`SQLITE_ADMIT`] belong into the transaction of the write: one row affected means admitted; none,
 //! that the fence is superseded, and the transaction is rolled back. They take the key, the barrier and the epoch, in

@@ -148,7 +148,7 @@ async function fencesPostgres(t, project) {
   try {
     const psql = (sql) => run(join(programs, "psql"), ["-XAtc", sql], { env });
     const url = `http://127.0.0.1:${(await lineWith(service.stdout, "listening")).split(" ").at(-1)}`;
-    await psql(/```sql\n(.*?)```/s.exec(readFileSync(join(ROOT, "docs/postgres.md"), "utf8"))[1]);
+    await psql(/```sql\n(.*?)```/s.exec(readFileSync(join(ROOT, "docs/fencing/postgres.md"), "utf8"))[1]);
     await psql("CREATE TABLE report (name text, body text); INSERT INTO report VALUES ('daily', 'old')");
     const post = async (body) => (await globalThis.fetch(url, { method: "POST", body })).status;
     assert.deepEqual([await post("new"), await post("stale")], [200, 503]);
@@ -163,7 +163,7 @@ async function fencesPostgres(t, project) {
 
 test("the tarball of a fresh clone holds only the client, and works from modules and CommonJS", async (t) => {
   const [clone, project] = [folder(t), folder(t)];
-  for (const path of ["package.json", "package-lock.json", "docs/node.md", "net/node"]) {
+  for (const path of ["package.json", "package-lock.json", "docs/clients/node.md", "net/node"]) {
     cpSync(join(ROOT, path), join(clone, path), { recursive: true, filter: (from) => !from.endsWith("/dist") });
   }
   const pack = ["pack", "--silent", "--prefer-offline", "--pack-destination", project];

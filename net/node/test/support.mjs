@@ -76,7 +76,7 @@ export function program(source, env) {
 
 /** The blocks of code in that language on the client's page of the manual. */
 export function examples(language) {
-  const page = readFileSync(join(ROOT, "docs/node.md"), "utf8");
+  const page = readFileSync(join(ROOT, "docs/clients/node.md"), "utf8");
   return [...page.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "gms"))].map(([, code]) => code);
 }
 

@@ -207,7 +207,7 @@ def test_an_invalid_configuration_stops_patroni_with_the_cause(member, section, 
 
 
 def test_the_section_in_the_manual_works(member, cluster):
-    page = (Path(__file__).parents[3] / "docs/patroni.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/clients/patroni.md").read_text()
     text = re.sub(r"http://127.0.0.1:770\d", cluster.url, re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
     config = yaml.safe_load(text)
     assert member(config["name"], config["palisade"], scope=config["scope"]).take_leader()

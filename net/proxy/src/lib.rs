@@ -1,4 +1,4 @@
-//! Palisade by HTTP and JSON (docs/http.md), as a proxy that keeps nothing (docs/proxy.md).
+//! Palisade by HTTP and JSON (docs/reference/http.md), as a proxy that keeps nothing (docs/deploy/proxy.md).
 //!
 //! The way of a request: the listener takes its connection, `router` reads it, `call` finds out who asks and whether there
 //! is room, and a handler in `routes` passes it to the cluster. `routes::table` lists all operations. Both the router

@@ -24,7 +24,7 @@ const OF_CALLERS: &[Code] = &[Code::Unauthenticated, Code::NotAllowed, Code::Una
 
 const ABOUT: &str = "Locks with fences, elections, ephemeral keys, notes, jobs and watches. Every request may be \
     repeated, at any proxy. An unknown field of a request is refused, and answers may gain fields. In both, `null` is \
-    the same as an absent field. The manual is docs/http.md.";
+    the same as an absent field. The manual is docs/reference/http.md.";
 
 pub(crate) fn document(table: &[Operation]) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|s| s.definitions_path = "/components/schemas".into());

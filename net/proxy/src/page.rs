@@ -1,4 +1,4 @@
-//! The live page (docs/monitoring.md): its files, and for a node's administration port the reads that it makes.
+//! The live page (docs/operate/monitoring.md): its files, and for a node's administration port the reads that it makes.
 
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};

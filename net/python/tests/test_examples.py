@@ -75,7 +75,7 @@ class Examples(WithCluster, unittest.TestCase):
 class Manual(unittest.TestCase):
     def test_its_code_is_that_of_the_examples(self):
         examples = [path.read_text() for path in EXAMPLES.glob("*.py")]
-        pages = "".join((ROOT.parents[1] / "docs" / page).read_text() for page in ("python.md", "schedulers.md"))
+        pages = "".join((ROOT.parents[1] / "docs/clients" / page).read_text() for page in ("python.md", "schedulers.md"))
         blocks = re.findall(r"```python\n(.*?)```", pages, re.DOTALL)
         self.assertGreater(len(blocks), 5)
         for block in blocks:

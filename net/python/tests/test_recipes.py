@@ -1,4 +1,4 @@
-"""The recipes of docs/schedulers.md, with the real packages."""
+"""The recipes of docs/clients/schedulers.md, with the real packages."""
 
 import os
 import re
@@ -16,7 +16,7 @@ PATHS = os.pathsep.join(map(str, (ROOT, ROOT / "examples")))
 
 class Recipes(WithCluster, unittest.TestCase):
     def beat(self):
-        page = (ROOT.parents[1] / "docs/schedulers.md").read_text()
+        page = (ROOT.parents[1] / "docs/clients/schedulers.md").read_text()
         programs = {
             "palisade": [os.environ.get("PALISADE_BIN", "palisade")],
             "celery": [sys.executable, "-m", "celery"],

@@ -53,7 +53,7 @@ def start(url, namespace):
 
 
 def test_the_example_of_the_manual_runs(url):
-    page = (Path(__file__).parents[3] / "docs/tooz.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/clients/tooz.md").read_text()
     source = re.search(r"```python\n(.*?)```", page, re.DOTALL)[1].replace("palisade://127.0.0.1:7701", url)
     printed = subprocess.check_output([sys.executable, "-c", source], text=True, timeout=PATIENCE)
     assert re.fullmatch(r"write with fence tooz/locks/volume-17@\d+/\d+\n\{b'host-1'\}\n", printed)

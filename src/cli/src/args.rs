@@ -171,7 +171,7 @@ pub(crate) enum Verb {
     Put(PutArgs),
     /// Set a lasting key, and print its revision.
     ///
-    /// The key exists until it is deleted. One write can change up to 8 keys of one shard. Manual: docs/keys.md
+    /// The key exists until it is deleted. One write can change up to 8 keys of one shard. Manual: docs/use/keys.md
     Set(SetArgs),
     /// Delete lasting keys, and print the revision of the write.
     ///

@@ -1,4 +1,4 @@
-//! The command line (docs/cli.md): `args` reads the arguments, `commands` has a module for each verb, and `exec`
+//! The command line (docs/reference/cli.md): `args` reads the arguments, `commands` has a module for each verb, and `exec`
 //! runs a user's command for no longer than its lock is held.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.

@@ -1,4 +1,4 @@
-//! Granting a key, ending a hold, and admitting the next waiters (`docs/concepts.md`, "Locks").
+//! Granting a key, ending a hold, and admitting the next waiters (`docs/start/concepts.md`, "Locks").
 
 use alloc::vec::Vec;
 

@@ -1,5 +1,5 @@
 //! The holders of keys in shared mode. Each key has a list in the order of the grants. The first holder has the
-//! lowest epoch, which is the barrier of the next grant (`docs/concepts.md`, "Fences and epochs").
+//! lowest epoch, which is the barrier of the next grant (`docs/start/concepts.md`, "Fences and epochs").
 //!
 //! A key that is held exclusively has no group, so it pays nothing for shared mode.
 

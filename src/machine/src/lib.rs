@@ -1,6 +1,6 @@
 #![no_std]
 //! The replicated state machine of one shard: sessions, tickets, exclusive locks, ephemeral keys
-//! (`docs/concepts.md`). Commands go in by [`Machine::apply`], in the order of the log, the same on every replica;
+//! (`docs/start/concepts.md`). Commands go in by [`Machine::apply`], in the order of the log, the same on every replica;
 //! effects come out. It has no clock and draws nothing at random: expiry arrives as a command, and
 //! the clock that blocks carry only says how long something has lasted.
 //!

@@ -1,4 +1,4 @@
-//! Notes: who may write them, where they are kept, and how they are read (`docs/once.md`).
+//! Notes: who may write them, where they are kept, and how they are read (`docs/use/once.md`).
 //!
 //! A writer is judged by its session and ticket, not by its epoch. A session that has ended keeps the key's newest
 //! epoch for as long as the key waits in the backlog or in quarantine.

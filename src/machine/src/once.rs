@@ -1,4 +1,4 @@
-//! Jobs that run once for each slot (`docs/once.md`).
+//! Jobs that run once for each slot (`docs/use/once.md`).
 //!
 //! A request to run a slot is an exclusive claim of the job's key, so it waits, is granted and dies like any other.
 //! Three things are added:

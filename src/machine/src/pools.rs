@@ -1,4 +1,4 @@
-//! Pools (`docs/pools.md`). A pool's record has the queue and never a holder. A claim that is granted moves to the record
+//! Pools (`docs/use/pools.md`). A pool's record has the queue and never a holder. A claim that is granted moves to the record
 //! of its place, an ordinary key. So everything that happens to a holder works on places as it does on locks.
 //!
 //! Each grant has an epoch above all of its pool and of its place. The latter survives in the record of the place, or in

@@ -1,4 +1,4 @@
-//! Makes the state of a new cluster from the backup of another (`docs/backup.md`).
+//! Makes the state of a new cluster from the backup of another (`docs/operate/backup.md`).
 //!
 //! A backup knows nothing of later grants. So all sessions and holds of the old cluster end, and every epoch is
 //! raised to a floor that the old cluster cannot have reached. A resource then refuses the old fences as soon

@@ -1,4 +1,4 @@
-//! The guarded write: up to eight changes of keys in one step, or none (`docs/keys.md`).
+//! The guarded write: up to eight changes of keys in one step, or none (`docs/use/keys.md`).
 
 use alloc::vec::Vec;
 

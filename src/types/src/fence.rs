@@ -1,4 +1,4 @@
-//! Fences, and the one rule a protected resource applies (`docs/concepts.md`, "Fences and epochs").
+//! Fences, and the one rule a protected resource applies (`docs/start/concepts.md`, "Fences and epochs").
 //!
 //! A holder can pause, lose its lock and then write. Only the resource can refuse that write. It stores a
 //! [`Floor`], accepts a fence if `epoch >= floor`, and then raises the floor to the fence's *barrier*.

@@ -1,4 +1,4 @@
-//! Notes: the bytes that a key's exclusive holder leaves for later holders (`docs/once.md`).
+//! Notes: the bytes that a key's exclusive holder leaves for later holders (`docs/use/once.md`).
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::fence::Fence;

@@ -1,4 +1,4 @@
-//! Jobs that run once for each slot (`docs/once.md`).
+//! Jobs that run once for each slot (`docs/use/once.md`).
 
 use core::fmt;
 use core::num::NonZeroU8;

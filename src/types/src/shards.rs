@@ -1,4 +1,4 @@
-//! Which shard has a key, and where a shard listens (`docs/shards.md`). Clients and nodes must agree on both for ever.
+//! Which shard has a key, and where a shard listens (`docs/deploy/shards.md`). Clients and nodes must agree on both for ever.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! Selectors say what a watch covers, and cursors where it resumes (`docs/concepts.md`, "Watches").
+//! Selectors say what a watch covers, and cursors where it resumes (`docs/start/concepts.md`, "Watches").
 
 use alloc::vec::Vec;
 use core::fmt;

@@ -1,4 +1,4 @@
-//! Guarded writes: changes of several keys that happen together, and only if all guards are true (`docs/keys.md`).
+//! Guarded writes: changes of several keys that happen together, and only if all guards are true (`docs/use/keys.md`).
 //!
 //! A write is kept as its bytes, which are the same on the wire and in the log:
 //! ```text

@@ -1,4 +1,4 @@
-//! A real nginx or HAProxy, configured by its block in docs/proxy.md.
+//! A real nginx or HAProxy, configured by its block in docs/deploy/proxy.md.
 
 use std::net::TcpStream;
 
@@ -25,7 +25,7 @@ impl Kind {
     }
 
     fn block(self) -> String {
-        let page = std::fs::read_to_string(in_tree("docs/proxy.md")).expect("the page");
+        let page = std::fs::read_to_string(in_tree("docs/deploy/proxy.md")).expect("the page");
         let (_, rest) = page.split_once(&format!("```{}\n", self.name())).expect("a block");
         rest.split_once("```").expect("the end of the block").0.to_owned()
     }

@@ -1,4 +1,4 @@
-//! Callers of the HTTP API go through the steps of docs/secure.md, "Move a running cluster to TLS".
+//! Callers of the HTTP API go through the steps of docs/security/tls.md, "Move a running cluster to TLS".
 
 use serde_json::{Value, json};
 

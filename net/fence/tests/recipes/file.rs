@@ -1,4 +1,4 @@
-//! The recipe for a file: `docs/recipes.md`.
+//! The recipe for a file: `docs/fencing/recipes.md`.
 
 use palisade_fence::{Failed, Fence, FencedFile, FileError, Key, OperationId, Written};
 

@@ -1,4 +1,4 @@
-//! The recipe for an object store with conditional puts: `docs/recipes.md`.
+//! The recipe for an object store with conditional puts: `docs/fencing/recipes.md`.
 
 use std::time::Duration;
 

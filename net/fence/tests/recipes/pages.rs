@@ -37,7 +37,7 @@ fn said(output: &Output) -> String {
 
 #[test]
 fn the_page_for_postgres_refuses_a_zombie_that_types_it() {
-    let page = include_str!("../../../../docs/postgres.md");
+    let page = include_str!("../../../../docs/fencing/postgres.md");
     let Some(psql) = find("psql", "the Debian package postgresql-client") else { return };
     let Some(server) = Postgres::start() else { return };
     let psql = |fence: &Fence, text: &str| {
@@ -49,7 +49,7 @@ fn the_page_for_postgres_refuses_a_zombie_that_types_it() {
         said(&output).lines().last().unwrap().to_owned()
     };
     let [tables, write, once] = &pieces(page, "sql")[..] else { panic!("the page has other pieces") };
-    let fencing = include_str!("../../../../docs/fencing.md");
+    let fencing = include_str!("../../../../docs/fencing/overview.md");
     let [row] = &pieces(fencing, "sql")[..] else { panic!("the page has other pieces") };
     assert!(tables.contains(sql::POSTGRES_TABLES.trim()));
     let report = "CREATE TABLE report (name text PRIMARY KEY, body text, floor bigint NOT NULL DEFAULT 0);
@@ -131,13 +131,13 @@ impl Sqlite<'_> {
 
 #[test]
 fn the_page_for_sqlite_refuses_a_zombie_that_types_it() {
-    let page = include_str!("../../../../docs/sqlite.md");
+    let page = include_str!("../../../../docs/fencing/sqlite.md");
     if find("sqlite3", "the Debian package sqlite3").is_none() {
         return;
     }
     let [row, write, once] = &pieces(page, "sh")[..] else { panic!("the page has other pieces") };
     let [tables] = &pieces(page, "sql")[..] else { panic!("the page has other pieces") };
-    let upgrade = include_str!("../../../../docs/upgrade.md");
+    let upgrade = include_str!("../../../../docs/operate/upgrade.md");
     let [renewed] = &pieces(upgrade, "sql")[..] else { panic!("the page has other pieces") };
     assert!(tables.contains(sql::SQLITE_TABLES.trim()));
     // From a file, at a prompt, and from a file without `.bail on`.

@@ -1,4 +1,4 @@
-//! The recipe for PostgreSQL: `docs/postgres.md`.
+//! The recipe for PostgreSQL: `docs/fencing/postgres.md`.
 
 use palisade_fence::{Fence, OperationId, sql};
 use postgres::{Client, NoTls, Transaction};

@@ -1,4 +1,4 @@
-//! The recipe for SQLite: `docs/sqlite.md`.
+//! The recipe for SQLite: `docs/fencing/sqlite.md`.
 
 use std::time::Duration;
 

@@ -42,7 +42,7 @@ fn overview(tree: &Command) -> String {
         }
     }
     text + "\nGlobal options:\n{options}\n\n\
-            Run `palisade help COMMAND` for options and examples. Manual: docs/cli.md"
+            Run `palisade help COMMAND` for options and examples. Manual: docs/reference/cli.md"
 }
 
 fn with_examples(command: Command, parent: &str, topic: &Topic) -> Command {

@@ -1,4 +1,4 @@
-//! The resource of the demo: an account in a SQLite file, with the recipe of `docs/sqlite.md`.
+//! The resource of the demo: an account in a SQLite file, with the recipe of `docs/fencing/sqlite.md`.
 
 use std::path::Path;
 use std::time::Duration;

@@ -110,7 +110,7 @@ fn finish(teller: &mut Teller) -> Result<(), Failure> {
          write. Without it the same write was taken, and an update was lost. The lock was the same both times: no \
          lock, and no time-out, can stop a process that is paused between its check and its write.",
         "",
-        "Read on, in Palisade's source: docs/fencing.md has the rule, and recipes for PostgreSQL, SQLite, files \
+        "Read on, in Palisade's source: docs/fencing/overview.md has the rule, and recipes for PostgreSQL, SQLite, files \
          and object stores; README.md goes on with a cluster of your own: `palisade dev`.",
     ] {
         teller.say(Tone::Plain, text)?;

@@ -254,7 +254,7 @@ impl NodeRunner {
         }
         // Not in the file, so that an older build can still serve the directory.
         command.envs(self.http.map(|address| (HttpAddress::VARIABLE, address.to_string())));
-        // Tables in huge pages, where the host allows it to those who ask: see docs/tuning.md.
+        // Tables in huge pages, where the host allows it to those who ask: see docs/deploy/tuning.md.
         if std::env::var_os(MALLOC_TUNABLES).is_none() {
             command.env(MALLOC_TUNABLES, "glibc.malloc.hugetlb=1");
         }

@@ -1,4 +1,4 @@
-//! `serve` prepares its own directory from the environment (docs/forming.md).
+//! `serve` prepares its own directory from the environment (docs/deploy/containers.md).
 //!
 //! A directory that has not taken part asks the peers first. If none has a cluster, it becomes a founder. That is safe
 //! even if they were only away: a founder does nothing until it has met all others, and a member rejects it.

@@ -1,4 +1,4 @@
-//! The access document: who may do what with which keys, and how much (`docs/access.md`).
+//! The access document: who may do what with which keys, and how much (`docs/security/access.md`).
 //!
 //! Replicas judge commands by it, so what a document means is replicated behaviour.
 

@@ -1,4 +1,4 @@
-//! Clients behind the load balancers of docs/proxy.md.
+//! Clients behind the load balancers of docs/deploy/proxy.md.
 
 use rustix::process::Signal;
 use serde_json::json;

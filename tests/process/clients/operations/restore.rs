@@ -1,4 +1,4 @@
-//! A cluster is restored at its old addresses, as docs/backup.md says, while clients hold locks.
+//! A cluster is restored at its old addresses, as docs/operate/backup.md says, while clients hold locks.
 
 use crate::clients::alone::Alone;
 use crate::clients::driver::Driver;

@@ -1,4 +1,4 @@
-//! The move to TLS and the rotation of the CA, in the steps of docs/secure.md.
+//! The move to TLS and the rotation of the CA, in the steps of docs/security/tls.md.
 
 use crate::clients::alone::Alone;
 use crate::clients::driver::Driver;

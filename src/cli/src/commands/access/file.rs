@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn the_examples_of_the_manual_are_one_document() {
-        let blocks = include_str!("../../../../../docs/access.md").split("```toml").skip(1);
+        let blocks = include_str!("../../../../../docs/security/access.md").split("```toml").skip(1);
         let text: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
         assert_eq!(parse(&text).map(|document| document.limits().len()), Ok(2));
     }

@@ -15,7 +15,7 @@ import java.util.regex.Pattern;
 /** The manual's commands and examples, as a new user runs them. */
 final class ManualTests {
     private static List<String> blocks(String language) throws IOException {
-        String page = Files.readString(Path.of("../../docs/java.md"));
+        String page = Files.readString(Path.of("../../docs/clients/java.md"));
         return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(page)
                 .results().map(block -> block.group(1)).toList();
     }

@@ -27,9 +27,14 @@ pub fn start() {
     LINES.waiting().start(&LINES);
 }
 
-/// Says a line. Waits for nobody.
+/// Prints a message on stderr without waiting for the reader. Each `; hint: ` in the message starts a new line.
 pub fn say(line: impl Display) {
-    LINES.push(format!("{line}\n").into_bytes());
+    LINES.push(for_people(line).into_bytes());
+}
+
+/// Errors keep their hint on the same line, because logs and protocols need one line. People get two.
+fn for_people(message: impl Display) -> String {
+    format!("{message}\n").replace("; hint: ", "\nhint: ")
 }
 
 /// Waits until all that was said is written, no longer than a moment: for before the end of a process, and for what
@@ -40,7 +45,7 @@ pub fn flush() {
 
 /// Says a line at once, without the thread, if stderr takes it.
 pub fn say_at_once(line: impl Display) {
-    let _ = write_if_taken(format!("{line}\n").as_bytes());
+    let _ = write_if_taken(for_people(line).as_bytes());
 }
 
 /// How many lines nobody took.
@@ -288,6 +293,14 @@ mod tests {
         fn text(&self) -> String {
             String::from_utf8(self.read.lock().unwrap().0.clone()).unwrap()
         }
+    }
+
+    #[test]
+    fn a_hint_gets_a_line_of_its_own() {
+        assert_eq!(
+            for_people("cannot read x: no such file; hint: check the path"),
+            "cannot read x: no such file\nhint: check the path\n"
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
   <groupId>palisade</groupId>
   <artifactId>palisade-client</artifactId>
-  <version>0.1.0</version>
+  <version>0.1.1</version>
   <name>Palisade client</name>
   <description>Fenced locks, elections, keys and jobs that run once, by Palisade's HTTP API</description>
   <licenses>

@@ -51,7 +51,7 @@ pub(crate) use writes::{DeleteArgs, GuardArgs, SetArgs};
 /// The port below those of the nodes that clients ask by default.
 pub(crate) const DEFAULT_PORT: u16 = 7400;
 
-/// Distributed locks with fencing.
+/// Distributed locks with fencing tokens.
 #[derive(Parser, Debug)]
 #[command(name = "palisade", version = palisade_os::build::version(), max_term_width = 100)]
 pub(crate) struct Cli {
@@ -65,7 +65,7 @@ pub(crate) struct Cli {
 #[derive(Args, Debug, Clone)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Nodes of the cluster: comma-separated HOST:PORT.
+    /// Connect to these nodes, given as a comma-separated list of HOST:PORT.
     #[arg(
         long,
         global = true,
@@ -78,24 +78,24 @@ pub(crate) struct Global {
     /// Print JSON, one object per line.
     #[arg(long, global = true, env = "PALISADE_JSON", value_parser = clap::builder::BoolishValueParser::new(), action = clap::ArgAction::SetTrue)]
     pub(crate) json: bool,
-    /// How long to wait for a usable cluster before exiting with 69.
+    /// Exit with 69 if the cluster is still unavailable after this time.
     #[arg(long, global = true, env = "PALISADE_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = duration)]
     pub(crate) timeout: Duration,
     /// Whether `timeout` comes from the flag or the variable.
     #[arg(skip)]
     pub(crate) timeout_given: bool,
-    /// What to log on stderr: error, warn, info or debug.
+    /// Set the level of the log on stderr: error, warn, info or debug.
     ///
-    /// A filter such as palisade_client=debug works too. The default is error, and warn for `proxy` and `gate`.
-    /// `serve` takes it from its configuration.
+    /// You can also give a filter, such as palisade_client=debug. The default level is error, except that `proxy` and
+    /// `gate` use warn, and `serve` uses the level in its configuration.
     #[arg(long, global = true, env = "PALISADE_LOG", value_name = "FILTER")]
     pub(crate) log: Option<String>,
-    /// The form of the log: text, or json with one object a line.
+    /// Set the log format: text, or json for one object per line.
     #[arg(
         long,
         global = true,
         env = "PALISADE_LOG_FORMAT",
-        value_name = "FORM",
+        value_name = "FORMAT",
         default_value = "text",
         ignore_case = true,
         hide_possible_values = true
@@ -114,178 +114,200 @@ pub(crate) enum LogFormat {
 #[derive(Subcommand, Debug)]
 #[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub(crate) enum Verb {
-    /// Show why a lock needs a fence (10 seconds).
+    /// Show why a lock needs a fencing token (takes 10 seconds).
     ///
-    /// A worker is paused, loses its lock, and writes late.
+    /// The demo pauses a worker until the worker has lost its lock, and then lets the worker write. It runs once with a
+    /// fencing token and once without. You do not need a running cluster.
     Demo,
     #[command(name = crate::demo::WORKER, hide = true)]
     DemoWorker(crate::demo::worker::WorkerArgs),
-    /// Run a cluster on this machine.
+    /// Run a development cluster on this machine.
     ///
-    /// The nodes are supervised processes that listen on loopback. Their data survives a restart.
+    /// The nodes run as child processes and listen on loopback. The cluster keeps its data when you restart it.
     Dev(DevArgs),
     /// Create a node's data directory.
     Format(FormatArgs),
-    /// Make an authority, certificates and tokens.
+    /// Create a CA, certificates and tokens.
     ///
-    /// Use it if you have no certificate authority of your own. It needs no cluster.
+    /// Use this command if you do not have your own certificate authority (CA). You do not need a running cluster.
     Certs(crate::commands::certs::CertsArgs),
     /// Run a node.
     ///
-    /// Its configuration is DIR/palisade.toml.
+    /// The node reads its configuration from DIR/palisade.toml.
     ///
-    /// If PALISADE_PEERS (1=HOST:PORT,2=HOST:PORT,…) and PALISADE_CLUSTER_NAME are set, the node formats an empty
-    /// DIR itself. It is the peer with this host's name, unless PALISADE_NODE gives its number. PALISADE_LISTEN
-    /// and PALISADE_INSECURE=yes work like the options of `format`.
+    /// If DIR is empty, and PALISADE_PEERS (1=HOST:PORT,2=HOST:PORT,…) and PALISADE_CLUSTER_NAME are set, the node
+    /// formats DIR automatically. The node takes its ID from PALISADE_NODE, or else from the peer that has this host's
+    /// name. PALISADE_LISTEN and PALISADE_INSECURE=yes work like --listen and --insecure of `palisade format`.
     ///
-    /// If DIR is empty and the cluster exists already, the node exits with 78. With PALISADE_REPLACE=yes it takes
-    /// a new number and replaces the member at its address.
+    /// If DIR is empty but the cluster already exists, the node exits with 78. With PALISADE_REPLACE=yes, the node
+    /// instead takes a new ID and replaces the member that has the same address.
     Serve(ServeArgs),
     /// Run a command while holding a lock.
     ///
-    /// The command finds the fence in PALISADE_FENCE, and is stopped if the lock is lost.
+    /// The command receives the lock's fencing token (fence) in PALISADE_FENCE. If the lock is lost, the command is
+    /// stopped.
     Lock(LockArgs),
-    /// Run a job once for each slot, however many hosts start it.
+    /// Run a job once per slot, even if many hosts start it.
     ///
-    /// A slot starts only if no success of it is on record. Other hosts wait, and exit with 0 when it succeeds. If the
-    /// run fails or its host dies, the next in line runs it.
+    /// A slot is one occurrence of a job, such as today's backup. Start the same `once` command on every host. One host
+    /// runs the job, unless the slot has already succeeded. The other hosts wait, and exit with 0 when the run
+    /// succeeds. If the run fails or its host dies, the next waiting host runs the job.
     ///
-    /// While a slot runs nobody else is started, unless its host is silent for longer than the TTL or an operator takes
-    /// the lock: then two may run, the first is killed as soon as its host can, and its fence is refused. A success that
-    /// could not be recorded is reported (84) and the slot runs again; so does what succeeded after the backup from which
-    /// a cluster was restored.
+    /// Two runs can overlap if the first host stops renewing its session for longer than the TTL, or if an operator
+    /// takes the lock away. The first host then kills its run as soon as it can, and that run's fencing token is stale.
+    ///
+    /// A successful slot can run again in two cases: `once` could not record the success and exited with 84, or the
+    /// cluster was restored from a backup that is older than the success.
     Once(OnceArgs),
-    /// Read or write the note that a key keeps for its next holder.
+    /// Read or write a note for the next holder of a lock.
     ///
-    /// Only the present exclusive holder can write it.
+    /// Use a note to save progress. Only the current exclusive holder of the key can write the note.
     Note(NoteArgs),
-    /// Run a command while leading an election.
+    /// Run a command while this process leads an election.
     ///
-    /// The command is stopped if the leadership is lost.
+    /// If this process loses the leadership, the command is stopped.
     Elect(ElectArgs),
-    /// Check that this command's lock is still held.
+    /// Check from inside a command that its lock is still held.
     ///
-    /// Use it inside a command that `lock`, `once`, `elect` or `put` runs.
+    /// Call `check` from a command that runs under `lock`, `once`, `elect` or `put`.
     Check(CheckArgs),
     /// Publish an ephemeral key while a command runs.
     Put(PutArgs),
-    /// Set a lasting key, and print its revision.
+    /// Set a lasting (persistent) key and print its revision.
     ///
-    /// The key exists until it is deleted. One write can change up to 8 keys of one shard. Manual: docs/use/keys.md
+    /// A lasting key exists until it is deleted. One write can change up to 8 keys, which must be in the same shard.
+    /// For details, see use/keys.md in the manual.
     Set(SetArgs),
-    /// Delete lasting keys, and print the revision of the write.
+    /// Delete lasting keys and print the revision of the write.
     ///
-    /// All are deleted, or none. A key that does not exist is not an error.
+    /// The write is atomic: either all keys are deleted, or none. Deleting a key that does not exist is not an error.
     Delete(DeleteArgs),
     /// Print the value of a lasting or ephemeral key.
     Get(GetArgs),
     /// List lasting and ephemeral keys.
     Ls(LsArgs),
-    /// Show the state, holders, queue, note and slots of a key.
+    /// Show a key's state, holders, waiters, note and slots.
     Describe(DescribeArgs),
-    /// Show who holds a key, and what that holder waits for.
+    /// Show who holds a key and what the holder is waiting for.
     ///
-    /// The chain is followed across shards and nested `lock` commands, down to a holder that waits for nothing.
+    /// The command follows the chain of waits across shards and nested `lock` commands. The chain ends at a holder that
+    /// is not waiting, or in a deadlock.
     Why(DescribeArgs),
-    /// List who had a lock, an election, a job or a pool, and when.
+    /// List the current and past holders of a key.
     ///
-    /// Present holders come first, and then the others, latest end first. Each node keeps its own record, and the most
-    /// complete one answers. A line that begins with GAP names a time that this record lacks.
+    /// The key can be a lock, an election, a job or a pool. Current holders are listed first. Past holders follow,
+    /// starting with the grant that ended last.
+    ///
+    /// Each node records its own history, and the node with the most complete history answers. A line that begins with
+    /// GAP shows a period that is missing from that history.
     History(HistoryArgs),
     /// List locks.
     ///
-    /// A free lock is listed too while the cluster keeps its record.
+    /// The list includes free locks for as long as the cluster keeps their records.
     Locks(LocksArgs),
-    /// List jobs, each with its last run.
+    /// List jobs and their latest runs.
     ///
-    /// It also shows a pause, and a failure that the last run has not made good.
+    /// The list also shows whether a job is paused, and an earlier failure if the job still counts as failed.
     Jobs(LsArgs),
-    /// Pause a job, or resume it.
+    /// Pause or resume a job.
     Job(JobArgs),
-    /// List pools, resize one, or drain a place.
+    /// List or resize pools (semaphores), or drain a place.
     ///
-    /// `lock --of N` makes a pool, and takes any free one of its places.
+    /// A pool has a fixed number of places, and each place has one holder at a time. `palisade lock --of N` creates a
+    /// pool with N places, and acquires any free place.
     Pool(PoolArgs),
-    /// List live sessions, or the keys of one.
+    /// List open sessions, or show the keys of one session.
     Sessions(SessionsArgs),
     /// List protected resources and their conflicts.
     ///
-    /// A resource with more than one key is a conflict, because those locks do not exclude each other.
+    /// A conflict is a resource that is protected by more than one key. Locks on different keys do not exclude each
+    /// other, so their holders can use the resource concurrently.
     Resources(ResourcesArgs),
-    /// Print changes to keys or sessions.
+    /// Print changes to keys or sessions as they happen.
     ///
-    /// It prints the present state, and then every grant, release and note until it is signalled.
+    /// The command prints the current state first. It then prints every change, such as a grant, a release or a new
+    /// note, until you stop it.
     Watch(WatchArgs),
-    /// Print who leads an election.
+    /// Print the leader of an election, and every change.
     ///
-    /// It prints the leader and its value, and then every change until it is signalled.
+    /// The command prints the current leader and the leader's value first. It then prints every change until you stop
+    /// it.
     Observe(ObserveArgs),
-    /// Show whether the cluster is healthy, and the state of each node.
+    /// Show the health of the cluster and the state of each node.
     ///
-    /// Shard 0 says how many shards there are. If it answers nowhere, name the others with --shard.
+    /// The command asks shard 0 for the number of shards. If shard 0 is down on all nodes, select the other shards with
+    /// --shard.
     Status(ShardsArg),
-    /// End the sessions of a dead process.
+    /// End the sessions of a process that you know is dead.
     ///
-    /// Its locks pass on without waiting for the TTL. Be certain that the process is dead.
+    /// The locks of these sessions go to the next waiters immediately, before the TTL expires. Make sure that the
+    /// process is dead. If it may still be running, use `evict`.
     ReportDead(ReportDeadArgs),
-    /// End a session whose process may be alive.
+    /// End a session whose process may still be running.
     ///
-    /// Its locks pass on at once. Only the fence stops the writes of the old holder.
+    /// The session's locks go to the next waiters immediately. The old holder can still write to any resource that does
+    /// not check fencing tokens.
     Evict(EvictArgs),
-    /// Release a lock by force.
+    /// Take a lock away from its holder.
     ///
-    /// The lock passes on at once. Only the fence stops the writes of the old holder.
+    /// The lock goes to the next waiter immediately. The old holder can still write to any resource that does not check
+    /// fencing tokens.
     ForceRelease(ForceReleaseArgs),
-    /// Delete the record of an unused lock.
+    /// Delete the record of an unused lock, job or pool.
     ///
-    /// The key must have no holder and no waiter. Its class, its resource claims, its note and its slots are deleted
-    /// too.
+    /// The key must have no holders and no waiters. The command also deletes the key's class (such as advisory), its
+    /// link to a resource, its note and its slots. A job's deleted slots can run again.
     Retire(RetireArgs),
-    /// Move leadership to another node.
+    /// Transfer leadership to another node.
     ///
-    /// Use it before you restart the leader's host. A leader that gets SIGTERM does this by itself.
+    /// Run this command before you restart the leader's host. A leader that receives SIGTERM transfers leadership
+    /// automatically.
     Transfer(TransferArgs),
-    /// List, add, replace or remove nodes.
+    /// List, add, replace or remove cluster members.
     Member(crate::commands::member::MemberArgs),
-    /// List what operators did to locks, sessions and nodes, and why.
+    /// List recent operator actions and their reasons.
     ///
-    /// It prints the last 1,000 actions, oldest first.
+    /// The command prints the last 1,000 operator actions on locks, sessions and nodes, oldest first.
     Acts(ActsArgs),
-    /// Show, test or change who may do what.
+    /// Show, test or change the access policy.
     Access(AccessArgs),
     /// Show or change the cluster's limits.
     ///
-    /// Alone, it prints each limit and how much of it is in use.
+    /// Without a subcommand, `limits` prints each limit and its current usage.
     Limits(LimitsArgs),
-    /// Print who changed what, as JSON lines.
+    /// Print the audit log as JSON lines.
     ///
-    /// The lines are complete and in order. If the nodes no longer keep some, it says GAP and fails.
+    /// The audit log shows who changed what, in order and without omissions. If the nodes have already discarded some
+    /// of the requested entries, the command reports GAP and exits with 1.
     Audit(AuditArgs),
-    /// Serve the cluster by HTTP and JSON.
+    /// Run a proxy that serves the HTTP and JSON API.
     ///
-    /// The proxy keeps nothing, so run as many as you like: any of them serves any request.
+    /// The proxy is stateless. You can run several proxies, and send any request to any of them.
     Proxy(crate::commands::proxy::ProxyArgs),
-    /// Run a proxy that checks fences for an HTTP service.
+    /// Check fencing tokens in front of an HTTP service.
     ///
-    /// The proxy must be the only way to write to the service.
+    /// The gate is a reverse proxy that rejects writes with a stale fencing token. Make sure that clients can write to
+    /// the service only through the gate.
     Gate(crate::commands::gate::GateArgs),
-    /// Check whether this host is fit for a node.
+    /// Check whether this host is suitable for a node.
     ///
-    /// It says what to change, and changes no setting itself.
+    /// The command recommends changes to the host's settings, but does not make them.
     Doctor(DoctorArgs),
-    /// Inspect or verify a stopped node's files.
+    /// Inspect or verify the data directory of a stopped node.
     Log(LogArgs),
-    /// Back up a cluster into a file, or one for each shard.
+    /// Back up a cluster.
     ///
-    /// The file holds everything that the running cluster has acknowledged. After the loss of a majority, use
+    /// The backup contains every change that the running cluster has acknowledged. The backup is a single file, or a
+    /// directory with one file per shard if the cluster has several shards. If a majority of the nodes is lost, use
     /// --offline.
     Backup(BackupArgs),
     /// Create a node of a new cluster from a backup.
     ///
-    /// Stop all old nodes, then run it once for each node. It first waits for the leases of the old cluster to end. The new
-    /// cluster has no sessions, and its fences are above all old ones.
+    /// Stop all nodes of the old cluster, and then run `restore` once for each new node. The command first waits for
+    /// the old cluster's leases to expire. The new cluster starts without sessions, and its fencing tokens are higher
+    /// than all tokens of the old cluster.
     Restore(RestoreArgs),
-    /// Print a completion script for a shell.
+    /// Print a shell completion script.
     Completions(CompletionsArgs),
     /// Write a man page for each command into a directory.
     #[command(hide = true)]
@@ -332,17 +354,20 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
     let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
-    let value: f64 = number.parse().map_err(|_| "a time looks like 30s, 500ms, 2m, 1h or 1.5".to_owned())?;
+    let value: f64 =
+        number.parse().map_err(|_| "expected a duration such as 30s, 500ms, 2m, 1h or 1.5".to_owned())?;
     let seconds = match unit {
         "ms" => value / 1e3,
         "" | "s" => value,
         "m" => value * 60.0,
         "h" => value * 3600.0,
-        _ => return Err(format!("{unit:?} is no unit of time: use ms, s, m or h")),
+        _ => return Err(format!("unknown time unit {unit:?}; use ms, s, m or h")),
     };
-    Duration::try_from_secs_f64(seconds).map_err(|_| "that is too long".to_owned())
+    Duration::try_from_secs_f64(seconds).map_err(|_| "the duration is too long".to_owned())
 }
 
+#[cfg(test)]
+mod aliases;
 #[cfg(test)]
 mod manual;
 

@@ -14,55 +14,57 @@ pub(crate) struct AccessArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AccessVerb {
-    /// Print the access document in the form that `apply` reads.
+    /// Print the access policy, in the format that `apply` reads.
     Show,
-    /// Check a document for mistakes. It needs no cluster.
+    /// Validate a policy file. You do not need a running cluster.
     Check {
-        /// The document in TOML, or - for stdin.
+        /// The policy file in TOML, or `-` for stdin.
         file: PathBuf,
     },
-    /// Replace the access document.
+    /// Replace the access policy.
     ///
-    /// From then on, everything that it does not allow is refused.
+    /// The cluster then rejects every request that the new policy does not allow.
     Apply {
-        /// The document in TOML, or - for stdin.
+        /// The policy file in TOML, or `-` for stdin.
         file: PathBuf,
-        /// Replace only the document of this revision; 0 if there must be none [default: the present one].
+        /// Replace the policy only if it has this revision [default: its current revision].
+        ///
+        /// Use 0 to require that the cluster has no policy yet.
         #[arg(long, value_name = "N")]
         if_revision: Option<u64>,
     },
-    /// Say whether a name has a right, and by which rule.
+    /// Show whether a client has a permission, and which rule decides.
     Test(AccessTestArgs),
-    /// Print the names that this client's credentials prove.
+    /// Print the names that this client is authenticated as.
     Whoami,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct AccessTestArgs {
-    /// The name, such as cn:reports. Repeat it for a client with several.
-    #[arg(long = "as", value_name = "WHO", required = true)]
+    /// Test the client with this name, such as cn:reports. Repeat the option if the client has several names.
+    #[arg(long = "as", value_name = "NAME", required = true)]
     pub(crate) who: Vec<String>,
-    /// The right.
-    #[arg(value_parser = verbs())]
+    /// The permission to test.
+    #[arg(value_name = "PERMISSION", value_parser = verbs())]
     pub(crate) verb: Verb,
     /// The key [default: all keys].
     pub(crate) key: Option<String>,
-    /// Test this document, without a cluster [default: the one in force].
+    /// Test this policy file, without a cluster [default: the cluster's current policy].
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
 }
 
 fn verbs() -> impl TypedValueParser<Value = Verb> {
     let words = PossibleValuesParser::new(Verb::ALL.iter().map(|verb| verb.word()));
-    words.try_map(|word| Verb::parse(&word).ok_or("it is no verb"))
+    words.try_map(|word| Verb::parse(&word).ok_or("unknown permission"))
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct AuditArgs {
-    /// Resume after the line with this cursor [default: the oldest change that is kept].
+    /// Resume after the entry with this cursor [default: start at the oldest available entry].
     #[arg(long, value_name = "CURSOR")]
     pub(crate) from: Option<AuditCursor>,
-    /// Keep printing changes until signalled.
+    /// Keep printing new entries until you stop the command.
     #[arg(long)]
     pub(crate) follow: bool,
 }

@@ -6,12 +6,12 @@ use clap::Args;
 
 #[derive(Args, Debug)]
 pub(crate) struct CompletionsArgs {
-    /// The shell.
+    /// The shell that will run the script.
     pub(crate) shell: clap_complete::Shell,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ManPagesArgs {
-    /// The directory. It is created if it is missing, and pages of the same name are overwritten.
+    /// The output directory, which is created if necessary. Existing pages are overwritten.
     pub(crate) dir: PathBuf,
 }

@@ -6,6 +6,12 @@ use super::Cli;
 use super::topics::{GROUPS, Topic};
 use crate::connect::credentials;
 
+/// The end of `palisade --help`. Its paths are those of the release archive and the Debian package.
+const FURTHER_HELP: &str = "\
+For options and examples, run `palisade help COMMAND` or `man palisade-COMMAND`.
+The manual is in share/doc/palisade/docs, next to this program's bin directory
+(Debian package: /usr/share/doc/palisade/docs). Begin with start/quickstart.md.";
+
 /// The argument tree with its help. Parser, completions and man pages all use it.
 pub(crate) fn tree() -> Command {
     let tree = Cli::command();
@@ -41,8 +47,7 @@ fn overview(tree: &Command) -> String {
             text += &format!("  {:<14} {}\n", command.get_name(), command.get_about().unwrap_or_default());
         }
     }
-    text + "\nGlobal options:\n{options}\n\n\
-            Run `palisade help COMMAND` for options and examples. Manual: docs/reference/cli.md"
+    text + "\nGlobal options:\n{options}\n\n" + FURTHER_HELP
 }
 
 fn with_examples(command: Command, parent: &str, topic: &Topic) -> Command {
@@ -109,6 +114,14 @@ mod tests {
     }
 
     #[test]
+    fn the_overview_ends_with_a_page_that_the_manual_has() {
+        assert!(help("palisade --help", 80).trim_end().ends_with(FURTHER_HELP));
+        let page = FURTHER_HELP.rsplit(' ').next().unwrap().trim_end_matches('.');
+        let path = format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"));
+        assert!(std::path::Path::new(&path).is_file(), "{path}");
+    }
+
+    #[test]
     fn every_help_is_wrapped_and_lists_global_options_apart() {
         for (path, flag) in paths().iter().flat_map(|path| [(path, "-h"), (path, "--help")]) {
             let text = help(&format!("palisade {path} {flag}"), 100);
@@ -130,11 +143,10 @@ mod tests {
                 .iter()
                 .any(|name| line.trim_start().starts_with(name))
             };
-            assert!(!own.lines().any(is_global), "{text}");
-            assert!(
-                global.lines().filter(|line| line.trim_start().starts_with('-')).all(is_global),
-                "{text}"
-            );
+            // A wrapped description can begin with an option's name too, but is indented further.
+            let is_option = |line: &&str| line.starts_with("  -") || line.starts_with("      --");
+            assert!(!own.lines().filter(is_option).any(is_global), "{text}");
+            assert!(global.lines().filter(is_option).all(is_global), "{text}");
         }
     }
 

@@ -8,39 +8,40 @@ use clap::Args;
 use super::duration;
 
 const PURPOSE: &str = "Purpose (one is required)";
-const WAITING: &str = "Waiting (default: until the key is free)";
+const WAITING: &str = "Waiting (default: wait until the key is free)";
 
 /// The session that holds the key.
 #[derive(Args, Debug)]
 pub(crate) struct SessionArgs {
-    /// Time to live of the session, 500ms to 1h.
+    /// Set the session's time to live (TTL), from 500ms to 1h.
     ///
-    /// The locks and keys of a killed process last this long, and a little longer.
+    /// If this process is killed, its locks and ephemeral keys are released shortly after the TTL expires.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration, help_heading = "Session")]
     pub(crate) ttl: Duration,
-    /// Name shown to others [default: HOST:PID].
+    /// Set the owner name that other clients and operators see [default: HOST:PID].
     ///
-    /// In a container the default ends with some random digits.
+    /// In a container, the default name ends with a random suffix.
     #[arg(long, value_name = "TEXT", help_heading = "Session")]
     pub(crate) owner: Option<String>,
-    /// Time between SIGTERM and SIGKILL after the lock or key is lost.
+    /// Wait this long between SIGTERM and SIGKILL if the lock or key is lost.
     ///
-    /// SIGKILL comes earlier if the lease ends earlier. Background processes get the same time after the
-    /// command exits. A forwarded signal does not start this timer.
+    /// SIGKILL is sent earlier if the lease expires first. After the command exits, its background processes get the
+    /// same time to finish. A signal that is forwarded to the command does not start this timer.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration, help_heading = "Session")]
     pub(crate) kill_after: Duration,
-    /// Let background processes run on after the command exits.
+    /// Leave background processes running after the command exits.
     ///
-    /// They then run without the lock or key. By default they are stopped first.
+    /// These processes then run without the lock or key. By default, they are stopped before the lock or key is
+    /// released.
     #[arg(short = 'o', long, requires = "command", help_heading = "Session")]
     pub(crate) leave: bool,
-    /// Exit when the parent process ends, as on SIGTERM.
+    /// Exit as on SIGTERM when the parent process exits.
     ///
-    /// Use it in a program that runs `palisade` as a helper process. Without a command, only the parent's signals
-    /// then release what is held.
+    /// Use this option when your program runs `palisade` as a helper process. If there is no COMMAND, a signal releases
+    /// the lock or key only if the parent sent the signal.
     #[arg(long, help_heading = "Session")]
     pub(crate) with_parent: bool,
-    /// Exit when stdin is closed, as on SIGTERM. Not with a command.
+    /// Exit as on SIGTERM when stdin is closed. Cannot be used with a COMMAND.
     #[arg(long, conflicts_with = "command", help_heading = "Session")]
     pub(crate) with_stdin: bool,
 }
@@ -49,16 +50,16 @@ pub(crate) struct SessionArgs {
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("waiting").args(["no_wait", "wait"]))]
 pub(crate) struct WaitArgs {
-    /// Fail at once if the key is taken.
+    /// Fail immediately if the key is already held.
     #[arg(short = 'n', long = "no-wait", visible_alias = "nonblock", help_heading = WAITING)]
     pub(crate) no_wait: bool,
-    /// Wait at most this long: 5, 500ms, 2m.
+    /// Wait at most this long for the key, such as 500ms, 5s or 2m.
     #[arg(short = 'w', long = "wait", value_name = "TIME", value_parser = duration, help_heading = WAITING)]
     pub(crate) wait: Option<Duration>,
-    /// Print nothing if the key is taken. Other errors are still printed.
+    /// Print no message if the key is already held. Other errors are still printed.
     #[arg(short = 'q', long, help_heading = WAITING)]
     pub(crate) quiet: bool,
-    /// Exit status if the key is taken.
+    /// Exit with this status if the key is already held.
     #[arg(short = 'E', long = "conflict-exit-code", value_name = "CODE", default_value_t = 1, help_heading = WAITING)]
     pub(crate) conflict_code: u8,
 }
@@ -76,7 +77,7 @@ pub(crate) struct KeyArg {
     /// The key.
     #[arg(required_unless_present = "key_given")]
     key: Option<String>,
-    /// The key, if it may begin with a dash: --key=KEY.
+    /// Give the key as an option. Write --key=KEY if the key can begin with a dash.
     #[arg(long = "key", value_name = "KEY", conflicts_with = "key")]
     key_given: Option<String>,
 }
@@ -93,40 +94,47 @@ impl std::ops::Deref for KeyArg {
 #[command(override_usage = "palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> -- <COMMAND>...
        palisade lock <--resource <NAME>|--advisory> [OPTIONS] <KEY> --hold")]
 pub(crate) struct LockArgs {
-    /// The resource that the lock protects. Send it PALISADE_FENCE with every write.
+    /// Name the resource that the lock protects.
+    ///
+    /// The command must send the fencing token in PALISADE_FENCE with every write to this resource.
     #[arg(long, value_name = "NAME", conflicts_with = "advisory", help_heading = PURPOSE)]
     pub(crate) resource: Option<String>,
-    /// No resource checks the fence: running twice wastes work but does no damage.
+    /// Take an advisory lock, whose fencing token no resource checks.
+    ///
+    /// Use an advisory lock if two overlapping runs would waste work but cause no damage.
     #[arg(long, help_heading = PURPOSE)]
     pub(crate) advisory: bool,
-    /// Exclusive lock: one holder at a time. This is the default.
-    #[arg(short = 'x', short_alias = 'e', long, help_heading = "Kind of lock")]
+    /// Take an exclusive lock, which has one holder at a time. This is the default.
+    #[arg(short = 'x', short_alias = 'e', long, help_heading = "Lock type")]
     pub(crate) exclusive: bool,
-    /// Shared lock: conflicts only with exclusive locks.
-    #[arg(short = 's', long, conflicts_with = "exclusive", help_heading = "Kind of lock")]
+    /// Take a shared lock, which conflicts only with exclusive locks.
+    #[arg(short = 's', long, conflicts_with = "exclusive", help_heading = "Lock type")]
     pub(crate) shared: bool,
-    /// Any free one of N places: the key is a pool. The command finds its place, from 0, in PALISADE_PLACE.
+    /// Use the key as a pool (semaphore) with N places, and take any free place.
     ///
-    /// Each place has a fence of its own. A pool that exists keeps its size: see `palisade pool`.
-    #[arg(long, value_name = "N", conflicts_with = "shared", value_parser = super::pool::size, help_heading = "Kind of lock")]
+    /// The command receives the number of its place in PALISADE_PLACE. Places are numbered from 0, and each place has
+    /// its own fencing token. N does not change the size of an existing pool. To change the size, use `palisade pool
+    /// resize`.
+    #[arg(long, visible_alias = "pool-size", value_name = "N", value_parser = super::pool::size)]
+    #[arg(conflicts_with = "shared", help_heading = "Lock type")]
     pub(crate) of: Option<u16>,
-    /// If the holder's session expires, keep the key locked until an operator frees it.
+    /// Keep the key locked if this session expires, until an operator releases the key.
     ///
-    /// `report-dead` and `force-release` do that.
-    #[arg(long, help_heading = "Kind of lock")]
+    /// An operator releases the key with `report-dead` or `force-release`.
+    #[arg(long, help_heading = "Lock type")]
     pub(crate) quarantine: bool,
     #[command(flatten)]
     pub(crate) wait: WaitArgs,
     #[command(flatten)]
     pub(crate) session: SessionArgs,
-    /// Run no command: print one line of JSON, and hold the lock until signalled.
+    /// Hold the lock without running a command, until a signal arrives.
     ///
-    /// The lock is also released when the reader of stdout goes away.
+    /// The grant is printed as one line of JSON. The lock is also released when the reader of stdout closes the pipe.
     #[arg(long)]
     pub(crate) hold: bool,
     #[command(flatten)]
     pub(crate) key: KeyArg,
-    /// The command and its arguments. It runs without a shell.
+    /// The command to run and its arguments. No shell is used.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -138,16 +146,16 @@ pub(crate) struct ElectArgs {
     pub(crate) wait: WaitArgs,
     #[command(flatten)]
     pub(crate) session: SessionArgs,
-    /// The value that observers see while this process leads, at most 16 KiB.
+    /// Publish this value to observers while this process leads (at most 16 KiB).
     #[arg(long, value_name = "TEXT")]
     pub(crate) value: OsString,
     /// The name of the election.
     #[arg(required_unless_present = "name_given")]
     name: Option<String>,
-    /// The name, if it may begin with a dash: --name=NAME.
+    /// Give the name as an option. Write --name=NAME if the name can begin with a dash.
     #[arg(long = "name", value_name = "NAME", conflicts_with = "name")]
     name_given: Option<String>,
-    /// The command and its arguments. Without one, `elect` leads until signalled.
+    /// The command to run and its arguments. Without a command, `elect` leads until it receives a signal.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -166,13 +174,13 @@ pub(crate) struct PutArgs {
     pub(crate) session: SessionArgs,
     #[command(flatten)]
     pub(crate) key: KeyArg,
-    /// The value: at most 16 KiB.
+    /// The value (at most 16 KiB).
     #[arg(required_unless_present = "value_given")]
     value: Option<OsString>,
-    /// The value, if it may begin with a dash: --value=VALUE.
+    /// Give the value as an option. Write --value=VALUE if the value can begin with a dash.
     #[arg(long = "value", value_name = "VALUE", conflicts_with = "value")]
     value_given: Option<OsString>,
-    /// The command and its arguments. Without one, the key stays until `put` is signalled.
+    /// The command to run and its arguments. Without a command, the key exists until `put` receives a signal.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }

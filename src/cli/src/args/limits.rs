@@ -11,14 +11,14 @@ pub(crate) struct LimitsArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum LimitsVerb {
-    /// Change limits while the cluster runs.
+    /// Change limits on a running cluster.
     ///
-    /// A lower limit takes nothing away that is in use.
+    /// Lowering a limit does not remove anything that already exists.
     Set {
-        /// A name that `palisade limits` prints, and a value such as 1000000, 1M or 4GiB.
+        /// The name of a limit, as `palisade limits` prints it, and a value such as 1000000, 1M or 4GiB.
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = change)]
         values: Vec<(ClusterLimit, u64)>,
-        /// Change them only if they have this revision [default: the present one].
+        /// Change the limits only if they have this revision [default: their current revision].
         #[arg(long, value_name = "N")]
         if_revision: Option<u64>,
     },
@@ -26,15 +26,15 @@ pub(crate) enum LimitsVerb {
 
 fn change(text: &str) -> Result<(ClusterLimit, u64), String> {
     let (name, value) =
-        text.split_once('=').ok_or("write NAME=VALUE without blanks, such as sessions=1000000")?;
+        text.split_once('=').ok_or("expected NAME=VALUE without spaces, such as sessions=1000000")?;
     let word = name.trim().to_lowercase().replace('_', "-");
     let Some(&limit) = ClusterLimit::ALL.iter().find(|limit| limit.word() == word) else {
         let words: Vec<&str> = ClusterLimit::ALL.iter().map(|limit| limit.word()).collect();
-        return Err(format!("there is no such limit: use one of {}", words.join(", ")));
+        return Err(format!("unknown limit; use one of {}", words.join(", ")));
     };
     let is_size = limit == ClusterLimit::StateBytes;
     let example = if is_size { "a size such as 512MiB or 4GiB" } else { "a number such as 1000000 or 1M" };
-    let value = amount(value, is_size).ok_or_else(|| format!("write {example}"))?;
+    let value = amount(value, is_size).ok_or_else(|| format!("expected {example}"))?;
     LimitChanges::new([(limit, value)]).map_err(|error| error.to_string())?;
     Ok((limit, value))
 }

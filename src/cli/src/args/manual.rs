@@ -1,26 +1,23 @@
-//! Checks docs/commands.md and docs/tools.md against the argument tree. `UPDATE=1` writes the pages.
+//! Checks the generated end of docs/reference/cli.md against the argument tree. `UPDATE=1` rewrites that part.
 
 use clap::{Arg, Command};
 
 use super::topics::GROUPS;
 use super::{tree, visible};
 
-const INTRODUCTION: &str = "\
-# Commands and options
+const PAGE: &str = "docs/reference/cli.md";
 
-Every command and option of `palisade`. `palisade help COMMAND` adds examples, and [command line](cli.md) explains how
-to use them. A `TIME` is written as `500ms`, `30s`, `2m`, `1h`, or as plain seconds. `proxy`, `gate` and
-`completions` are on [a page of their own](tools.md).
-
-<!-- Generated from the help texts by `UPDATE=1 cargo test -p palisade-cli manual`. -->
+/// The text before this line is written by hand.
+const MARKER: &str = "\
+<!-- The rest of this page is generated from the help texts by `UPDATE=1 cargo test --workspace --lib manual`. -->
 ";
 
-const TOOLS_INTRODUCTION: &str = "\
-# Options of the tools
+const INTRODUCTION: &str = "
+## Commands and options
 
-What [Commands and options](commands.md) has for the other commands. The global options are there.
-
-<!-- Generated from the help texts by `UPDATE=1 cargo test -p palisade-cli manual`. -->
+This section lists every command and option. For examples and a description of the arguments, run
+`palisade help COMMAND`. If an option has several names, you can use any of them. Write a duration (`TIME`) as `500ms`,
+`30s`, `2m`, `1h`, or a number of seconds.
 ";
 
 /// A command and its visible subcommands, each with the words that call it.
@@ -33,7 +30,23 @@ pub(super) fn with_subcommands(command: &Command) -> Vec<(String, &Command)> {
 /// A help text as the cell of a table.
 fn cell(text: Option<&clap::builder::StyledStr>) -> String {
     let text = text.expect("every command and option has a help text").to_string();
-    text.replace("\n\n", " ").replace('|', "\\|").trim_end_matches('.').to_owned()
+    options_as_code(&text.replace("\n\n", " ")).replace('|', "\\|").trim_end_matches('.').to_owned()
+}
+
+/// Puts backticks around the options in a text, because a Markdown renderer may turn `--` into a dash.
+fn options_as_code(text: &str) -> String {
+    let as_code = |word: &str| {
+        let option = word.trim_end_matches(['.', ',', ';', ':', ')', ']']);
+        match option.starts_with("--") {
+            true => format!("`{option}`{}", &word[option.len()..]),
+            false => word.to_owned(),
+        }
+    };
+    let parts = text.split('`').enumerate().map(|(n, part)| match n % 2 {
+        0 => part.split(' ').map(as_code).collect::<Vec<_>>().join(" "),
+        _ => part.to_owned(),
+    });
+    parts.collect::<Vec<_>>().join("`")
 }
 
 fn value_name(arg: &Arg) -> String {
@@ -75,7 +88,7 @@ fn option_cells(arg: &Arg) -> (String, String) {
         _ => String::new(),
     };
     meaning = meaning.replace(&format!(" [default: {default}]"), "");
-    meaning.extend(arg.get_env().map(|name| format!(". Variable: `{}`", name.display())));
+    meaning.extend(arg.get_env().map(|name| format!(". Environment variable: `{}`", name.display())));
     (names.join(", "), format!("{default} | {meaning}"))
 }
 
@@ -89,43 +102,50 @@ fn option_table<'a>(options: impl Iterator<Item = (String, &'a Arg)>) -> String 
             None => rows.push((cells, vec![command])),
         }
     }
-    let mut table = "\n| Option | Commands | Default | Meaning |\n|---|---|---|---|\n".to_owned();
+    let mut table = "\n| Option | Commands | Default | Description |\n|---|---|---|---|\n".to_owned();
     table.extend(rows.iter().map(|((name, rest), of)| format!("| {name} | {} | {rest} |\n", of.join(", "))));
     table
 }
 
-/// The page of most commands, and that of the tools.
-fn pages() -> [(&'static str, String); 2] {
+/// The part of the page that follows the marker.
+fn generated() -> String {
     let tree = tree();
-    let mut page = format!("{INTRODUCTION}\n## Global options\n");
+    let mut page = format!("{INTRODUCTION}\n### Global options\n");
     page += &option_table(tree.get_arguments().map(|arg| ("all".to_owned(), arg)));
-    let mut tools = TOOLS_INTRODUCTION.to_owned();
     for (heading, topics) in GROUPS {
-        let page = if *heading == "Tools" { &mut tools } else { &mut page };
         let commands = topics.iter().filter_map(|topic| tree.find_subcommand(topic.name));
         let commands: Vec<_> = commands.flat_map(with_subcommands).collect();
-        *page += &format!("\n## {heading}\n\n| Command | Purpose |\n|---|---|\n");
+        page += &format!("\n### {heading}\n\n| Command | Description |\n|---|---|\n");
         page.extend(commands.iter().map(|(path, command)| command_row(path, command)));
         let options = commands
             .iter()
             .flat_map(|(path, command)| command.get_arguments().map(move |arg| (format!("`{path}`"), arg)));
-        *page += &option_table(options);
+        page += &option_table(options);
     }
-    [("commands.md", page), ("tools.md", tools)]
+    page
 }
 
 #[test]
 fn every_command_and_option_has_its_row_in_the_manual() {
-    for (name, page) in pages() {
-        let path = format!("{}/../../docs/{name}", env!("CARGO_MANIFEST_DIR"));
-        if std::env::var_os("UPDATE").is_some() {
-            std::fs::write(&path, &page).unwrap();
-        }
-        let written = std::fs::read_to_string(path).unwrap();
-        let missing: Vec<&str> = page.lines().filter(|row| !written.contains(row)).collect();
-        assert!(
-            written == page,
-            "docs/{name} is out of date: run this test with UPDATE=1. It lacks {missing:#?}"
-        );
+    let path = format!("{}/../../{PAGE}", env!("CARGO_MANIFEST_DIR"));
+    let page = std::fs::read_to_string(&path).unwrap();
+    let (by_hand, written) = page.split_once(MARKER).unwrap_or_else(|| panic!("{PAGE} lacks {MARKER}"));
+    let generated = generated();
+    if std::env::var_os("UPDATE").is_some() {
+        std::fs::write(path, format!("{by_hand}{MARKER}{generated}")).unwrap();
+        return;
     }
+    let missing: Vec<&str> = generated.lines().filter(|row| !written.contains(row)).collect();
+    assert!(
+        written == generated,
+        "{PAGE} is out of date: run this test with UPDATE=1. It lacks {missing:#?}"
+    );
+}
+
+#[test]
+fn options_in_a_help_text_become_code() {
+    assert_eq!(
+        options_as_code("Use --force, or `once --slot` [default: in --peers]."),
+        "Use `--force`, or `once --slot` [default: in `--peers`]."
+    );
 }

@@ -11,80 +11,86 @@ use crate::commands::inherit::SettingsArg;
 
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
-    /// The node's present or future data directory [default: that of `dev`].
+    /// The node's data directory, which need not exist yet [default: the directory of `dev`].
     pub(crate) dir: Option<PathBuf>,
-    /// Do not measure the disk.
+    /// Skip the disk benchmark.
     #[arg(long)]
     pub(crate) quick: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct DevArgs {
-    /// Number of nodes, 1 to 9.
+    /// Run this many nodes, from 1 to 9.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(crate) nodes: u32,
-    /// Number of shards, 1 to 64 [default: PALISADE_SHARDS, or 1].
+    /// Run this many shards, from 1 to 64 [default: PALISADE_SHARDS, or 1].
     ///
-    /// Each takes a port of each node, so the nodes lie further apart. The output names them.
+    /// Each node needs one port per shard, so with several shards the nodes' ports are further apart. The output shows
+    /// the ports.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
     pub(crate) shards: Option<u32>,
-    /// Where the nodes keep their data [default: palisade/dev in the user's state directory].
-    #[arg(long, value_name = "DIR")]
+    /// Store the nodes' data in this directory [default: ~/.local/state/palisade/dev].
+    ///
+    /// If XDG_STATE_HOME is set, it replaces ~/.local/state in the default.
+    #[arg(long, visible_alias = "data-dir", value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// Node i listens on this port plus i, and serves the HTTP API 300 above that.
+    /// Set the base port. Node N listens on PORT + N, and serves the HTTP API on PORT + N + 300.
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65400))]
     pub(crate) port: u16,
-    /// Delete the nodes' data first.
+    /// Delete the nodes' data before starting.
     ///
-    /// Only directories with the identity of a Palisade node are deleted.
+    /// Only Palisade data directories are deleted.
     #[arg(long)]
     pub(crate) fresh: bool,
     /// Require TLS and client certificates.
     ///
-    /// The certificates are made in DIR/tls. The output says what to export.
+    /// The certificates are created in DIR/tls. The output shows which environment variables to export.
     #[arg(long)]
     pub(crate) tls: bool,
-    /// Run one node for a test, on free ports and in a temporary directory.
+    /// Run a single node for tests, on free ports and in a temporary directory.
     ///
-    /// When the node is ready, one line of JSON with its `url` and `endpoints` is printed. The node stops and its data
-    /// is deleted when stdin ends or a signal comes. The node ignores all `PALISADE_*` settings.
+    /// When the node is ready, the command prints one line of JSON with the fields `url` and `endpoints`. When stdin is
+    /// closed or a signal arrives, the command stops the node and deletes its data. The node ignores all `PALISADE_*`
+    /// settings.
     #[arg(long, conflicts_with_all = ["nodes", "dir", "port", "fresh", "tls"])]
     pub(crate) temporary: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct FormatArgs {
-    /// Name of the cluster, the same on all nodes.
+    /// Set the cluster's name. Use the same name on all nodes.
     ///
     /// The name is part of the cluster's identity.
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: String,
-    /// This node's number, one of those in --peers.
+    /// Set this node's ID, which must be listed in --peers.
     #[arg(long, value_name = "ID")]
     pub(crate) node: u32,
-    /// All initial nodes, including this one: 1=HOST:PORT,2=HOST:PORT,…
+    /// List all initial members, including this node: 1=HOST:PORT,2=HOST:PORT,…
     #[arg(long, value_name = "LIST")]
     pub(crate) peers: String,
-    /// Number of shards, 1 to 64, the same on all nodes [default: PALISADE_SHARDS, or 1].
+    /// Set the number of shards, from 1 to 64 [default: PALISADE_SHARDS, or 1].
     ///
-    /// Shard i listens on the node's port plus i. A restore keeps the number of its backup, unless it is given a multiple.
+    /// Use the same number on all nodes. Shard N listens on the node's port + N. `restore` keeps the backup's number of
+    /// shards, unless you give a multiple of that number.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
     pub(crate) shards: Option<u32>,
-    /// Where this node listens [default: its address in --peers].
+    /// Listen on this address [default: this node's address in --peers].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<std::net::SocketAddr>,
-    /// Allow listening beyond loopback without requiring TLS.
+    /// Allow listening on a non-loopback address without requiring TLS.
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// The data directory. It must be missing or empty.
+    /// The data directory, which must be empty or not exist yet.
     pub(crate) dir: PathBuf,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ServeArgs {
-    /// Only judge the configuration and the credentials, as a start would.
+    /// Validate the configuration and credentials without starting the node.
     ///
-    /// It changes nothing, and the node may run meanwhile. It exits with 78 if the node could not serve.
+    /// The check changes nothing, so you can run it while the node is running. The exit status is 78 if the node could
+    /// not start with these settings.
     #[arg(long)]
     pub(crate) check: bool,
     /// The node's data directory.
@@ -105,63 +111,70 @@ pub(crate) struct LogArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum LogVerb {
-    /// Show the files, and what a start would do with them.
+    /// List the node's files, and show what the next start would do with them.
     ///
-    /// It exits with 1 if the node would need a repair from the other nodes, and with 78 if it would refuse
-    /// to start.
+    /// The exit status is 1 if the node would need a repair from the other nodes, and 78 if the node would refuse to
+    /// start.
     Inspect(DirArgs),
-    /// Read and check every file.
+    /// Read every file and check it for damage.
     ///
-    /// It exits with 0 if there is nothing to repair. It exits with 1 if the next start would repair damage,
-    /// alone or with the other nodes, or if a file that is not needed now is damaged. It exits with 78 if the
-    /// node would refuse to start.
+    /// The exit status is 0 if nothing needs repair. The status is 1 if the next start would repair damage (locally or
+    /// from the other nodes), or if a file that is not currently needed is damaged. The status is 78 if the node would
+    /// refuse to start.
     Verify(DirArgs),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
-    /// Back up this directory of a stopped node instead.
+    /// Back up the data directory of a stopped node, instead of a running cluster.
     ///
-    /// The directory is not changed. The output says what may be missing. With several shards, it adds the
-    /// node's files to an earlier backup of the cluster, and --force replaces only those of which the node has more.
+    /// The data directory is not changed. The output shows which changes may be missing from the backup.
+    ///
+    /// With several shards, FILE can be an earlier backup of the same cluster. The command then adds the shards that
+    /// are missing from that backup. With --force, the command also replaces each shard for which this node has newer
+    /// data.
     #[arg(long, value_name = "DIR")]
     pub(crate) offline: Option<PathBuf>,
     /// Overwrite FILE if it exists.
     #[arg(long)]
     pub(crate) force: bool,
-    /// Check FILE instead: read and replay all of it, as a restore would.
+    /// Verify the backup in FILE, instead of creating a backup.
     ///
-    /// It needs no cluster, and writes nothing. It exits with 78 if the file could not be restored.
+    /// The command reads and replays the whole backup, as a restore would. It does not need a cluster, and writes
+    /// nothing. The exit status is 78 if the backup cannot be restored.
     #[arg(long, conflicts_with_all = ["offline", "force"])]
     pub(crate) verify: bool,
-    /// The file to write, or `-` for stdout.
+    /// The backup file, or `-` for stdout.
     ///
-    /// Only its owner can read the file. A pipe or a device works too. With several shards it is a directory, with a
-    /// file for each.
+    /// The file is created so that only its owner can read it. FILE can also be a pipe or a device. With several
+    /// shards, FILE is a directory that contains one file per shard.
     pub(crate) file: PathBuf,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// Start of the new cluster in Unix time, the same on all nodes [default: now].
+    /// Set the new cluster's start time, in Unix seconds [default: now].
     ///
-    /// The lowest new epoch follows from it, so it must be later than the last grant of the old cluster.
+    /// Use the same value on all nodes. The new cluster's first epoch is derived from this time, so the time must be
+    /// later than the old cluster's last grant.
     #[arg(long, value_name = "SECONDS")]
     pub(crate) as_of: Option<u64>,
-    /// Grant only epochs above this one, the same on all nodes.
+    /// Grant only epochs above this value.
     ///
-    /// Use it if a resource has seen higher epochs than --as-of gives.
+    /// Use this option if a resource has seen a higher epoch than the one derived from --as-of. Use the same value on
+    /// all nodes.
     #[arg(long, value_name = "EPOCH", default_value_t = 0)]
     pub(crate) epoch_floor: u64,
-    /// Wait this long for the leases of the old cluster to end [default: the longest TTL so far, at least 30s].
+    /// Wait this long for the old cluster's leases to expire [default: the longest TTL used before the backup, and at
+    /// least 30s].
     ///
-    /// Name the longest TTL that your clients use. No TTL is longer than 1h.
+    /// Give the longest TTL that your clients use. A TTL can be at most 1h, so 1h is always long enough.
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "no_wait")]
     pub(crate) wait: Option<Duration>,
-    /// Do not wait for the leases of the old cluster to end.
+    /// Skip the wait for the old cluster's leases to expire.
     ///
-    /// Use it only if all clients have been stopped, or the old cluster has been down for their longest TTL. Otherwise a
-    /// lock can have two holders.
+    /// Use this option only if all clients are stopped, or if the old cluster has been down for the longest TTL that
+    /// they use. Otherwise, a lock can have two holders.
     #[arg(long)]
     pub(crate) no_wait: bool,
     #[command(flatten)]

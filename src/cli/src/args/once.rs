@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use super::duration;
 use super::hold::{KeyArg, SessionArgs};
 
-const WAITING: &str = "Waiting while the job runs elsewhere";
+const WAITING: &str = "Waiting (if the job is running on another host)";
 
 #[derive(Args, Debug)]
 #[command(override_usage = "palisade once [OPTIONS] <KEY> --schedule <CRON> -- <COMMAND>...
@@ -16,48 +16,50 @@ const WAITING: &str = "Waiting while the job runs elsewhere";
 #[command(group = clap::ArgGroup::new("which").args(["schedule", "slot"]).required(true))]
 #[command(mut_arg("with_stdin", |arg| arg.hide(true)))]
 pub(crate) struct OnceArgs {
-    /// When the job is due, as in a crontab: '0 4 * * *'.
+    /// Derive the slot from this cron schedule, such as '0 4 * * *'.
     ///
-    /// The slot is the scheduled instant that is nearest to now, by this host's time zone. `once` does not wait for it.
+    /// The slot is the scheduled time that is nearest to now, in this host's time zone. `once` does not wait for that
+    /// time, so start `once` from cron or a timer.
     #[arg(long, value_name = "CRON")]
     pub(crate) schedule: Option<String>,
-    /// What runs once: `day`, `hour`, `week`, or a name such as a version.
+    /// Run once per `hour`, `day` or `week`, or once for a name such as a version.
     ///
-    /// The three words stand for the present period by this host's clock and time zone. The command finds the
-    /// slot in PALISADE_SLOT.
+    /// `hour`, `day` and `week` mean the current period, according to this host's clock and time zone. The command
+    /// receives the slot in PALISADE_SLOT.
     #[arg(long, value_name = "SLOT")]
     pub(crate) slot: Option<String>,
-    /// How often the slot may start, on all hosts together.
+    /// Allow at most N attempts per slot, counted across all hosts.
     ///
-    /// A higher number runs a slot that was given up.
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..))]
+    /// To retry a slot that has used all its attempts, give a higher number.
+    #[arg(long, visible_alias = "attempts", value_name = "N", default_value_t = 2)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) tries: u16,
-    /// Begin a try no sooner than this after the last one has ended.
+    /// Wait at least this long after an attempt ends before starting the next attempt.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) retry_after: Option<Duration>,
-    /// End the command after this time. That is a failed try with status 124.
+    /// Stop the command after this time. The attempt then fails with status 124.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) max_time: Option<Duration>,
-    /// Say on stderr whether the slot runs here, is awaited, or is done.
+    /// Report on stderr whether the slot runs here, runs on another host, or is already done.
     #[arg(short = 'v', long)]
     pub(crate) verbose: bool,
-    /// Fail at once. This host then does not take over a failed run.
+    /// Fail immediately. This host then does not take over if the other run fails.
     #[arg(short = 'n', long, visible_alias = "nonblock", conflicts_with = "wait", help_heading = WAITING)]
     pub(crate) no_wait: bool,
     /// Wait at most this long.
     #[arg(short = 'w', long, value_name = "TIME", default_value = "1h", value_parser = duration, help_heading = WAITING)]
     pub(crate) wait: Duration,
-    /// Print nothing if the job still runs elsewhere. Other errors are still printed.
+    /// Print no message if the job is still running elsewhere. Other errors are still printed.
     #[arg(short = 'q', long, help_heading = WAITING)]
     pub(crate) quiet: bool,
-    /// Exit status if the job still runs elsewhere.
+    /// Exit with this status if the job is still running elsewhere.
     #[arg(short = 'E', long = "conflict-exit-code", value_name = "CODE", default_value_t = 1, help_heading = WAITING)]
     pub(crate) conflict_code: u8,
     #[command(flatten)]
     pub(crate) session: SessionArgs,
     #[command(flatten)]
     pub(crate) key: KeyArg,
-    /// The command and its arguments. It runs without a shell.
+    /// The command to run and its arguments. No shell is used.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -70,18 +72,18 @@ pub(crate) struct NoteArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NoteVerb {
-    /// Print a note, byte for byte.
+    /// Print a key's note exactly as it was written.
     ///
-    /// It prints nothing if there is none.
+    /// If the key has no note, nothing is printed.
     Get {
-        /// The key [default: the one that this command holds].
+        /// The key [default: the key that the calling command holds].
         key: Option<String>,
     },
-    /// Write the note of the key that this command holds.
+    /// Write the note of the key that the calling command holds.
     ///
-    /// Use it inside a command that `lock`, `elect` or `once` runs. An empty value removes the note.
+    /// Call `note set` from a command that runs under `lock`, `elect` or `once`. An empty value removes the note.
     Set {
-        /// At most 16 KiB, or - to read stdin. Put -- before a value that may begin with a dash.
+        /// The note (at most 16 KiB), or `-` to read stdin. Put -- before a value that can begin with a dash.
         #[arg(allow_negative_numbers = true)]
         value: OsString,
     },
@@ -95,23 +97,24 @@ pub(crate) struct JobArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobVerb {
-    /// Let no new run of a job start.
+    /// Prevent new runs of a job.
     ///
-    /// A run in progress finishes. Until `job resume`, `once` runs nothing, prints the reason and exits with 75.
+    /// A run that has already started continues. Until you run `job resume`, `once` prints the reason and exits with 75
+    /// instead of running the job.
     Pause {
-        /// The job.
+        /// The key of the job.
         key: String,
-        /// Say why, for `once`, `jobs` and the audit.
+        /// Record this reason. `once`, `jobs` and the audit log show it.
         #[arg(long, value_name = "TEXT")]
         reason: String,
         #[command(flatten)]
         by: super::By,
     },
-    /// Let a paused job run again.
+    /// Allow a paused job to run again.
     ///
-    /// This starts nothing. To catch up on a slot that was missed, run `once` with its name as --slot.
+    /// This command does not start a run. To catch up on a missed slot, pass the slot's name to `once --slot`.
     Resume {
-        /// The job.
+        /// The key of the job.
         key: String,
         #[command(flatten)]
         why: super::Why,

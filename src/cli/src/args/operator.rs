@@ -7,7 +7,9 @@ use super::{How, ShardsArg};
 /// The operator's name.
 #[derive(Args, Debug)]
 pub(crate) struct By {
-    /// Operator's name, for the record. The name of a certificate or token replaces it [default: USER@HOST].
+    /// Record this name as the operator [default: USER@HOST].
+    ///
+    /// If you authenticate with a certificate or token, the authenticated name is recorded instead.
     #[arg(long, env = "PALISADE_BY", value_name = "TEXT")]
     pub(crate) by: Option<String>,
 }
@@ -15,7 +17,7 @@ pub(crate) struct By {
 /// The operator's name and an optional reason.
 #[derive(Args, Debug)]
 pub(crate) struct Why {
-    /// The reason, for the record.
+    /// Record this reason for the action.
     #[arg(long, value_name = "TEXT", default_value = "none given")]
     pub(crate) reason: String,
     #[command(flatten)]
@@ -29,19 +31,22 @@ pub(crate) struct ReportDeadArgs {
     #[arg(long, value_name = "SESSION")]
     pub(crate) session: Option<String>,
     /// End all sessions of this owner.
-    #[arg(long, value_name = "TAG")]
+    #[arg(long, value_name = "OWNER")]
     pub(crate) owner: Option<String>,
-    /// Only this incarnation of the owner.
+    /// End only the sessions of this incarnation of the owner.
+    ///
+    /// An incarnation tells apart processes that have the same owner name. If the owner has several incarnations and
+    /// you omit this option, the command lists them and ends no session.
     #[arg(long, value_name = "TAG", conflicts_with = "session")]
     pub(crate) incarnation: Option<String>,
-    /// Only sessions opened up to this revision [default: the present one].
+    /// End only sessions that were opened at or before this revision [default: the current revision].
     ///
-    /// A report prints its revision before it acts. Pass that to repeat an interrupted report. With several shards it
-    /// is one for each, with commas between.
+    /// The command prints the revision before it ends any session. To retry an interrupted command without ending newer
+    /// sessions, pass that revision. With several shards, give one revision per shard, separated by commas.
     #[arg(long, value_name = "REVISION", conflicts_with = "session", value_delimiter = ',', action = clap::ArgAction::Set)]
     pub(crate) as_of: Vec<u64>,
-    /// How you know that the process is dead, shown by `acts`.
-    #[arg(long, value_name = "TEXT")]
+    /// Record how you know that the process is dead. `palisade acts` shows this text.
+    #[arg(long, visible_alias = "reason", value_name = "TEXT")]
     pub(crate) evidence: String,
     #[command(flatten)]
     pub(crate) by: By,
@@ -49,9 +54,9 @@ pub(crate) struct ReportDeadArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct EvictArgs {
-    /// The session, as `sessions` or `describe` shows it.
+    /// The session ID, as `sessions` or `describe` shows it.
     pub(crate) session: String,
-    /// The reason, shown by `acts`.
+    /// Record this reason. `palisade acts` shows it.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
     #[command(flatten)]
@@ -62,10 +67,10 @@ pub(crate) struct EvictArgs {
 pub(crate) struct ForceReleaseArgs {
     /// The key.
     pub(crate) key: String,
-    /// The epoch that `describe` shows. Newer grants are not affected.
+    /// Release the grant with this epoch, as `describe` shows it. Newer grants are not affected.
     #[arg(long, value_name = "N")]
     pub(crate) epoch: u64,
-    /// The reason, shown by `acts`.
+    /// Record this reason. `palisade acts` shows it.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
     #[command(flatten)]
@@ -76,7 +81,7 @@ pub(crate) struct ForceReleaseArgs {
 pub(crate) struct RetireArgs {
     /// The key.
     pub(crate) key: String,
-    /// The last epoch that `describe` shows. A newer record is kept [default: the present epoch].
+    /// Delete the key only if it has not been granted since this epoch [default: the key's current epoch].
     #[arg(long, value_name = "N")]
     pub(crate) epoch: Option<u64>,
     #[command(flatten)]
@@ -85,11 +90,11 @@ pub(crate) struct RetireArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct TransferArgs {
-    /// The new leader [default: any node that can lead].
+    /// Transfer leadership to the node with this ID [default: any node that can lead].
     #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) to: Option<u32>,
-    /// Deal the shards' leaders out evenly among the voters, with the fewest transfers.
-    #[arg(long, conflicts_with = "to")]
+    /// Distribute the shard leaders evenly across the voters, using as few transfers as possible.
+    #[arg(long, visible_alias = "rebalance", conflicts_with = "to")]
     pub(crate) spread: bool,
     #[command(flatten)]
     pub(crate) shards: super::ShardsArg,
@@ -100,6 +105,8 @@ pub(crate) struct TransferArgs {
 #[derive(Args, Debug)]
 pub(crate) struct ActsArgs {
     /// Start after this revision.
+    ///
+    /// Each shard has its own revisions. With several shards, also select one shard with --shard.
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     pub(crate) after: u64,
     #[command(flatten)]

@@ -11,19 +11,20 @@ const CONSISTENCY: &str = "Consistency (default: linearizable, from the leader)"
 #[derive(Args, Debug, Clone, Copy, Default)]
 #[command(group = clap::ArgGroup::new("how").args(["stale", "by_lease", "any_node"]))]
 pub(crate) struct How {
-    /// Read from any node without a quorum; may be out of date.
+    /// Read from any node without a quorum. The result can be out of date.
     ///
-    /// The first endpoint that answers serves the read. The answer names its revision.
+    /// The first endpoint that responds serves the read. The result shows the revision at which it was read.
     #[arg(long, help_heading = CONSISTENCY)]
     pub(crate) stale: bool,
-    /// Read from the leader's lease; relies on the hosts' clocks.
+    /// Read from the leader under its lease. This relies on the hosts' clocks.
     ///
-    /// The leader does not ask the other nodes first. This needs `lease_reads` in the nodes' configuration.
+    /// The leader responds without first contacting the other nodes. `lease_reads` must be enabled in the nodes'
+    /// configuration.
     #[arg(long, help_heading = CONSISTENCY)]
     pub(crate) by_lease: bool,
-    /// Linearizable read, served by any node.
+    /// Let any node serve the read. The read is still linearizable.
     ///
-    /// The node asks the leader how recent its answer must be.
+    /// The node first asks the leader which revision the result must include.
     #[arg(long, help_heading = CONSISTENCY)]
     pub(crate) any_node: bool,
 }
@@ -31,28 +32,30 @@ pub(crate) struct How {
 /// Where a listing starts and ends.
 #[derive(Args, Debug, Clone, Copy)]
 pub(crate) struct Paging {
-    /// Print at most this many rows, and where to continue.
+    /// Print at most this many rows, and show how to get the next rows.
     #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) limit: Option<u64>,
-    /// Rows to fetch per request.
-    #[arg(long, value_name = "ROWS", default_value_t = PAGE_ROWS_MAX, value_parser = clap::value_parser!(u32).range(1..=i64::from(PAGE_ROWS_MAX)))]
+    /// Fetch this many rows per request.
+    #[arg(long, visible_alias = "page-size", value_name = "ROWS", default_value_t = PAGE_ROWS_MAX)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(PAGE_ROWS_MAX)))]
     pub(crate) page: u32,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckArgs {
-    /// Print the rest of the lease, such as `12.345s`.
+    /// Print the time left on the lease, such as `12.345s`.
     ///
-    /// The lease lasts this long even if no renewal succeeds.
+    /// The lease lasts this long even if all further renewals fail.
     #[arg(long)]
     pub(crate) remaining: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct GetArgs {
-    /// Print the key's revision instead of its value, or 0 if the key is absent.
+    /// Print the key's revision instead of its value, or 0 if the key does not exist.
     ///
-    /// Read the revision before the value, and give it to `set --if-revision`.
+    /// For a compare-and-set, read the revision first and the value second. Then pass the revision to `set
+    /// --if-revision`.
     #[arg(long)]
     pub(crate) revision: bool,
     #[command(flatten)]
@@ -63,7 +66,7 @@ pub(crate) struct GetArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    /// Only keys with this prefix.
+    /// The key prefix [default: all keys].
     #[arg(default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
     /// Start after this key.
@@ -85,12 +88,13 @@ pub(crate) struct DescribeArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct HistoryArgs {
-    /// The key. The key of a pool gives all its places.
+    /// The key. For a pool, the history covers all places.
     pub(crate) key: String,
     /// List the grants that were held at this time, such as 03:00.
     ///
-    /// A time is `03:00`, `yesterday 03:00` or `2026-12-28 03:00` in the local zone, RFC 3339, or `8h` for 8 hours ago. It
-    /// covers its whole day, minute or second.
+    /// Give a local time (`03:00`, `yesterday 03:00` or `2026-12-28 03:00`), an RFC 3339 timestamp, or an age (`8h`
+    /// means 8 hours ago). A time covers the whole day, minute or second that you give, so `03:00` means 03:00:00 to
+    /// 03:00:59.
     #[arg(long, value_name = "TIME", value_parser = when, conflicts_with_all = ["since", "until"])]
     pub(crate) at: Option<When>,
     /// List the grants that were held at this time or later.
@@ -108,19 +112,21 @@ pub(crate) struct HistoryArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct LocksArgs {
-    /// Only keys with this prefix.
+    /// The key prefix [default: all keys].
     #[arg(default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
-    /// List only locks with this text in their key, or in the owner tag of a holder or waiter. Ignores ASCII case.
+    /// List only locks whose key, holder or waiter contains this text.
+    ///
+    /// Holders and waiters are matched by their owner names. The search ignores ASCII case.
     #[arg(long, value_name = "TEXT", conflicts_with = "notes")]
     pub(crate) search: Option<String>,
-    /// Only locks that are held.
+    /// List only locks that are held.
     #[arg(long)]
     pub(crate) held: bool,
-    /// Only locks that somebody waits for.
+    /// List only locks that have waiters.
     #[arg(long)]
     pub(crate) waiting: bool,
-    /// List the keys that have a note, with their notes.
+    /// List the keys that have a note, and print the notes.
     #[arg(long, conflicts_with_all = ["held", "waiting"])]
     pub(crate) notes: bool,
     /// Start after this key.
@@ -134,7 +140,7 @@ pub(crate) struct LocksArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct SessionsArgs {
-    /// Show what this session holds, awaits and has put.
+    /// A session ID. Shows the locks that this session holds or waits for, and its ephemeral keys.
     #[arg(conflicts_with = "after")]
     pub(crate) session: Option<String>,
     /// Start after this session.
@@ -148,7 +154,7 @@ pub(crate) struct SessionsArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ResourcesArgs {
-    /// Only resources with more than one key.
+    /// List only resources that are protected by more than one key.
     #[arg(long)]
     pub(crate) conflicts: bool,
     /// Start after this resource.
@@ -162,22 +168,22 @@ pub(crate) struct ResourcesArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// Only keys with this prefix.
+    /// The key prefix [default: all keys].
     #[arg(default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
-    /// Watch only the key whose whole name is PREFIX.
+    /// Treat PREFIX as an exact key, and watch only that key.
     #[arg(long, conflicts_with = "sessions")]
     pub(crate) key: bool,
     /// Watch sessions instead of keys.
     #[arg(long, conflicts_with = "prefix")]
     pub(crate) sessions: bool,
-    /// Resume after this cursor, without the present state.
+    /// Resume after this cursor, without printing the current state first.
     #[arg(long, value_name = "CURSOR", conflicts_with = "now")]
     pub(crate) from: Option<String>,
-    /// Print only changes, without the present state.
-    #[arg(long)]
+    /// Print only changes, without printing the current state first.
+    #[arg(long, visible_alias = "watch-only")]
     pub(crate) now: bool,
-    /// Also print cursors while nothing changes.
+    /// Print the current cursor periodically, even if nothing changes.
     #[arg(long)]
     pub(crate) progress: bool,
 }
@@ -186,7 +192,7 @@ pub(crate) struct WatchArgs {
 pub(crate) struct ObserveArgs {
     /// The name of the election.
     pub(crate) name: String,
-    /// Resume after this cursor, without the present state.
+    /// Resume after this cursor, without printing the current state first.
     #[arg(long, value_name = "CURSOR")]
     pub(crate) from: Option<String>,
 }

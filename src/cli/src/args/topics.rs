@@ -30,33 +30,34 @@ const NO_JSON: &[&str] = &["endpoints", "timeout", "log"];
 const JSON: &[&str] = &["json"];
 const LOG: &[&str] = &["log"];
 
-const NO_CLUSTER: &str = "69  no usable cluster";
-const NOT_ALLOWED: &str = "77  not allowed";
+const NO_CLUSTER: &str = "69  the cluster is unavailable";
+const NOT_ALLOWED: &str = "77  permission denied, or authentication failed";
+const USAGE: &str = "64  invalid arguments";
 const HOLDING: &[&str] = &[
-    "that of the command, or",
-    "1   the key is taken",
-    "64  wrong usage",
+    "The exit status of the command, or one of these:",
+    "1   the key is already held",
+    USAGE,
     NO_CLUSTER,
     NOT_ALLOWED,
-    "84  the key was lost while the command ran",
+    "84  the lock or key was lost while the command was running",
 ];
 
 const WRITING: &[&str] = &[
-    "0   all changes were made",
-    "1   a key has another revision, and nothing was changed",
-    "64  wrong usage",
-    "69  a limit is reached, or no answer: the write may then have been applied",
+    "0   all changes were applied",
+    "1   a key has a different revision; nothing was changed",
+    USAGE,
+    "69  a limit was reached, or no response came (the write may have been applied)",
     NOT_ALLOWED,
-    "84  the lock of --if-held is lost, and nothing was changed",
+    "84  the lock that --if-held requires was lost; nothing was changed",
 ];
 
 /// The visible commands, in the order of `palisade --help`.
 pub(super) const GROUPS: &[(&str, &[Topic])] = &[
-    ("Try it", TRY),
-    ("Use it", USE),
-    ("Inspect", INSPECT),
-    ("Intervene", INTERVENE),
-    ("Operate a cluster", OPERATE),
+    ("Getting started", TRY),
+    ("Locks, jobs and keys", USE),
+    ("Inspection", INSPECT),
+    ("Operator actions", INTERVENE),
+    ("Cluster administration", OPERATE),
     ("Tools", TOOLS),
 ];
 
@@ -97,10 +98,11 @@ const USE: &[Topic] = &[
         ],
     )
     .exits(&[
-        "that of the command, or of the last run of a slot that is given up, or",
-        "0   the slot is done",
-        "1   the job still runs elsewhere",
-        "64  wrong usage",
+        "The exit status of the command, or of the last attempt if the slot has no",
+        "attempts left, or one of these:",
+        "0   the slot has already succeeded",
+        "1   the job is still running on another host",
+        USAGE,
         NO_CLUSTER,
         "75  the job is paused",
         NOT_ALLOWED,
@@ -113,8 +115,8 @@ const USE: &[Topic] = &[
     topic("put", ALL, &["palisade put services/web/1 10.0.0.7:8080 -- ./web-server"]).exits(HOLDING),
     topic("check", ALL, &["palisade check && ./upload", "palisade check --remaining"]).exits(&[
         "0   the lock is held",
-        "69  it cannot be confirmed",
-        "84  it is lost",
+        "69  the state of the lock cannot be confirmed",
+        "84  the lock was lost",
     ]),
     topic(
         "note",
@@ -122,9 +124,9 @@ const USE: &[Topic] = &[
         &["palisade note get", "palisade note get import", "palisade note set 4200", "palisade note set -"],
     )
     .exits(&[
-        "0   done, also if there is no note",
-        "69  no answer: a write may still take effect",
-        "84  the lock is lost",
+        "0   success, even if the key has no note",
+        "69  no response came (a write may still be applied)",
+        "84  the lock was lost",
     ]),
     topic(
         "set",
@@ -140,8 +142,8 @@ const USE: &[Topic] = &[
     topic("delete", ALL, &["palisade delete config/mode", "palisade delete --if-revision 41 config/mode"])
         .exits(WRITING),
     topic("get", ALL, &["palisade get services/web/1", "palisade get --revision config/mode"]).exits(&[
-        "0   the key exists, or --revision is given",
-        "1   it does not",
+        "0   the key exists, or --revision was given",
+        "1   the key does not exist",
         NO_CLUSTER,
     ]),
     topic("ls", ALL, &["palisade ls services/"]),
@@ -154,8 +156,9 @@ const USE: &[Topic] = &[
 ];
 
 const INSPECT: &[Topic] = &[
-    topic("status", ALL, &["palisade status --endpoints 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400"])
-        .exits(&["0   the cluster works", NO_CLUSTER, "78  the endpoints belong to several clusters"]),
+    topic("status", ALL, &["palisade status --endpoints 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400"]).exits(
+        &["0   the cluster is available", NO_CLUSTER, "78  the endpoints belong to different clusters"],
+    ),
     topic(
         "locks",
         ALL,
@@ -191,8 +194,8 @@ const INSPECT: &[Topic] = &[
     topic("resources", ALL, &["palisade resources --conflicts"]),
     topic("audit", NO_JSON, &["palisade audit", "palisade audit --follow --from 44ffb3c7556fd973-52-0"])
         .exits(&[
-            "0   all is printed",
-            "1   there is a gap, or the cursor is of another cluster",
+            "0   all entries were printed",
+            "1   entries are missing, or the cursor belongs to another cluster",
             NOT_ALLOWED,
         ]),
 ];
@@ -203,7 +206,7 @@ const INTERVENE: &[Topic] = &[
         ALL,
         &[
             "palisade report-dead --owner host-7:5760 --evidence 'the host is powered off'",
-            "palisade report-dead --session 0-27 --evidence 'killed for lack of memory'",
+            "palisade report-dead --session 0-27 --evidence 'killed by the OOM killer'",
         ],
     ),
     topic("evict", ALL, &["palisade evict 0-27 --reason 'the job hangs'"]),
@@ -219,7 +222,7 @@ const INTERVENE: &[Topic] = &[
 
 const OPERATE: &[Topic] = &[
     topic("doctor", JSON, &["palisade doctor /var/lib/palisade"])
-        .exits(&["0   the host is fit", "1   it is not"]),
+        .exits(&["0   the host is suitable", "1   the host is not suitable"]),
     topic(
         "format",
         JSON,
@@ -244,8 +247,8 @@ const OPERATE: &[Topic] = &[
     )
     .exits(&[
         "74  the disk failed, or the node did not stop in time",
-        "75  start the node again: it then repairs damage, or asks to join",
-        "78  the configuration is wrong, or the directory must not be used",
+        "75  restart the node, so that it can repair damage or ask to join the cluster",
+        "78  the configuration is invalid, or the data directory must not be used",
     ]),
     topic(
         "member",
@@ -270,9 +273,13 @@ const OPERATE: &[Topic] = &[
             "palisade access apply access.toml --if-revision 57",
         ],
     )
-    .exits(&["1   the document in force has another revision", NOT_ALLOWED, "78  the file is wrong"]),
+    .exits(&[
+        "1   the current policy has a different revision",
+        NOT_ALLOWED,
+        "78  the policy file is invalid",
+    ]),
     topic("limits", ALL, &["palisade limits", "palisade limits set sessions=1,000,000 state-bytes=4GiB"])
-        .exits(&["1   the limits have another revision, or the cluster is too old", NOT_ALLOWED]),
+        .exits(&["1   the limits have a different revision, or the cluster version is too old", NOT_ALLOWED]),
     topic("transfer", ALL, &["palisade transfer --to 2", "palisade transfer --spread"]),
     topic(
         "backup",

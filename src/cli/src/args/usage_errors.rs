@@ -2,48 +2,52 @@
 
 use std::ffi::{OsStr, OsString};
 
-use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Command};
 
 use super::tree;
 
 /// What other tools call their verbs, and where that is here.
 const ELSEWHERE: [(&[&str], &str); 15] = [
-    (&["acquire", "flock"], "`palisade lock` takes a lock and runs a command under it"),
+    (&["acquire", "flock"], "use `palisade lock` to run a command while holding a lock"),
     (
         &["release", "unlock"],
-        "a lock is free when the command that `palisade lock` runs has ended, or `lock --hold` itself; \
-         `palisade force-release` takes one from its holder",
+        "`palisade lock` releases its lock when it exits; to take a lock away from its holder, use \
+         `palisade force-release`",
     ),
-    (&["members"], "`palisade member list` lists the nodes of the cluster"),
+    (&["members"], "use `palisade member list` to list the members of the cluster"),
     (
         &["endpoint", "endpoints", "health", "cluster", "cluster-health", "info", "nodes"],
-        "`palisade status` asks every endpoint, and exits with 69 when nothing can be locked",
+        "use `palisade status` to check every endpoint; it exits with 69 if the cluster is unavailable",
     ),
-    (&["list", "keys", "kv"], "`palisade locks` lists locks, `palisade ls` keys with values"),
+    (
+        &["list", "keys", "kv"],
+        "use `palisade locks` to list locks, or `palisade ls` to list keys with values",
+    ),
     (
         &["create", "write", "cas", "txn"],
-        "`palisade set` writes lasting keys, and `palisade put` an ephemeral key",
+        "use `palisade set` to write a lasting (persistent) key, or `palisade put` for an ephemeral key",
     ),
     (
         &["del", "rm", "remove"],
-        "`palisade delete` deletes lasting keys, and `palisade retire` the record of an unused lock",
+        "use `palisade delete` to delete lasting keys, or `palisade retire` to delete an unused lock",
     ),
-    (&["lease", "leases", "session"], "`palisade sessions` lists the live sessions"),
+    (&["lease", "leases", "session"], "use `palisade sessions` to list the open sessions"),
     (
         &["campaign", "election", "leader"],
-        "`palisade elect` campaigns in an election, `palisade observe` says who leads it",
+        "use `palisade elect` to campaign in an election, or `palisade observe` to see the leader",
     ),
-    (&["snapshot", "dump", "save", "export"], "`palisade backup` backs up a running cluster into one file"),
+    (&["snapshot", "dump", "save", "export"], "use `palisade backup` to back up a running cluster"),
     (
         &["server", "agent", "start", "run", "up"],
-        "`palisade serve` runs one node, `palisade dev` a cluster on this machine, and `palisade lock` a command",
+        "use `palisade serve` to run a node, `palisade dev` to run a development cluster, or \
+         `palisade lock` to run a command while holding a lock",
     ),
-    (&["move-leader", "step-down"], "`palisade transfer` hands leadership to another node"),
-    (&["init", "bootstrap"], "`palisade format` makes the directory of a node"),
-    (&["show", "inspect", "who"], "`palisade describe` shows the holders and the queue of a key"),
-    (&["version"], "that is `palisade --version`"),
+    (&["move-leader", "step-down"], "use `palisade transfer` to transfer leadership to another node"),
+    (&["init", "bootstrap"], "use `palisade format` to create a node's data directory"),
+    (&["show", "inspect", "who"], "use `palisade describe` to show the holders and waiters of a key"),
+    (&["version"], "use `palisade --version`"),
 ];
 
 /// The error as it is best understood: with the usage of its verb as `--help` shows it (as it comes, it lists what was
@@ -81,7 +85,7 @@ fn verb_of(tree: &Command, arguments: impl Iterator<Item = OsString>) -> &Comman
         }
         let text = argument.to_string_lossy();
         if let Some(name) = text.strip_prefix("--").filter(|name| !name.is_empty()) {
-            let mut flags = verb.get_arguments().filter(|flag| flag.get_long() == Some(name));
+            let mut flags = verb.get_arguments().filter(|flag| long_names(flag).contains(&name));
             is_value = flags.any(|flag| flag.get_action().takes_values());
         } else if !text.starts_with('-') || text == "--" {
             let Some(named) = verb.find_subcommand(OsStr::new(&*text)) else { break };
@@ -89,6 +93,11 @@ fn verb_of(tree: &Command, arguments: impl Iterator<Item = OsString>) -> &Comman
         }
     }
     verb
+}
+
+/// The long name of an option and its aliases, without the dashes.
+pub(super) fn long_names(option: &Arg) -> Vec<&str> {
+    option.get_long_and_visible_aliases().unwrap_or_default()
 }
 
 /// What was probably meant, where that is known better than by likeness.
@@ -107,11 +116,11 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
             let word = named(ContextKind::InvalidArg)?;
             let is_alike = error.get(ContextKind::SuggestedArg).is_some();
             (!is_alike && word != "--version")
-                .then(|| format!("put the command and its arguments after --: -- {word} …"))
+                .then(|| format!("put the command and its arguments after --, as in `-- {word} …`"))
         }
         ErrorKind::UnknownArgument if verb == "set" && !named(ContextKind::InvalidArg)?.starts_with('-') => {
-            let tip = "quote a value that has spaces, add more keys with --set KEY VALUE, and name a fence with \
-                       --if-held=FENCE";
+            let tip = "quote a value that contains spaces; to set more keys, use --set KEY VALUE; to pass a \
+                       fencing token, write --if-held=FENCE";
             Some(tip.to_owned())
         }
         _ => None,
@@ -149,6 +158,17 @@ mod tests {
             says(line, &["unrecognized subcommand", "Usage: palisade [OPTIONS] <COMMAND>"]);
         }
         says("palisade lock --advisory demo status x", &["Usage: palisade lock "]);
+    }
+
+    #[test]
+    fn the_value_of_a_global_option_is_skipped_under_each_of_its_names() {
+        let mut tree = tree();
+        tree.build();
+        let options = tree.get_arguments().filter(|option| option.get_action().takes_values());
+        for name in options.flat_map(long_names) {
+            let words = [format!("--{name}"), "status".to_owned(), "retire".to_owned()];
+            assert_eq!(verb_of(&tree, words.into_iter().map(OsString::from)).get_name(), "retire", "{name}");
+        }
     }
 
     #[test]

@@ -7,7 +7,8 @@ use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use palisade_os::clock;
 
-const FORMS: &str = "a time looks like 03:00, 'yesterday 03:00', '2026-12-28 03:00', 2026-12-28T03:00:00Z, or 8h for 8 hours ago";
+const FORMS: &str = "expected a time such as 03:00, 'yesterday 03:00', '2026-12-28 03:00', \
+                     2026-12-28T03:00:00Z, or 8h for 8 hours ago";
 
 /// The milliseconds since 1970 that a text names: the whole day, minute or second, as far as it is given.
 type Period = RangeInclusive<u64>;

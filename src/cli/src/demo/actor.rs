@@ -43,7 +43,7 @@ impl Actor {
     /// Starts its process. To be called on the main thread.
     pub(super) fn start(role: &Role<'_>) -> Result<Actor, Failure> {
         let trouble = |e: std::io::Error| {
-            Failure::new(exit::OS, format!("worker {}: {}", role.name, why_not_started(&e)))
+            Failure::new(exit::OS, format!("cannot start worker {}: {}", role.name, why_not_started(&e)))
         };
         let mut command = Command::new(own_program());
         command.arg0("palisade").arg(super::WORKER).args(["--endpoints", &role.endpoints.join(",")]);
@@ -72,9 +72,9 @@ impl Actor {
         let line = tokio::time::timeout(PATIENCE, self.said.next_line()).await;
         match line {
             Ok(Ok(Some(line))) => serde_json::from_str(&line).map_err(|e| self.broken(&e)),
-            Ok(Ok(None)) => Err(self.broken(&"it has ended")),
+            Ok(Ok(None)) => Err(self.broken(&"the process exited unexpectedly")),
             Ok(Err(e)) => Err(self.broken(&e)),
-            Err(_) => Err(self.broken(&format!("it has said nothing for {} s", PATIENCE.as_secs()))),
+            Err(_) => Err(self.broken(&format!("no response within {} s", PATIENCE.as_secs()))),
         }
     }
 
@@ -92,7 +92,7 @@ impl Actor {
         // Behind the name of the program, in parentheses, stands its state.
         while !std::fs::read_to_string(&stat).map_err(|e| self.broken(&e))?.contains(") T ") {
             if clock::now() > until {
-                return Err(self.broken(&"SIGSTOP does not stop it"));
+                return Err(self.broken(&"the process did not stop after SIGSTOP"));
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
@@ -113,13 +113,13 @@ impl Actor {
         self.orders = None;
         match tokio::time::timeout(PATIENCE, self.said.next_line()).await {
             Ok(Ok(None)) => Ok(()),
-            _ => Err(self.broken(&"it does not end")),
+            _ => Err(self.broken(&"the process did not exit")),
         }
     }
 
     /// It said something that has no place in the story.
     pub(super) fn broken(&self, why: &dyn std::fmt::Display) -> Failure {
-        Failure::new(exit::SOFTWARE, format!("the demo did not get through: worker {}: {why}", self.name))
+        Failure::new(exit::SOFTWARE, format!("the demo failed in worker {}: {why}", self.name))
     }
 }
 

@@ -24,10 +24,10 @@ pub(super) fn with_fence(case: &Case) -> Result<(), String> {
     happened(case)?;
     let Case { stale, page, .. } = case;
     if let Some(entry) = page.entries.iter().find(|entry| entry.epoch == *stale) {
-        return Err(format!("the late write of {} under the stale epoch {stale} was taken", entry.worker));
+        return Err(format!("the late write of {} with stale epoch {stale} was accepted", entry.worker));
     }
     if case.told == WriteOutcome::Written {
-        return Err("the paused worker was told that its late write was taken".to_owned());
+        return Err("the paused worker was told that its late write was accepted".to_owned());
     }
     let epochs: Vec<u64> = page.entries.iter().map(|entry| entry.epoch).collect();
     if !epochs.is_sorted() {
@@ -35,14 +35,14 @@ pub(super) fn with_fence(case: &Case) -> Result<(), String> {
     }
     if page.floor != epochs.last().copied() {
         return Err(format!(
-            "the floor is {:?}, and the last write had epoch {:?}",
+            "the floor is {:?}, but the last write had epoch {:?}",
             page.floor,
             epochs.last()
         ));
     }
     match page.should_be() {
         right if right == page.balance => Ok(()),
-        right => Err(format!("the balance is {} and should be {right}", page.balance)),
+        right => Err(format!("the balance is {}, but should be {right}", page.balance)),
     }
 }
 
@@ -55,15 +55,15 @@ pub(super) fn without_fence(case: &Case) -> Result<(), String> {
     let Case { stale, newer, page, .. } = case;
     let place = |epoch: &u64| page.entries.iter().position(|entry| entry.epoch == *epoch);
     match place(stale) {
-        None => return Err("the late write is not in the books".to_owned()),
+        None => return Err("the late write is not in the database".to_owned()),
         Some(late) if place(newer) > Some(late) => {
-            return Err("the write that was to be late came first".to_owned());
+            return Err("the write of the paused worker came first".to_owned());
         }
         Some(_) => (),
     }
     match page.should_be() {
         right if right != page.balance => Ok(()),
-        right => Err(format!("the balance is {right}, which is right: nothing was lost")),
+        right => Err(format!("the balance of {right} is correct, so nothing was lost")),
     }
 }
 
@@ -71,10 +71,10 @@ pub(super) fn without_fence(case: &Case) -> Result<(), String> {
 fn happened(case: &Case) -> Result<(), String> {
     let Case { stale, newer, page, .. } = case;
     if stale >= newer {
-        return Err(format!("the epoch did not rise: {stale}, then {newer}"));
+        return Err(format!("the epoch did not increase ({stale}, then {newer})"));
     }
     if !page.entries.iter().any(|entry| entry.epoch == *newer) {
-        return Err("the write of the second holder is not in the books".to_owned());
+        return Err("the write of the second holder is not in the database".to_owned());
     }
     Ok(())
 }
@@ -130,10 +130,10 @@ mod tests {
     #[test]
     fn a_fence_that_does_not_hold_is_found_in_the_books_whatever_the_workers_say() {
         let bare = case(false);
-        says(with_fence(&bare), "stale epoch 1 was taken");
+        says(with_fence(&bare), "stale epoch 1 was accepted");
         says(
             with_fence(&Case { told: WriteOutcome::Refused { floor: 2 }, ..bare }),
-            "stale epoch 1 was taken",
+            "stale epoch 1 was accepted",
         );
         let fenced = case(true);
         says(with_fence(&Case { told: WriteOutcome::Written, ..fenced.clone() }), "was told");
@@ -154,13 +154,13 @@ mod tests {
     #[test]
     fn without_a_fence_books_that_are_right_show_nothing() {
         let fenced = case(true);
-        says(without_fence(&fenced), "not in the books");
+        says(without_fence(&fenced), "not in the database");
         let mut right = case(false);
         right.page.balance = 120;
         says(without_fence(&right), "nothing was lost");
         let mut early = case(false);
         early.page.entries.swap(0, 1);
         says(without_fence(&early), "came first");
-        says(without_fence(&Case { newer: 1, ..case(false) }), "did not rise");
+        says(without_fence(&Case { newer: 1, ..case(false) }), "did not increase");
     }
 }

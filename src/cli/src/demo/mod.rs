@@ -54,13 +54,13 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
 }
 
 fn begin(teller: &mut Teller, dir: &TempDir) -> Result<(), Failure> {
-    let text = "A lock alone cannot make a write safe: its holder may be paused, lose the lock, and write all the \
-                same when it wakes up. See it happen, with a cluster of three nodes, two worker processes and a \
-                SQLite file, in about ten seconds.";
+    let text = "A lock alone cannot make a write safe. The holder can be paused, lose the lock, and still write \
+                when it resumes. This demo shows the problem and how a fencing token (fence) solves it. The demo \
+                uses three nodes, two worker processes and a SQLite database, and takes about ten seconds.";
     teller.say(Tone::Plain, text)?;
     teller.say(Tone::Plain, "")?;
     let facts = json!({ "dir": dir.path().to_string_lossy() });
-    let text = format!("Starting three nodes, in {} ...", dir.path().display());
+    let text = format!("Starting three nodes in {} ...", dir.path().display());
     teller.step("", ("starting", facts), Tone::Plain, &text)
 }
 
@@ -68,7 +68,8 @@ async fn tell(teller: &mut Teller, dir: &TempDir, layout: &Layout, nodes: &mut N
     match tokio::time::timeout(PATIENCE, nodes.ready(layout)).await {
         Ok(ready) => ready?,
         Err(_) => {
-            let message = format!("the demo's cluster was not usable within {} s", PATIENCE.as_secs());
+            let message =
+                format!("the demo's cluster did not become available within {} s", PATIENCE.as_secs());
             return Err(Failure::new(exit::UNAVAILABLE, message));
         }
     }
@@ -96,7 +97,7 @@ async fn tell(teller: &mut Teller, dir: &TempDir, layout: &Layout, nodes: &mut N
 fn verdict(verdicts: &[(Part, Result<(), String>)]) -> Result<(), Failure> {
     let wrong = verdicts.iter().filter_map(|(part, verdict)| {
         let why = verdict.as_ref().err()?;
-        Some(format!("the part {} did not end as it should: {why}", part.name()))
+        Some(format!("unexpected result in the run {}: {why}", part.name()))
     });
     let wrong: Vec<String> = wrong.collect();
     if wrong.is_empty() { Ok(()) } else { Err(Failure::new(exit::SOFTWARE, wrong.join("; "))) }
@@ -106,12 +107,12 @@ fn finish(teller: &mut Teller) -> Result<(), Failure> {
     teller.say(Tone::Plain, "")?;
     teller.say(Tone::Heading, "WHAT YOU SAW")?;
     for text in [
-        "With the fence the late write of a paused holder was refused, by one statement in the transaction of the \
-         write. Without it the same write was taken, and an update was lost. The lock was the same both times: no \
-         lock, and no time-out, can stop a process that is paused between its check and its write.",
+        "With the fence, one SQL statement made the database refuse the late write of the paused worker. Without \
+         the fence, the database accepted that write, and an update was lost. Both runs used the same lock. No lock \
+         or timeout can stop a process that is paused between checking its lock and writing.",
         "",
-        "Read on, in Palisade's source: docs/fencing/overview.md has the rule, and recipes for PostgreSQL, SQLite, files \
-         and object stores; README.md goes on with a cluster of your own: `palisade dev`.",
+        "To check fences in PostgreSQL, SQLite, files or object stores, read docs/fencing/overview.md in the manual \
+         (`palisade --help` shows where the manual is installed). To start your own cluster, run `palisade dev`.",
     ] {
         teller.say(Tone::Plain, text)?;
     }
@@ -129,7 +130,7 @@ fn free_port() -> Result<u16, Failure> {
         layout.addresses().all(|address| TcpListener::bind(address).is_ok())
     };
     let found = ports.into_iter().find(free);
-    found.ok_or_else(|| Failure::new(exit::OS, "no free ports on loopback for three nodes"))
+    found.ok_or_else(|| Failure::new(exit::OS, "cannot find free loopback ports for three nodes"))
 }
 
 #[cfg(test)]
@@ -143,7 +144,7 @@ mod tests {
         let broken = [(Part::WithFence, Err("it was taken".to_owned())), (Part::WithoutFence, Ok(()))];
         let failure = verdict(&broken).unwrap_err();
         assert_ne!(failure.code, 0);
-        assert_eq!(failure.to_string(), "the part with the fence did not end as it should: it was taken");
+        assert_eq!(failure.to_string(), "unexpected result in the run with the fence: it was taken");
         let both = broken.map(|(part, _)| (part, Err("x".to_owned())));
         assert!(verdict(&both).unwrap_err().to_string().contains("without the fence"));
     }

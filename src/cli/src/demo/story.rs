@@ -35,14 +35,15 @@ impl Part {
         let right = START + A + B;
         match self {
             Part::WithFence => format!(
-                "An account in a SQLite file holds {START}. A is to add {A}, B to take {}: {right} will be right. \
-                 Whoever works on it takes the lock {KEY} first, and shows the fence KEY@EPOCH/BARRIER of its \
-                 grant in the transaction of its write:",
+                "An account in a SQLite database has a balance of {START}. Worker A adds {A} and worker B subtracts \
+                 {}, so the final balance should be {right}. Each worker first acquires the lock {KEY} and receives \
+                 a fence of the form KEY@EPOCH/BARRIER. The worker then runs this statement in the same transaction \
+                 as its write:",
                 -B
             ),
             Part::WithoutFence => format!(
-                "A new file, again with {START}. The same lock, the same pause, the same workers, and only that \
-                 one statement is left out.",
+                "The second run uses a new database, again with a balance of {START}. The lock, the workers and the \
+                 pause are the same, but the workers skip the statement that checks the fence.",
             ),
         }
     }
@@ -64,8 +65,9 @@ pub(super) async fn tell(
         teller.statement(sql::SQLITE_ADMIT.trim())?;
         teller.say(
             Tone::Plain,
-            "with key (1), barrier (2) and epoch (3). When it changes no row, somebody newer has written, and the \
-             transaction is rolled back.",
+            "The parameters are the key (?1), the barrier (?2) and the epoch (?3). The floor is the lowest epoch \
+             that the database still accepts. If the statement changes no row, a newer holder has already written, \
+             and the worker rolls the transaction back.",
         )?;
     }
     let path = dir.join(if fenced { "fenced.db" } else { "bare.db" });
@@ -76,7 +78,7 @@ pub(super) async fn tell(
     let (stale, _) = lock(teller, &mut a).await?;
     let seen = read(teller, &mut a).await?;
     a.pause().await?;
-    let text = "is PAUSED (SIGSTOP) before it writes, and does not notice.";
+    let text = "is PAUSED (SIGSTOP) just before it writes, and stops renewing its session.";
     teller.step("A", ("paused", json!({})), Tone::Plain, text)?;
 
     let mut b = Actor::start(&role("B", B))?;
@@ -91,16 +93,16 @@ pub(super) async fn tell(
     // It finds this order when it wakes up.
     a.order(Order::Write)?;
     a.resume()?;
-    let text = "is CONTINUED (SIGCONT), and goes on where it was.";
+    let text = "is RESUMED (SIGCONT), and does not know that it has lost the lock.";
     teller.step("A", ("continued", json!({})), Tone::Plain, text)?;
     let told = written(teller, &mut a, (&stale, fenced), seen, A).await?;
     if told != WriteOutcome::Written {
         note(teller, &mut a, false).await?;
-        let text = "stops, as who is refused must, and begins anew:";
+        let text = "discards its work because the write was refused, and starts again.";
         teller.step("A", ("anew", json!({})), Tone::Plain, text)?;
         let (fence, found) = lock(teller, &mut a).await?;
-        let found = found.ok_or_else(|| a.broken(&"it finds no note"))?;
-        let text = format!("finds the note {found:?} with its grant.");
+        let found = found.ok_or_else(|| a.broken(&"the grant has no note"))?;
+        let text = format!("receives the note {found:?} with the lock.");
         teller.step("A", ("note-found", json!({ "note": found })), Tone::Plain, &text)?;
         let seen = read(teller, &mut a).await?;
         write(teller, &mut a, (&fence, fenced), seen, A).await?;
@@ -120,17 +122,17 @@ async fn lock(teller: &mut Teller, actor: &mut Actor) -> Result<(Fence, Option<S
     while let Said::Queued { holder } = said {
         let facts = ("queued", json!({ "holder": holder }));
         let ttl = TTL.as_secs();
-        let text = format!("waits for the lock: {holder} has it, and is silent; after {ttl} s ...");
+        let text = format!("waits for the lock, which {holder} holds until its {ttl} s TTL expires ...");
         teller.step(actor.name, facts, Tone::Plain, &text)?;
         said = actor.says().await?;
     }
     let Said::Granted { fence, note } = said else {
-        return Err(actor.broken(&format!("it was to take the lock, and says {said:?}")));
+        return Err(actor.broken(&format!("expected a grant, but got {said:?}")));
     };
     let parsed: Fence = fence.parse().map_err(|e| actor.broken(&e))?;
     let facts =
         ("granted", json!({ "fence": fence, "epoch": parsed.epoch().0, "barrier": parsed.barrier().0 }));
-    teller.step(actor.name, facts, Tone::Plain, &format!("is granted the lock. Its fence: {fence}"))?;
+    teller.step(actor.name, facts, Tone::Plain, &format!("acquires the lock with fence {fence}."))?;
     Ok((parsed, note))
 }
 
@@ -138,11 +140,11 @@ async fn lock(teller: &mut Teller, actor: &mut Actor) -> Result<(Fence, Option<S
 async fn note(teller: &mut Teller, actor: &mut Actor, holds: bool) -> Result<(), Failure> {
     let note = match actor.does(Order::Note).await? {
         Said::Noted { note, accepted } if accepted == holds => note,
-        other => return Err(actor.broken(&format!("it was to leave a note, and says {other:?}"))),
+        other => return Err(actor.broken(&format!("unexpected result {other:?} after writing a note"))),
     };
     let (event, tone, outcome) = match holds {
-        true => ("noted", Tone::Plain, "written."),
-        false => ("note-refused", Tone::Good, "REFUSED. Only the holder can."),
+        true => ("noted", Tone::Plain, "accepted."),
+        false => ("note-refused", Tone::Good, "REFUSED. Only the current holder can write a note."),
     };
     let text = format!("leaves the note {note:?} on the lock: {outcome}");
     teller.step(actor.name, (event, json!({ "note": note })), tone, &text)
@@ -152,13 +154,13 @@ async fn note(teller: &mut Teller, actor: &mut Actor, holds: bool) -> Result<(),
 async fn read(teller: &mut Teller, actor: &mut Actor) -> Result<i64, Failure> {
     match actor.does(Order::Read).await? {
         Said::Read { balance, valid } => {
-            let held = if valid { "it is" } else { "it is NOT" };
+            let held = if valid { "still valid" } else { "NO LONGER valid" };
             let facts = ("read", json!({ "balance": balance, "valid": valid }));
-            let text = format!("reads {balance}, and asks whether its lock is valid: {held}.");
+            let text = format!("reads the balance {balance}, and checks its lock: {held}.");
             teller.step(actor.name, facts, Tone::Plain, &text)?;
             Ok(balance)
         }
-        other => Err(actor.broken(&format!("it was to read, and says {other:?}"))),
+        other => Err(actor.broken(&format!("expected a balance, but got {other:?}"))),
     }
 }
 
@@ -174,7 +176,7 @@ async fn write(
     match written(teller, actor, how, read, amount).await? {
         WriteOutcome::Written => Ok(()),
         WriteOutcome::Refused { floor } => {
-            Err(actor.broken(&format!("it holds the lock under {}, and is refused by floor {floor}", how.0)))
+            Err(actor.broken(&format!("floor {floor} refused the current fence {}", how.0)))
         }
     }
 }
@@ -190,19 +192,19 @@ async fn written(
     let said = actor.says().await?;
     let new = read + amount;
     let attempt = match fenced {
-        true => format!("writes {new}, showing {fence}"),
-        false => format!("writes {new}, and its fence {fence} is shown to nobody"),
+        true => format!("writes {new} with fence {fence}"),
+        false => format!("writes {new} without sending its fence {fence}"),
     };
     let (event, verdict, tone, outcome) = match said {
-        Said::Written => ("written", WriteOutcome::Written, Tone::Plain, "written.".to_owned()),
+        Said::Written => ("written", WriteOutcome::Written, Tone::Plain, "accepted.".to_owned()),
         Said::Refused { floor } => {
             let why = format!(
-                "REFUSED. The floor is {floor}, and its epoch {}: no row changed, rolled back.",
+                "REFUSED. Epoch {} is below the floor of {floor}, so the transaction is rolled back.",
                 fence.epoch()
             );
             ("refused", WriteOutcome::Refused { floor }, Tone::Good, why)
         }
-        other => return Err(actor.broken(&format!("it was to write, and says {other:?}"))),
+        other => return Err(actor.broken(&format!("expected the result of a write, but got {other:?}"))),
     };
     let floor = if let WriteOutcome::Refused { floor } = verdict { Some(floor) } else { None };
     let shown = fenced.then(|| fence.to_string());
@@ -218,11 +220,11 @@ fn conclude(teller: &mut Teller, case: &Case) -> Result<(), Failure> {
     let changes: Vec<String> = page.entries.iter().map(|entry| format!("{:+}", entry.amount)).collect();
     let sum = format!("{START} {}", changes.join(" "));
     let (tone, text) = match is == right {
-        true => (Tone::Good, format!("In the file: {is}. By its entries {sum} = {right}: CORRECT.")),
+        true => (Tone::Good, format!("Final balance: {is}. Expected: {sum} = {right}. CORRECT.")),
         false => {
             let text = format!(
-                "In the file: {is}. By its entries {sum} = {right}: CORRUPTED. The update of B is lost, and \
-                 nobody was told."
+                "Final balance: {is}. Expected: {sum} = {right}. CORRUPTED. A overwrote B's update, and neither \
+                 worker saw an error."
             );
             (Tone::Bad, text)
         }
@@ -234,5 +236,5 @@ fn conclude(teller: &mut Teller, case: &Case) -> Result<(), Failure> {
 }
 
 fn database(error: &rusqlite::Error) -> Failure {
-    Failure::new(exit::OS, format!("the demo's database: {error}"))
+    Failure::new(exit::OS, format!("cannot use the demo's database: {error}"))
 }

@@ -23,16 +23,16 @@ pub(super) const TTL: Duration = Duration::from_secs(2);
 
 #[derive(Args, Debug)]
 pub(crate) struct WorkerArgs {
-    /// What it is called.
+    /// Set the worker's name.
     #[arg(long)]
     name: String,
-    /// By how much it changes the balance.
+    /// Change the balance by this amount.
     #[arg(long, allow_negative_numbers = true)]
     amount: i64,
-    /// Show the fence with the write.
+    /// Send the fence with the write.
     #[arg(long)]
     fenced: bool,
-    /// The file.
+    /// Use this SQLite database.
     #[arg(long)]
     books: PathBuf,
 }
@@ -118,7 +118,7 @@ pub(crate) fn run(global: &Global, args: &WorkerArgs) -> Result<u8, Failure> {
                     Err(e) => return Err(failed(&e)),
                 }
             }
-            (Order::Read | Order::Write | Order::Note, None) => return Err(failed(&"it has no lock")),
+            (Order::Read | Order::Write | Order::Note, None) => return Err(failed(&"the lock is not held")),
         };
         say(&said).map_err(|e| failed(&e))?;
     }

@@ -34,26 +34,32 @@ fn again(mut response: Response, after: Duration) -> Response {
 /// 502: the resource sends a write to an address where no gate checks its fence.
 pub(crate) fn redirected(status: StatusCode) -> Response {
     let message = format!(
-        "the service answered {status} and named an address that is not behind this gate, so the write could not be fenced there: correct the path, or --upstream"
+        "the upstream redirected the write ({status}) to an address outside this gate, where the fence \
+         cannot be checked; hint: correct the request path or --upstream"
     );
     answer(StatusCode::BAD_GATEWAY, "redirected", message, json!({ "status": status.as_u16() }))
 }
 
 /// 428: the request changes something and shows no fence.
 pub(crate) fn no_fence() -> Response {
-    let message = format!("this resource is written under a lock: send the grant's fence in {FENCE_HEADER}");
+    let message = format!(
+        "this request needs a fencing token; hint: acquire the lock, and send the grant's fence in the \
+         {FENCE_HEADER} header"
+    );
     answer(StatusCode::PRECONDITION_REQUIRED, "no_fence", message, json!({}))
 }
 
 /// 400: what it shows is no fence.
 pub(crate) fn bad_fence(why: &str) -> Response {
-    answer(StatusCode::BAD_REQUEST, "bad_fence", format!("{FENCE_HEADER}: {why}"), json!({}))
+    answer(StatusCode::BAD_REQUEST, "bad_fence", format!("invalid {FENCE_HEADER} header: {why}"), json!({}))
 }
 
 /// 401: the fence is shown without a signature.
 pub(crate) fn unsigned(cluster: ClusterIdentity) -> Response {
     let message = format!(
-        "this gate takes only fences signed by the cluster {cluster}: send the grant's signature in {SIGNATURE_HEADER} (PALISADE_SIGNATURE; if the grant has none, the cluster has no fence_signing_key)"
+        "this gate accepts only fences signed by cluster {cluster}; hint: send the grant's signature \
+         (PALISADE_SIGNATURE) in the {SIGNATURE_HEADER} header; if the grant has no signature, set \
+         fence_signing_key on the nodes"
     );
     let more = json!({ "cluster": cluster.to_string() });
     let mut response = answer(StatusCode::UNAUTHORIZED, "unsigned", message, more);
@@ -64,32 +70,44 @@ pub(crate) fn unsigned(cluster: ClusterIdentity) -> Response {
 
 /// 400: what it shows is no signature.
 pub(crate) fn bad_signature(why: &str) -> Response {
-    answer(StatusCode::BAD_REQUEST, "bad_signature", format!("{SIGNATURE_HEADER}: {why}"), json!({}))
+    answer(
+        StatusCode::BAD_REQUEST,
+        "bad_signature",
+        format!("invalid {SIGNATURE_HEADER} header: {why}"),
+        json!({}),
+    )
 }
 
 /// 403: the cluster has not signed this fence, as far as the keys that are accepted tell.
 pub(crate) fn unverified(refused: &Unverified) -> Response {
-    let message = format!("{refused}. Stop; nothing was forwarded");
+    let message = format!("nothing was forwarded, and a retry cannot succeed: {refused}");
     answer(StatusCode::FORBIDDEN, "unverified", message, json!({ "cluster": refused.cluster.to_string() }))
 }
 
 /// 400: resources understand the path differently.
 pub(crate) fn bad_path() -> Response {
-    let message = "a path that is protected means one thing to every resource: it has no . or .., no double slash, and within a name neither slash, backslash, semicolon nor percent sign, escaped or not; nothing was forwarded";
+    let message = "the path is ambiguous, so nothing was forwarded; hint: remove `.` and `..` segments and \
+                   double slashes, and do not use a slash, backslash, semicolon or percent sign inside a \
+                   segment, even if escaped";
     answer(StatusCode::BAD_REQUEST, "bad_path", message.to_owned(), json!({}))
 }
 
 /// 403: the request names a second path.
 pub(crate) fn second_path() -> Response {
-    let message = "a request that names a second path (Destination) cannot be protected by one fence; nothing was forwarded";
+    let message =
+        "one fence cannot protect the second path in the Destination header, so nothing was forwarded";
     answer(StatusCode::FORBIDDEN, "second_path", message.to_owned(), json!({}))
 }
 
 /// 403: the fence is of another key than the one that protects this path.
 pub(crate) fn wrong_key(wanted: Option<&Key>) -> Response {
     let message = match wanted {
-        Some(key) => format!("this path is protected by the lock {key}: acquire that one"),
-        None => "no lock protects this path, so nobody may write there through this gate".to_owned(),
+        Some(key) => {
+            format!("this path is protected by the lock {key}; hint: acquire that lock, and send its fence")
+        }
+        None => "no lock protects this path, so the gate rejects writes to it; hint: check the path, or \
+                 add it to the gate's --protect options"
+            .to_owned(),
     };
     answer(StatusCode::FORBIDDEN, "wrong_key", message, json!({ "wanted": wanted.map(|key| &**key) }))
 }
@@ -97,7 +115,8 @@ pub(crate) fn wrong_key(wanted: Option<&Key>) -> Response {
 /// 412: somebody newer has acted.
 pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
     let message = format!(
-        "superseded: {} was granted anew, and epoch {} or later has written; epoch {} is over. Stop; do not retry without a new grant",
+        "superseded: {} was granted again, and the gate now requires epoch {} or later, but this fence has \
+         epoch {}; hint: stop, and do not retry without a new grant",
         fence.key(),
         refused.floor,
         refused.epoch
@@ -109,7 +128,8 @@ pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
 /// 503: the outcome of an earlier write is unknown, and it may still take effect.
 pub(crate) fn held_back(fence: &Fence, unknown: Epoch, left: Duration) -> Response {
     let message = format!(
-        "a write of epoch {unknown} of {} has an unknown outcome and may still take effect; no later epoch passes for {} s",
+        "a write with epoch {unknown} of {} has an unknown outcome and may still take effect, so the gate \
+         blocks later epochs; hint: retry in {} s",
         fence.key(),
         left.as_secs_f64().ceil()
     );
@@ -119,34 +139,38 @@ pub(crate) fn held_back(fence: &Fence, unknown: Epoch, left: Duration) -> Respon
 
 /// 503: too many requests, of this key or at all.
 pub(crate) fn busy() -> Response {
-    let message = "too many requests are under way; nothing was forwarded".to_owned();
+    let message = "too many requests are in progress, so nothing was forwarded; hint: retry later".to_owned();
     again(answer(StatusCode::SERVICE_UNAVAILABLE, "busy", message, json!({})), Duration::from_secs(1))
 }
 
 /// 503: the ledger failed.
 pub(crate) fn no_ledger() -> Response {
     let message =
-        "the gate cannot write its ledger, and without it nobody is admitted; nothing was forwarded"
+        "the gate cannot write its ledger, so nothing was forwarded; hint: check the gate's log and disk"
             .to_owned();
     again(answer(StatusCode::SERVICE_UNAVAILABLE, "no_ledger", message, json!({})), Duration::from_secs(5))
 }
 
 /// 413: the body is longer than the gate forwards.
 pub(crate) fn too_long(most: usize) -> Response {
-    let message = format!("the body is longer than {most} bytes; nothing was forwarded");
+    let message = format!(
+        "the request body exceeds {most} bytes, so nothing was forwarded; hint: send a smaller body, or \
+         raise the gate's --body-max"
+    );
     answer(StatusCode::PAYLOAD_TOO_LARGE, "too_long", message, json!({}))
 }
 
 /// 502: the resource could not be reached, so nothing has happened.
 pub(crate) fn unreachable(why: &str) -> Response {
-    let message = format!("the resource cannot be reached; nothing has happened: {why}");
+    let message = format!("cannot reach the upstream, so nothing was forwarded: {why}");
     answer(StatusCode::BAD_GATEWAY, "unreachable", message, json!({}))
 }
 
 /// 504: nobody knows whether the write happened.
 pub(crate) fn unknown(why: &str) -> Response {
     let message = format!(
-        "the outcome is unknown ({why}): it may have happened, or may happen yet. Look at the resource, or repeat it under the same fence if it can be repeated"
+        "the outcome is unknown ({why}), so the request may have taken effect or may still take effect; \
+         hint: check the resource, or retry with the same fence if the request is idempotent"
     );
     answer(StatusCode::GATEWAY_TIMEOUT, "unknown", message, json!({}))
 }

@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep_until};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Broken {
     /// The gate has given it up.
-    #[error("the gate waited too long for the rest of the body")]
+    #[error("the gate timed out waiting for the rest of the body")]
     Cut,
     /// The client broke off, or sent too much.
     #[error(transparent)]
     Client(Box<dyn std::error::Error + Send + Sync>),
     /// The resource broke off its answer.
-    #[error("the resource broke off its answer")]
+    #[error("the upstream's response is incomplete")]
     Resource,
 }
 

@@ -50,7 +50,7 @@ pub struct Upstream {
 
 /// Why a text is no [`Upstream`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the resource is given as http://HOST:PORT or https://HOST:PORT, with an optional path and no query")]
+#[error("expected http://HOST:PORT or https://HOST:PORT, with an optional path and no query")]
 pub struct UpstreamError;
 
 impl FromStr for Upstream {

@@ -46,7 +46,8 @@ pub use tls::Tls;
 pub enum GateError {
     /// Its ledger could not be opened.
     #[error(
-        "cannot open the ledger of fences: {0}; a gate that runs already has it, or its directory cannot be written"
+        "cannot open the gate's ledger: {0}; hint: check that no other gate uses the directory, and that \
+         the directory is writable"
     )]
     Ledger(#[from] LedgerError),
     /// Its routes do not go together.

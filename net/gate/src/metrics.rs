@@ -43,26 +43,26 @@ macro_rules! metrics {
 }
 
 metrics! {
-    /// Requests forwarded that change nothing.
+    /// Read requests forwarded to the upstream.
     reads;
-    /// Writes that the resource says it has done: answered in full with 2xx, but not 202.
+    /// Writes that the upstream confirmed with a complete 2xx response other than 202.
     written;
-    /// Writes that the resource refused.
+    /// Writes that the upstream rejected.
     rejected;
-    /// Writes refused since their fence was superseded.
+    /// Writes rejected because their fence was superseded.
     superseded;
-    /// Writes refused for showing no fence, a bad one, or one of another key.
+    /// Requests rejected for a missing, invalid or wrong fence, an invalid path, or an oversized body.
     refused;
-    /// Writes refused for a fence without the signature that is wanted, or with one that does not fit.
+    /// Writes rejected because the signature of their fence was missing or invalid.
     unverified;
-    /// Writes of a higher epoch held back by an unknown outcome.
+    /// Writes blocked because a write with an earlier epoch has an unknown outcome.
     held_back;
-    /// Writes of unknown outcome.
+    /// Writes with an unknown outcome.
     unknown;
-    /// Requests for which the resource could not be reached.
+    /// Requests that failed because the upstream was unreachable.
     unreachable;
-    /// Requests turned away since too many were under way.
+    /// Requests rejected because too many requests were in progress.
     busy;
-    /// Failures of the ledger.
+    /// Failed ledger operations.
     ledger_failed;
 }

@@ -45,7 +45,7 @@ impl Proxy {
     pub(crate) fn new(config: Config, ledger: RedbLedger, tls: &Tls) -> Result<Proxy, GateError> {
         let turns = Turns::new(config.queue, config.queue_within, config.upstream_max);
         for (key, epoch) in ledger.in_flight()? {
-            tracing::warn!(%key, %epoch, "a write was on its way when the gate ended; its outcome is unknown");
+            tracing::warn!(%key, %epoch, "a write was in progress when the gate stopped; its outcome is unknown");
             turns.was_in_flight(key, epoch);
         }
         Ok(Proxy {
@@ -71,7 +71,7 @@ impl Proxy {
             looked.await.unwrap_or_else(|e| Err(e.to_string()))
         };
         let looked = tokio::time::timeout(LOOK_WITHIN, look).await;
-        looked.unwrap_or_else(|_| Err("its disk does not answer".to_owned()))
+        looked.unwrap_or_else(|_| Err("the disk does not respond".to_owned()))
     }
 
     /// The fence of a request, if it shows the right one.
@@ -80,11 +80,12 @@ impl Proxy {
         let bad = |why: &str| Box::new(answers::bad_fence(why));
         let value = match (shown.next(), shown.next()) {
             (Some(value), None) => value,
-            (Some(_), Some(_)) => return Err(bad("it is shown more than once")),
+            (Some(_), Some(_)) => return Err(bad("the header appears more than once")),
             (None, _) => return Err(Box::new(answers::no_fence())),
         };
-        let text = std::str::from_utf8(value.as_bytes())
-            .map_err(|_| bad("it is not UTF-8; percent-encode it as a whole, as PALISADE_FENCE is"))?;
+        let text = std::str::from_utf8(value.as_bytes()).map_err(|_| {
+            bad("the value is not UTF-8; hint: percent-encode the whole fence, as in PALISADE_FENCE")
+        })?;
         let fence: Fence = text.parse().map_err(|e: FenceError| bad(&e.to_string()))?;
         if self.routes.is_empty() {
             return Ok(fence);
@@ -107,11 +108,11 @@ impl Proxy {
         let bad = |why: &str| Box::new(answers::bad_signature(why));
         let value = match (shown.next(), shown.next()) {
             (Some(value), None) => value,
-            (Some(_), Some(_)) => return Err(bad("it is shown more than once")),
+            (Some(_), Some(_)) => return Err(bad("the header appears more than once")),
             (None, _) => return Err(Box::new(answers::unsigned(verifier.cluster()))),
         };
         let signature = value.to_str().ok().and_then(|text| text.parse().ok());
-        let signature = signature.ok_or_else(|| bad("it is not 128 hexadecimal digits in lower case"))?;
+        let signature = signature.ok_or_else(|| bad("expected 128 lowercase hexadecimal digits"))?;
         match verifier.verify(SignedFence { fence, signature }) {
             Ok(verified) => Ok(verified.fence().clone()),
             Err(refused) => Err(Box::new(answers::unverified(&refused))),
@@ -148,7 +149,7 @@ impl Proxy {
             failed => {
                 // Whether the mark is durable is not known, but nothing was forwarded.
                 self.metrics.ledger_failed.add();
-                tracing::error!(?failed, "the ledger of fences failed");
+                tracing::error!(?failed, "cannot update the gate's ledger");
                 return answers::no_ledger();
             }
         }
@@ -177,7 +178,7 @@ impl Proxy {
                 answers::unreachable(why)
             }
             NoAnswer::Broken(why) => answers::unknown(why),
-            NoAnswer::Late => answers::unknown("the resource did not answer in time"),
+            NoAnswer::Late => answers::unknown("the upstream did not respond in time"),
         }
     }
 
@@ -262,7 +263,7 @@ impl Proxy {
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || ledger.arrive(&key)).await {
             // The mark stays: after a restart the gate will be more careful than it would have to.
             self.metrics.ledger_failed.add();
-            tracing::error!(%error, "the ledger of fences failed");
+            tracing::error!(%error, "cannot update the gate's ledger");
         }
     }
 

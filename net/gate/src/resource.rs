@@ -97,7 +97,7 @@ async fn send(
         () = passage.pulse.stopped(config.answer_within) => {
             return Err(match connection.connection_metadata().is_some() {
                 true => NoAnswer::Late,
-                false => NoAnswer::NotSent("no connection came about in time".to_owned()),
+                false => NoAnswer::NotSent("the connection attempt timed out".to_owned()),
             });
         }
     };
@@ -105,7 +105,7 @@ async fn send(
     match answer {
         // Nobody has asked for another protocol.
         Ok(response) if response.status().is_informational() => {
-            Err(NoAnswer::Broken(format!("it answered {}", response.status())))
+            Err(NoAnswer::Broken(format!("the upstream sent the unexpected status {}", response.status())))
         }
         Ok(mut response) => {
             strip_hop_by_hop(response.headers_mut());
@@ -121,7 +121,8 @@ fn prepare(config: &Config, request: Request) -> Result<(Parts, Watched, Passage
     let (mut parts, body) = request.into_parts();
     let (body, passage) = watched(body, config.body_max);
     let uri = config.upstream.at(&parts.uri);
-    parts.uri = uri.ok_or_else(|| NoAnswer::NotSent("the path makes no address".to_owned()))?;
+    parts.uri =
+        uri.ok_or_else(|| NoAnswer::NotSent("the path does not form a valid upstream URL".to_owned()))?;
     parts.version = axum::http::Version::HTTP_11;
     let headers = &mut parts.headers;
     strip_hop_by_hop(headers);

@@ -20,19 +20,23 @@ pub struct Route {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
     /// It does not read `/PATH=KEY`.
-    #[error("a protected path is given as /PATH=KEY")]
+    #[error("expected /PATH=KEY")]
     Syntax,
     /// The key is no name.
-    #[error("the key of a protected path is no name: {0}")]
+    #[error("invalid key for a protected path: {0}")]
     Key(#[from] NameError),
     /// The gate forwards no write to such a path.
     #[error(
-        "no write is ever forwarded to {0}: a protected path has no segment . or .., no double slash, backslash, semicolon or \
-         query, and a percent sign only before the two digits of an escape"
+        "cannot protect {0}, because the gate never forwards writes to such a path; hint: remove `.` and \
+         `..` segments, double slashes, backslashes, semicolons and any query, and use `%` only in an \
+         escape such as %20"
     )]
     Path(String),
     /// One path has two keys.
-    #[error("{path} is protected by {one} and by {other}: two locks do not exclude each other")]
+    #[error(
+        "{path} is protected by both {one} and {other}, and two locks do not exclude each other; hint: use \
+         one key for each path"
+    )]
     Twice {
         path: String,
         /// Its first key.

@@ -58,7 +58,7 @@ impl Gate {
     /// Also when the resource is at `https://` without [`Tls::upstream`], or at `http://` with it.
     pub fn open_with(config: Config, tls: Tls) -> Result<Gate, GateError> {
         if config.upstream.is_https() != tls.has_upstream() {
-            let why = "a resource at https:// needs its authorities, and one at http:// takes none";
+            let why = "an https:// upstream needs a CA file, and an http:// upstream cannot use one";
             return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, why).into());
         }
         let ledger = RedbLedger::open(&config.ledger)?;
@@ -107,7 +107,7 @@ impl Gate {
             let are_over = server.serve([(listener.into(), port)], stop, end_within).await;
             // Whoever still needs the ledger is done, or has had its time: another gate may open it.
             if timeout_at(deadline, proxy.idle()).await.is_err() || !are_over {
-                tracing::warn!("some requests were not over in time");
+                tracing::warn!("some requests did not finish before the shutdown deadline");
             }
             drop(serves);
         };
@@ -170,7 +170,7 @@ impl Service for Port {
     async fn answer(&self, (front, _): &Self::Client, serving: Serving, request: Request) -> Response {
         if self.tls.front.is_some() && !front.is_tls {
             let close = [(header::CONNECTION, "close")];
-            return (StatusCode::BAD_REQUEST, close, "this gate requires TLS: use https://\n")
+            return (StatusCode::BAD_REQUEST, close, "this gate requires TLS; hint: use https://\n")
                 .into_response();
         }
         let serving = serving.admitted();
@@ -198,7 +198,7 @@ impl AdminPort {
     /// Why no write is admitted.
     async fn trouble(&self) -> Option<String> {
         match self.tls.unusable() {
-            None => self.proxy.look().await.err().map(|why| format!("the ledger cannot be written: {why}")),
+            None => self.proxy.look().await.err().map(|why| format!("cannot write the ledger: {why}")),
             unusable => unusable,
         }
     }
@@ -227,8 +227,10 @@ impl Service for AdminPort {
                     let warning = self.tls.report().warning().map(|text| format!("warning: {text}\n"));
                     format!("ok\n{}", warning.unwrap_or_default()).into_response()
                 }
-                Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("no write is admitted: {why}\n"))
-                    .into_response(),
+                Some(why) => {
+                    (StatusCode::SERVICE_UNAVAILABLE, format!("the gate cannot accept writes: {why}\n"))
+                        .into_response()
+                }
             },
             "/metrics" => {
                 let mut text = self.proxy.metrics.render();

@@ -105,16 +105,16 @@ impl Tls {
     /// Makes the handshake with the resource, if it has TLS.
     pub(crate) async fn connect(&self, endpoint: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
         let Some(back) = &self.back else { return Ok(Box::new(stream)) };
-        let name =
-            server_name(endpoint).ok_or_else(|| io::Error::other("no certificate can name its host"))?;
+        let name = server_name(endpoint)
+            .ok_or_else(|| io::Error::other("the upstream's host is not a valid TLS server name"))?;
         Ok(Box::new(TlsConnector::from(Arc::clone(&back.current().config)).connect(name, stream).await?))
     }
 }
 
 impl Back {
     fn unusable(&self) -> Option<String> {
-        let why = "this gate's certificate for the service has expired or is not valid yet: renew it, or correct this \
-                   host's clock";
+        let why = "the gate's client certificate for the upstream has expired or is not valid yet; hint: \
+                   renew the certificate, or correct this host's clock";
         self.certificate.as_ref().filter(|own| !own.is_in_date(unix_now())).map(|_| why.to_owned())
     }
 }

@@ -34,7 +34,8 @@ impl FromStr for Address {
             }
             None => text.replacen("localhost:", "127.0.0.1:", 1).parse().ok().map(Address::Tcp),
         };
-        address.ok_or_else(|| "write IP:PORT, such as 127.0.0.1:7700 or [::]:7700, or unix:/PATH".to_owned())
+        address
+            .ok_or_else(|| "expected IP:PORT (such as 127.0.0.1:7700 or [::]:7700) or unix:/PATH".to_owned())
     }
 }
 

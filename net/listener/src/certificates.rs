@@ -81,7 +81,8 @@ impl TlsSet {
         for host in self.certificate.hosts_dropped(&old.certificate) {
             tracing::warn!(
                 host,
-                "the new certificate lacks a name of the old one: clients that dial it will fail"
+                "the new certificate omits a host name that the old certificate had; clients that connect \
+                 to this name will fail"
             );
         }
         Ok(())
@@ -128,9 +129,9 @@ async fn warn_of_expiry(files: &Reloading<TlsSet>) {
             warned = Some((about, Instant::now()));
             let (file, when) = (set.file.display(), expiry(end - today));
             if end < today {
-                tracing::error!(%file, "a certificate {when}: replace it in its file");
+                tracing::error!(%file, "a certificate {when}; hint: replace the certificate file");
             } else {
-                tracing::warn!(%file, "a certificate {when}: replace it in its file");
+                tracing::warn!(%file, "a certificate {when}; hint: replace the certificate file");
             }
         }
         sleep(RELOAD_INTERVAL).await;

@@ -146,7 +146,11 @@ fn names_one_host(request: &Request<Incoming>) -> bool {
 }
 
 fn bad_host() -> Response {
-    (StatusCode::BAD_REQUEST, [(header::CONNECTION, "close")], "send the header Host exactly once\n")
+    (
+        StatusCode::BAD_REQUEST,
+        [(header::CONNECTION, "close")],
+        "the request must have exactly one Host header\n",
+    )
         .into_response()
 }
 

@@ -42,7 +42,7 @@ impl Loan {
             match move_to(self.spare).await {
                 Ok(listener) => return (listener, asker),
                 Err(error) => {
-                    tracing::warn!(%error, spare = %self.spare, "the administration port cannot move")
+                    tracing::warn!(%error, spare = %self.spare, "cannot move the admin port to free it for a proxy")
                 }
             }
         }
@@ -54,7 +54,8 @@ impl Loan {
 async fn move_to(spare: SocketAddr) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(spare).await?;
     tracing::warn!(
-        "the administration port is {spare}, because another program needs the usual one; --admin sets it"
+        "the admin port is {spare}, because another program needs the default port; hint: choose a port \
+         with --admin"
     );
     Ok(listener)
 }

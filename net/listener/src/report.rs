@@ -43,7 +43,7 @@ impl CredentialReport {
         gauge(
             out,
             "palisade_credential_files_refused",
-            "Whether changed files are refused, so that the old ones are in use.",
+            "Whether changed credential files were rejected, so that the previous files are still in use.",
             self.files.iter().map(|(what, why)| (format!(r#"files="{what}""#), i64::from(why.is_some()))),
         );
         gauge(
@@ -55,7 +55,7 @@ impl CredentialReport {
         gauge(
             out,
             "palisade_certificate_lifetime_seconds",
-            "Seconds for which it was issued.",
+            "Total validity period of a certificate in use, in seconds.",
             self.dates.iter().map(|(labels, (start, end))| (labels, end - start)),
         );
     }

@@ -81,7 +81,7 @@ fn remove_stale(path: &Path, name: &SockAddr) -> io::Result<()> {
     let Ok(there) = fs::symlink_metadata(path) else { return Ok(()) };
     if !there.file_type().is_socket() {
         return Err(io::Error::other(
-            "something that is no socket has this name: remove it, or choose another",
+            "the path exists and is not a socket; hint: remove the file, or choose another path",
         ));
     }
     let probe = Socket::new(Domain::UNIX, Type::STREAM, None)?;
@@ -89,7 +89,9 @@ fn remove_stale(path: &Path, name: &SockAddr) -> io::Result<()> {
     match probe.connect(name) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path),
         Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
-        _ => Err(io::Error::other("another process listens there")),
+        _ => Err(io::Error::other(
+            "another process is listening on this socket; hint: stop that process, or choose another path",
+        )),
     }
 }
 

@@ -76,11 +76,11 @@ impl<T: Serialize + JsonSchema> Answer for Json<T> {
     }
 
     fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {
-        vec![Shape::json::<T>(StatusCode::OK, "It has succeeded.", generator)]
+        vec![Shape::json::<T>(StatusCode::OK, "The request succeeded.", generator)]
     }
 }
 
-/// There is nothing more to say.
+/// An empty object.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Empty {}
 
@@ -97,6 +97,6 @@ impl Answer for Events {
     }
 
     fn shapes(_: &mut SchemaGenerator) -> Vec<Shape> {
-        vec![Shape::text(StatusCode::OK, EVENTS, "Server-sent events, without an end.")]
+        vec![Shape::text(StatusCode::OK, EVENTS, "A stream of server-sent events, which stays open.")]
     }
 }

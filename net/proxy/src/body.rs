@@ -38,7 +38,8 @@ pub(crate) async fn discard(body: Body) {
 }
 
 async fn read(body: Body, bytes_max: usize, mut take: impl FnMut(&[u8])) -> Result<(), Problem> {
-    let too_large = || Problem::new(Code::TooLarge, format!("send a body of at most {bytes_max} bytes"));
+    let too_large =
+        || Problem::new(Code::TooLarge, format!("the request body can be at most {bytes_max} bytes"));
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_large());
     }
@@ -49,14 +50,19 @@ async fn read(body: Body, bytes_max: usize, mut take: impl FnMut(&[u8])) -> Resu
                 Ok(frame) => frame.data_ref().into_iter().for_each(|piece| take(piece)),
                 Err(error) if error.is::<LengthLimitError>() => return Err(too_large()),
                 Err(_) => {
-                    return Err(Problem::new(Code::BadRequest, "the body broke off: send the request again"));
+                    let why = "the request body is incomplete; hint: retry the request";
+                    return Err(Problem::new(Code::BadRequest, why));
                 }
             }
         }
         Ok(())
     };
-    let too_slow =
-        |_| Problem::new(Code::TooSlow, format!("send the body within {BODY_WITHIN:?} of the head"));
+    let too_slow = |_| {
+        Problem::new(
+            Code::TooSlow,
+            format!("the request body did not arrive within {BODY_WITHIN:?} of the headers"),
+        )
+    };
     tokio::time::timeout(BODY_WITHIN, reading).await.map_err(too_slow)?
 }
 
@@ -80,14 +86,18 @@ fn explain(error: &serde_json::Error, path: &str) -> Problem {
         let within =
             |rest: &str| [path, rest.trim_end_matches('`')].join(".").trim_start_matches('.').to_owned();
         match (why.strip_prefix("missing field `"), why.strip_prefix("duplicate field `")) {
-            (Some(name), _) => (within(name), "it is missing: add it".to_owned()),
-            (_, Some(name)) => (within(name), "it is there twice: remove one".to_owned()),
+            (Some(name), _) => (within(name), "this required field is missing".to_owned()),
+            (_, Some(name)) => {
+                (within(name), "this field appears twice; hint: remove the duplicate".to_owned())
+            }
             _ => (path.to_owned(), why.to_owned()),
         }
     } else {
         (
             path.to_owned(),
-            format!(r#"the body is not JSON ({text}): send an object in UTF-8, such as {{"key": "a"}}"#),
+            format!(
+                r#"the body is not JSON ({text}); hint: send a UTF-8 JSON object, such as {{"key": "a"}}"#
+            ),
         )
     };
     if field.is_empty() { Problem::new(Code::BadRequest, detail) } else { Problem::bad_field(&field, detail) }

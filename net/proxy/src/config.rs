@@ -76,8 +76,9 @@ impl Config {
     pub(crate) fn check(&self, has_tls: bool) -> Result<(), StartError> {
         // Connections to the cluster are made only when a caller comes, which is too late for a typing error.
         for endpoint in self.cluster.endpoints.iter().flat_map(|text| address::split(text)) {
-            address::check(endpoint)
-                .map_err(|why| StartError::Cluster(format!("{endpoint:?} is no HOST:PORT: {why}")))?;
+            address::check(endpoint).map_err(|why| {
+                StartError::Cluster(format!("invalid endpoint {endpoint:?} (expected HOST:PORT): {why}"))
+            })?;
         }
         match self.listen.iter().find(|address| !address.is_local() && !self.insecure) {
             Some(address) if !has_tls || self.plain.is_some() => Err(StartError::Plain(address.clone())),
@@ -91,9 +92,11 @@ impl Config {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    #[error("{0} is not loopback, and without TLS the network can read the secrets of sessions")]
+    #[error("{0} is not a loopback address, and without TLS anyone on the network can read session secrets")]
     Plain(Address),
-    #[error("{0} is not loopback, and whoever reaches it would act under the proxy's own name")]
+    #[error(
+        "{0} is not a loopback address, and anyone who can connect would get the proxy's own permissions"
+    )]
     LendsName(Address),
     #[error("{0}")]
     Cluster(String),

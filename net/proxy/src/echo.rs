@@ -9,7 +9,8 @@ pub(crate) const ANSWER: HeaderName = HeaderName::from_static("palisade-answer")
 pub(crate) const DESCRIPTION: [&str; 3] = [
     "Palisade-Request",
     ".*",
-    "A value that you have chosen for this attempt. The answer has it in `Palisade-Answer`.",
+    "A random value that you choose for this attempt. The response returns the value in `Palisade-Answer`, \
+     which shows that the response comes from Palisade.",
 ];
 
 /// The value for the answer. It is a copy, because the original would keep the connection's whole buffer alive.

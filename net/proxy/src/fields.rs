@@ -16,7 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub(crate) use crate::handle::{PART_BYTES_MAX, Session};
 use crate::handle::{digits, session, session_id, token};
-use crate::problem::Problem;
+use crate::problem::{Problem, with_hint};
 
 /// The characters of names, as `palisade_types::name::check` has them.
 const NAME_PATTERN: &str = r"^[^\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]*$";
@@ -69,7 +69,7 @@ pub(crate) fn as_text<S: Serializer>(what: &impl fmt::Display, to: S) -> Result<
 pub(crate) struct Name(#[serde(serialize_with = "as_text")] pub(crate) palisade_types::Name);
 
 text_field!(Name, name, {
-    "description": "A key, resource, slot or tag: 1 to 512 bytes of UTF-8 without control characters.",
+    "description": "A key, resource name, slot or tag. It must be 1 to 512 bytes of UTF-8, without control characters.",
     "minLength": 1, "maxLength": NAME_BYTES_MAX, "pattern": NAME_PATTERN, "examples": ["reports/daily"],
 });
 
@@ -81,23 +81,24 @@ fn name(text: &str) -> Result<palisade_types::Name, String> {
 pub(crate) struct Prefix(pub(crate) Option<palisade_types::Name>);
 
 text_field!(Prefix, |text| (!text.is_empty()).then(|| name(text)).transpose(), {
-    "description": "What keys begin with. All keys begin with the empty string.",
+    "description": "A key prefix. The empty string matches all keys.",
     "maxLength": NAME_BYTES_MAX, "pattern": NAME_PATTERN, "examples": ["reports/"],
 });
 
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Digits(#[serde(serialize_with = "as_text")] pub(crate) u64);
 
-text_field!(Digits, |text| digits(text, 19).ok_or_else(|| "give up to 19 digits, such as \"7\"".into()), {
-    "description": "An epoch, barrier or revision. It is a string because it can pass 2^53.",
+text_field!(Digits, |text| digits(text, 19).ok_or_else(|| "expected up to 19 digits, such as \"7\"".into()), {
+    "description": "An epoch, barrier or revision, as a string of digits. The value is a string because it \
+                    can exceed 2^53.",
     "pattern": "^[0-9]{1,19}$",
 });
 
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct SessionName(#[serde(serialize_with = "as_text")] pub(crate) SessionId);
 
-text_field!(SessionName, |text| session_id(text).ok_or_else(|| "give a `session_id`, such as \"0-17\"".into()), {
-    "description": "The public name of a session.",
+text_field!(SessionName, |text| session_id(text).ok_or_else(|| "expected a `session_id`, such as \"0-17\"".into()), {
+    "description": "The public ID of a session.",
     "pattern": "^[0-9]{1,9}-[0-9]{1,19}$",
 });
 
@@ -105,21 +106,22 @@ text_field!(SessionName, |text| session_id(text).ok_or_else(|| "give a `session_
 pub(crate) struct Position(#[serde(serialize_with = "as_text")] pub(crate) HistoryPosition);
 
 text_field!(Position, |text| text.parse().map_err(str::to_owned), {
-    "description": "Where a page of a history begins. Treat it as opaque.",
+    "description": "The position at which a history page starts. Treat it as opaque.",
     "pattern": "^([0-9]{1,19}|18446744073709551615)-[0-9]{1,19}$",
 });
 
 #[derive(Clone, Copy)]
 pub(crate) struct Secret(pub(crate) SessionToken);
 
-text_field!(Secret, |text| token(text).ok_or_else(|| "give 32 random hexadecimal digits".into()), {
-    "description": "Random digits, drawn for one session alone. They make the open repeatable.",
+text_field!(Secret, |text| token(text).ok_or_else(|| "expected 32 random hexadecimal digits".into()), {
+    "description": "32 random hexadecimal digits. Generate a new secret for each session. With a secret, \
+                    the request that opens the session is safe to retry.",
     "pattern": "^[0-9a-fA-F]{32}$",
 });
 
 text_field!(Session, session, {
-    "description": "The secret handle of a session, and of its parts in all shards if it is whole. Whoever has it acts \
-                    for the session. Treat it as opaque.",
+    "description": "The secret handle of a session. Anyone who has the handle can act for the session. The \
+                    handle of a whole session covers its parts in all shards. Treat the handle as opaque.",
     "pattern": r"^([0-9]{1,9}-[0-9]{1,19}|0(-[0-9]{1,19}){2,64})\.[0-9a-fA-F]{32}$",
 });
 
@@ -131,29 +133,31 @@ impl Serialize for Session {
 
 pub(crate) struct Fence(pub(crate) palisade_types::Fence);
 
-text_field!(Fence, |text| text.parse().map_err(|error| format!("{error}; give the `fence` of a grant")), {
-    "description": "The `fence` of a grant.",
+text_field!(Fence, |text| text.parse().map_err(|error| with_hint(error, "send the `fence` field of a grant")), {
+    "description": "A fencing token, as returned in the `fence` field of a grant.",
     "pattern": "^.+(@|%40)[0-9]{1,19}/[0-9]{1,19}$", "examples": ["report@5/5"],
 });
 
 pub(crate) struct Text(pub(crate) Value);
 
 text_field!(Text, |text| value(text.as_bytes()), {
-    "description": "A value of at most 16,384 bytes, as text.",
+    "description": "A value as text. It can be at most 16,384 bytes.",
     "maxLength": VALUE_BYTES_MAX,
 });
 
 pub(crate) struct Hex(pub(crate) Value);
 
-text_field!(Hex, |text| value(&unhex(text).ok_or("give two hexadecimal digits for each byte")?), {
-    "description": "A value of at most 16,384 bytes, as two hexadecimal digits for each.",
+text_field!(Hex, |text| value(&unhex(text).ok_or("expected two hexadecimal digits for each byte")?), {
+    "description": "A binary value, as two hexadecimal digits per byte. It can be at most 16,384 bytes.",
     "maxLength": 2 * VALUE_BYTES_MAX, "pattern": "^([0-9a-fA-F]{2})*$",
 });
 
 fn value(bytes: &[u8]) -> Result<Value, String> {
     match bytes.len() {
         ..=VALUE_BYTES_MAX => Ok(bytes.into()),
-        length => Err(format!("a value has at most {VALUE_BYTES_MAX} bytes, this one has {length}")),
+        length => {
+            Err(format!("a value can be at most {VALUE_BYTES_MAX} bytes, and this value is {length} bytes"))
+        }
     }
 }
 
@@ -166,7 +170,9 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
 /// The value that a request gives in `value` or in `value_hex`, if it gives one.
 pub(crate) fn given(text: Option<Text>, hex: Option<Hex>) -> Result<Option<Value>, Problem> {
     match (text, hex) {
-        (Some(_), Some(_)) => Err(Problem::bad_field("value_hex", "give either it or `value`, not both")),
+        (Some(_), Some(_)) => {
+            Err(Problem::bad_field("value_hex", "send either `value` or `value_hex`, not both"))
+        }
         (Some(Text(value)), None) | (None, Some(Hex(value))) => Ok(Some(value)),
         (None, None) => Ok(None),
     }
@@ -285,7 +291,7 @@ pub(crate) struct Consistency(
 );
 
 text_field!(Consistency, consistency, {
-    "description": "How new the answer of a read is. The default is `linearizable`.",
+    "description": "The consistency level of a read. The default is `linearizable`.",
     "enum": ["linearizable", "lease", "stale"],
 });
 
@@ -295,7 +301,7 @@ fn consistency(text: &str) -> Result<palisade_types::reply::Consistency, String>
         "linearizable" => Ok(Linearizable),
         "lease" => Ok(Lease),
         "stale" => Ok(Stale),
-        _ => Err("give `linearizable`, `lease` or `stale`".into()),
+        _ => Err("expected `linearizable`, `lease` or `stale`".into()),
     }
 }
 

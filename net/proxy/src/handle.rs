@@ -35,7 +35,11 @@ pub(crate) fn session(text: &str) -> Result<(SessionToken, SessionId, Vec<LogInd
         let fits = further.is_empty() || (first.starts_with("0-") && further.len() < SHARDS_MAX as usize);
         fits.then_some((token(secret)?, session_id(first)?, further))
     };
-    read().ok_or_else(|| "give the whole `session` of the answer that opened it, not its `session_id`".into())
+    read().ok_or_else(|| {
+        "invalid session handle; hint: send the full `session` value from the response that opened the \
+         session, not the `session_id`"
+            .into()
+    })
 }
 
 impl Session {

@@ -82,25 +82,62 @@ impl Metrics {
         let answers = lock(&self.answers).clone().into_iter();
         let answers =
             answers.map(|((route, status), n)| (format!(r#"{{route="{route}",status="{status}"}}"#), n));
-        family(&mut out, "palisade_proxy_requests_total", "Requests answered.", answers);
+        family(
+            &mut out,
+            "palisade_proxy_requests_total",
+            "Requests answered, by route and HTTP status.",
+            answers,
+        );
         let refusals = lock(&self.refusals).clone().into_iter();
         let refusals = refusals.map(|(code, n)| (format!(r#"{{code="{code}"}}"#), n));
-        family(&mut out, "palisade_proxy_refusals_total", "Requests answered with a problem.", refusals);
+        family(&mut out, "palisade_proxy_refusals_total", "Requests that failed, by error code.", refusals);
         let mut one = |name, help, value| family(&mut out, name, help, [("", value)]);
-        one("palisade_proxy_connections", "Connections of callers.", connections.open as u64);
-        one("palisade_proxy_connections_max", "The most that there may be.", connections.max as u64);
-        one("palisade_proxy_connections_overdue_total", "Closed as idle or slow.", connections.overdue);
-        one("palisade_proxy_connections_displaced_total", "Closed for lack of room.", connections.displaced);
-        one("palisade_proxy_upstreams", "Identities with a connection to the cluster.", upstreams as u64);
-        one("palisade_proxy_upstream_links_total", "Connections made to nodes.", totals.links);
+        one("palisade_proxy_connections", "Open client connections.", connections.open as u64);
+        one(
+            "palisade_proxy_connections_max",
+            "Maximum number of client connections.",
+            connections.max as u64,
+        );
+        one(
+            "palisade_proxy_connections_overdue_total",
+            "Client connections closed because they were idle or too slow.",
+            connections.overdue,
+        );
+        one(
+            "palisade_proxy_connections_displaced_total",
+            "Client connections closed because the proxy was at capacity.",
+            connections.displaced,
+        );
+        one(
+            "palisade_proxy_upstreams",
+            "Client identities for which the proxy has connections to the cluster.",
+            upstreams as u64,
+        );
+        one("palisade_proxy_upstream_links_total", "Connections opened to nodes.", totals.links);
         one("palisade_proxy_upstream_requests_total", "Requests sent to nodes.", totals.requests);
-        one("palisade_proxy_renewals_total", "Renewals of sessions passed on.", totals.renewals);
-        one("palisade_proxy_renewal_frames_total", "Frames that carried them.", totals.renewal_frames);
-        one("palisade_proxy_resource_conflicts_total", "Keys that share a resource.", self.conflicts.get());
+        one("palisade_proxy_renewals_total", "Session renewals forwarded to nodes.", totals.renewals);
+        one(
+            "palisade_proxy_renewal_frames_total",
+            "Protocol frames that carried session renewals.",
+            totals.renewal_frames,
+        );
+        one(
+            "palisade_proxy_resource_conflicts_total",
+            "Times that a key was found to protect the same resource as another key.",
+            self.conflicts.get(),
+        );
         one("palisade_proxy_ties", "Sessions tied to a connection.", self.ties.get());
-        one("palisade_proxy_ties_broken_total", "Ties whose caller has hung up.", self.ties_broken.get());
-        one("palisade_proxy_watchers", "Watches of callers.", self.watchers.get());
-        one("palisade_proxy_upstream_watches", "Watches at the nodes.", self.upstream_watches.get());
+        one(
+            "palisade_proxy_ties_broken_total",
+            "Tied connections that the client closed.",
+            self.ties_broken.get(),
+        );
+        one("palisade_proxy_watchers", "Open client watches.", self.watchers.get());
+        one(
+            "palisade_proxy_upstream_watches",
+            "Watches that the proxy has open on nodes.",
+            self.upstream_watches.get(),
+        );
         out
     }
 }

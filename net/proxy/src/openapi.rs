@@ -22,9 +22,14 @@ const OF_ALL: &[Code] = &[
 /// The same of one that has a caller.
 const OF_CALLERS: &[Code] = &[Code::Unauthenticated, Code::NotAllowed, Code::Unavailable];
 
-const ABOUT: &str = "Locks with fences, elections, ephemeral keys, notes, jobs and watches. Every request may be \
-    repeated, at any proxy. An unknown field of a request is refused, and answers may gain fields. In both, `null` is \
-    the same as an absent field. The manual is docs/reference/http.md.";
+const ABOUT: &str = "The HTTP API of Palisade: locks with fencing tokens, elections, keys, notes, jobs and watches.\n\n\
+    A *session* owns locks and ephemeral keys, and ends unless you renew it within its TTL. A *claim* is a request \
+    for a lock, a leadership or a job run. A successful claim is a *grant*. A *ticket* is the number that you give to \
+    each claim or write in a session: 1, 2, 3 and so on.\n\n\
+    You can retry any request, on any proxy. To retry a request that opens a session, you must supply its `secret`. \
+    A request with an unknown field is rejected. Later releases may add fields to responses. In requests and \
+    responses, `null` is the same as an absent field.\n\n\
+    For examples, see the HTTP API page of the manual (docs/reference/http.md).";
 
 pub(crate) fn document(table: &[Operation]) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|s| s.definitions_path = "/components/schemas".into());

@@ -56,7 +56,8 @@ pub(crate) fn file(method: &Method, path: &str) -> Option<Response> {
     Some(response)
 }
 
-const NO_VALUES: &str = "this port shows no values or notes (`admin_port_values = false`): use the HTTP API";
+const NO_VALUES: &str = "this admin port does not show values or notes (`admin_port_values = false`); \
+                         hint: read them through the HTTP API";
 /// Its answer cannot leave the value out.
 const LEADER: &str = "/v1/elections/leader";
 

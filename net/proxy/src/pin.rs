@@ -11,14 +11,15 @@ pub(crate) const HEADER: HeaderName = HeaderName::from_static("palisade-cluster"
 pub(crate) const DESCRIPTION: [&str; 3] = [
     "Palisade-Cluster",
     "^([0-9a-fA-F]{16}|[0-9a-fA-F]{32}(-[0-9a-fA-F]{16})?)$",
-    "The ID of the cluster that is meant. A proxy of another cluster refuses the request.",
+    "The ID of the cluster that you expect. A proxy that serves another cluster rejects the request.",
 ];
 
 pub(crate) fn of(headers: &HeaderMap) -> Result<Option<ClusterPin>, Problem> {
     let mut values = headers.get_all(HEADER).iter();
     let Some(value) = values.next() else { return Ok(None) };
     let pin = value.to_str().ok().filter(|_| values.next().is_none()).and_then(ClusterPin::parse);
-    let why = "invalid cluster ID; send the 16 hexadecimal digits that `palisade status` prints, once";
+    let why = "invalid cluster ID; hint: send the header once, with the 16 hexadecimal digits that \
+               `palisade status` prints";
     pin.map(Some).ok_or_else(|| Problem::bad_field(DESCRIPTION[0], why))
 }
 
@@ -48,14 +49,14 @@ pub(crate) fn refuse_other(pin: ClusterPin, known: &KnownLayout) -> Result<(), P
     }
     let served = known.identity().map_or_else(|| "another cluster".to_owned(), |id| format!("cluster {id}"));
     let detail = format!(
-        "this proxy serves {served}, and the request is for cluster {pin}; check the URL, or update the cluster ID \
-         if the cluster was restored"
+        "this proxy serves {served}, but the request is for cluster {pin}; hint: check the URL, or update \
+         the cluster ID if the cluster was restored"
     );
     Err(Problem::new(Code::OtherCluster, detail))
 }
 
 pub(crate) fn unknown() -> Problem {
     let why =
-        "the nodes do not show a cluster ID, because the cluster is still forming or has not been upgraded";
+        "the nodes do not report a cluster ID, because the cluster is still forming or has not been upgraded";
     Problem::new(Code::Unavailable, why)
 }

@@ -201,8 +201,10 @@ impl Pool {
     }
 
     fn start(&self, key: Key, identity: Identity) -> EntryResult {
-        let upstream = Upstream::start(self.cluster(key), identity.clone(), &self.layout)
-            .map_err(|error| Problem::new(Code::Unavailable, format!("the proxy cannot connect: {error}")))?;
+        let upstream =
+            Upstream::start(self.cluster(key), identity.clone(), &self.layout).map_err(|error| {
+                Problem::new(Code::Unavailable, format!("the proxy cannot connect to the cluster: {error}"))
+            })?;
         Ok(Arc::new(Entry {
             key,
             identity,
@@ -224,7 +226,7 @@ impl Pool {
             state.remove_unused(now, UNUSED_MAX_IF_FULL);
         }
         if is_full(&state) {
-            let detail = format!("this proxy serves {} tokens, its limit", self.tokens_max);
+            let detail = format!("this proxy has reached its limit of {} tokens in use", self.tokens_max);
             return Err(Problem::busy_for(Duration::from_secs(1), detail));
         }
         state.entries.insert(key, (Arc::clone(&entry), now));

@@ -26,7 +26,9 @@ impl Ingress {
     pub(crate) fn precheck(self, headers: &HeaderMap, only_reads: bool) -> Result<(), Problem> {
         let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         if bytes > HEADER_BYTES_MAX {
-            let detail = format!("the headers have {bytes} bytes: send at most {HEADER_BYTES_MAX}");
+            let detail = format!(
+                "the request headers can be at most {HEADER_BYTES_MAX} bytes, and these are {bytes} bytes"
+            );
             return Err(Problem::new(Code::HeadTooLarge, detail));
         }
         if let Some(origin) = headers.get(header::ORIGIN) {
@@ -35,8 +37,9 @@ impl Ingress {
         }
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
         if host.is_some_and(|host| !host.to_str().is_ok_and(is_own_name)) {
-            let detail = "the header Host has a foreign name: call this proxy as localhost or by its IP address. Behind a \
-                          load balancer that passes on another name, start the proxy with --insecure";
+            let detail = "the Host header is neither localhost nor an IP address; hint: connect to \
+                          localhost or the IP address, or start the proxy with --insecure if a load \
+                          balancer forwards another host name";
             return Err(Problem::new(Code::ForeignOrigin, detail));
         }
         Ok(())
@@ -51,8 +54,8 @@ impl Ingress {
             words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer") && all.next().is_none());
         let detail = match bearer.and_then(|(_, token)| Token::new(token)) {
             Some(token) if self.is_private => return Ok(Some(token)),
-            Some(_) => "a token is accepted only over TLS, loopback or the Unix socket: use https://",
-            None => "the header Authorization holds no token: send it once, as `Bearer TOKEN`",
+            Some(_) => "a token is accepted only over TLS, loopback or the Unix socket; hint: use https://",
+            None => "invalid Authorization header; hint: send the header once, as `Bearer TOKEN`",
         };
         Err(Problem::new(Code::Unauthenticated, detail))
     }
@@ -71,16 +74,15 @@ fn precheck_page(origin: &str, headers: &HeaderMap, only_reads: bool) -> Result<
     };
     match origin.split_once("://").filter(|(_, authority)| is_called(authority)) {
         _ if !only_reads => {
-            Err("web pages may not call this API: send the request without the header Origin")
+            Err("web pages cannot call this endpoint; hint: send the request without an Origin header")
         }
-        None => Err(
-            "the header Origin names another host than the header Host, and other web sites may not call this API. If \
-             this is the live page behind a load balancer, have it pass on the browser's Host with its port, as Host \
-             or as X-Forwarded-Host",
-        ),
+        None => Err("the Origin header does not match the Host header, and other websites cannot call this \
+                     API; hint: if the web UI is behind a load balancer, forward the browser's host and \
+                     port in Host or X-Forwarded-Host"),
         // Without TLS, the owner of a public name could point it here, and its page would have this origin.
         Some(("http", authority)) if !is_own_name(authority) && !is_private_name(authority) => {
-            Err("without TLS the page works only under an IP address or a private name: use one, or https")
+            Err("without TLS, the web UI works only at an IP address or a private host name; hint: open \
+                 the web UI by IP address, or use https://")
         }
         Some(_) => Ok(()),
     }

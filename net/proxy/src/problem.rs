@@ -43,30 +43,30 @@ macro_rules! codes {
 }
 
 codes! {
-    BadRequest = BAD_REQUEST, "bad_request", "The request breaks a rule";
-    Unauthenticated = UNAUTHORIZED, "unauthenticated", "The token is missing or wrong";
-    NotAllowed = FORBIDDEN, "not_allowed", "A right is missing";
-    ForeignOrigin = FORBIDDEN, "foreign_origin", "A web page has sent the request";
-    NoPath = NOT_FOUND, "no_route", "There is no such path";
-    NoMethod = METHOD_NOT_ALLOWED, "no_route", "The path has no such method";
-    TooSlow = REQUEST_TIMEOUT, "too_slow", "The body did not arrive in time";
-    Held = CONFLICT, "held", "Somebody else holds the key";
-    GuardFailed = CONFLICT, "guard_failed", "A guard of the write is false";
-    TicketFinished = CONFLICT, "ticket_finished", "The claim or write is over";
-    TicketMismatch = CONFLICT, "ticket_mismatch", "The ticket was used for something else";
-    ClassMismatch = CONFLICT, "class_mismatch", "The key is of another class";
+    BadRequest = BAD_REQUEST, "bad_request", "The request is invalid";
+    Unauthenticated = UNAUTHORIZED, "unauthenticated", "The token is missing or invalid";
+    NotAllowed = FORBIDDEN, "not_allowed", "Permission denied";
+    ForeignOrigin = FORBIDDEN, "foreign_origin", "The request's origin or host is not allowed";
+    NoPath = NOT_FOUND, "no_route", "The path does not exist";
+    NoMethod = METHOD_NOT_ALLOWED, "no_route", "The method is not allowed for this path";
+    TooSlow = REQUEST_TIMEOUT, "too_slow", "The request body did not arrive in time";
+    Held = CONFLICT, "held", "The key is already held";
+    GuardFailed = CONFLICT, "guard_failed", "A guard of the write failed";
+    TicketFinished = CONFLICT, "ticket_finished", "The claim or write has already finished";
+    TicketMismatch = CONFLICT, "ticket_mismatch", "The ticket was used for a different request";
+    ClassMismatch = CONFLICT, "class_mismatch", "The key has a different class";
     Paused = CONFLICT, "paused", "The job is paused";
     OtherShard = CONFLICT, "other_shard", "The request belongs to another shard";
-    OwnedByOther = CONFLICT, "owned_by_other", "The ephemeral key is another session's";
-    LimitReached = CONFLICT, "limit_reached", "A limit is reached";
-    SessionEnded = GONE, "session_ended", "The session is over";
-    ClusterReset = GONE, "cluster_reset", "The cluster was restored, or is another one";
-    TooLarge = PAYLOAD_TOO_LARGE, "too_large", "The body is too large";
+    OwnedByOther = CONFLICT, "owned_by_other", "The ephemeral key belongs to another session";
+    LimitReached = CONFLICT, "limit_reached", "A limit was reached";
+    SessionEnded = GONE, "session_ended", "The session has ended";
+    ClusterReset = GONE, "cluster_reset", "The cluster was restored or replaced";
+    TooLarge = PAYLOAD_TOO_LARGE, "too_large", "The request body is too large";
     OtherCluster = MISDIRECTED_REQUEST, "other_cluster", "This proxy serves another cluster";
-    TooManyRequests = TOO_MANY_REQUESTS, "too_many_requests", "There are too many requests";
-    HeadTooLarge = REQUEST_HEADER_FIELDS_TOO_LARGE, "too_large", "The headers are too large";
-    Unavailable = SERVICE_UNAVAILABLE, "unavailable", "The cluster cannot be used now";
-    NotYet = SERVICE_UNAVAILABLE, "not_yet", "The cluster has not been upgraded far enough";
+    TooManyRequests = TOO_MANY_REQUESTS, "too_many_requests", "Too many requests";
+    HeadTooLarge = REQUEST_HEADER_FIELDS_TOO_LARGE, "too_large", "The request headers are too large";
+    Unavailable = SERVICE_UNAVAILABLE, "unavailable", "The cluster is unavailable";
+    NotYet = SERVICE_UNAVAILABLE, "not_yet", "The request needs a newer cluster version";
 }
 
 impl Serialize for Code {
@@ -89,15 +89,17 @@ impl JsonSchema for Code {
     }
 }
 
-/// Why a request has failed.
+/// An error response (RFC 9457).
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(crate) struct Problem {
-    /// That of the answer.
+    /// The HTTP status code of the response.
     status: u16,
-    /// For programs. It never changes.
+    /// The error code, for programs. Codes never change.
     pub(crate) code: Code,
+    /// A short description of the error code.
     title: &'static str,
-    /// For people: the cause, and what to do.
+    /// The cause, for people. A next step, if there is one, follows `; hint: `. The wording can change between
+    /// releases.
     pub(crate) detail: String,
     #[serde(flatten)]
     pub(crate) facts: Box<Facts>,
@@ -105,49 +107,50 @@ pub(crate) struct Problem {
 
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct Facts {
-    /// Of `bad_request`: the path of the field, such as `open.ttl_ms`.
+    /// For `bad_request`: the path of the invalid field, such as `open.ttl_ms`.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
-    /// Of `held`.
+    /// For `held`: the current holder.
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<Holder>,
-    /// Of `held`: how many wait.
+    /// For `held`: the number of waiters.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting: Option<u32>,
-    /// Of `guard_failed`: the position of the first false guard in `guards`, from 0.
+    /// For `guard_failed`: the index of the first failed guard in `guards`, starting at 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     guard: Option<u8>,
-    /// Of `guard_failed`: the key or lock of that guard.
+    /// For `guard_failed`: the key or lock that the failed guard names.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
-    /// Of `guard_failed`, unless the guard is a fence: the key's present revision, or "0" if it is absent.
+    /// For `guard_failed`, unless the guard is a fence: the current revision of the key, or "0" if the key does not
+    /// exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     modified: Option<Digits>,
-    /// Of `ticket_finished` and `ticket_mismatch`.
+    /// For `ticket_finished` and `ticket_mismatch`: the ticket that caused the error.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ticket: Option<u64>,
-    /// Of `ticket_finished`.
+    /// For `ticket_finished`: how the ticket finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<Outcome>,
-    /// Of `class_mismatch`: the class that the key has, unless it is a job's.
+    /// For `class_mismatch`: the class of the existing key. Absent if the key is a job.
     #[serde(skip_serializing_if = "Option::is_none")]
     class: Option<Class>,
-    /// Of `owned_by_other`.
+    /// For `owned_by_other`: the session that owns the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     session_id: Option<SessionName>,
-    /// Of `owned_by_other`.
+    /// For `owned_by_other`: the owner tag of the session that owns the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
-    /// Of `other_shard`: that of the key.
+    /// For `other_shard`: the shard of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     shard: Option<u32>,
-    /// Of `limit_reached`: the number that may not be passed.
+    /// For `limit_reached`: the value of the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     limit: Option<u64>,
-    /// Of `session_ended`: `closed`, `expired`, `reported_dead`, `evicted` or `unknown`.
+    /// For `session_ended`: why the session ended. One of `closed`, `expired`, `reported_dead`, `evicted` or `unknown`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<&'static str>,
-    /// Of `too_many_requests`: the pause before the request is repeated.
+    /// For `too_many_requests`: how long to wait before you retry, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_after_ms: Option<u64>,
 }
@@ -173,14 +176,17 @@ impl Problem {
     pub(crate) fn busy_for(pause: Duration, why: impl Display) -> Problem {
         let ms = pause.as_micros().div_ceil(1_000).max(1) as u64;
         let facts = Facts { retry_after_ms: Some(ms), ..Facts::default() };
-        Problem::with(Code::TooManyRequests, format!("{why}: repeat the request in {ms} ms"), facts)
+        Problem::with(Code::TooManyRequests, format!("{why}; hint: retry in {ms} ms"), facts)
     }
 
     pub(crate) fn held(holder: HolderInfo, waiting: u32) -> Problem {
         let owner = holder.owner.as_ref().map(|owner| format!(" of {owner}")).unwrap_or_default();
         let detail = match holder.session == SessionId::default() {
-            true => "all places of the pool are drained: give `wait_ms` to queue".to_owned(),
-            false => format!("session {}{owner} holds the key: give `wait_ms` to queue", holder.session),
+            true => "all places of the pool are drained; hint: set `wait_ms` to wait in the queue".to_owned(),
+            false => format!(
+                "session {}{owner} holds the key; hint: set `wait_ms` to wait in the queue",
+                holder.session
+            ),
         };
         let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), ..Facts::default() };
         Problem::with(Code::Held, detail, facts)
@@ -193,17 +199,23 @@ impl Problem {
             Guard::Revision { .. } if present == 0 => format!("{key} does not exist"),
             Guard::Revision { .. } => format!("{key} has revision {present}"),
         };
+        let hint = match guard {
+            Guard::Held { .. } => "stop the work that depends on this lock, or acquire the lock again",
+            Guard::Revision { .. } => {
+                "read the key again, and send a new write that is based on its current state"
+            }
+        };
         let modified = matches!(guard, Guard::Revision { .. }).then_some(Digits(present));
         let facts =
             Facts { guard: Some(failed.guard), key: Some(key.to_owned()), modified, ..Facts::default() };
-        Problem::with(Code::GuardFailed, format!("nothing was written, because {why}"), facts)
+        Problem::with(Code::GuardFailed, format!("nothing was written, because {why}"), facts).hint(hint)
     }
 
     pub(crate) fn other_shard(key: &str, shard: ShardId, session: SessionId) -> Problem {
         let detail = format!(
-            "{key} is in shard {shard}, and session {session} takes only keys of shard {}, because it was opened for \
-             a key. Open a further session with this `key`, or one for all keys: POST /v1/sessions/open without `key` \
-             and `near`. Keys with the same {{tag}} are in one shard",
+            "{key} is in shard {shard}, but session {session} was opened only for shard {}; hint: open \
+             another session with this `key`, open a session for all keys (POST /v1/sessions/open without \
+             `key` and `near`), or give related keys the same {{tag}} to keep them in one shard",
             session.shard
         );
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })
@@ -214,13 +226,19 @@ impl Problem {
         Problem::new(code, self.detail.trim_start_matches("bad request: "))
     }
 
+    /// Sets the next step, in place of any hint that the detail has.
+    pub(crate) fn hint(mut self, hint: &str) -> Problem {
+        self.detail = with_hint(&self.detail, hint);
+        self
+    }
+
     pub(crate) fn stopping() -> Problem {
-        Problem::new(Code::Unavailable, "this proxy is ending: repeat the request at another")
+        Problem::new(Code::Unavailable, "this proxy is shutting down; hint: retry on another proxy")
     }
 
     /// The cluster has answered with what belongs to another kind of request.
     pub(crate) fn unexpected() -> Problem {
-        Problem::new(Code::Unavailable, "the answer of the node does not fit the request: repeat it")
+        Problem::new(Code::Unavailable, "the node sent an unexpected response; hint: retry the request")
     }
 
     /// Whether this only says that an earlier try under the ticket has succeeded.
@@ -250,7 +268,8 @@ impl Problem {
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Problem {
-        let (detail, none) = (format!("{refusal}{}", remedy(&refusal)), Facts::default());
+        let detail = remedy(&refusal).map_or_else(|| refusal.to_string(), |hint| with_hint(&refusal, hint));
+        let none = Facts::default();
         let (code, facts) = match refusal {
             Refusal::Busy { retry_after_ms } => {
                 return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy");
@@ -291,26 +310,30 @@ impl From<Refusal> for Problem {
     }
 }
 
-/// The next step, where a refusal does not name it.
-fn remedy(refusal: &Refusal) -> &'static str {
-    match (refusal, refusal.limit_kind()) {
-        (
-            _,
-            Some(LimitKind::Sessions | LimitKind::Claims | LimitKind::StateBytes | LimitKind::LastingKeys),
-        ) => "; an operator can raise it with `palisade limits`",
-        (_, Some(LimitKind::LastingBytes)) => "; an operator can raise `state-bytes` with `palisade limits`",
-        (Refusal::SessionEnded { cause: Cause::Evicted { .. } | Cause::ReportedDead { .. }, .. }, _) => {
-            "; `palisade describe KEY` says who and why"
-        }
-        (Refusal::ClassMismatch { .. }, _) => {
-            "; use another key, or have this one retired with `palisade retire`"
-        }
-        _ if refusal.is_other_kind() => "; delete it with a write first, or use another key",
-        _ => "",
-    }
+/// A message that ends with this hint, and not with its own.
+pub(crate) fn with_hint(message: impl Display, hint: &str) -> String {
+    let message = message.to_string();
+    let cause = message.split_once("; hint: ").map_or(message.as_str(), |(cause, _)| cause);
+    format!("{cause}; hint: {hint}")
 }
 
-const MAY_HAVE_TAKEN_EFFECT: &str = "; the request may have taken effect: repeat it";
+/// The next step, where a refusal does not name it.
+fn remedy(refusal: &Refusal) -> Option<&'static str> {
+    Some(match (refusal, refusal.limit_kind()) {
+        (_, Some(LimitKind::Sessions | LimitKind::Claims | LimitKind::StateBytes)) => {
+            "an operator can raise the limit with `palisade limits`"
+        }
+        (Refusal::SessionEnded { cause: Cause::Evicted { .. } | Cause::ReportedDead { .. }, .. }, _) => {
+            "`palisade describe KEY` shows who ended the session and why"
+        }
+        (Refusal::ClassMismatch { .. }, _) => {
+            "use another key, or ask an operator to run `palisade retire` on this key"
+        }
+        _ => return None,
+    })
+}
+
+const MAY_HAVE_TAKEN_EFFECT: &str = "; the request may have taken effect, and is safe to retry";
 
 impl Problem {
     /// The same for a request that changes nothing.
@@ -325,14 +348,13 @@ impl From<Failure> for Problem {
         match failure {
             Failure::Refused(refusal) => refusal.into(),
             Failure::Unavailable(why) => Problem::new(Code::Unavailable, why + MAY_HAVE_TAKEN_EFFECT),
-            Failure::Unauthenticated(why) => Problem::new(
-                Code::Unauthenticated,
-                format!(
-                    "send a valid token as `Authorization: Bearer TOKEN`; a caller's certificate does not count \
-                     here. The nodes told the proxy: {why}"
-                ),
-            ),
-            Failure::Overloaded => Problem::busy("too many requests wait for the cluster"),
+            Failure::Unauthenticated(why) => {
+                Problem::new(Code::Unauthenticated, format!("the nodes rejected the request: {why}")).hint(
+                    "send a valid token as `Authorization: Bearer TOKEN` (the HTTP API does not use client \
+                     certificates)",
+                )
+            }
+            Failure::Overloaded => Problem::busy("too many requests are waiting for the cluster"),
         }
     }
 }

@@ -80,14 +80,18 @@ impl Quotas {
         let usage = callers.entry((caller, lane)).or_insert(Usage { requests: 0, paid_until: now });
         let max = if lane == Lane::Lists { LISTS_MAX.min(self.requests_max) } else { self.requests_max };
         if usage.requests >= max {
-            return Err(Problem::busy(format!("a caller may have {max} such requests in progress")));
+            return Err(Problem::busy(format!(
+                "a client can have at most {max} requests of this kind in progress"
+            )));
         }
         if lane == Lane::Ordinary && *ordinary >= self.ordinary_max {
-            return Err(Problem::busy(format!("this proxy has {ordinary} requests in progress, its limit")));
+            return Err(Problem::busy(format!(
+                "this proxy has reached its limit of {ordinary} requests in progress"
+            )));
         }
         let paid_until = usage.paid_until.max(now) + Duration::from_secs(1) / self.rate;
         if paid_until > now + BURST {
-            let detail = format!("a caller may send {} such requests a second", self.rate);
+            let detail = format!("a client can send at most {} requests of this kind per second", self.rate);
             return Err(Problem::busy_for(paid_until - (now + BURST), detail));
         }
         *usage = Usage { requests: usage.requests + 1, paid_until };

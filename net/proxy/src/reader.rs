@@ -50,7 +50,9 @@ fn unfit(why: &str) -> Problem {
 pub(crate) fn named(only: &[Shard], shards: u32) -> Result<Vec<ShardId>, Problem> {
     let only: BTreeSet<ShardId> = only.iter().map(|shard| ShardId(shard.0 as u32)).collect();
     match only.iter().find(|shard| shard.0 >= shards) {
-        Some(unknown) => Err(unfit(&format!("there is no shard {unknown}: the last is {}", shards - 1))),
+        Some(unknown) => {
+            Err(unfit(&format!("shard {unknown} does not exist (the last shard is {})", shards - 1)))
+        }
         None => Ok(only.into_iter().collect()),
     }
 }
@@ -92,13 +94,15 @@ impl Reader {
             (Some(questions), _) => questions,
             (None, Some(&[shard])) => vec![(shard, query.clone())],
             (None, _) => {
-                let why = format!("each of the {shards} shards has a list of its own: name one, such as [0]");
+                let why = format!(
+                    "each of the {shards} shards has its own list; hint: name one shard, such as [0]"
+                );
                 return Err(unfit(&why));
             }
         };
         questions.retain(|(shard, _)| only.as_ref().is_none_or(|only| only.contains(shard)));
         if questions.is_empty() {
-            return Err(unfit("none of them can have such keys: leave it out"));
+            return Err(unfit("none of these shards can contain the requested keys; hint: omit the field"));
         }
         let consistency = asked.map_or(Consistency::Linearizable, |asked| asked.0);
         let ask = |(shard, query)| self.ask(shard, consistency, query);
@@ -118,11 +122,15 @@ impl Reader {
             }
             Reader::Node(..) if consistency != Consistency::Stale => Err(Problem::bad_field(
                 "consistency",
-                "the administration port of a node answers only `stale` reads",
+                "a node's admin port serves only `stale` reads; hint: set the field to `stale`, or use the \
+                 HTTP API",
             )),
             Reader::Node(host, _) if !host.own.contains(&shard) => Err(Problem::new(
                 Code::Unavailable,
-                format!("shard {shard}: it is not on this node: ask one that has it, or the HTTP API"),
+                format!(
+                    "shard {shard}: not hosted on this node; hint: ask a node that hosts the shard, or use \
+                     the HTTP API"
+                ),
             )),
             Reader::Node(host, ask) => match ask(shard, query).await {
                 Ok(Reply::Refused(refusal)) => Err(refusal.into()),

@@ -108,16 +108,21 @@ async fn target<'a>(
         file.is_some() || operation.is_some_and(|operation| operation.read.is_some()),
     )?;
     if origin.ingress.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
-        return Err(Problem::new(Code::BadRequest, "this port requires TLS: use https://"));
+        return Err(Problem::new(Code::BadRequest, "this port requires TLS; hint: use https://"));
     }
     if let Some(file) = file {
         return Ok(Target::File(file));
     }
-    let no_path =
-        || Problem::new(Code::NoPath, "this is the HTTP API of Palisade: GET /openapi.json lists its paths");
+    let no_path = || {
+        Problem::new(
+            Code::NoPath,
+            "the Palisade HTTP API has no such path; hint: GET /openapi.json lists the paths",
+        )
+    };
     let operation = operation.ok_or_else(no_path)?;
     if operation.method != if head.method == Method::HEAD { &Method::GET } else { &head.method } {
-        return Err(Problem::new(Code::NoMethod, format!("use {} for {}", operation.method, operation.path)));
+        let why = format!("{} does not support this method; hint: use {}", operation.path, operation.method);
+        return Err(Problem::new(Code::NoMethod, why));
     }
     let entry =
         if operation.is_public { None } else { Some(origin.identify(shared, peer, &head.headers).await?) };

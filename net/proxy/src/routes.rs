@@ -40,7 +40,7 @@ pub(crate) fn find(path: &str) -> Option<&'static Operation> {
 }
 
 fn table() -> Vec<Operation> {
-    let document = Operation::get("/openapi.json", "This document.", |_| async { Ok(Document) });
+    let document = Operation::get("/openapi.json", "Get this OpenAPI document.", |_| async { Ok(Document) });
     let families = [
         sessions::operations(),
         tie::operations(),
@@ -73,6 +73,11 @@ impl Answer for Document {
 
     fn shapes(_: &mut SchemaGenerator) -> Vec<Shape> {
         let schema = json_schema!({"type": "object"});
-        vec![Shape { status: StatusCode::OK, media_type: JSON, description: "OpenAPI 3.1.", schema }]
+        vec![Shape {
+            status: StatusCode::OK,
+            media_type: JSON,
+            description: "An OpenAPI 3.1 document.",
+            schema,
+        }]
     }
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::fields::{Digits, Name, SessionName, Shown, as_text};
 
-/// What a lock is for. A key has one class while its record lives.
+/// The class of a lock. A key keeps its class for as long as its record exists.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 #[schemars(extend("enum" = ["fenced", "advisory", "election"]))]
 pub(crate) struct Class(
@@ -17,7 +17,8 @@ pub(crate) struct Class(
     pub(crate) palisade_types::Class,
 );
 
-/// Whether the session of a holder lives. If not, its key is about to be released, or stays closed in quarantine.
+/// The state of a holder's session. `live`: the session is alive. `ending`: the session has ended, and the key is about
+/// to be released. `quarantined`: the session has ended, and the key stays locked in quarantine.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 #[schemars(extend("enum" = ["live", "ending", "quarantined"]))]
 pub(crate) struct Standing(
@@ -26,7 +27,8 @@ pub(crate) struct Standing(
     pub(crate) palisade_types::Standing,
 );
 
-/// How a ticket was finished. It is `unknown` if that was too long ago.
+/// How a ticket finished. `unknown` means that the ticket finished so long ago that the cluster no longer remembers the
+/// outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Outcome {
@@ -67,9 +69,9 @@ pub(crate) struct Holder {
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<Name>,
     epoch: Digits,
-    /// Whether others may hold the key beside it.
+    /// Whether the lock is held in shared mode.
     shared: bool,
-    /// For how long it has held the key.
+    /// How long the key has been held, in milliseconds.
     held_ms: u64,
     standing: Standing,
 }
@@ -88,10 +90,10 @@ impl From<HolderInfo> for Holder {
     }
 }
 
-/// What a holder has left for the next one.
+/// A value that a holder left for the next holder.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Note {
-    /// Of the grant that wrote it.
+    /// The epoch of the grant that wrote the note.
     epoch: Digits,
     #[serde(flatten)]
     value: Shown,
@@ -103,25 +105,25 @@ impl From<palisade_types::Note> for Note {
     }
 }
 
-/// The last run of a slot of a job.
+/// The latest run of one of a job's slots.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Run {
     key: Name,
     slot: Name,
-    /// A run is `lost` if it ended without a result.
+    /// The state of the run. `lost` means that the run ended without a result.
     #[schemars(extend("enum" = ["running", "done", "failed", "lost"]))]
     state: &'static str,
-    /// The result of a run that is done or has failed.
+    /// The exit status of a run that is `done` or `failed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u8>,
-    /// How many starts of the slot count as tries.
+    /// The number of attempts that the slot has used.
     tries: u16,
     epoch: Digits,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
-    /// Since it ended, or since it began if it still runs.
+    /// Milliseconds since the run ended, or since it started if it is still running.
     ago_ms: u64,
-    /// The same as a time of day in UTC, such as 2026-10-25T04:00:07Z.
+    /// The same moment as a UTC timestamp, such as 2026-10-25T04:00:07Z.
     time: String,
 }
 
@@ -139,13 +141,16 @@ impl From<SlotRun> for Run {
     }
 }
 
-/// Who drained a place or paused a job, and why.
+/// The operator action that drained a place or paused a job.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct OutOfService {
+    /// The operator who performed the action.
     by: Name,
+    /// The reason that the operator gave.
     reason: Name,
+    /// Milliseconds since the action.
     ago_ms: u64,
-    /// The same as a time of day in UTC.
+    /// The same moment as a UTC timestamp, such as 2026-10-25T04:00:07Z.
     time: String,
 }
 

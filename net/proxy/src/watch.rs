@@ -43,24 +43,28 @@ const LAST_EVENT_ID: &str = "Last-Event-ID";
 /// A cursor with a revision of 1 to 64 shards, or nothing.
 const CURSOR_PATTERN: &str = "^(01[0-9a-f]{16}[0-4][0-9a-f]00([0-9a-f]{24}){1,64})?$";
 
-/// Give either `key` or `prefix`.
+/// The keys to watch. Set either `key` or `prefix`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(transform = rules::key_or_prefix)]
 struct WatchRequest {
-    /// The one key to watch.
+    /// Watch this key.
     key: Option<Name>,
-    /// Watches all keys that begin so.
+    /// Watch all keys that start with this prefix.
     prefix: Option<Prefix>,
-    /// The `id` of the last event that was dealt with. Without one, the stream begins with the present state.
+    /// Resume after the event that has this `id`. By default, the stream starts with the current state.
     #[schemars(pattern(CURSOR_PATTERN))]
     cursor: Option<String>,
 }
 
 pub(crate) fn operations() -> Vec<Operation> {
-    let summary = "Follow a key or a prefix, by server-sent events.";
+    let summary = "Watch a key or a key prefix, as server-sent events.";
     let operation = Operation::post("/v1/watch", summary, watch).refuses(&[Code::LimitReached]).needs_body();
-    vec![operation.header(LAST_EVENT_ID, CURSOR_PATTERN, "As `cursor`. If both are given, this counts.")]
+    vec![operation.header(
+        LAST_EVENT_ID,
+        CURSOR_PATTERN,
+        "The same as `cursor`. If both are present, this header takes precedence.",
+    )]
 }
 
 async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
@@ -70,7 +74,7 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
         _ => {
             return Err(Problem::bad_field(
                 "key",
-                "give either `key` or `prefix`; the prefix \"\" is all keys",
+                "exactly one of `key` and `prefix` is required; hint: to watch all keys, use the prefix \"\"",
             ));
         }
     };
@@ -96,7 +100,7 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
 fn position(field: &str, text: &str) -> Result<Position, Problem> {
     let position = text.trim().parse::<Cursor>().ok().as_ref().and_then(Position::of);
     position.ok_or_else(|| {
-        Problem::bad_field(field, "this is no cursor: give the `id` of an event, or leave it out")
+        Problem::bad_field(field, "invalid cursor; hint: send the `id` of an event, or omit the cursor")
     })
 }
 
@@ -105,7 +109,8 @@ fn problem(end: End, entry: &Entry) -> Problem {
         End::Failed(failure) => entry.problem(failure),
         End::TooSlow => Problem::new(
             Code::Unavailable,
-            "the proxy cannot keep as much of the present state as is unread: read faster, or watch a longer prefix",
+            "the proxy cannot buffer the unread part of the watch's initial listing; hint: read the stream \
+             faster, or watch a longer prefix",
         ),
     }
 }

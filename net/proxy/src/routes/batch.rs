@@ -28,13 +28,14 @@ type Find = fn(&str) -> Option<&'static Operation>;
 
 pub(super) fn operations(find: Find) -> Vec<Operation> {
     let handler = move |call, request| batch(find, call, request);
-    vec![Operation::post("/v1/batch", "Make many calls in one request.", handler).lane(Lane::Batches)]
+    vec![Operation::post("/v1/batch", "Send several calls in one request.", handler).lane(Lane::Batches)]
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Batch {
-    /// They run at the same time, and each can fail on its own. No claim waits.
+    /// The calls. They run concurrently, and each call can fail independently. A claim in a batch can join the queue,
+    /// but returns without waiting.
     #[schemars(length(min = 1, max = CALLS_MAX))]
     calls: Vec<Object<BatchedCall>>,
 }
@@ -42,9 +43,10 @@ struct Batch {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct BatchedCall {
-    /// That of a single request, but not of a renewal, a tie, a watch, a wait or a batch.
+    /// The path of the call, such as `/v1/release`. A batch cannot contain renewals, ties, watches, waits or other
+    /// batches.
     path: String,
-    /// The body of that request.
+    /// The request body of the call.
     #[schemars(with = "Option<Map<String, Value>>")]
     body: Option<Box<RawValue>>,
 }
@@ -53,7 +55,7 @@ async fn batch(find: Find, batch: Call, Batch { calls }: Batch) -> Result<Answer
     if !(1..=CALLS_MAX).contains(&calls.len()) {
         return Err(Problem::bad_field(
             "calls",
-            format!("it has {} calls; send 1 to {CALLS_MAX}", calls.len()),
+            format!("a batch must have 1 to {CALLS_MAX} calls, and this batch has {}", calls.len()),
         ));
     }
     // A body of the wrong type is a fault of the batch, as the schema says.
@@ -94,11 +96,19 @@ impl Running {
     }
 
     async fn handle(&self, operation: Option<&Operation>, call: &BatchedCall) -> Result<Part, Problem> {
-        let no_path =
-            || Problem::new(Code::NoPath, "no call has this path; GET /openapi.json lists the paths");
+        let no_path = || {
+            Problem::new(
+                Code::NoPath,
+                "the Palisade HTTP API has no such path; hint: GET /openapi.json lists the paths",
+            )
+        };
         let operation = operation.ok_or_else(no_path)?;
-        let alone =
-            || Problem::bad_field("path", format!("{} cannot be in a batch; send it alone", operation.path));
+        let alone = || {
+            Problem::bad_field(
+                "path",
+                format!("{} cannot be in a batch; hint: send it as a separate request", operation.path),
+            )
+        };
         let handler = operation.batched.as_ref().ok_or_else(alone)?;
         let part = handler(self.call.admit_part(operation.lane, self.began)?, call.body())?.await?;
         let bytes = part.1.len();
@@ -106,7 +116,7 @@ impl Running {
             && self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX
         {
             let why = format!(
-                "the reads of a batch can return at most {READ_BYTES_MAX} bytes; send this one again"
+                "the reads of a batch can return at most {READ_BYTES_MAX} bytes; hint: send this call again"
             );
             return Err(Problem::new(Code::TooLarge, why));
         }
@@ -142,7 +152,8 @@ impl Answer for Answers {
             "properties": {"answers": {"type": "array", "items": answer}},
             "required": ["answers"],
         });
-        let description = "For each call, the status and the body that a single request would get.";
+        let description =
+            "The status and body of each call, in request order. They are the same as for separate requests.";
         vec![Shape { status: StatusCode::OK, media_type: JSON, description, schema }]
     }
 }

@@ -41,10 +41,12 @@ const JOB_REFUSALS: &[Code] = &[
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::post("/v1/locks/acquire", "Ask for a lock, or a place of a pool.", acquire)
+        Operation::post("/v1/locks/acquire", "Acquire a lock, or a place in a pool.", acquire)
             .refuses(REFUSALS),
-        Operation::post("/v1/elections/campaign", "Ask to lead an election.", campaign).refuses(REFUSALS),
-        Operation::post("/v1/jobs/once", "Ask to run a slot of a job.", once).refuses(JOB_REFUSALS),
+        Operation::post("/v1/elections/campaign", "Campaign to become the leader of an election.", campaign)
+            .refuses(REFUSALS),
+        Operation::post("/v1/jobs/once", "Claim a slot of a job, so that the slot runs once.", once)
+            .refuses(JOB_REFUSALS),
     ]
 }
 
@@ -56,13 +58,16 @@ macro_rules! claim_request {
         #[schemars(transform = rules::session_or_open)]
         $(#[$meta])*
         struct $name {
+            /// The session that makes the claim. Send it together with `ticket`.
             session: Option<Session>,
-            /// The number of the claim in its session. A repeat has the same.
+            /// The number of this claim within the session. Use the same ticket when you retry.
             ticket: Option<Ticket>,
-            /// In the place of `session` and `ticket`: the claim gets ticket 1 of a new session, in the shard of its key.
-            /// That session takes no keys of other shards.
+            /// Opens a new session for the claim, instead of `session` and `ticket`. The claim gets ticket 1. The
+            /// session can use only keys in the same shard as `key`. If all three fields are absent, a session is
+            /// opened with the default settings.
             open: Option<Object<Open>>,
-            /// Absent or 0: do not queue. Otherwise queue, and answer within this time.
+            /// How long to wait for the key, in milliseconds. If absent or 0, the claim does not join the queue.
+            /// Otherwise, the claim stays queued after this time.
             wait_ms: Option<Whole<0, 60_000>>,
             key: Name,
             $($fields)*
@@ -81,13 +86,13 @@ macro_rules! claim_request {
 claim_request! {
     #[schemars(transform = rules::resource_or_advisory, transform = rules::shared_or_place)]
     struct Acquire {
-        /// What the lock protects. Show it the fence with every write.
+        /// The resource that the lock protects. Send the fence to this resource with every write.
         resource: Option<Name>,
-        /// In the place of `resource`: the lock only avoids wasted work.
+        /// Set to true, instead of `resource`, if the lock only prevents duplicate work.
         advisory: Option<bool>,
-        /// Hold the key together with others that ask the same.
+        /// Acquire the lock in shared mode. Several sessions can hold a shared lock at the same time.
         shared: Option<bool>,
-        /// The key is a pool: ask for any free one of so many places. A pool that exists keeps its size.
+        /// Treat the key as a pool with this many places, and acquire any free place. An existing pool keeps its size.
         of: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
     }
 }
@@ -95,17 +100,18 @@ claim_request! {
 claim_request! {
     #[schemars(transform = rules::at_most_one_value)]
     struct Campaign {
-        /// What others see while you lead.
+        /// The value that other clients see while you are the leader.
         value: Option<Text>,
+        /// The value in hexadecimal, instead of `value`.
         value_hex: Option<Hex>,
     }
 }
 
 claim_request! {
     struct Once {
-        /// Which run of the job is meant, such as a date.
+        /// The name of the slot to run, such as a date.
         slot: Name,
-        /// The slot runs only if it has had fewer tries than this. The default is 2.
+        /// The maximum number of attempts for the slot. The default is 2.
         tries: Option<Whole<1, { u16::MAX as u64 }>>,
     }
 }
@@ -117,19 +123,22 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
         (Some(_), false) => Class::Fenced,
         (None, true) => Class::Advisory,
         (Some(_), true) => {
-            return Err(Problem::bad_field("advisory", "give either it or `resource`, not both"));
+            return Err(Problem::bad_field("advisory", "send either `advisory` or `resource`, not both"));
         }
         (None, false) => {
             return Err(Problem::bad_field(
                 "resource",
-                r#"name what the lock protects, or give "advisory": true"#,
+                r#"this field is missing; hint: name the resource that the lock protects, or set "advisory": true"#,
             ));
         }
     };
     let mode = if request.shared == Some(true) { Mode::Shared } else { Mode::Exclusive };
     let size = request.of.and_then(|of| PoolSize::new(of.0 as u16));
     if size.is_some() && mode == Mode::Shared {
-        return Err(Problem::bad_field("shared", "a place of a pool cannot be shared: remove it, or `of`"));
+        return Err(Problem::bad_field(
+            "shared",
+            "a place in a pool cannot be shared; hint: remove `shared` or `of`",
+        ));
     }
     // No quarantine: the close of a tie would lift it.
     let on_death = OnDeath::Release;
@@ -207,14 +216,17 @@ impl Owner {
             (None, None, open) => {
                 Ok(Owner::New(Open { key: Some(key.clone()), ..open.map(|open| open.0).unwrap_or_default() }))
             }
-            (_, _, Some(_)) => Err(Problem::bad_field("open", "give either it, or `session` and `ticket`")),
+            (_, _, Some(_)) => {
+                Err(Problem::bad_field("open", "send either `open`, or `session` and `ticket`"))
+            }
             (Some(_), None, None) => Err(Problem::bad_field(
                 "ticket",
-                "it is missing: number the claims of a session 1, 2, 3 and so on",
+                "this field is missing; hint: number the claims of a session 1, 2, 3 and so on",
             )),
-            (None, Some(_), None) => {
-                Err(Problem::bad_field("session", "it is missing: add it, or remove `ticket`"))
-            }
+            (None, Some(_), None) => Err(Problem::bad_field(
+                "session",
+                "this field is missing; hint: add `session`, or remove `ticket`",
+            )),
         }
     }
 }
@@ -262,7 +274,8 @@ impl Claim {
                 let asked = ask_for_key(&call.entry, &session, ticket, &self.key, request, Duration::ZERO);
                 let answer = Box::pin(asked).await;
                 if untold.is_some() && matches!(answer, Ok(upstream::Answer { reply: Reply::Queued { .. }, .. })) {
-                    let why = "the claim has to wait: keep the connection open in both directions, or give `secret`";
+                    let why = "cannot wait for the key on a half-closed connection; hint: keep the \
+                               connection open in both directions, or set `open.secret`";
                     return Err(Problem::new(Code::BadRequest, why));
                 }
                 answer
@@ -281,13 +294,14 @@ impl Claim {
     }
 }
 
-/// What has become of a claim. The fields of a session are there if the request has opened it.
+/// The result of a claim. The session fields are present only if this request opened the session.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Claimed {
     #[serde(flatten)]
     state: State,
+    /// The ticket of the claim.
     ticket: u64,
-    /// The size of the pool, if it is not the one that was asked for.
+    /// The actual size of the pool, if it differs from the requested size.
     #[serde(skip_serializing_if = "Option::is_none")]
     of: Option<u16>,
     #[serde(flatten)]
@@ -297,34 +311,35 @@ pub(super) struct Claimed {
 #[derive(Serialize, JsonSchema)]
 #[serde(tag = "state", rename_all = "snake_case")]
 enum State {
-    /// The key is yours while the session lives.
+    /// You hold the key. The grant is valid only while the session is alive.
     Granted {
-        /// Show it to the resource with every write. It is ASCII.
+        /// The fencing token, in ASCII. Send it to the resource with every write.
         fence: String,
         key: Name,
         epoch: Digits,
         barrier: Digits,
-        /// Which place of the pool is yours, from 0.
+        /// The place that you hold in the pool, starting at 0.
         #[serde(skip_serializing_if = "Option::is_none")]
         place: Option<u16>,
-        /// Of the fence, if the cluster signs fences.
+        /// The signature of the fence, if the cluster signs fences.
         #[serde(skip_serializing_if = "Option::is_none")]
         signature: Option<String>,
+        /// The note that an earlier holder left.
         #[serde(skip_serializing_if = "Option::is_none")]
         note: Option<Note>,
     },
-    /// The claim stays in the queue.
+    /// The claim is waiting in the queue.
     Queued {
-        /// How many are ahead.
+        /// The number of waiters ahead of this claim.
         place: u32,
         holder: Holder,
     },
-    /// The slot has succeeded.
+    /// The slot has already succeeded.
     Done {
         #[serde(skip_serializing_if = "Option::is_none")]
         run: Option<Run>,
     },
-    /// The slot has had its tries.
+    /// The slot has used all its attempts.
     GivenUp { run: Run },
 }
 
@@ -372,12 +387,12 @@ impl Answer for Claimed {
     }
 
     fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {
-        let queued =
-            "The claim is `queued`. Ask again with its session and ticket to wait on, or release it.";
+        let queued = "The claim is `queued`. To keep waiting, repeat the request with the same session and \
+                      ticket. To leave the queue, release the ticket.";
         vec![
             Shape::json::<Claimed>(
                 StatusCode::OK,
-                "It is `granted`, or a slot is `done` or `given_up`.",
+                "The claim is `granted`, or the job's slot is `done` or `given_up`.",
                 generator,
             ),
             Shape::json::<Claimed>(StatusCode::ACCEPTED, queued, generator),

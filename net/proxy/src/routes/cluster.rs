@@ -10,7 +10,7 @@ use crate::pin;
 use crate::problem::Problem;
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![Operation::post("/v1/cluster/id", "Name the cluster that this proxy serves.", id)]
+    vec![Operation::post("/v1/cluster/id", "Get the ID of the cluster that this proxy serves.", id)]
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -19,7 +19,7 @@ struct WhichCluster {}
 
 #[derive(Serialize, JsonSchema)]
 struct ClusterName {
-    /// The cluster ID, as `palisade status` prints it. A restore changes it.
+    /// The cluster ID, as `palisade status` prints it. The ID changes when the cluster is restored from a backup.
     cluster: String,
 }
 

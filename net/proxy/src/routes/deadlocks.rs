@@ -21,11 +21,14 @@ use crate::rows::Standing;
 const DEADLOCKS_MAX: usize = 100;
 
 pub(super) fn operations() -> Vec<Operation> {
-    let explain =
-        Operation::post("/v1/waits/explain", "Say which grants the caller of a queued claim holds.", explain);
+    let explain = Operation::post(
+        "/v1/waits/explain",
+        "Report which locks a waiter holds, for deadlock detection.",
+        explain,
+    );
     vec![
-        Operation::read("/v1/locks/why", "Who holds a key, what that holder waits for, and so on.", why),
-        Operation::read("/v1/deadlocks/list", "List deadlocks, the oldest first.", list),
+        Operation::read("/v1/locks/why", "Trace the chain of holders and waits that blocks a key.", why),
+        Operation::read("/v1/deadlocks/list", "List deadlocks, oldest first.", list),
         explain.refuses(&[Code::OtherShard, Code::SessionEnded]).alone(),
     ]
 }
@@ -56,18 +59,19 @@ struct WhyRequest {
 
 #[derive(Serialize, JsonSchema)]
 struct Why {
-    /// The key itself, and then each key that a holder in an earlier step waits for.
+    /// The requested key, followed by each key that a holder in an earlier step is waiting for.
     steps: Vec<Step>,
-    /// The deadlock that the key is in, or is waiting behind.
+    /// The deadlock that includes or blocks the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     deadlock: Option<Deadlock>,
-    /// Some keys, holders or waits may be missing.
+    /// Whether some keys, holders or waits may be missing from the response.
     more: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Step {
     key: Name,
+    /// The number of waiters.
     waiting: u32,
     holders: Vec<StepHolder>,
 }
@@ -76,20 +80,22 @@ struct Step {
 struct StepHolder {
     #[serde(flatten)]
     grant: HeldKey,
+    /// Whether the lock is held in shared mode.
     shared: bool,
     standing: Standing,
-    /// Empty if the holder waits for nothing.
+    /// The keys that this holder is waiting for. Empty if the holder is not waiting.
     waits: Vec<HoldersWait>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct HeldKey {
-    /// In a pool, the key of the place.
+    /// The held key. In a pool, this is the key of the place.
     key: Name,
     epoch: Digits,
     session_id: SessionName,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// How long the key has been held, in milliseconds.
     held_ms: u64,
 }
 
@@ -108,12 +114,15 @@ impl From<Grant> for HeldKey {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct HoldersWait {
     key: Name,
-    /// It differs from the holder's in another shard, and in a nested command.
+    /// The waiting session. It differs from the holder's session if the wait is in another shard or in a nested
+    /// command.
     session_id: SessionName,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// How long the wait has lasted, in milliseconds.
     waited_ms: u64,
-    /// Whether the holder cannot go on until this wait ends. If not, the wait may be another thread's.
+    /// Whether the holder is blocked until this wait ends. If false, the wait may belong to another thread in the
+    /// holder's session.
     blocks: bool,
 }
 
@@ -132,11 +141,12 @@ impl From<palisade_client::Wait> for HoldersWait {
 
 #[derive(Serialize, JsonSchema)]
 struct Deadlock {
-    /// How long the deadlock has lasted.
+    /// How long the deadlock has lasted, in milliseconds.
     for_ms: u64,
-    /// The shell command that ends it.
+    /// A shell command that ends the deadlock.
     command: String,
-    /// Each holder waits for the key of the next, and the last one for the key of the first.
+    /// The holders in the cycle. Each holder waits for the key of the next holder, and the last holder waits for the
+    /// key of the first.
     links: Vec<Link>,
 }
 
@@ -144,7 +154,9 @@ struct Deadlock {
 struct Link {
     #[serde(flatten)]
     grant: HeldKey,
+    /// The key that this holder is waiting for.
     awaits: Name,
+    /// How long the wait has lasted, in milliseconds.
     waited_ms: u64,
 }
 
@@ -181,7 +193,7 @@ async fn why(reader: Reader, WhyRequest { key: Name(key), consistency }: WhyRequ
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListDeadlocks {
-    /// Only the waits in these shards. Without it all must answer.
+    /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
     shards: Option<Vec<Shard>>,
     consistency: Option<Consistency>,
 }
@@ -198,11 +210,11 @@ async fn list(reader: Reader, request: ListDeadlocks) -> Found<Page<Deadlock>> {
 #[serde(deny_unknown_fields)]
 struct Explain {
     session: Session,
-    /// That of the queued claim.
+    /// The ticket of the queued claim.
     ticket: Ticket,
-    /// The key that the claim waits for.
+    /// The key that the claim is waiting for.
     key: Name,
-    /// The fences of the grants that the claim's caller holds.
+    /// The fences of the locks that the waiting thread or task holds.
     #[schemars(length(max = HOLDING_MAX))]
     holding: Vec<Fence>,
 }
@@ -213,7 +225,8 @@ struct Explained {}
 async fn explain(call: Call, request: Explain) -> Result<Json<Explained>, Problem> {
     let Explain { session, ticket, key: Name(key), holding } = request;
     if holding.len() > HOLDING_MAX {
-        let why = format!("it has {} fences; send at most {HOLDING_MAX}", holding.len());
+        let why =
+            format!("the list can have at most {HOLDING_MAX} fences, and this list has {}", holding.len());
         return Err(Problem::bad_field("holding", why));
     }
     let shard = shard_of(&key, call.entry.shards().await?);

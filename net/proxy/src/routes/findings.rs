@@ -17,27 +17,37 @@ use crate::rows::{OutOfService, Run, time_ago};
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::read("/v1/locks/find", "The first locks that are in some state.", find_locks),
-        Operation::read("/v1/jobs/results", "List jobs with their newest runs and successes.", job_results),
-        Operation::read("/v1/sessions/describe", "What a session holds and awaits.", describe_session),
-        Operation::read("/v1/acts/list", "List what operators did, oldest first.", list_acts),
+        Operation::read("/v1/locks/find", "Find locks by state.", find_locks),
+        Operation::read(
+            "/v1/jobs/results",
+            "List jobs with their latest run and latest success.",
+            job_results,
+        ),
+        Operation::read(
+            "/v1/sessions/describe",
+            "Describe a session, with the keys that it holds and waits for.",
+            describe_session,
+        ),
+        Operation::read("/v1/acts/list", "List operator actions, oldest first.", list_acts),
     ]
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct FindLocks {
-    /// Without it, all that have a record, by key.
+    /// Return only locks in this state. By default, all locks that have a record are returned, in key order.
     state: Option<Sought>,
+    /// Return only keys that start with this prefix.
     prefix: Option<Prefix>,
-    /// Only what these shards have. Without it all must answer.
+    /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
     shards: Option<Vec<Shard>>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
 
-/// `awaited` locks come with the longest wait first. `led` are elections that have a leader.
+/// A lock state. `awaited` selects locks that have waiters, longest wait first. `quarantined` selects locks in
+/// quarantine. `led` selects elections that have a leader.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum Sought {
@@ -50,7 +60,7 @@ enum Sought {
 struct Finding {
     #[serde(flatten)]
     lock: Lock,
-    /// For how long the first in its queue has waited.
+    /// How long the first waiter in the queue has waited, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     waited_ms: Option<u64>,
 }
@@ -81,14 +91,15 @@ async fn find_locks(reader: Reader, request: FindLocks) -> Found<Page<Finding>> 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListResults {
-    /// Only jobs that have a `failure` and are not paused.
+    /// Return only jobs that have a `failure` and are not paused.
     failed: Option<bool>,
+    /// Return only keys that start with this prefix.
     prefix: Option<Prefix>,
-    /// Only what these shards have. Without it all must answer.
+    /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
     shards: Option<Vec<Shard>>,
-    /// The key of the last item of the page before.
+    /// To get the next page, set this to the `key` of the last item of the previous page.
     after: Option<Name>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
@@ -96,15 +107,17 @@ struct ListResults {
 #[derive(Serialize, JsonSchema)]
 struct Job {
     key: Name,
+    /// The latest run.
     newest: Run,
-    /// The newest run that succeeded.
+    /// The latest successful run.
     #[serde(skip_serializing_if = "Option::is_none")]
     success: Option<Run>,
+    /// The number of waiters.
     waiting: u32,
-    /// The last failure that no success of the same slot, or of a newer one, has followed.
+    /// The latest failed run. Absent if the same slot or a newer slot has succeeded since then.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<Run>,
-    /// Set while no new run starts.
+    /// Present while the job is paused. A paused job starts no new runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     paused: Option<OutOfService>,
 }
@@ -138,34 +151,36 @@ async fn job_results(reader: Reader, request: ListResults) -> Found<Page<Job>> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct OfSession {
-    /// Also find its parts in other shards. That needs `operate` on all keys.
+    /// Also return the session's parts in other shards. This requires the `operate` permission on all keys.
     parts: Option<bool>,
     session_id: SessionName,
-    /// Also give `nested_waits`. This reads all waits of the cluster.
+    /// Also return `nested_waits`. This reads all waits in the cluster.
     nested: Option<bool>,
     consistency: Option<Consistency>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct SessionKeys {
-    /// While it lives, or has keys in quarantine.
+    /// Present while the session is alive or has keys in quarantine.
     #[serde(skip_serializing_if = "Option::is_none")]
     details: Option<SessionInfo>,
-    /// Of one that is gone, only while the node keeps the event of its opening.
+    /// The session's owner tag. For an ended session, the tag is present only while the node still has the event that
+    /// opened the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
-    /// With `parts`. All other fields are about the part that `session_id` names.
+    /// Present if the request set `parts`. All other fields describe only the part that `session_id` names.
     #[serde(skip_serializing_if = "Option::is_none")]
     other_parts: Option<OtherParts>,
-    /// Why it has ended, while that is remembered.
+    /// Why the session ended. Absent if the cluster no longer remembers the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
-    /// It has ended, and its claims stay closed.
+    /// Whether the session has ended and its locks are in quarantine.
     quarantined: bool,
+    /// The keys that the session holds or waits for.
     claims: Vec<Claim>,
-    /// Its ephemeral keys.
+    /// The session's ephemeral keys.
     keys: Vec<Name>,
-    /// The waits of other sessions that run under its locks, such as nested commands.
+    /// The waits of other sessions that run under this session's locks, such as nested commands.
     #[serde(skip_serializing_if = "Option::is_none")]
     nested_waits: Option<Vec<HoldersWait>>,
 }
@@ -173,10 +188,10 @@ struct SessionKeys {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Claim {
     key: Name,
-    /// That of the grant. A claim without one waits.
+    /// The epoch of the grant. Absent if the claim is still waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     epoch: Option<Digits>,
-    /// Since it was granted, or began to wait.
+    /// Milliseconds since the claim was granted, or since it started to wait.
     for_ms: u64,
 }
 
@@ -221,18 +236,19 @@ async fn describe_session(reader: Reader, request: OfSession) -> Found<SessionKe
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListActs {
-    /// The `action` of the last item of the page before.
+    /// To get the next page, set this to the `action` of the last item of the previous page.
     after: Option<Digits>,
-    /// If the cluster has several, exactly one: each has its own acts.
+    /// The shard to read. Each shard has its own list of actions, so name exactly one shard if the cluster has several.
     shards: Option<Vec<Shard>>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
 
+/// An operator action.
 #[derive(Serialize, JsonSchema)]
 struct Act {
-    /// Its revision.
+    /// The revision of the action.
     action: Digits,
     /// The command, such as `force-release`.
     what: &'static str,
@@ -240,12 +256,15 @@ struct Act {
     key: Option<Name>,
     #[serde(skip_serializing_if = "Option::is_none")]
     session_id: Option<SessionName>,
-    /// The nodes that it names.
+    /// The nodes that the action applies to.
     nodes: Vec<u32>,
+    /// The operator who performed the action.
     by: Name,
+    /// The reason that the operator gave.
     reason: Name,
+    /// Milliseconds since the action.
     ago_ms: u64,
-    /// The same as a time of day in UTC.
+    /// The same moment as a UTC timestamp, such as 2026-10-25T04:00:07Z.
     time: String,
 }
 

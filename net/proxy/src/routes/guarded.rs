@@ -15,10 +15,11 @@ use crate::call::Call;
 use crate::fields::{Digits, Fence, Hex, Name, Object, Session, Text, Ticket};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
+use crate::rows::Outcome;
 use crate::rules;
 
 pub(super) fn operations() -> Vec<Operation> {
-    let summary = "Change up to 8 keys together, if all guards are true.";
+    let summary = "Change up to 8 keys atomically, if all guards are true.";
     vec![Operation::post("/v1/keys/write", summary, write).refuses(&[
         Code::GuardFailed,
         Code::TicketFinished,
@@ -35,24 +36,27 @@ pub(super) fn operations() -> Vec<Operation> {
 #[serde(deny_unknown_fields)]
 struct GuardedWrite {
     session: Session,
-    /// A new one.
+    /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
-    /// They are checked in this order.
+    /// Conditions that must all be true. They are checked in order.
     #[schemars(length(max = WRITE_GUARDS_MAX))]
     guards: Option<Vec<Object<Guard>>>,
-    /// Each key may be here once. All keys and values of the write can be at most 20,000 bytes together.
+    /// The changes to apply. Each key can appear only once. The keys and values of a write can total at most 20,000
+    /// bytes.
     #[schemars(length(min = 1, max = WRITE_CHANGES_MAX))]
     changes: Vec<Object<Change>>,
 }
 
+/// A condition of a write. Set either `key` and `modified`, or `fence`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(transform = rules::revision_or_fence)]
 struct Guard {
+    /// The key whose revision is checked.
     key: Option<Name>,
-    /// The revision that the key must have. "0" requires that it is absent.
+    /// The revision that the key must have. "0" means that the key must not exist.
     modified: Option<Digits>,
-    /// A grant that must still be held.
+    /// The fence of a grant that must still be held.
     fence: Option<Fence>,
 }
 
@@ -65,28 +69,33 @@ impl Guard {
             Guard { key: None, modified: None, fence: Some(Fence(fence)) } => {
                 Ok(write::Guard::Held { key: fence.key(), epoch: fence.epoch() })
             }
-            _ => Err("give either `key` and `modified`, or `fence`"),
+            _ => Err("invalid guard; hint: send either `key` and `modified`, or only `fence`"),
         }
     }
 }
 
+/// A change to one key. Set one of `value`, `value_hex` and `delete`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(transform = rules::value_or_delete)]
 struct Change {
     key: Name,
+    /// The new value.
     value: Option<Text>,
+    /// The value in hexadecimal, instead of `value`.
     value_hex: Option<Hex>,
-    /// The key vanishes with the session. Otherwise it is a lasting key.
+    /// Delete the key when the session ends. By default, the key is a lasting (persistent) key.
     ephemeral: Option<bool>,
-    /// Remove the key, if it exists.
+    /// Delete the key, if it exists.
     delete: Option<bool>,
 }
 
 impl Change {
     fn parse(&self) -> Result<write::Change<'_>, &'static str> {
         let value: Option<&Value> = match (&self.value, &self.value_hex) {
-            (Some(_), Some(_)) => return Err("give either `value` or `value_hex`, not both"),
+            (Some(_), Some(_)) => {
+                return Err("the change has both `value` and `value_hex`; hint: remove one of them");
+            }
             (Some(Text(value)), None) | (None, Some(Hex(value))) => Some(value),
             (None, None) => None,
         };
@@ -95,8 +104,10 @@ impl Change {
             (Some(value), false, false) => Ok(write::Change::Lasting { key, value }),
             (Some(value), true, false) => Ok(write::Change::Ephemeral { key, value }),
             (None, false, true) => Ok(write::Change::Delete { key }),
-            (None, _, false) => Err("give a `value`, or `\"delete\": true`"),
-            (.., true) => Err("`delete` cannot go with `value` or `ephemeral`"),
+            (None, _, false) => Err("the change has no value; hint: set `value`, or set `\"delete\": true`"),
+            (.., true) => Err(
+                "`delete` cannot be combined with a value or `ephemeral`; hint: send only `key` and `delete`",
+            ),
         }
     }
 }
@@ -114,9 +125,24 @@ fn invalid(why: InvalidWrite) -> Problem {
     Problem::bad_field(if matches!(why, InvalidWrite::Guards(_)) { "guards" } else { "changes" }, why)
 }
 
+/// Adds the next step to an error about the write's ticket or session.
+fn refused(problem: Problem) -> Problem {
+    let hint = match (problem.code, problem.facts.outcome) {
+        (Code::TicketFinished, Some(Outcome::Unknown)) => {
+            "the write may have been applied, so read its keys before you send it with a new ticket"
+        }
+        (Code::TicketFinished | Code::TicketMismatch, _) => "use a new ticket for each new write",
+        (Code::SessionEnded, _) => {
+            "use a new session, and read the keys first if an earlier attempt may have been applied"
+        }
+        _ => return problem,
+    };
+    problem.hint(hint)
+}
+
 #[derive(Serialize, JsonSchema)]
 struct Written {
-    /// Each key that was set has it as `modified`.
+    /// The revision of the write. Each key that the write set has this revision as `modified`.
     revision: Digits,
 }
 
@@ -127,7 +153,8 @@ async fn write(call: Call, request: GuardedWrite) -> Result<Json<Written>, Probl
     write.as_ref().check_shard(call.entry.shards().await?).map_err(invalid)?;
     let (ticket, key) = (palisade_types::Ticket(request.ticket.0), write.as_ref().first_key());
     let command = |session| Request::Write { session, ticket, write: write.clone() };
-    match ask_for_key(&call.entry, &request.session, ticket, key, command, Duration::ZERO).await?.reply {
+    let answer = ask_for_key(&call.entry, &request.session, ticket, key, command, Duration::ZERO).await;
+    match answer.map_err(refused)?.reply {
         Reply::Written { revision, .. } => Ok(Json(Written { revision: Digits(revision.0) })),
         Reply::GuardFailed { failed, .. } => {
             let guard = guards.get(usize::from(failed.guard)).ok_or_else(Problem::unexpected)?;

@@ -29,16 +29,22 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const PROMETHEUS: &str = "text/plain; version=0.0.4";
 /// How long the cluster may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-const REFUSED: &str =
-    "the nodes do not admit the proxy, and no caller has come: give it --credentials that they accept";
+const REFUSED: &str = "the nodes reject the proxy's identity, and no client has authenticated yet; hint: \
+                       start the proxy with --credentials that the nodes accept";
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get("/healthz", "Whether the proxy runs.", |_| async { Ok(Probe(Ok("ok\n"))) }).public(),
-        Operation::get("/readyz", "Whether a caller could take a lock now.", readyz).public(),
-        Operation::get("/readyz/traffic", "Whether to send callers here.", takes_traffic).public(),
-        Operation::get("/status", "The state of the proxy.", status),
-        Operation::get("/metrics", "All metrics.", metrics),
+        Operation::get("/healthz", "Check that the proxy is running.", |_| async { Ok(Probe(Ok("ok\n"))) })
+            .public(),
+        Operation::get("/readyz", "Check that a client could acquire a lock now.", readyz).public(),
+        Operation::get(
+            "/readyz/traffic",
+            "Check that a load balancer should send clients to this proxy.",
+            takes_traffic,
+        )
+        .public(),
+        Operation::get("/status", "Get the status of the proxy.", status),
+        Operation::get("/metrics", "Get the proxy's metrics.", metrics),
     ]
 }
 
@@ -54,8 +60,12 @@ impl Answer for Probe {
 
     fn shapes(_: &mut SchemaGenerator) -> Vec<Shape> {
         vec![
-            Shape::text(StatusCode::OK, TEXT, "Yes."),
-            Shape::text(StatusCode::SERVICE_UNAVAILABLE, TEXT, "No."),
+            Shape::text(StatusCode::OK, TEXT, "The check passed."),
+            Shape::text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                TEXT,
+                "The check failed. The body gives the reason.",
+            ),
         ]
     }
 }
@@ -191,27 +201,33 @@ async fn node_status(call: &Call) -> Result<Result<Box<NodeStatus>, String>, Pro
 
 #[derive(Serialize, JsonSchema)]
 struct Status {
+    /// The version of the proxy.
     version: &'static str,
-    /// Whether a caller could take a lock now.
+    /// Whether a client could acquire a lock now.
     ready: bool,
-    /// How many shards the cluster has, if several.
+    /// The number of shards. Absent if the cluster has only one shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     shards: Option<u32>,
-    /// The number of the leader, if there is one shard.
+    /// The node ID of the leader. Absent if the cluster has several shards.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<u32>,
-    /// Why it is not ready.
+    /// Why the proxy is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     outage: Option<String>,
-    /// What needs attention although callers are served.
+    /// A problem that needs attention, although the proxy still serves clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    /// The number of open client connections.
     connections: usize,
+    /// The maximum number of client connections.
     connections_max: usize,
-    /// Identities with a connection to the cluster.
+    /// The number of client identities for which the proxy has connections to the cluster.
     upstreams: usize,
+    /// The number of sessions that are tied to a connection.
     ties: u64,
+    /// The number of open client watches.
     watchers: u64,
+    /// The number of watches that the proxy has open on nodes.
     upstream_watches: u64,
 }
 
@@ -254,7 +270,7 @@ impl Answer for Rendered {
     }
 
     fn shapes(_: &mut SchemaGenerator) -> Vec<Shape> {
-        vec![Shape::text(StatusCode::OK, PROMETHEUS, "The text format of Prometheus.")]
+        vec![Shape::text(StatusCode::OK, PROMETHEUS, "Metrics in the Prometheus text format.")]
     }
 }
 

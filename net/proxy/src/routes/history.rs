@@ -18,62 +18,67 @@ use crate::reader::Reader;
 const OWNERS_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![Operation::read("/v1/locks/history", "Who had a key, and when.", list)]
+    vec![Operation::read("/v1/locks/history", "List the current and past holders of a key.", list)]
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct AskHistory {
     key: Name,
-    /// Only grants that were held at this time or later, in milliseconds since 1970.
+    /// Return only grants that were held at or after this time, in milliseconds since the Unix epoch.
     since_ms: Option<Date>,
-    /// Only grants that were held at this time or earlier.
+    /// Return only grants that were held at or before this time, in milliseconds since the Unix epoch.
     until_ms: Option<Date>,
-    /// The `next` of the page before.
+    /// To get the next page, set this to the `next` of the previous page.
     after: Option<Position>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct History {
-    /// The present holders first, and then the others, latest end first.
+    /// The current holders, followed by the past holders. Past holders are ordered by end time, newest first.
     items: Vec<Tenure>,
-    /// Whether another page follows, also after an empty one.
+    /// Whether another page follows. This can be true even if the page is empty.
     more: bool,
+    /// The value to send as `after` to get the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Position>,
-    /// The grants that ended in these stretches are missing on this node.
+    /// Periods for which this node has no history. Grants that ended in these periods are missing.
     gaps: Vec<Gap>,
-    /// How many present holders were left out, beyond 10,000.
+    /// The number of current holders that were omitted. At most 10,000 current holders are listed.
     unlisted: u32,
-    /// The node that answered.
+    /// The ID of the node that responded.
     node: u32,
 }
 
+/// One grant of a key. `by` and `reason` are present if an operator ended the grant or its session.
 #[derive(Serialize, JsonSchema)]
 struct Tenure {
-    /// In a pool, the key of the place.
+    /// The held key. In a pool, this is the key of the place.
     key: Name,
     session_id: SessionName,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
-    /// The name that the session has proved.
+    /// The authenticated name of the client.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<Name>,
+    /// The network address of the client.
     #[serde(skip_serializing_if = "Option::is_none")]
     address: Option<Name>,
     epoch: Digits,
+    /// Whether the lock was held in shared mode.
     shared: bool,
+    /// When the key was granted, in milliseconds since the Unix epoch.
     from_ms: u64,
-    /// Absent while the key is held.
+    /// When the grant ended, in milliseconds since the Unix epoch. Absent while the key is still held.
     #[serde(skip_serializing_if = "Option::is_none")]
     until_ms: Option<u64>,
-    /// `released`, `downgraded`, `forced` or `session_ended`.
+    /// How the grant ended: `released`, `downgraded`, `forced` or `session_ended`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ended: Option<&'static str>,
-    /// Why the session has ended.
+    /// Why the session ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
     #[serde(flatten)]
@@ -83,7 +88,9 @@ struct Tenure {
 /// The operator who ended a grant or its session.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Taken {
+    /// The operator who performed the action.
     by: Name,
+    /// The reason that the operator gave.
     reason: Name,
 }
 
@@ -93,12 +100,15 @@ impl From<TakenBy> for Taken {
     }
 }
 
+/// A period for which the node has no history.
 #[derive(Serialize, JsonSchema)]
 struct Gap {
-    /// Absent if the node has nothing earlier.
+    /// The start of the period, in milliseconds since the Unix epoch. Absent if the node has no earlier history.
     #[serde(skip_serializing_if = "Option::is_none")]
     from_ms: Option<u64>,
+    /// The end of the period, in milliseconds since the Unix epoch.
     until_ms: u64,
+    /// Why the history is missing.
     #[schemars(extend("enum" = ["forgotten", "missed", "damaged", "off"]))]
     why: &'static str,
 }

@@ -26,7 +26,7 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 pub(super) fn operations() -> Vec<Operation> {
     vec![Operation::read(
         "/v1/cluster/overview",
-        "The verdict on the cluster, its members and its load.",
+        "Get the cluster's health status, members and load.",
         overview,
     )]
 }
@@ -39,7 +39,8 @@ struct Nothing {}
 struct Overview {
     #[serde(flatten)]
     whole: Glance,
-    /// Each of them, if there are several. The counts above are sums over those that have answered.
+    /// The overview of each shard, if the cluster has several. The top-level counts are totals over the shards that
+    /// responded.
     #[serde(skip_serializing_if = "Option::is_none")]
     shards: Option<Vec<OfShard>>,
 }
@@ -49,51 +50,61 @@ struct OfShard {
     shard: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     overview: Option<Glance>,
-    /// Why it has no `overview`.
+    /// Why `overview` is absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     unknown: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Glance {
-    /// Of the cluster.
+    /// The name of the cluster.
     name: Name,
+    /// The health status.
     #[schemars(extend("enum" = ["healthy", "degraded", "down"]))]
     verdict: &'static str,
-    /// The verdict in a line.
+    /// A one-line summary of the health status.
     summary: String,
-    /// Why nothing can be locked, in the cluster or in the shards that it names.
+    /// Why no lock can be acquired, either in the whole cluster or in the shards that the text names.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<String>,
-    /// Whose word this is: that of the leader, if there is one.
+    /// The ID of the node that reported this overview. This is the leader, if there is a leader.
     node: u32,
     members: Vec<Member>,
-    /// The cluster's clock. Rates are differences by it.
+    /// The cluster's clock, in milliseconds. Use it to calculate rates between two overviews.
     clock_ms: u64,
-    /// The last command applied.
+    /// The revision of the last applied command.
     revision: Digits,
+    /// The number of sessions.
     sessions: u64,
+    /// The number of held locks, leaderships, jobs and places.
     held: u64,
+    /// The number of waiters, excluding election candidates.
     waiters: u64,
+    /// The longest current wait, in milliseconds.
     longest_wait_ms: u64,
+    /// The number of grants in quarantine.
     quarantined: u64,
+    /// The number of failed jobs.
     failed_jobs: u64,
-    /// Commands that `node` has timed as the leader.
+    /// The number of commands whose latency `node` has measured as the leader.
     timed: u64,
-    /// Their times from arrival to answer, summed.
+    /// The total latency of the measured commands, from arrival to response, in microseconds.
     timed_us: u64,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Member {
+    /// The node ID.
     node: u32,
     address: Name,
+    /// Whether the member is a voter.
     votes: bool,
+    /// Whether the member is a leader.
     leads: bool,
-    /// Why it would not help to commit now.
+    /// Why the member cannot help to commit commands now.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<String>,
-    /// Whether the cluster loses nothing if it stops now, with all its shards.
+    /// Whether the member, with all its shards, can be stopped now without making the cluster less available.
     may_restart: bool,
 }
 
@@ -282,7 +293,7 @@ pub(super) async fn within_patience<T>(
     shard: ShardId,
     answer: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
-    let silent = |_| Err(Problem::new(Code::Unavailable, format!("shard {shard}: it does not answer")));
+    let silent = |_| Err(Problem::new(Code::Unavailable, format!("shard {shard}: the request timed out")));
     timeout(ANSWER_WITHIN, answer).await.unwrap_or_else(silent)
 }
 

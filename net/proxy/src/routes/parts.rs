@@ -17,30 +17,33 @@ use crate::reader::Reader;
 
 #[derive(Default, Serialize, JsonSchema)]
 pub(super) struct OtherParts {
-    /// Those that were found, in the order of their shards.
+    /// The parts that were found, in shard order.
     items: Vec<Part>,
-    /// The shards in which the session may have a part too.
+    /// The shards that could not be read. The session may also have parts in these shards.
     unknown: Vec<UnknownShard>,
 }
 
+/// The part of a session in one shard.
 #[derive(Serialize, JsonSchema)]
 struct Part {
     session_id: SessionName,
-    /// Why it has ended, while that is remembered.
+    /// Why the part ended. Absent if the cluster no longer remembers the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
+    /// Whether the part is alive.
     lives: bool,
-    /// It has ended, and its claims stay closed.
+    /// Whether the part has ended and its locks are in quarantine.
     quarantined: bool,
+    /// The keys that the part holds or waits for.
     claims: Vec<Claim>,
-    /// Its ephemeral keys.
+    /// The part's ephemeral keys.
     keys: Vec<Name>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct UnknownShard {
     shard: u32,
-    /// Why it could not be asked.
+    /// Why the shard could not be read.
     why: String,
 }
 

@@ -22,15 +22,15 @@ const ROWS_DEFAULT: u32 = 100;
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::read("/v1/locks/describe", "Who holds and awaits a key.", describe),
+        Operation::read("/v1/locks/describe", "Describe a key, with its holders and waiters.", describe),
         Operation::read("/v1/locks/list", "List locks, elections and jobs.", list_locks),
-        Operation::read("/v1/elections/leader", "Who leads an election.", leader)
+        Operation::read("/v1/elections/leader", "Get the leader of an election.", leader)
             .refuses(&[Code::ClassMismatch]),
         Operation::read("/v1/keys/get", "Read an ephemeral or lasting key.", get_key),
         Operation::read("/v1/keys/list", "List ephemeral and lasting keys.", list_keys),
         Operation::read("/v1/notes/get", "Read the note of a key.", get_note),
         Operation::read("/v1/notes/list", "List notes.", list_notes),
-        Operation::read("/v1/jobs/list", "List the newest run of each job.", list_jobs),
+        Operation::read("/v1/jobs/list", "List the latest run of each job.", list_jobs),
         Operation::read("/v1/jobs/runs", "List the runs of a job, newest first.", list_runs)
             .refuses(&[Code::ClassMismatch]),
         Operation::read("/v1/pools/list", "List pools.", list_pools),
@@ -51,11 +51,11 @@ struct OfKey {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "ListAfter{T}")]
 struct List<T> {
-    /// The name of the last item of the page before.
+    /// To get the next page, set this to the `key` or `session_id` of the last item of the previous page.
     after: Option<T>,
-    /// Only what these shards have. Without it all must answer.
+    /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
     shards: Option<Vec<Shard>>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
@@ -63,12 +63,13 @@ struct List<T> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListPrefix {
+    /// Return only keys that start with this prefix.
     prefix: Option<Prefix>,
-    /// The key of the last item of the page before.
+    /// To get the next page, set this to the `key` of the last item of the previous page.
     after: Option<Name>,
-    /// Only what these shards have. Without it all must answer.
+    /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
     shards: Option<Vec<Shard>>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
@@ -77,9 +78,9 @@ struct ListPrefix {
 #[serde(deny_unknown_fields)]
 struct ListRuns {
     key: Name,
-    /// The epoch of the last item of the page before.
+    /// To get the next page, set this to the `epoch` of the last item of the previous page.
     after: Option<Digits>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
@@ -103,8 +104,9 @@ pub(super) fn rows(limit: Option<Limit>) -> u32 {
 pub(super) struct Read<T> {
     #[serde(flatten)]
     found: T,
+    /// The consistency level at which the read was served.
     consistency: Consistency,
-    /// The state that the answer describes.
+    /// The revision of the state that the response describes.
     revision: Digits,
 }
 
@@ -126,40 +128,45 @@ pub(super) fn page<T>(mark: ReadMark, rows: Vec<impl Into<T>>, more: bool) -> Fo
     found(mark, Page { items: rows.into_iter().map(Into::into).collect(), more })
 }
 
+/// The state of a key. For an election, `value` or `value_hex` is the leader's value.
 #[derive(Serialize, JsonSchema)]
 struct Described {
-    /// Absent if the key has no record.
+    /// The class of the key. Absent if the key has no record.
     #[serde(skip_serializing_if = "Option::is_none")]
     class: Option<Class>,
+    /// The resource that the lock protects.
     #[serde(skip_serializing_if = "Option::is_none")]
     resource: Option<Name>,
-    /// The last one granted.
+    /// The epoch of the latest grant.
     epoch: Digits,
+    /// The number of holders.
     holding: u32,
-    /// The first 100.
+    /// The first 100 holders.
     holders: Vec<Holder>,
+    /// The number of waiters.
     waiting: u32,
-    /// The first 100.
+    /// The first 100 waiters.
     waiters: Vec<Waiter>,
-    /// The last 8, newest first.
+    /// The last 8 transitions, newest first.
     transitions: Vec<Transition>,
-    /// Of an election, what its leader says.
+    /// For an election, the leader's value.
     #[serde(flatten)]
     value: Option<Shown>,
 }
 
-/// The beginning or the end of a grant.
+/// The start or end of a grant. `by` and `reason` are present if an operator ended the grant or its session.
 #[derive(Serialize, JsonSchema)]
 struct Transition {
     #[schemars(extend("enum" = ["granted", "released", "downgraded", "forced", "session_ended"]))]
     what: &'static str,
-    /// Why the session has ended.
+    /// Why the session ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
     session_id: SessionName,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     epoch: Digits,
+    /// Milliseconds since the transition.
     ago_ms: u64,
     #[serde(flatten)]
     taken: Option<history::Taken>,
@@ -186,7 +193,9 @@ struct Waiter {
     session_id: SessionName,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// Whether the waiter requested shared mode.
     shared: bool,
+    /// How long the wait has lasted, in milliseconds.
     waited_ms: u64,
 }
 
@@ -231,6 +240,7 @@ async fn describe(reader: Reader, request: OfKey) -> Found<Described> {
 
 #[derive(Serialize, JsonSchema)]
 struct Election {
+    /// Absent if the election has no leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<Leader>,
 }
@@ -265,12 +275,14 @@ async fn leader(reader: Reader, request: OfKey) -> Found<Election> {
 pub(super) struct Lock {
     key: Name,
     class: Class,
-    /// The last one granted.
+    /// The epoch of the latest grant.
     epoch: Digits,
+    /// The number of holders.
     holding: u32,
-    /// The one with the lowest epoch.
+    /// The holder with the lowest epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<Holder>,
+    /// The number of waiters.
     waiting: u32,
 }
 
@@ -289,24 +301,24 @@ async fn list_locks(reader: Reader, request: List<Name>) -> Found<Page<Lock>> {
     }
 }
 
-/// An ephemeral key.
+/// An ephemeral or lasting key.
 #[derive(Serialize, JsonSchema)]
 struct Item {
     key: Name,
     #[serde(flatten)]
     value: Shown,
-    /// It outlives sessions.
+    /// Whether this is a lasting (persistent) key, which outlives sessions.
     lasting: bool,
-    /// "0-0" for a lasting key.
+    /// The session that owns the key, or "0-0" for a lasting key.
     session_id: SessionName,
-    /// That of the session that wrote the key last.
+    /// The owner tag of the session that last wrote the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
-    /// The revision of the first put.
+    /// The revision at which the key was created.
     created: Digits,
-    /// The revision of the last put.
+    /// The revision at which the key was last written.
     modified: Digits,
-    /// Its session has ended, and it is about to vanish.
+    /// Whether the key's session has ended, so that the key is about to be deleted.
     ending: bool,
 }
 
@@ -327,6 +339,7 @@ impl From<ValueRow> for Item {
 
 #[derive(Serialize, JsonSchema)]
 struct GotItem {
+    /// Absent if the key does not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     item: Option<Item>,
 }
@@ -351,6 +364,7 @@ async fn list_keys(reader: Reader, request: ListPrefix) -> Found<Page<Item>> {
 
 #[derive(Serialize, JsonSchema)]
 struct GotNote {
+    /// Absent if the key has no note.
     #[serde(skip_serializing_if = "Option::is_none")]
     note: Option<Note>,
 }
@@ -406,16 +420,18 @@ async fn list_runs(reader: Reader, request: ListRuns) -> Found<Page<Run>> {
 #[derive(Serialize, JsonSchema)]
 struct Pool {
     key: Name,
-    /// How many places it has.
+    /// The number of places.
     size: u16,
-    /// How many are held. After the pool has shrunk, these may be more.
+    /// The number of held places. This can exceed `size` after the pool has shrunk.
     held: u16,
+    /// The number of waiters.
     waiting: u32,
-    /// The places that are granted to nobody, in order. A holder keeps such a place until it finishes.
+    /// The drained places, in order. A drained place is not granted again, but its current holder can finish.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     drained: Vec<Drained>,
 }
 
+/// A drained place, with the operator who drained it and the reason.
 #[derive(Serialize, JsonSchema)]
 struct Drained {
     place: u16,
@@ -448,12 +464,13 @@ pub(super) struct SessionInfo {
     owner: Option<Name>,
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<Name>,
+    /// The TTL of the session, in milliseconds.
     ttl_ms: u32,
-    /// How many keys it holds.
+    /// The number of keys that the session holds.
     held: u32,
-    /// How many it awaits.
+    /// The number of keys that the session is waiting for.
     waiting: u32,
-    /// How many ephemeral keys it has.
+    /// The number of ephemeral keys that the session owns.
     values: u32,
 }
 

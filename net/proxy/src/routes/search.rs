@@ -14,8 +14,12 @@ use crate::reader::Reader;
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::read("/v1/locks/search", "Search locks by a part of a key or owner.", search_locks),
-        Operation::read("/v1/keys/search", "Search ephemeral and lasting keys likewise.", search_keys),
+        Operation::read("/v1/locks/search", "Search locks by a substring of the key or owner.", search_locks),
+        Operation::read(
+            "/v1/keys/search",
+            "Search ephemeral and lasting keys by a substring of the key or owner.",
+            search_keys,
+        ),
         Operation::read("/v1/resources/list", "List resources, and the keys that protect them.", resources),
     ]
 }
@@ -23,14 +27,15 @@ pub(super) fn operations() -> Vec<Operation> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Search {
-    /// A part of a key or of an owner tag. The case of ASCII letters is ignored. Without it, all keys match.
+    /// A substring of a key or owner tag. The case of ASCII letters is ignored. By default, all keys match.
     text: Option<Name>,
+    /// Return only keys that start with this prefix.
     prefix: Option<Prefix>,
-    /// The `next` of the answer before.
+    /// To continue a search, set this to the `next` of the previous response.
     after: Option<Name>,
-    /// Only what these shards have. Without it all must answer.
+    /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
     shards: Option<Vec<Shard>>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Whole<1, { SEARCH_ROWS_MAX as u64 }>>,
     consistency: Option<Consistency>,
 }
@@ -39,10 +44,10 @@ struct Search {
 #[schemars(rename = "{T}Step")]
 struct Step<T> {
     items: Vec<T>,
-    /// Unless the search is complete, ask again with this key as `after`. An answer without items can have it too.
+    /// Present if the search is incomplete, even if `items` is empty. To continue, send this key as `after`.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Name>,
-    /// Locks that may match too: they have more holders and waiters than one request examines.
+    /// Locks that may also match. They have more holders and waiters than one request can examine.
     crowded: Vec<Name>,
 }
 
@@ -50,7 +55,7 @@ struct Step<T> {
 struct LockMatch {
     #[serde(flatten)]
     lock: Lock,
-    /// If the key does not match, the first holder or waiter that does.
+    /// The first holder or waiter whose owner tag matches. Present only if the key itself does not match.
     #[serde(skip_serializing_if = "Option::is_none")]
     matched: Option<Claimant>,
 }
@@ -59,20 +64,21 @@ struct LockMatch {
 struct Claimant {
     session_id: SessionName,
     owner: Name,
+    /// True for a waiter, and false for a holder.
     waits: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct KeyMatch {
     key: Name,
-    /// It outlives sessions.
+    /// Whether this is a lasting (persistent) key, which outlives sessions.
     lasting: bool,
-    /// "0-0" for a lasting key.
+    /// The session that owns the key, or "0-0" for a lasting key.
     session_id: SessionName,
-    /// That of the session that wrote the key last.
+    /// The owner tag of the session that last wrote the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
-    /// The revision of the last put.
+    /// The revision at which the key was last written.
     modified: Digits,
 }
 
@@ -126,13 +132,13 @@ async fn search_keys(reader: Reader, request: Search) -> Found<Step<KeyMatch>> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListResources {
-    /// Only resources with several keys. Those locks do not exclude each other.
+    /// Return only resources that several keys protect. Locks on different keys do not exclude each other.
     conflicts: Option<bool>,
-    /// The `resource` of the last item of the page before.
+    /// To get the next page, set this to the `resource` of the last item of the previous page.
     after: Option<Name>,
-    /// Only what these shards have. Without it all must answer.
+    /// Read only these shards. By default, all shards are read, and the request fails if any shard does not respond.
     shards: Option<Vec<Shard>>,
-    /// The most items. The default is 100.
+    /// The maximum number of items to return. The default is 100.
     limit: Option<Limit>,
     consistency: Option<Consistency>,
 }
@@ -140,9 +146,9 @@ struct ListResources {
 #[derive(Serialize, JsonSchema)]
 struct Resource {
     resource: Name,
-    /// How many keys protect it.
+    /// The number of keys that protect the resource.
     count: u32,
-    /// The first 16.
+    /// The first 16 keys that protect the resource.
     keys: Vec<Name>,
 }
 

@@ -35,39 +35,48 @@ pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::post(
             "/v1/sessions/open",
-            "Open a session, or find the one that `secret` has opened.",
+            "Open a session, or return the session that has this `secret`.",
             open,
         )
         .refuses(&[Code::LimitReached, Code::SessionEnded]),
-        Operation::post("/v1/sessions/renew", "Renew a session for its TTL, from when you sent this.", renew)
-            .refuses(&[Code::SessionEnded])
-            .lane(Lane::Renewals)
-            .alone(),
+        Operation::post(
+            "/v1/sessions/renew",
+            "Renew a session. Count the new TTL from when you sent the request.",
+            renew,
+        )
+        .refuses(&[Code::SessionEnded])
+        .lane(Lane::Renewals)
+        .alone(),
         Operation::post("/v1/sessions/renew-many", "Renew several sessions.", renew_many)
             .lane(Lane::Lists)
             .alone(),
-        Operation::post("/v1/sessions/close", "End a session, and release its locks and keys.", close)
-            .lane(Lane::Endings),
-        Operation::post("/v1/keys/shard", "Name the shard of a key.", shard_of_key),
+        Operation::post(
+            "/v1/sessions/close",
+            "Close a session, release its locks and delete its ephemeral keys.",
+            close,
+        )
+        .lane(Lane::Endings),
+        Operation::post("/v1/keys/shard", "Get the shard of a key.", shard_of_key),
     ]
 }
 
-/// A session to be opened.
+/// The settings of a new session.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Open {
-    /// Without it the proxy draws one, and a repeat opens another session.
+    /// The secret of the session. If absent, the proxy generates a secret, and a retry opens a second session.
     pub(super) secret: Option<Secret>,
-    /// How long the session lives without a renewal. The default is 30,000.
+    /// How long the session lives without a renewal, in milliseconds. The default is 30,000.
     pub(super) ttl_ms: Option<Whole<{ TTL_MIN.as_millis() as u64 }, { TTL_MAX.as_millis() as u64 }>>,
-    /// A free tag, such as a host.
+    /// A free-form tag that identifies the client, such as a host name.
     pub(super) owner: Option<Name>,
-    /// A free tag, such as the uid of a pod.
+    /// A free-form tag that identifies this instance of the client, such as a pod UID.
     pub(super) incarnation: Option<Name>,
-    /// Open it only in the shard of this key. This goes before `near`. Without both it is whole: it takes all keys, at
-    /// the price of a command in every shard for each request, and ends if any shard is down for its TTL.
+    /// Open the session only in the shard of this key. Takes precedence over `near`. If both fields are absent, the
+    /// session is *whole* and can use all keys. Each request of a whole session costs a command in every shard. A whole
+    /// session ends if any shard is down for longer than the TTL.
     pub(super) key: Option<Name>,
-    /// The same, but in another shard if that one does not answer.
+    /// Like `key`, but the session is opened in another shard if this key's shard does not respond.
     pub(super) near: Option<String>,
 }
 
@@ -75,12 +84,13 @@ pub(super) struct Open {
 pub(super) struct Opened {
     pub(super) session: Session,
     session_id: SessionName,
-    /// Count it from when you sent the first try.
+    /// The TTL, in milliseconds. Count it from when you sent the first attempt.
     pub(super) ttl_ms: u32,
-    /// If it takes the keys of only one of several shards: which.
+    /// The session's shard, if the cluster has several shards and the session can use only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     shard: Option<u32>,
-    /// If it is whole: its names in all shards, as holders and events show them. The first is `session_id`.
+    /// For a whole session of several shards: its ID in each shard, as shown in holders and events. The first ID is
+    /// `session_id`.
     #[serde(skip_serializing_if = "Option::is_none")]
     session_ids: Option<Vec<SessionName>>,
 }
@@ -165,7 +175,10 @@ impl Drop for Untold {
 fn draw() -> Result<SessionToken, Problem> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| {
-        Problem::new(Code::Unavailable, format!("cannot draw a secret ({error}): give `secret`"))
+        Problem::new(
+            Code::Unavailable,
+            format!("cannot generate a session secret: {error}; hint: supply your own `secret`"),
+        )
     })?;
     Ok(SessionToken(u128::from_le_bytes(bytes)))
 }
@@ -182,9 +195,9 @@ struct WhichShard {
 
 #[derive(Serialize, JsonSchema)]
 struct KeyShard {
-    /// It stays the same for as long as any session lives.
+    /// The shard of the key. It does not change during the life of any session.
     shard: u32,
-    /// How many the cluster has.
+    /// The number of shards in the cluster.
     shards: u32,
 }
 
@@ -197,7 +210,7 @@ async fn shard_of_key(call: Call, WhichShard { key }: WhichShard) -> Result<Json
 #[serde(deny_unknown_fields)]
 struct WithParts {
     session: Session,
-    /// All further parts that you have opened for it, in other shards.
+    /// All additional parts that you opened for this session in other shards.
     #[schemars(length(max = PARTS_MAX))]
     parts: Option<Vec<Session>>,
 }
@@ -230,14 +243,15 @@ impl WithParts {
         if self.parts.as_ref().is_some_and(|parts| parts.len() > PARTS_MAX) {
             return Err(Problem::bad_field(
                 "parts",
-                format!("a session has at most {PARTS_MAX} further ones"),
+                format!("a session can have at most {PARTS_MAX} additional parts"),
             ));
         }
         let mut all = self.all().flat_map(handles_of).collect();
         match take_ambiguous(&mut all).first() {
-            Some(id) => {
-                Err(Problem::new(Code::NotAllowed, format!("session {id} is named with two secrets")))
-            }
+            Some(id) => Err(Problem::new(
+                Code::NotAllowed,
+                format!("session {id} is listed with two different secrets"),
+            )),
             None => Ok(all),
         }
     }
@@ -245,9 +259,9 @@ impl WithParts {
 
 #[derive(Serialize, JsonSchema)]
 struct Renewed {
-    /// Claims that an operator has released by force. They are named until you release them.
+    /// The tickets of claims that an operator force-released. Each renewal lists them until you release them.
     lost_tickets: Vec<u64>,
-    /// The same of those `parts` that have lost any.
+    /// The force-released claims of the sessions in `parts`. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<Vec<Lost>>,
 }
@@ -292,22 +306,24 @@ struct RenewMany {
 
 #[derive(Serialize, JsonSchema)]
 struct RenewedMany {
-    /// All sessions but these are renewed.
+    /// The sessions that were not renewed. All other sessions were renewed.
     failed: Vec<Failed>,
+    /// The claims that an operator force-released, by session.
     lost: Vec<Lost>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Failed {
     session_id: SessionName,
-    /// `session_ended` or `not_allowed`. Or `unavailable`: a shard of it has not renewed it, and another has answered.
+    /// `session_ended`, `not_allowed` or `unavailable`. `unavailable` means that one of the session's shards did not
+    /// renew the session, although another shard responded.
     code: Code,
-    /// As in the problem `session_ended`.
+    /// Why the session ended, as in the `session_ended` error.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
 }
 
-/// Claims of a session that an operator has released by force.
+/// A session's claims that an operator force-released.
 #[derive(Serialize, JsonSchema)]
 struct Lost {
     session_id: SessionName,
@@ -346,16 +362,22 @@ async fn renew_each(entry: &Entry, sessions: Handles) -> Result<(Renewal, Handle
 
 async fn renew_many(call: Call, RenewMany { sessions }: RenewMany) -> Result<Json<RenewedMany>, Problem> {
     if sessions.len() > RENEW_SESSIONS_MAX {
-        let why =
-            format!("it has {} sessions: send at most {RENEW_SESSIONS_MAX} in one request", sessions.len());
+        let why = format!(
+            "the list can have at most {RENEW_SESSIONS_MAX} sessions, and this list has {}; hint: split \
+             the list into several requests",
+            sessions.len()
+        );
         return Err(Problem::bad_field("sessions", why));
     }
     let names = Names::new(sessions.iter());
     let mut sessions: Vec<_> = sessions.iter().flat_map(handles_of).collect();
     let ambiguous = take_ambiguous(&mut sessions);
     let (Renewal { mut refused, lost }, unanswered) = renew_each(&call.entry, sessions).await?;
-    refused
-        .extend(ambiguous.into_iter().map(|id| (id, Refusal::not_allowed("it is named with two secrets"))));
+    refused.extend(
+        ambiguous
+            .into_iter()
+            .map(|id| (id, Refusal::not_allowed("the session is listed with two different secrets"))),
+    );
     let refused = refused.into_iter().map(|(part, refusal)| match Problem::from(refusal) {
         Problem { code: code @ (Code::SessionEnded | Code::NotAllowed), facts, .. } => {
             Ok((part, code, facts.cause))

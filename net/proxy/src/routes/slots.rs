@@ -13,23 +13,27 @@ use crate::operation::Operation;
 use crate::problem::Problem;
 
 pub(super) fn operations() -> Vec<Operation> {
-    vec![Operation::post("/v1/jobs/slot", "Name the scheduled instant that is nearest to a time.", slot)]
+    vec![Operation::post(
+        "/v1/jobs/slot",
+        "Get the slot of a schedule that is nearest to a given time.",
+        slot,
+    )]
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Scheduled {
-    /// The five fields of a crontab.
+    /// A cron expression with five fields.
     schedule: Name,
-    /// Such as Europe/Berlin or UTC.
+    /// The time zone of the schedule, such as Europe/Berlin or UTC.
     zone: Name,
-    /// Seconds since 1970, up to the year 3000. The default is the proxy's clock.
+    /// The time in seconds since the Unix epoch, up to the year 3000. The default is the proxy's current time.
     time: Option<Whole<0, 32_503_680_000>>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Slot {
-    /// The instant in UTC, such as 2026-10-25T22:59Z.
+    /// The scheduled time in UTC, such as 2026-10-25T22:59Z.
     slot: String,
 }
 

@@ -34,14 +34,15 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(60);
 const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn operations() -> Vec<Operation> {
-    let summary = "Close a session when this connection on the Unix socket closes.";
+    let summary =
+        "Tie a session to this Unix socket connection, so that the session closes with the connection.";
     vec![Operation::post(PATH, summary, tie).refuses(&[Code::SessionEnded])]
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct OneSession {
-    /// It, or any part of it. All with its secret are tied, also those that are opened later.
+    /// The session, or any part of it. All parts with the same secret are tied, including parts that are opened later.
     session: Session,
 }
 
@@ -53,20 +54,26 @@ impl Answer for Tied {
     }
 
     fn shapes(generator: &mut SchemaGenerator) -> Vec<Shape> {
-        vec![Shape::json::<Empty>(StatusCode::OK, "One line, and the answer stays open.", generator)]
+        vec![Shape::json::<Empty>(
+            StatusCode::OK,
+            "The session is tied. The response sends one line and then stays open.",
+            generator,
+        )]
     }
 }
 
 async fn tie(call: Call, OneSession { session }: OneSession) -> Result<Tied, Problem> {
-    let over_tcp = "over TCP a close proves no death: tie the session on the Unix socket of a proxy";
+    let over_tcp = "cannot tie a session over TCP, because a closed connection does not prove that the \
+                    client is dead; hint: connect to a proxy's Unix socket";
     let socket = call.serving.link.unix_socket().ok_or_else(|| Problem::new(Code::NotAllowed, over_tcp))?;
     if is_relayed(&call.headers) {
-        let why = "this request seems to come through a web server, whose close proves no death: connect to the \
-                   socket itself, without `Connection: close` and headers of forwarding";
+        let why = "cannot tie a session, because the request appears to come through a web server, which \
+                   can close the connection while the client is alive; hint: connect directly to the Unix \
+                   socket, without `Connection: close` or forwarding headers";
         return Err(Problem::new(Code::NotAllowed, why));
     }
     let socket = socket
-        .map_err(|error| Problem::busy(format_args!("the proxy cannot watch the connection ({error})")))?;
+        .map_err(|error| Problem::busy(format_args!("the proxy cannot monitor the connection ({error})")))?;
     // With its second descriptor it counts twice.
     let counted = (call.permit.another()?, call.shared.metrics.ties.count());
     // A caller that dies meanwhile is seen below. One that gets a problem is not tied.
@@ -120,7 +127,10 @@ async fn close(call: &Call, session: &Session) {
         join_all(all_shards(shards).map(in_shard)).await.into_iter().try_for_each(|closed| closed)
     };
     if !matches!(timeout(CLOSE_WITHIN, everywhere).await, Ok(Ok(()))) {
-        tracing::warn!(session = %session.id(), "cannot close the session of a caller that has hung up");
+        tracing::warn!(
+            session = %session.id(),
+            "cannot close the tied session of a disconnected client; the session will expire after its TTL"
+        );
     }
 }
 

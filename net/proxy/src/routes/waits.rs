@@ -22,32 +22,35 @@ pub(super) fn operations() -> Vec<Operation> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Wait {
-    /// It must be in one shard. Its previous wait ends.
+    /// The session, which must be limited to one shard. This request ends the session's previous wait.
     session: Session,
-    /// Those of claims that were answered with `queued`.
+    /// The tickets of claims that returned `queued`.
     #[schemars(length(min = 1, max = AWAIT_TICKETS_MAX))]
     tickets: Vec<Ticket>,
-    /// Answer within this time.
+    /// The maximum time to wait, in milliseconds.
     wait_ms: Whole<0, 60_000>,
 }
 
-/// Both lists are empty if all claims still wait.
+/// The claims that have stopped waiting. Both lists are empty if all claims are still waiting.
 #[derive(Serialize, JsonSchema)]
 struct Waited {
-    /// A grant here has no `place` and no `of`.
+    /// The claims that were granted. These grants omit `place` and `of`.
     granted: Vec<Claimed>,
-    /// The tickets of other claims that no longer wait. Repeat the request of such a claim to get its result.
+    /// The tickets of other claims that are no longer waiting. To get a claim's result, repeat its request.
     ask_again: Vec<u64>,
 }
 
 async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Json<Waited>, Problem> {
     if !(1..=AWAIT_TICKETS_MAX).contains(&tickets.len()) {
-        let why = format!("it has {} tickets; send 1 to {AWAIT_TICKETS_MAX}", tickets.len());
+        let why = format!(
+            "the list must have 1 to {AWAIT_TICKETS_MAX} tickets, and this list has {}",
+            tickets.len()
+        );
         return Err(Problem::bad_field("tickets", why));
     }
     if session.parts().count() > 1 {
-        let why = "this session has parts in several shards; open a session with `key` for each shard, or repeat each \
-                   claim with `wait_ms`";
+        let why = "cannot wait for a session that has parts in several shards; hint: open one session per \
+                   shard with `key`, or repeat each claim with `wait_ms`";
         return Err(Problem::new(Code::OtherShard, why));
     }
     let (entry, handle) = (&call.entry, (session.token(), session.id()));

@@ -29,22 +29,26 @@ pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::post(
             "/v1/release",
-            "Give up what a ticket holds, awaits, or has not yet asked for.",
+            "Release a lock, leave a queue, or cancel a request that has not arrived yet.",
             release,
         )
         .refuses(&[Code::LimitReached, Code::SessionEnded])
         .lane(Lane::Endings),
-        Operation::post("/v1/elections/proclaim", "Change the value of a leader.", proclaim)
+        Operation::post(
+            "/v1/elections/proclaim",
+            "Change the value that you publish as the leader of an election.",
+            proclaim,
+        )
+        .refuses(REFUSALS),
+        Operation::post("/v1/notes/set", "Set the note of a key that you hold exclusively.", set_note)
             .refuses(REFUSALS),
-        Operation::post("/v1/notes/set", "Write the note of a key that you hold alone.", set_note)
-            .refuses(REFUSALS),
-        Operation::post("/v1/jobs/finish", "Record the result of a run, and release its job.", finish)
+        Operation::post("/v1/jobs/finish", "Record the result of a run, and release the job.", finish)
             .refuses(REFUSALS)
             .lane(Lane::Endings),
-        Operation::post("/v1/keys/put", "Set a key that vanishes with the session.", put)
+        Operation::post("/v1/keys/put", "Set an ephemeral key, which is deleted when the session ends.", put)
             .refuses(REFUSALS)
             .refuses(&[Code::OwnedByOther, Code::OtherShard]),
-        Operation::post("/v1/keys/delete", "Remove an ephemeral key of the session.", delete)
+        Operation::post("/v1/keys/delete", "Delete an ephemeral key that the session owns.", delete)
             .refuses(REFUSALS)
             .refuses(&[Code::OwnedByOther, Code::OtherShard]),
     ]
@@ -85,7 +89,7 @@ async fn write_under(
     match written(ticket, ask_all(&call.entry, &session, ticket, |part| request(part, ticket)).await) {
         Err(problem) if problem.code == Code::BadRequest => {
             let mut problem = problem.conflict(Code::TicketMismatch);
-            problem.detail.insert_str(0, "`holds` is no grant that allows this: ");
+            problem.detail.insert_str(0, "the ticket in `holds` does not allow this request: ");
             problem.facts.ticket = Some(holds.0);
             Err(problem)
         }
@@ -94,14 +98,15 @@ async fn write_under(
 }
 
 fn value(text: Option<Text>, hex: Option<Hex>) -> Result<Value, Problem> {
-    given(text, hex)?.ok_or_else(|| Problem::bad_field("value", "it is missing: add it, or `value_hex`"))
+    given(text, hex)?
+        .ok_or_else(|| Problem::bad_field("value", "this field is missing; hint: set `value` or `value_hex`"))
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Release {
     session: Session,
-    /// That of the claim or write.
+    /// The ticket of the claim or write to release.
     ticket: Ticket,
 }
 
@@ -125,11 +130,13 @@ async fn release(call: Call, request: Release) -> Result<Json<Released>, Problem
 #[schemars(transform = rules::one_value)]
 struct Proclaim {
     session: Session,
-    /// A new one.
+    /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
-    /// The ticket of the campaign that leads.
+    /// The ticket of the campaign that made you the leader.
     holds: Ticket,
+    /// The new value.
     value: Option<Text>,
+    /// The value in hexadecimal, instead of `value`.
     value_hex: Option<Hex>,
 }
 
@@ -144,14 +151,15 @@ async fn proclaim(call: Call, request: Proclaim) -> Written {
 #[schemars(transform = rules::one_value)]
 struct SetNote {
     session: Session,
-    /// A new one.
+    /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
-    /// The ticket of the grant.
+    /// The ticket of the claim that holds the key.
     holds: Ticket,
-    /// An empty one removes the note.
+    /// The note. An empty value deletes the note.
     value: Option<Text>,
+    /// The value in hexadecimal, instead of `value`.
     value_hex: Option<Hex>,
-    /// Release the key in the same step.
+    /// Also release the key, atomically with setting the note.
     release: Option<bool>,
 }
 
@@ -167,13 +175,13 @@ async fn set_note(call: Call, request: SetNote) -> Written {
 #[serde(deny_unknown_fields)]
 struct Finish {
     session: Session,
-    /// A new one.
+    /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
-    /// The ticket of the run's grant.
+    /// The ticket of the claim that started the run.
     holds: Ticket,
-    /// 0 is success.
+    /// The exit status of the run. 0 means success.
     status: Whole<0, 255>,
-    /// The run was told to stop from outside. The first ten such failures of a slot are no tries.
+    /// Whether the run was stopped from outside. The first ten such failures of a slot do not count as attempts.
     stopped: Option<bool>,
 }
 
@@ -191,10 +199,11 @@ async fn finish(call: Call, request: Finish) -> Written {
 #[schemars(transform = rules::one_value)]
 struct Put {
     session: Session,
-    /// A new one.
+    /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
     key: Name,
     value: Option<Text>,
+    /// The value in hexadecimal, instead of `value`.
     value_hex: Option<Hex>,
 }
 
@@ -208,7 +217,7 @@ async fn put(call: Call, request: Put) -> Written {
 #[serde(deny_unknown_fields)]
 struct Delete {
     session: Session,
-    /// A new one.
+    /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
     key: Name,
 }

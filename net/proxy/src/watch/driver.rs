@@ -136,7 +136,7 @@ impl Watcher {
                 continue;
             }
             if deadline.elapsed() < HELD_UP || graces == GRACES_MAX {
-                let text = format!("no node has begun to serve this watch within {} s", PATIENCE.as_secs());
+                let text = format!("no node started this watch within {} s", PATIENCE.as_secs());
                 return Err(End::Failed(Failure::Unavailable(text)));
             }
             graces += 1;

@@ -26,16 +26,16 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     let mut browser = Browser::start(&cluster.path("browser"));
     browser.open(&format!("http://127.0.0.1:{}/", cluster.base() + 100 + shown));
     browser.sees("#verdict", &["Healthy: 3 of 3"]);
-    assert_eq!(browser.sees(".members", &["leader"]).matches("May restart now").count(), 3);
+    assert_eq!(browser.sees(".members", &["leader"]).matches("Safe to restart now").count(), 3);
     browser.value("window.isFirstLoad = true");
 
     browser.sees(&section("Locks with waiters"), &["first"]);
     first.signal(Signal::TERM);
     browser.sees(&section("Locks with waiters"), &["second"]);
     give_up_a_job(&cluster, "nightly");
-    browser.sees(&section("Jobs"), &["nightly", "tonight", "failed with 1", "never"]);
+    browser.sees(&section("Jobs"), &["nightly", "tonight", "failed with status 1", "never"]);
     quarantine(&cluster, "q");
-    browser.sees(&section("Quarantines"), &["crashed"]);
+    browser.sees(&section("Quarantined locks"), &["crashed"]);
     let _others = ["elect e --value v --owner chief", "lock --advisory --of 8 gpus --hold"]
         .map(|line| cluster.spawn(&format!("palisade {line}")));
     browser.sees("main", &["chief", "1 of 8 held"]);
@@ -58,9 +58,9 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     browser.presses("Enter");
     browser.sees(&section("Keys"), &["second"]);
     ["Tab", "Enter"].into_iter().for_each(|key| browser.presses(key));
-    browser.sees(&section("Time line"), &["second", "still holds", "first", "released"]);
+    browser.sees(&section("Timeline"), &["second", "still held", "first", "released"]);
     ["Tab", "Enter"].into_iter().for_each(|key| browser.presses(key));
-    browser.sees("main", &["Session", "second", "Holds"]);
+    browser.sees("main", &["Session", "second", "Held locks"]);
 
     // A lasting key outlives its writer's session, so the only link in its row is its own.
     cluster.prints("palisade set saved/step '<b>7</b>'");
@@ -84,9 +84,9 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     let command = browser.value("document.querySelectorAll('button[data-copy]')[1].dataset.copy");
     cluster.prints(command.as_str().expect("a command"));
     assert_eq!(marked.wait().code(), Some(84));
-    browser.sees(&section("Time line"), &[MARKUP, "taken by an operator"]);
+    browser.sees(&section("Timeline"), &[MARKUP, "force-released"]);
     browser.value("location.hash = ''");
-    browser.sees(&section("What operators did"), &["force-release", MARKUP]);
+    browser.sees(&section("Operator actions"), &["force-release", MARKUP]);
     assert_eq!(
         browser.value("[isFirstLoad, document.images.length, document.title.includes('taken')]"),
         json!([true, 1, false])
@@ -128,7 +128,7 @@ fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did()
     browser.value("location.hash = '#/key/eur'");
     browser.sees(&section("Who waits for whom"), &["held by ledger", "waits for usd", "held by payout"]);
     browser.value(&format!("document.querySelector({}).click()", json!(format!("{} a", section("Holders")))));
-    browser.sees(&section("Nested commands await"), &["usd"]);
+    browser.sees(&section("Nested commands waiting"), &["usd"]);
 
     browser.value("location.hash = ''");
     let taken = if browser.sees("main > :first-child code", &["force-release"]).contains("eur") {
@@ -138,11 +138,11 @@ fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did()
     };
     run_offered(&cluster, &mut browser, "Deadlocks", "ends the deadlock");
     browser.value(&format!("location.hash = '#/key/{taken}'"));
-    browser.sees(&section("Time line"), &["taken by an operator", ": deadlock"]);
+    browser.sees(&section("Timeline"), &["force-released", ": deadlock"]);
     browser.value("document.querySelector('.question a').click()");
-    browser.sees(&section("History"), &["taken by an operator", ": deadlock"]);
+    browser.sees(&section("History"), &["force-released", ": deadlock"]);
     browser.value("const form = document.querySelector('.question'); form.at.value = '2001-02-03T04:05'; form.requestSubmit()");
-    browser.sees(&section("History"), &["No holder is on record for that minute"]);
+    browser.sees(&section("History"), &["No holders are recorded for that minute"]);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
 
@@ -160,16 +160,16 @@ fn its_commands_drain_a_place_and_pause_a_job_and_bring_both_back() {
     browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
     for (key, list, state, [out, back]) in [
         ("-gpus", "Pools", "drained", ["Take place 0", "Return place 0"]),
-        ("-nightly", "Jobs", "paused", ["Pause it", "Let it run again"]),
+        ("-nightly", "Jobs", "paused", ["Pause the job", "Resume the job"]),
     ] {
         browser.value(&format!("location.hash = '#/key/{key}'"));
-        run_offered(&cluster, &mut browser, "To intervene", out);
+        run_offered(&cluster, &mut browser, "Operator commands", out);
         browser.sees("main", &[&format!("{state} for"), ": why"]);
         browser.value("location.hash = ''");
         browser.sees(&section(list), &[state]);
         browser.value(&format!("location.hash = '#/key/{key}'"));
-        run_offered(&cluster, &mut browser, "To intervene", back);
-        browser.sees(&section("To intervene"), &[out]);
+        run_offered(&cluster, &mut browser, "Operator commands", back);
+        browser.sees(&section("Operator commands"), &[out]);
     }
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
@@ -209,14 +209,14 @@ fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
     let mut browser = Browser::start(&dir.path().join("browser"));
     for url in [behind("the live page: "), behind("PALISADE_URL=")] {
         browser.open(url);
-        browser.sees("#verdict", &["Not allowed"]);
+        browser.sees("#verdict", &["Access denied"]);
         browser.value("document.getElementById('token').focus()");
         browser.types(token.trim());
         browser.presses("Enter");
         let page = browser.sees("main", &["ours/job"]);
         assert!(!page.contains("theirs"), "{page}");
-        has(&browser.sees(&section("What operators did"), &[]), "lacks the right");
-        browser.sees(&section("Locks with waiters"), &["None that you may read"]);
+        has(&browser.sees(&section("Operator actions"), &[]), "lacks the permission");
+        browser.sees(&section("Locks with waiters"), &["None that you have permission to read"]);
         browser.value("location.hash = '#/find/job'");
         let found = browser.sees(&section("Keys"), &["ours/job"]);
         assert!(!found.contains("theirs"), "{found}");

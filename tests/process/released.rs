@@ -143,7 +143,7 @@ fn in_front_of_the_third_release_the_page_searches_by_prefix_and_says_so() {
     let proxy = Proxy::start(&cluster, "proxy", "");
     let mut browser = Browser::start(&cluster.path("browser"));
     browser.open(&format!("http://{}/#/find/invoices", proxy.address));
-    browser.sees("main", &["only the beginning of a key"]);
+    browser.sees("main", &["only key prefixes"]);
     browser.sees(&section("Keys"), &["invoices/run", "veteran"]);
     browser.value("document.querySelector('main a').click()");
     browser.sees(&section("Holders"), &["veteran"]);

@@ -9,7 +9,7 @@ import { count, keyLink, stacked, when, who } from "./parts.js";
 /** @import { Act, Overview } from "./api.js" */
 /** @typedef {Act & { shard?: number, at: number }} Dated */
 
-const TITLE = "What operators did";
+const TITLE = "Operator actions";
 /** So many shards are asked in one renewal of the page. */
 const SHARDS_A_TURN = 8;
 /** As many as a shard keeps. */
@@ -61,10 +61,10 @@ function objectOf({ key, session_id, nodes }) {
 /** @param {Dated[] | Problem} acts */
 export function actList(acts) {
   const isCut = [...known.values()].some(({ items }) => items.length >= KEPT);
-  const note = isCut && `Older acts are forgotten: each shard keeps its last ${count(KEPT)}.`;
-  return listing(TITLE, acts instanceof Problem ? acts : sliced(TITLE, ROWS, acts, note), "Nothing is on record.", {
-    Act: ({ what, shard }) => (shard === undefined ? what : stacked(what, `shard ${shard}`)),
-    To: objectOf,
+  const note = isCut && `Each shard keeps only its last ${count(KEPT)} actions.`;
+  return listing(TITLE, acts instanceof Problem ? acts : sliced(TITLE, ROWS, acts, note), "No operator actions are recorded.", {
+    Action: ({ what, shard }) => (shard === undefined ? what : stacked(what, `shard ${shard}`)),
+    Target: objectOf,
     Time: (act) => when(Date.now() - act.at),
     By: (act) => tag("span.name", act.by),
     Reason: (act) => tag("span.text", act.reason),

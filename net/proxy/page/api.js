@@ -129,7 +129,7 @@ export function useToken(token) {
  */
 export async function read(path, fields = {}) {
   const token = sessionStorage.getItem("token");
-  if (token && !/^[!-~]+$/.test(token)) return new Problem("unauthenticated", "A token has only characters of ASCII.");
+  if (token && !/^[!-~]+$/.test(token)) return new Problem("unauthenticated", "Invalid token. A token contains only printable ASCII characters, without spaces.");
   try {
     const response = await fetch(`v1/${path}`, {
       method: "POST",
@@ -137,11 +137,11 @@ export async function read(path, fields = {}) {
       body: JSON.stringify(path === "cluster/overview" ? fields : { ...fields, consistency: "stale" }),
       signal: AbortSignal.timeout(PATIENCE_MS),
     });
-    if (response.status === 404) return new Problem("no_route", `${location.host} runs a release without this read.`);
+    if (response.status === 404) return new Problem("no_route", `${location.host} runs an older release that does not support this request.`);
     const body = await response.json();
     return response.ok ? body : new Problem(body.code, body.detail);
   } catch {
-    return new Problem("silent", `${location.host} does not answer.`);
+    return new Problem("silent", `${location.host} is not responding.`);
   }
 }
 

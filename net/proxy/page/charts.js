@@ -63,8 +63,8 @@ export function charts(now) {
   const longest = now.waiters > 0 ? `, longest ${span(now.longest_wait_ms)}` : "";
   /** @type {[string, string, (sample: Sample) => number | undefined][]} */
   const all = [
-    ["Commands a second", rate === undefined ? "–" : count(Math.round(rate)), (it) => it.rate],
-    ["Mean time of one", latency === undefined ? "–" : `${latency.toFixed(1)} ms`, (it) => it.latency],
+    ["Commands per second", rate === undefined ? "–" : count(Math.round(rate)), (it) => it.rate],
+    ["Mean command latency", latency === undefined ? "–" : `${latency.toFixed(1)} ms`, (it) => it.latency],
     // A session counts once in each shard that it uses.
     [now.shards ? "Session parts" : "Sessions", count(now.sessions), (it) => it.sessions],
     ["Held", count(now.held), (it) => it.held],

@@ -48,16 +48,16 @@ function headline({ verdict, summary, members }) {
 export function verdict(cluster) {
   if (cluster instanceof Problem) {
     const isRefused = ["unauthenticated", "not_allowed", "foreign_origin"].includes(cluster.code);
-    const title = isRefused ? "Not allowed" : "No verdict from here: try another node";
-    return tag("div.verdict.unknown", tag("h1", title), tag("p", sentence(cluster.message)), !isRefused && tag("p", "What is shown below is old."));
+    const title = isRefused ? "Access denied" : "Health status unavailable: try another node";
+    return tag("div.verdict.unknown", tag("h1", title), tag("p", sentence(cluster.message)), !isRefused && tag("p", "The data below is out of date."));
   }
   return tag(
     `div.verdict.${cluster.verdict}`,
     headline(cluster),
     counted(cluster.failed_jobs, "job has failed", "jobs have failed"),
     counted(cluster.quarantined, "lock is in quarantine", "locks are in quarantine"),
-    cluster.trouble !== undefined && tag("p", `Nothing can be locked${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
-    unknown(cluster).length > 0 && tag("p", `The counts and lists on this page lack ${named(unknown(cluster))}.`),
+    cluster.trouble !== undefined && tag("p", `Locks cannot be acquired${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
+    unknown(cluster).length > 0 && tag("p", `The counts and lists on this page do not include ${named(unknown(cluster))}.`),
   );
 }
 
@@ -66,14 +66,14 @@ export function verdict(cluster) {
  * @param {Member} member
  */
 function advice(cluster, { node, trouble, may_restart, leads }) {
-  if (trouble !== undefined && may_restart) return `${sentence(trouble)}. May restart.`;
-  if (may_restart) return leads ? "May restart now: it hands over at SIGTERM." : "May restart now.";
+  if (trouble !== undefined && may_restart) return `${sentence(trouble)}. Safe to restart.`;
+  if (may_restart) return leads ? "Safe to restart now. The node transfers leadership on SIGTERM." : "Safe to restart now.";
   const needing = shardsWith(cluster, node, (it) => !it.may_restart);
   const before = trouble === undefined ? "" : `${sentence(trouble)}. `;
-  if (cluster.shards && needing.length === 0) return `${before}Whether ${named(unknown(cluster))} can spare it is not known here.`;
-  if (cluster.verdict === "down") return `${before}Do not restart: bring the others back.`;
-  if (needing.length > 1) return `${before}Do not restart: ${needing.length === cluster.shards?.length ? "all shards" : named(needing)} need it for a majority.`;
-  return `${before}Do not restart: a majority ${cluster.shards ? `of ${named(needing)} ` : ""}needs it.`;
+  if (cluster.shards && needing.length === 0) return `${before}A restart may be unsafe: the state of ${named(unknown(cluster))} is unknown.`;
+  if (cluster.verdict === "down") return `${before}Do not restart: bring the other nodes back first.`;
+  if (needing.length > 1) return `${before}Do not restart: ${needing.length === cluster.shards?.length ? "all shards" : named(needing)} need this node for a majority.`;
+  return `${before}Do not restart: ${cluster.shards ? named(needing) : "the cluster"} needs this node for a majority.`;
 }
 
 /**
@@ -95,7 +95,7 @@ function stateOf(cluster, { node, trouble, leads, votes }) {
   if (!leads) return badge("plain", votes ? "follower" : "learner");
   if (!cluster.shards) return badge("good", "leader");
   const led = shardsWith(cluster, node, (it) => it.leads);
-  return badge("good", led.length > SHARDS_NAMED ? `leads ${led.length} of the shards` : `leads ${named(led)}`);
+  return badge("good", led.length > SHARDS_NAMED ? `leads ${led.length} shards` : `leads ${named(led)}`);
 }
 
 /** @param {Overview} cluster */
@@ -116,7 +116,7 @@ export function shards(all) {
     table(all, {
       Shard: ({ shard }) => `Shard ${shard}`,
       State: ({ overview, unknown = "" }) =>
-        overview ? tag(`span.badge.${overview.verdict}`, overview.summary) : tag("span.problem", `Not known: ${unknown.replace(/^shard \d+: /, "")}`),
+        overview ? tag(`span.badge.${overview.verdict}`, overview.summary) : tag("span.problem", `Unknown: ${unknown.replace(/^shard \d+: /, "")}`),
       Leader: (shard) => nodes(shard, (it) => it.leads)?.replace(/^\d/, "node $&"),
       Nodes: (shard) => nodes(shard, () => true),
       Sessions: ({ overview }) => overview && count(overview.sessions),

@@ -17,10 +17,10 @@ const MINUTE_MS = 60_000;
 
 /** @type {Record<string, string>} */
 const GAPS = {
-  forgotten: "its record does not go back that far",
-  missed: "it was not running, or could not keep up",
-  damaged: "its record is damaged there",
-  off: "it keeps no record",
+  forgotten: "the node's history does not go back that far",
+  missed: "the node was down or could not keep up",
+  damaged: "a history file is damaged",
+  off: "history is disabled on the node",
 };
 
 /** @param {number} ms Since 1970. */
@@ -42,9 +42,9 @@ function question(key, at) {
   return element(
     "form.question",
     { "data-key": key },
-    tag("label", "Who held it at ", element("input", { type: "datetime-local", name: "at", required: "", value })),
+    tag("label", "Who held this key at ", element("input", { type: "datetime-local", name: "at", required: "", value })),
     tag("button", "Show"),
-    at !== "latest" && element("a", { href: `${address("key", key)}?at=latest` }, "All holders, latest first"),
+    at !== "latest" && element("a", { href: `${address("key", key)}?at=latest` }, "All holders, newest first"),
   );
 }
 
@@ -59,7 +59,7 @@ export function answerTo(form) {
  */
 function gapLine({ from_ms, until_ms, why }, node) {
   const when = from_ms === undefined ? `before ${moment(until_ms)}` : `from ${moment(from_ms)} to ${moment(until_ms)}`;
-  return `Node ${node} lacks the grants that ended ${when}: ${GAPS[why] ?? why}. Another node may have them.`;
+  return `Node ${node} has no record of grants that ended ${when}, because ${GAPS[why] ?? why}. Another node may have these grants.`;
 }
 
 /**
@@ -77,11 +77,11 @@ async function sheetOf(key, at) {
     if (page instanceof Problem) return page;
     items.push(...page.items);
     for (const gap of page.gaps) notes.add(gapLine(gap, page.node));
-    if (page.unlisted > 0) notes.add(`${count(page.unlisted)} present holders are not listed.`);
+    if (page.unlisted > 0) notes.add(`${count(page.unlisted)} current holders are not listed.`);
     next = page.more ? page.next : undefined;
     if (next !== undefined && items.length < ROWS) {
       if (requests < REQUESTS_MAX) continue;
-      notes.add("Only a part of the record has been read. Next continues there.");
+      notes.add("Only part of the history has been read. Select Next to continue.");
     }
     return { items, number, next, note: tag("div", [...notes].map((note) => tag("p.problem", note))) };
   }
@@ -95,13 +95,13 @@ async function sheetOf(key, at) {
 export async function history(key, isPool, at) {
   if (at === undefined) return section(TITLE, question(key, at));
   const sheet = await sheetOf(key, at);
-  if (sheet instanceof Problem && isUnsupported(sheet)) return section(TITLE, tag("p.aside", "There is no history until all nodes are upgraded."));
-  return listing(TITLE, sheet, at === "latest" ? "No holder is on record." : "No holder is on record for that minute.", {
+  if (sheet instanceof Problem && isUnsupported(sheet)) return section(TITLE, tag("p.aside", "History is not available until all nodes are upgraded."));
+  return listing(TITLE, sheet, at === "latest" ? "No holders are recorded." : "No holders are recorded for that minute.", {
     Holder: (it) => tag("div", who(it), tag("div.aside", [it.name, it.address].filter(Boolean).join(" from "))),
     ...(isPool && { Place: (/** @type {Tenure} */ it) => keyLink(it.key) }),
     Epoch: ({ epoch, shared }) => (shared ? `${epoch}, shared` : epoch),
     From: (it) => moment(it.from_ms),
     Until: ({ from_ms, until_ms }) => until_ms !== undefined && stacked(moment(until_ms), `after ${span(Math.max(until_ms - from_ms, 0))}`),
-    End: (it) => (it.ended === undefined ? badge("good", "still holds") : ending({ ...it, what: it.ended })),
+    End: (it) => (it.ended === undefined ? badge("good", "still held") : ending({ ...it, what: it.ended })),
   }, question(key, at));
 }

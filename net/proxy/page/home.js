@@ -27,7 +27,7 @@ async function conflicts(cluster) {
   const ask = (/** @type {object} */ range) => read("resources/list", { conflicts: true, ...range, ...within(cluster) });
   const sheet = await paged(title, ROWS, ask, (it) => it.resource);
   if (!hasRows(sheet)) return false;
-  const intro = tag("p", "Each of these resources is locked under several keys, so its holders do not exclude each other. Agree on one key, and retire the others.");
+  const intro = tag("p", "Each of these resources is locked under several keys, so the holders do not exclude each other. Choose one key for each resource, and retire the other keys.");
   const list = listing(title, sheet, "", {
     Resource: (it) => tag("span.name", it.resource),
     Keys: ({ keys, count: all }) =>
@@ -44,7 +44,7 @@ export async function home(cluster) {
   const acts = await newestActs(cluster);
   // Only who may read all keys may read the acts and the resources.
   const isPartial = acts instanceof Problem && acts.code === "not_allowed";
-  const none = (/** @type {string} */ text) => (isPartial ? "None that you may read." : text);
+  const none = (/** @type {string} */ text) => (isPartial ? "None that you have permission to read." : text);
   /**
    * @param {string} title
    * @param {string} state
@@ -55,7 +55,7 @@ export async function home(cluster) {
     const ask = (/** @type {number} */ limit) => read("locks/find", { state, limit, ...within(cluster) });
     return listing(title, await leading(title, ROWS, ask, "Search for a key or an owner."), none(ifEmpty), columns);
   };
-  const awaited = await locks("Locks with waiters", "awaited", "Nobody waits.", {
+  const awaited = await locks("Locks with waiters", "awaited", "No locks have waiters.", {
     ...HELD,
     "Longest wait": (lock) => tag("b", span(lock.waited_ms ?? 0)),
   });
@@ -71,22 +71,22 @@ export async function home(cluster) {
     charts(cluster),
     withClass("urgent", awaited),
     !isPartial && (await conflicts(cluster)),
-    await locks("Quarantines", "quarantined", "No lock is in quarantine.", {
+    await locks("Quarantined locks", "quarantined", "No locks are in quarantine.", {
       ...HELD,
       Holder: ({ holder }) => holder && who(holder),
-      "": ({ key }) => element("a", { href: address("key", key) }, "How to free it"),
+      "": ({ key }) => element("a", { href: address("key", key) }, "How to release this lock"),
     }),
     failed && hasRows(failed) && listing("Failed jobs", failed, "", JOBS),
-    listing("Jobs", jobs, none("No job has run."), JOBS),
+    listing("Jobs", jobs, none("No jobs have run."), JOBS),
     tag(
       "div.pair",
       await locks("Elections", "led", "No election has a leader.", {
         Election: (lock) => keyLink(lock.key),
         Leader: (lock) => holderOf(lock.holder, 1),
-        "Leads for": ({ holder }) => holder && since(holder.held_ms),
+        "Leader for": ({ holder }) => holder && since(holder.held_ms),
         Candidates: (lock) => count(lock.waiting),
       }),
-      listing("Pools", pools, none("There is no pool."), {
+      listing("Pools", pools, none("There are no pools."), {
         Pool: (pool) => keyLink(pool.key),
         Places: places,
         Waiters: (pool) => count(pool.waiting),

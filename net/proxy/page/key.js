@@ -58,7 +58,7 @@ function tenures(transitions) {
 function ending({ grant, end, epoch }, holders) {
   if (end) return parts.ending(end);
   const isKept = holders.some((it) => it.epoch === epoch && it.standing === "quarantined");
-  return isKept ? parts.attributed(badge("bad", "in quarantine"), grant ?? {}) : badge("good", "still holds");
+  return isKept ? parts.attributed(badge("bad", "in quarantine"), grant ?? {}) : badge("good", "still held");
 }
 
 /** @param {Description} key */
@@ -70,8 +70,8 @@ function timeline({ transitions, holders }) {
     const rect = element(end ? "rect.past" : "rect", { x: `${x}%`, width: `${width}%`, height: "100%" });
     return element("svg.meter.long", { "aria-hidden": "true" }, rect);
   };
-  const note = transitions.length >= TRANSITIONS_KEPT && "These are only the last holders. The history has earlier ones.";
-  return listing("Time line", { items: tenures(transitions), number: 0, note }, "It has had no holder.", {
+  const note = transitions.length >= TRANSITIONS_KEPT && "Only the most recent holders are shown. See History for earlier holders.";
+  return listing("Timeline", { items: tenures(transitions), number: 0, note }, "This key has had no holders.", {
     Holder: ({ session_id }) => who({ session_id, owner: owners.get(session_id) }),
     Epoch: (tenure) => tenure.epoch,
     Granted: ({ began }) => (began === undefined ? "earlier" : parts.when(began)),
@@ -91,20 +91,20 @@ function interventions(cluster, name, { holders, epoch }, run) {
   const command = parts.command.bind(undefined, cluster);
   if (!holder) {
     const again = run && run.state !== "done" && `once --key=${parts.quoted(name)} --slot=${parts.quoted(run.slot)} --tries ${run.tries + 1}`;
-    const forget = run ? "If the job is no longer in use, forget it. Its slots could then run again:" : "If nobody uses it any more, forget it:";
+    const forget = run ? "If the job is no longer used, delete its record. Completed slots could then run again:" : "If the key is no longer used, delete its record:";
     return [
-      again && command("Once the cause is gone, give the slot another try. Add the job's command, and its options other than --schedule:", `${again} -- COMMAND`),
+      again && command("After you fix the cause, retry the slot. Add the job's command and all its options except --schedule:", `${again} -- COMMAND`),
       command(forget, `retire --epoch ${epoch} ${words}`),
     ];
   }
   const whom = holder.owner ?? `session ${holder.session_id}`;
   return [
     command(
-      `If you know that the process of ${whom} is dead, pass on all that it holds:`,
+      `If you know that the process of ${whom} is dead, release all its locks:`,
       `report-dead --session ${holder.session_id} --evidence 'how you know'`,
     ),
     command(
-      "If it may be alive, take this key from it. Only the fence then stops its writes:",
+      "If the holder may still be running, force-release this key. Only the fencing token then stops the holder's writes:",
       `force-release --epoch ${holder.epoch} --reason 'why' ${words}`,
     ),
   ];
@@ -116,8 +116,8 @@ function interventions(cluster, name, { holders, epoch }, run) {
  */
 function jobCommand(cluster, { key, paused }) {
   return paused
-    ? parts.command(cluster, "Let it run again:", `job resume ${parts.keyWords(key)}`)
-    : parts.command(cluster, "Pause it. A run that has begun can finish:", `job pause --reason 'why' ${parts.keyWords(key)}`);
+    ? parts.command(cluster, "Resume the job:", `job resume ${parts.keyWords(key)}`)
+    : parts.command(cluster, "Pause the job. A run in progress can finish:", `job pause --reason 'why' ${parts.keyWords(key)}`);
 }
 
 /**
@@ -128,13 +128,13 @@ function jobCommand(cluster, { key, paused }) {
  * @param {number} all
  */
 function described(title, first, all) {
-  const note = all > first.length && `These are the first ${count(first.length)} of ${count(all)}. Search for an owner to find another.`;
+  const note = all > first.length && `Showing the first ${count(first.length)} of ${count(all)}. To find the others, search by owner.`;
   return sliced(title, ROWS, first, note);
 }
 
 /** @param {Description} key */
 function holdersOf({ holders, holding }) {
-  return listing("Holders", described("Holders", holders, holding), "Nobody holds it.", {
+  return listing("Holders", described("Holders", holders, holding), "This key has no holders.", {
     Holder: (holder) => parts.holderOf(holder, 1),
     Epoch: ({ epoch, shared }) => (shared ? `${epoch}, shared` : epoch),
     "Held for": (holder) => since(holder.held_ms),
@@ -143,9 +143,9 @@ function holdersOf({ holders, holding }) {
 
 /** @param {Description} key */
 function queueOf({ waiters, waiting }) {
-  const queue = listing("Queue", described("Queue", waiters, waiting), "Nobody waits.", {
+  const queue = listing("Queue", described("Queue", waiters, waiting), "This key has no waiters.", {
     Waiter: who,
-    "Waits for": (waiter) => since(waiter.waited_ms),
+    "Wait time": (waiter) => since(waiter.waited_ms),
   });
   if (waiting > 0) queue.firstElementChild?.append(` of ${count(waiting)}`);
   return queue;
@@ -206,7 +206,7 @@ async function asPlace(cluster, name) {
   const [place, out] = [Number(digits), pool?.drained?.find((it) => it.place === Number(digits))];
   if (!pool || (place >= pool.size && !out)) return undefined;
   return {
-    facts: { Kind: tag("span", `place ${place} of `, parts.keyLink(pool.key)), Service: out && parts.outOfService("drained", out) },
+    facts: { Kind: tag("span", `place ${place} of `, parts.keyLink(pool.key)), Status: out && parts.outOfService("drained", out) },
     command: placeCommand(cluster, pool, place),
   };
 }
@@ -226,10 +226,10 @@ export async function keyView(cluster, name, at) {
   const place = await asPlace(cluster, name);
   if (key.class === undefined) {
     // It may be a key with a value that this port does not show.
-    const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no record of this key now.");
+    const absent = put instanceof Problem ? parts.trouble(put) : tag("p.aside", "The cluster has no current record of this key.");
     // The history outlasts a lock's record.
     const past = !stored && (await history(name, false, at));
-    return [title, stored ?? (place ? parts.facts(place.facts) : absent), past, place && section("To intervene", place.command)];
+    return [title, stored ?? (place ? parts.facts(place.facts) : absent), past, place && section("Operator commands", place.command)];
   }
 
   const job = await exactly(cluster, "jobs/results", name);
@@ -247,7 +247,7 @@ export async function keyView(cluster, name, at) {
       State: job && jobState(job),
       Protects: key.resource && tag("span.name", key.resource),
       "Last epoch": key.epoch,
-      "Its leader says": (key.value ?? key.value_hex) !== undefined && parts.valueOf(key),
+      "Leader's value": (key.value ?? key.value_hex) !== undefined && parts.valueOf(key),
       Note: note && parts.valueOf(note),
     }),
     key.class !== "election" && key.holding + key.waiting > 0 && (await why(cluster, name)),
@@ -257,6 +257,6 @@ export async function keyView(cluster, name, at) {
     !pool && timeline(key),
     await history(name, pool !== undefined, at),
     stored,
-    section("To intervene", pool ? poolCommands(cluster, pool) : own, place?.command, job && jobCommand(cluster, job)),
+    section("Operator commands", pool ? poolCommands(cluster, pool) : own, place?.command, job && jobCommand(cluster, job)),
   ];
 }

@@ -103,7 +103,7 @@ export async function leading(title, rows, ask, advice) {
   const sheet = sliced(title, rows, page.items);
   if (!page.more) return sheet;
   if (page.items.length === limit && limit < LIMIT_MAX) return { ...sheet, last: undefined, next: "" };
-  return { ...sheet, last: undefined, isCut: true, note: `There may be more than can be listed here. ${advice}` };
+  return { ...sheet, last: undefined, isCut: true, note: `This list may be incomplete. ${advice}` };
 }
 
 /**
@@ -134,7 +134,7 @@ export function pager(list, { number, next, last }) {
  */
 export function listing(title, sheet, ifEmpty, columns, intro) {
   if (sheet instanceof Problem) return section(title, intro, trouble(sheet), pager(title, { items: [], ...position(title) }));
-  const empty = sheet.next === undefined && !sheet.isCut && (sheet.number > 0 ? "There are no more." : ifEmpty);
+  const empty = sheet.next === undefined && !sheet.isCut && (sheet.number > 0 ? "There are no more results." : ifEmpty);
   return section(
     title,
     intro,

@@ -7,15 +7,15 @@ import { element, tag } from "./dom.js";
 
 /** @type {Record<string, string>} */
 const CAUSES = {
-  closed: "its session was closed",
-  expired: "its session expired",
-  reported_dead: "it was reported dead",
-  evicted: "it was evicted",
+  closed: "session closed",
+  expired: "session expired",
+  reported_dead: "session reported dead",
+  evicted: "session evicted",
 };
 
 /** @param {string | undefined} cause */
 export function causeText(cause) {
-  return CAUSES[cause ?? ""] ?? "its session ended";
+  return CAUSES[cause ?? ""] ?? "session ended";
 }
 
 /** @param {number} number */
@@ -114,7 +114,7 @@ export function attributed(state, { by, reason }) {
 
 /** @param {Ended & { what: string }} end How a grant ended. */
 export function ending(end) {
-  if (end.what === "forced") return attributed(badge("bad", "taken by an operator"), end);
+  if (end.what === "forced") return attributed(badge("bad", "force-released"), end);
   if (end.what !== "session_ended") return badge("plain", end.what);
   return attributed(badge(end.cause === "closed" ? "plain" : "bad", causeText(end.cause)), end);
 }
@@ -147,9 +147,9 @@ export function holderOf(holder, holding, name = holder && who(holder)) {
 /** @param {Run} run */
 export function result({ state, status, tries }) {
   if (state === "done") return badge("good", "done");
-  if (state === "running") return badge("plain", `running, try ${tries}`);
-  if (tries === 0) return badge("warn", `stopped with ${status}`);
-  return badge("bad", state === "lost" ? `no result, try ${tries}` : `failed with ${status}, try ${tries}`);
+  if (state === "running") return badge("plain", `running, attempt ${tries}`);
+  if (tries === 0) return badge("warn", `stopped with status ${status}`);
+  return badge("bad", state === "lost" ? `no result, attempt ${tries}` : `failed with status ${status}, attempt ${tries}`);
 }
 
 /** @param {Value} given */
@@ -214,7 +214,7 @@ export function section(title, ...children) {
 
 /** @param {Problem} problem A missing right is never shown as an empty list. */
 export function trouble(problem) {
-  return tag("p.problem", problem.code === "not_allowed" ? problem.message : `Not known now: ${problem.message}`);
+  return tag("p.problem", problem.code === "not_allowed" ? problem.message : `Cannot load this data: ${problem.message}`);
 }
 
 /** @param {Record<string, Child>} all Those without a value are left out. */

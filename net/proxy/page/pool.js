@@ -41,11 +41,11 @@ export async function placesOf(cluster, { key: name, drained = [] }) {
   const held = new Map(all instanceof Problem ? [] : all.flatMap(({ key, holder }) => (holder ? [[key, holder]] : [])));
   const out = new Map(drained.map((it) => [`${name}#${it.place}`, it]));
   const rows = [...new Set([...held.keys(), ...out.keys()])].map((key) => ({ key, holder: held.get(key), out: out.get(key) }));
-  return listing("Places", all instanceof Problem ? all : sliced("Places", ROWS, rows.sort(byKey)), "All are free.", {
+  return listing("Places", all instanceof Problem ? all : sliced("Places", ROWS, rows.sort(byKey)), "All places are free.", {
     Place: (place) => keyLink(place.key),
     Holder: (place) => holderOf(place.holder, 1),
     "Held for": ({ holder }) => holder && since(holder.held_ms),
-    ...(out.size > 0 && { Service: (/** @type {(typeof rows)[number]} */ it) => it.out && outOfService("drained", it.out) }),
+    ...(out.size > 0 && { Status: (/** @type {(typeof rows)[number]} */ it) => it.out && outOfService("drained", it.out) }),
   });
 }
 
@@ -58,7 +58,7 @@ export async function placesOf(cluster, { key: name, drained = [] }) {
 export function placeCommand(cluster, { key, drained }, place) {
   return drained?.some((it) => it.place === place)
     ? command(cluster, `Return place ${place} to service:`, `pool undrain ${keyWords(key)} ${place}`)
-    : command(cluster, `Take place ${place} out of service. Its holder can finish:`, `pool drain --reason 'why' ${keyWords(key)} ${place}`);
+    : command(cluster, `Take place ${place} out of service. The current holder can finish:`, `pool drain --reason 'why' ${keyWords(key)} ${place}`);
 }
 
 /**
@@ -71,6 +71,6 @@ export function poolCommands(cluster, pool) {
   const places = [...[...drained].slice(0, COMMANDS), ...(serving === undefined ? [] : [serving])];
   return [
     ...places.map((place) => placeCommand(cluster, pool, place)),
-    command(cluster, "Give it a place more:", `pool resize ${keyWords(pool.key)} ${pool.size + 1}`),
+    command(cluster, "Add a place to the pool:", `pool resize ${keyWords(pool.key)} ${pool.size + 1}`),
   ];
 }

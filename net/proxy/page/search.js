@@ -38,13 +38,13 @@ export function searchAgain() {
  */
 function progress({ isOver, cursor, steps, began, crowded }, isFull) {
   const reached = tag("span.name", cursor);
-  if (!isOver) return tag("p.problem", "Still searching, now at ", reached);
+  if (!isOver) return tag("p.problem", "Still searching. Current key: ", reached);
   const again = element("button", { type: "button", "data-again": "" }, "Search again");
   return tag(
     "div",
-    !isFull && cursor !== undefined && tag("p.problem", "Only the keys up to ", reached, " have been searched. Next continues there."),
-    crowded.map((key) => tag("p.problem", keyLink(key), " may match too: it has too many holders and waiters to search them all.")),
-    steps > LIVE_STEPS && tag("p", `This search began ${span(Date.now() - began)} ago. It is too large to repeat every second. `, again),
+    !isFull && cursor !== undefined && tag("p.problem", "Only the keys up to ", reached, " have been searched. Select Next to continue."),
+    crowded.map((key) => tag("p.problem", keyLink(key), " may also match. This key has too many holders and waiters to search them all.")),
+    steps > LIVE_STEPS && tag("p", `This search started ${span(Date.now() - began)} ago. It is too large to refresh automatically. `, again),
   );
 }
 
@@ -111,7 +111,7 @@ function lockColumns(text, age) {
       return holderOf(holder, holding, stacked(ownerOf(lock), `session ${holder.session_id}`));
     },
     "Held for": ({ holder }) => holder && since(holder.held_ms + age),
-    Waiters: (lock) => (lock.matched?.waits ? tag("div", HELD.Waiters(lock), lock.waiting > 1 ? ", among them " : ": ", ownerOf(lock)) : HELD.Waiters(lock)),
+    Waiters: (lock) => (lock.matched?.waits ? tag("div", HELD.Waiters(lock), lock.waiting > 1 ? ", including " : ": ", ownerOf(lock)) : HELD.Waiters(lock)),
   };
 }
 
@@ -130,13 +130,13 @@ const ITEMS = {
  */
 async function byPrefix(cluster, text) {
   const asked = { prefix: text, ...within(cluster) };
-  const locks = await leading("Keys", ROWS, (limit) => read("locks/find", { ...asked, limit }), "Give a longer prefix.");
+  const locks = await leading("Keys", ROWS, (limit) => read("locks/find", { ...asked, limit }), "Enter a longer prefix.");
   const items = await paged("Keys with values", ROWS, (range) => read("keys/list", { ...asked, ...range }), (it) => it.key);
   return [
-    tag("h2.subject", text ? ["Keys that begin with ", tag("span.name", text)] : "All keys"),
-    tag("p.problem", "Until all nodes are upgraded, the search matches only the beginning of a key, and no owners."),
-    listing("Keys", locks, "No lock, election, job or pool that you may read has such a key.", HELD),
-    listing("Keys with values", items, "No lasting or ephemeral key that you may read begins like that.", ITEMS),
+    tag("h2.subject", text ? ["Keys that start with ", tag("span.name", text)] : "All keys"),
+    tag("p.problem", "Until all nodes are upgraded, search matches only key prefixes, and does not match owners."),
+    listing("Keys", locks, "No lock, election, job or pool that you can read has this prefix.", HELD),
+    listing("Keys with values", items, "No lasting or ephemeral key that you can read has this prefix.", ITEMS),
   ];
 }
 
@@ -151,7 +151,7 @@ export async function found(cluster, text) {
   const items = await search("Keys with values", asked, (fields) => read("keys/search", fields));
   const jobs = await jobPage(cluster, "Jobs with this prefix", { prefix: text });
   const none = (/** @type {{ isOver: boolean } | Problem} */ sheet, /** @type {string} */ what) =>
-    !(sheet instanceof Problem) && sheet.isOver && `No ${what} that you may read matches.`;
+    !(sheet instanceof Problem) && sheet.isOver && `No ${what} that you can read matches the search.`;
   return [
     tag("h2.subject", text ? ["Keys and owners that contain ", tag("span.name", text)] : "All keys"),
     listing("Keys", locks, none(locks, "lock, election, job or pool"), lockColumns(text, locks instanceof Problem ? 0 : locks.age)),

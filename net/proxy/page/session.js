@@ -12,9 +12,9 @@ const ROWS = 25;
 
 /** @param {Part} part */
 function stateOf({ lives, cause, quarantined }) {
-  if (quarantined) return badge("bad", "ended, and its keys are in quarantine");
-  if (lives) return badge("good", "lives");
-  return badge("plain", cause ? `ended: ${causeText(cause).replace("its session", "it")}` : "not known, or long ended");
+  if (quarantined) return badge("bad", "ended, with keys in quarantine");
+  if (lives) return badge("good", "active");
+  return badge("plain", cause ? `ended: ${causeText(cause).replace("session ", "").replace("ended", "cause unknown")}` : "unknown, or ended long ago");
 }
 
 /** @param {Part} part */
@@ -31,9 +31,9 @@ function omission({ other_parts, owner }) {
   if (unknown.length === 0) return false;
   return tag(
     "p.problem",
-    `What it has in ${unknown.length === 1 ? "shard" : "shards"} ${unknown.map(({ shard }) => shard).join(", ")} is not shown: `,
+    `The session's keys in ${unknown.length === 1 ? "shard" : "shards"} ${unknown.map(({ shard }) => shard).join(", ")} are not shown: `,
     `${[...new Set(unknown.map(({ why }) => why))].join("; ")}. `,
-    owner !== undefined && element("a", { href: address("find", owner) }, "Search for its owner"),
+    owner !== undefined && element("a", { href: address("find", owner) }, "Search by owner"),
   );
 }
 
@@ -64,7 +64,7 @@ export async function sessionView(cluster, id) {
   const claims = parts.flatMap((part) => part.claims.map((claim) => ({ ...claim, shard: shardOf(part) }))).sort(byKey);
   const keys = parts.flatMap((part) => part.keys.map((key) => ({ key, shard: shardOf(part) }))).sort(byKey);
   const nested = await nestedWaits(cluster, parts);
-  const nothing = omitted ? "None in the shards that could be asked." : "Nothing.";
+  const nothing = omitted ? "None in the shards that could be read." : "None.";
   /** @type {import("./parts.js").Columns<{ shard?: string }>} */
   const where = cluster.shards ? { Shard: (row) => row.shard } : {};
   const dead = `report-dead --session ${quoted(id)} --evidence 'how you know'`;
@@ -73,23 +73,23 @@ export async function sessionView(cluster, id) {
     title,
     about,
     omitted,
-    listing("Awaits", sliced("Awaits", ROWS, claims.filter((it) => it.epoch === undefined)), nested && !omitted ? "Nothing itself." : nothing, {
+    listing("Waiting for", sliced("Waiting for", ROWS, claims.filter((it) => it.epoch === undefined)), nested && !omitted ? "None in this session. See the nested commands below." : nothing, {
       Key: (claim) => keyLink(claim.key),
-      "Waits for": (claim) => since(claim.for_ms),
+      "Wait time": (claim) => since(claim.for_ms),
       ...where,
     }),
     nested,
-    listing("Holds", sliced("Holds", ROWS, claims.filter((it) => it.epoch !== undefined)), nothing, {
+    listing("Held locks", sliced("Held locks", ROWS, claims.filter((it) => it.epoch !== undefined)), nothing, {
       Key: (claim) => keyLink(claim.key),
       Epoch: (claim) => claim.epoch,
       "Held for": (claim) => since(claim.for_ms),
       ...where,
     }),
-    listing("Has put", sliced("Has put", ROWS, keys), nothing, { "Ephemeral key": ({ key }) => keyLink(key), ...where }),
+    listing("Ephemeral keys", sliced("Ephemeral keys", ROWS, keys), nothing, { Key: ({ key }) => keyLink(key), ...where }),
     section(
-      "To intervene",
-      command(cluster, "If you know that its process is dead, pass on all that it holds:", dead),
-      parts.some((part) => part.lives) && command(cluster, "If it may be alive, end it. Only fences then stop its writes:", evict),
+      "Operator commands",
+      command(cluster, "If you know that the session's process is dead, release all its locks:", dead),
+      parts.some((part) => part.lives) && command(cluster, "If the process may still be running, evict the session. Only fencing tokens then stop the process's writes:", evict),
     ),
   ];
 }

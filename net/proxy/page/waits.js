@@ -23,9 +23,9 @@ function cycle(cluster, { links, for_ms, command: line }) {
     tag("li", sessionLink(it), " holds ", keyLink(it.key), " and waits for ", keyLink(it.awaits), " ", tag("span.aside", `for ${span(it.waited_ms)}`));
   return tag(
     "div.cycle",
-    tag("p", `For ${span(for_ms)}, ${links.length === 1 ? "this holder has waited for itself" : `these ${count(links.length)} holders have waited for each other`}:`),
+    tag("p", `${links.length === 1 ? "This holder has been waiting for itself" : `These ${count(links.length)} holders have been waiting for each other`} for ${span(for_ms)}:`),
     tag("ol.chain.bad", links.map(link)),
-    command(cluster, "This ends the deadlock. One holder then loses its lock:", line.replace(/^palisade /, "")),
+    command(cluster, "This command ends the deadlock. One holder loses its lock:", line.replace(/^palisade /, "")),
   );
 }
 
@@ -34,7 +34,7 @@ export async function deadlocks(cluster) {
   if (cluster.waiters === 0) return false;
   const [title, page] = ["Deadlocks", await seldom(DEADLOCKS_EVERY_MS, "deadlocks/list", within(cluster))];
   if (page instanceof Problem) return !isAbsent(page) && section(title, trouble(page));
-  const note = page.more && tag("p.aside", "There may be deadlocks that are not listed: not all waits could be examined here.");
+  const note = page.more && tag("p.aside", "Some deadlocks may not be listed, because not all waits could be examined.");
   if (page.items.length === 0) return note && section(title, note);
   const sheet = sliced(title, DEADLOCKS_A_PAGE, page.items);
   const all = section(title, sheet.items.map((it) => cycle(cluster, it)), note, pager(title, sheet));
@@ -54,7 +54,7 @@ function some(all, line, what) {
 
 /** @param {Wait} wait */
 function waitLine({ key, waited_ms, blocks }) {
-  const aside = `for ${span(waited_ms)}${blocks ? "" : ", perhaps in another thread"}`;
+  const aside = `for ${span(waited_ms)}${blocks ? "" : ", possibly in another thread"}`;
   return tag("div.awaits", "waits for ", keyLink(key), " ", tag("span.aside", aside));
 }
 
@@ -65,7 +65,7 @@ function waitLine({ key, waited_ms, blocks }) {
  */
 function stepOf({ key, waiting, holders }, subject, isComplete) {
   const holderLines = (/** @type {Blocker} */ holder) => {
-    const idle = holder.standing === "quarantined" ? badge("bad", "in quarantine") : isComplete && badge("plain", "waits for no lock");
+    const idle = holder.standing === "quarantined" ? badge("bad", "in quarantine") : isComplete && badge("plain", "not waiting for a lock");
     return tag(
       "div",
       tag("div", holder.key !== key && [keyLink(holder.key), " is "], "held by ", sessionLink(holder), " ", tag("span.aside", `for ${span(holder.held_ms)}`), " ", holder.waits.length === 0 && idle),
@@ -91,7 +91,7 @@ export async function why(cluster, key) {
   const chain = section(
     title,
     tag("ol.chain.plain", sheet.items.map((step) => stepOf(step, key, !more))),
-    more && tag("p.aside", "The chain may go on: not all waits could be examined."),
+    more && tag("p.aside", "The chain may be incomplete, because not all waits could be examined."),
     pager(title, sheet),
   );
   return tag("div.stack", deadlock && withClass("alarm.bad", section("Deadlock", cycle(cluster, deadlock))), chain);
@@ -104,7 +104,7 @@ export async function why(cluster, key) {
  */
 export async function nestedWaits(cluster, parts) {
   if (cluster.waiters === 0) return false;
-  const title = "Nested commands await";
+  const title = "Nested commands waiting";
   /** @type {Map<string, Wait>} */
   const found = new Map();
   for (const { session_id, claims } of parts) {
@@ -118,6 +118,6 @@ export async function nestedWaits(cluster, parts) {
   return waits.length > 0 && listing(title, sliced(title, ROWS, waits), "", {
     Key: (wait) => keyLink(wait.key),
     Waiter: who,
-    "Waits for": (wait) => span(wait.waited_ms),
+    "Wait time": (wait) => span(wait.waited_ms),
   });
 }

@@ -273,27 +273,27 @@ fn the_page_shows_every_shard_and_loads_without_one() {
     browser.open(&page_of(&cluster, 1));
     browser.sees("#verdict", &["Healthy: all voters of 4 shards are up"]);
     assert_eq!(browser.sees("section[aria-label='Shards']", &["3 of 3"]).matches("healthy").count(), 4);
-    assert_eq!(browser.sees(".members", &["leads"]).matches("May restart now").count(), 3);
+    assert_eq!(browser.sees(".members", &["leads"]).matches("Safe to restart now").count(), 3);
     browser.sees(pools, &keys.each_ref().map(String::as_str));
-    browser.sees("section[aria-label='What operators did']", &["force-release", "shard 3", key]);
+    browser.sees("section[aria-label='Operator actions']", &["force-release", "shard 3", key]);
 
     take_away(&mut cluster, 2, &[3]);
     browser.sees("#verdict", &["Degraded: node 3 does not answer in shard 2", "Degraded in shard 2 of 4"]);
-    browser.sees(".members", &["partly down", "Do not restart: a majority of shard 2 needs it"]);
+    browser.sees(".members", &["partly down", "Do not restart: shard 2 needs this node for a majority"]);
     browser.open(&page_of(&cluster, 3));
     browser.sees(
         "#verdict",
-        &["Healthy: shards 0, 1, 3 of 4; this node lacks shard 2", "this page lack shard 2"],
+        &["Healthy: shards 0, 1, 3 of 4; this node lacks shard 2", "this page do not include shard 2"],
     );
     assert!(!browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]).contains(&keys[2]));
     let pool = proxy.post("/v1/locks/describe", &json!({"key": keys[0]})).ok();
     browser.value(&format!("location.hash = '#/session/' + {}", pool["holders"][0]["session_id"]));
-    let page = browser.sees("main", &[&keys[0], "What it has in shard 2 is not shown"]);
-    assert!(!page.contains("Nothing."), "{page}");
+    let page = browser.sees("main", &[&keys[0], "The session's keys in shard 2 are not shown"]);
+    assert!(!page.contains("None."), "{page}");
 
     take_away(&mut cluster, 2, &[1, 2]);
     browser.open(&format!("http://{}/", proxy.address));
-    browser.sees("#verdict", &["Down", "shard 2 of 4", "Nothing can be locked in shard 2"]);
+    browser.sees("#verdict", &["Down", "shard 2 of 4", "Locks cannot be acquired in shard 2"]);
     browser.sees(pools, &[&keys[0], &keys[1], &keys[3]]);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

@@ -134,8 +134,8 @@ fn among_ten_thousand_locks_all_can_be_found_and_no_view_is_wider_than_a_phone()
     go(&mut browser, "find", "ledger-close");
     browser.sees(&section("Keys"), &[&held, &awaited, "1: ledger-close"]);
     go(&mut browser, "session", first["session_id"].as_str().expect("a session"));
-    browser.sees(&section("Holds"), &[&held]);
-    browser.sees(&section("Awaits"), &[&awaited]);
+    browser.sees(&section("Held locks"), &[&held]);
+    browser.sees(&section("Waiting for"), &[&awaited]);
     go(&mut browser, "key", "gpus");
     browser.sees(&section("Places"), &[]);
     assert_eq!(all_pages(&mut browser, "Places"), (0..30).map(|n| format!("gpus#{n}")).collect::<Vec<_>>());
@@ -144,7 +144,7 @@ fn among_ten_thousand_locks_all_can_be_found_and_no_view_is_wider_than_a_phone()
     let views = [
         ("find", long.clone(), "Keys"),
         ("key", format!("{long}1"), "Queue"),
-        ("session", holder["holders"][0]["session_id"].as_str().expect("a session").to_owned(), "Holds"),
+        ("session", holder["holders"][0]["session_id"].as_str().expect("a session").to_owned(), "Held locks"),
         ("", String::new(), "Resource conflicts"),
     ];
     for (view, name, title) in views {

@@ -75,7 +75,7 @@ async fn say_what_is_tried(client: Client, endpoints: String, within: Duration) 
     if tokio::time::timeout(GLANCE, has_leader).await != Ok(true) {
         let within = Span::from(within);
         stdio::say(format_args!(
-            "palisade: no answer of a leader yet; trying {endpoints} for {within} (Ctrl-C ends it)"
+            "palisade: no leader has answered yet; trying {endpoints} for up to {within} (press Ctrl-C to cancel)"
         ));
     }
 }
@@ -121,7 +121,9 @@ fn wants_standbys() -> Result<bool, Failure> {
     match variable(STANDBYS).unwrap_or_default().trim().to_ascii_lowercase().as_str() {
         "" | "on" | "true" | "yes" | "1" => Ok(true),
         "off" | "false" | "no" | "0" => Ok(false),
-        other => Err(Failure::usage(format!("{STANDBYS} is {other:?}: set it to on or off"))),
+        other => {
+            Err(Failure::usage(format!("invalid {STANDBYS} value {other:?}; hint: set it to on or off")))
+        }
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
     let mut ends = Ends::listen()?;
     let what = if matches!(logs, Logs::Files) { "data and logs" } else { "data" };
     stdio::say(format_args!(
-        "palisade dev: {} nodes, with their {what} in {}",
+        "palisade dev: starting {} nodes, with their {what} in {}",
         layout.nodes,
         layout.dir.display()
     ));
@@ -81,8 +81,10 @@ async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
         while let Err(error) = TcpListener::bind(address) {
             if clock::now() >= patience {
                 let data = layout::made_with(layout).map_or(String::new(), |made| format!(". {made}"));
-                let message =
-                    format!("{address}: {error}: is another cluster running? Choose another --port{data}");
+                let message = format!(
+                    "cannot listen on {address}: {error}; hint: stop the cluster that uses this port, or \
+                     choose another --port{data}"
+                );
                 return Err(Failure::new(exit::OS, message));
             }
             tokio::time::sleep(LOOK_AGAIN).await;
@@ -114,15 +116,18 @@ async fn announce(
             ));
         }
         if !http.is_empty() {
-            stdio::say(format_args!("palisade dev: by HTTP: export {}", http::assignments(http, client)));
+            stdio::say(format_args!(
+                "palisade dev: for HTTP clients: export {}",
+                http::assignments(http, client)
+            ));
         }
         let scheme = if client.is_some() { "https" } else { "http" };
-        stdio::say(format_args!("palisade dev: the live page: {scheme}://{}/", layout.first_admin_address()));
+        stdio::say(format_args!("palisade dev: web UI: {scheme}://{}/", layout.first_admin_address()));
         stdio::say(format_args!(
             "palisade dev: now try in another terminal: {}",
             first_command(layout, client)
         ));
-        stdio::say("palisade dev: Ctrl-C stops the nodes, and keeps their data");
+        stdio::say("palisade dev: press Ctrl-C to stop the nodes; their data is kept");
         std::future::pending::<std::convert::Infallible>().await
     };
     tokio::select! {

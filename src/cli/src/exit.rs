@@ -76,3 +76,39 @@ impl fmt::Display for Failure {
 pub(crate) fn of_signal(signal: i32) -> u8 {
     SIGNAL_BASE.saturating_add(u8::try_from(signal).unwrap_or(0))
 }
+
+/// Splits a message into its statement and its hints. The hints keep their separator, and may be empty.
+pub(crate) fn split_hints(message: &str) -> (&str, &str) {
+    let start = ["; hint: ", "\nhint: "].into_iter().filter_map(|mark| message.find(mark)).min();
+    message.split_at(start.unwrap_or(message.len()))
+}
+
+/// Appends text to the statement of a message, so that the hints of the message stay last.
+pub(crate) fn before_hints(message: impl fmt::Display, text: impl fmt::Display) -> String {
+    let message = message.to_string();
+    let (statement, hints) = split_hints(&message);
+    format!("{statement}{text}{hints}")
+}
+
+/// Replaces the hints of a message. A library's hint cannot name the options of the command line.
+pub(crate) fn with_hint(message: impl fmt::Display, hint: impl fmt::Display) -> String {
+    format!("{}; hint: {hint}", split_hints(&message.to_string()).0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hints_stay_at_the_end_of_a_message() {
+        assert_eq!(before_hints("lost", "; by ops"), "lost; by ops");
+        assert_eq!(before_hints("lost; hint: a\nhint: b", "; by ops"), "lost; by ops; hint: a\nhint: b");
+        assert_eq!(before_hints("lost\nhint: a; hint: b", "; by ops"), "lost; by ops\nhint: a; hint: b");
+    }
+
+    #[test]
+    fn a_hint_of_the_command_line_replaces_the_hint_of_a_library() {
+        assert_eq!(with_hint("busy", "use --wait"), "busy; hint: use --wait");
+        assert_eq!(with_hint("busy; hint: wait", "use --wait"), "busy; hint: use --wait");
+    }
+}

@@ -54,7 +54,10 @@ pub fn main(version: &'static str) -> ExitCode {
 fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -> u8 {
     if error.kind() == ErrorKind::DisplayHelp && arguments.any(|argument| argument == "--") {
         // Then a command is to run, and 0 would say that it has.
-        stdio::say("palisade: --help before a command: nothing was run. If it is the key, write --key=KEY");
+        stdio::say(
+            "palisade: the command was not run, because --help was given before it; hint: if the key itself \
+             is named --help, write --key=KEY",
+        );
         return exit::USAGE;
     }
     if error.use_stderr() {

@@ -143,7 +143,7 @@ pub(crate) fn holder_text(h: &HolderInfo) -> String {
         Standing::Live => "",
         Standing::Ending => ", its session has ended",
         Standing::Quarantined => {
-            ", in quarantine: its session has ended, and nobody gets the key until it is reported dead"
+            ", in quarantine: its session has ended, and the key stays locked until the session is reported dead"
         }
     };
     format!("{owner}session {}, epoch {}{shared}, for {}{standing}", h.session, h.epoch, span(h.held_ms))
@@ -212,7 +212,7 @@ fn transition_text(t: &Transition, holders: &[Tenure]) -> String {
         TransitionKind::Released => "released".to_owned(),
         TransitionKind::SessionEnded(cause) => format!("session ended ({cause})"),
         TransitionKind::Forced => format!("released by an operator (action {})", t.revision),
-        TransitionKind::Downgraded => "turned into a shared one".to_owned(),
+        TransitionKind::Downgraded => "downgraded to a shared lock".to_owned(),
     };
     let tenure = Tenure::of_transition(holders, t);
     let owner = tenure.and_then(|tenure| tenure.owner.as_deref());
@@ -238,7 +238,9 @@ pub(crate) fn mark_text(read: ReadMark) -> String {
     let ReadMark { consistency, revision } = read;
     match consistency {
         Consistency::Stale => {
-            format!("(stale, revision {revision}: what the node that answered has applied; newer may exist)")
+            format!(
+                "(stale, revision {revision}: read from one node's local state, which may be out of date)"
+            )
         }
         Consistency::Linearizable | Consistency::Lease => format!("({consistency}, revision {revision})"),
     }

@@ -41,10 +41,12 @@ fn failure(error: &AuditError, audit: &Audit) -> Failure {
                 [] => error.to_string(),
                 [shard] => format!("shard {shard}: {error}"),
                 [shard, others @ ..] => {
-                    format!("shard {shard}: {error}; likewise in shard {}", others.join(", "))
+                    let others = format!("; entries are also missing in shard {}", others.join(", "));
+                    exit::before_hints(format!("shard {shard}: {error}"), others)
                 }
             };
-            Failure::new(exit::REFUSED, format!("GAP: {text}. To go on without them, use --from {resume}"))
+            let hint = format!("to skip the missing entries and continue, use --from {resume}");
+            Failure::new(exit::REFUSED, exit::with_hint(format!("GAP: {text}"), hint))
         }
         _ => Failure::new(exit::REFUSED, error.to_string()),
     }

@@ -31,7 +31,7 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
     }
     let progress = Progress::show(|| match (WRITTEN.get(), READ.get()) {
         (written, 0) => format!("backup: {} MiB written", written >> 20),
-        (written, read) => format!("backup: {} of {} MiB read again", read >> 20, written >> 20),
+        (written, read) => format!("backup: {} of {} MiB verified", read >> 20, written >> 20),
     });
     let taken = take(global, args).await;
     drop(progress);
@@ -104,12 +104,15 @@ fn say_shards(
     let mut whole = match missing.is_empty() {
         true => format!("{dir}: has a file for every shard"),
         false => format!(
-            "{dir}: cannot be restored yet: add {} in the same way, from a node that has it",
+            "{dir}: cannot be restored yet: run the same command on a node that has {}",
             named(missing)
         ),
     };
     if !kept.is_empty() {
-        whole += &format!("\nof {} it had all that this node has", named(kept));
+        whole += &format!(
+            "\nkept the existing backup of {}, which already has all of this node's data",
+            named(kept)
+        );
     }
     let numbers = |shards: &[ShardId]| Vec::from_iter(shards.iter().map(|shard| shard.0));
     out.line(|| json!({ "dir": dir, "kept": numbers(kept), "behind": numbers(behind), "missing": numbers(missing) }), || whole)?;
@@ -118,7 +121,8 @@ fn say_shards(
         return Ok(0);
     }
     let why = format!(
-        "this node has more of {} than {dir}: repeat it with --force, which replaces only those files",
+        "this node has newer data for {} than the backup in {dir}; hint: retry with --force, which replaces \
+         only the outdated files",
         named(behind)
     );
     Err(Failure::new(exit::REFUSED, why))
@@ -143,8 +147,8 @@ fn failure(error: &TakeError) -> Failure {
 fn acknowledged_text(file: &str, taken: &Taken) -> String {
     let h = &taken.header;
     format!(
-        "{file}: {} bytes, all that {} had acknowledged when this began: up to index {} of term {}, as node {} \
-         has it\n\
+        "{file}: {} bytes, with everything that cluster {} had acknowledged when the backup began (up to \
+         index {} of term {}, read from node {})\n\
          not in it: anything that was acknowledged after index {}",
         taken.bytes, h.name, h.end.index, h.end.term, taken.node, h.end.index
     )
@@ -167,22 +171,22 @@ fn taken_json(file: &str, taken: &Taken) -> serde_json::Value {
 fn taken_text(file: &str, taken: &Taken) -> String {
     let h = &taken.header;
     let mut text = format!(
-        "{file}: {} bytes, all that node {} of {} has: up to index {} of term {}\n\
+        "{file}: {} bytes, with all data of node {} of cluster {} (up to index {} of term {})\n\
          may be missing: anything that was acknowledged after index {} or in a later term than {}",
         taken.bytes, taken.node, h.name, h.end.index, h.end.term, h.end.index, h.end.term
     );
     if taken.unsure.is_empty() {
-        text.push_str("\nall of it is known to have been committed");
+        text.push_str("\nall entries in the backup are known to be committed");
     } else {
         text.push_str(&format!(
-            "\nnot known to have been committed: what is after index {}; it may have been, and is in the backup",
+            "\nthe backup includes entries after index {} that may be uncommitted",
             h.committed
         ));
         for (first, last, term) in taken.unsure.iter().take(NAMED) {
             text.push_str(&format!("\n  {first} to {last} of term {term}"));
         }
         if taken.unsure.len() > NAMED {
-            text.push_str(&format!("\n  and {} blocks more", taken.unsure.len() - NAMED));
+            text.push_str(&format!("\n  and {} more blocks", taken.unsure.len() - NAMED));
         }
     }
     for note in &taken.notes {

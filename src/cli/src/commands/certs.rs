@@ -26,21 +26,21 @@ pub(crate) struct CertsArgs {
 
 #[derive(Subcommand, Debug)]
 enum CertsVerb {
-    /// Make a certificate authority.
+    /// Create a certificate authority (CA).
     ///
-    /// An existing one is never overwritten.
+    /// An existing CA is never overwritten.
     Init {
-        /// Days until the authority expires.
+        /// Make the CA expire after this many days.
         #[arg(long, value_name = "N", default_value_t = AUTHORITY_DAYS, value_parser = days())]
         days: u32,
-        /// The directory for ca.crt and ca.key.
+        /// The directory to write ca.crt and ca.key to.
         dir: PathBuf,
     },
     /// Issue or renew a node's certificate.
     Node {
-        /// The node's number [default: that of the member at one of the hosts].
+        /// Issue the certificate for this node ID [default: any member whose address is one of the hosts].
         ///
-        /// Leave it out for a node that takes a new number when it replaces itself.
+        /// Omit this option for a node that gets a new ID when it replaces itself.
         #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
         id: Option<u32>,
         #[command(flatten)]
@@ -55,42 +55,42 @@ enum CertsVerb {
         #[command(flatten)]
         order: Order,
     },
-    /// Issue or renew the certificate with which a gate listens.
+    /// Issue or renew a gate's server certificate.
     ///
-    /// It is valid neither as a member nor as a client.
+    /// The certificate cannot be used as a node or client certificate.
     Gate {
         #[command(flatten)]
         hosts: Hosts,
         #[command(flatten)]
         order: Order,
     },
-    /// Make a token for a client without a certificate.
+    /// Create a token for a client that has no certificate.
     ///
-    /// It prints the line for the nodes' `tokens` file.
+    /// The command prints a line to add to the `tokens` file of every node.
     Token {
-        /// The client is known as token:NAME.
+        /// The client's name, which becomes token:NAME.
         name: String,
-        /// The file for the token. It must not exist.
+        /// The file to write the token to. The file must not exist yet.
         file: PathBuf,
     },
 }
 
 #[derive(Args, Debug)]
 struct Hosts {
-    /// A name or IP address by which it is reached. Can be repeated.
+    /// Make the certificate valid for this host name or IP address. Can be repeated.
     #[arg(long, value_name = "HOST", required = true, value_delimiter = ',')]
     host: Vec<String>,
 }
 
 #[derive(Args, Debug)]
 struct Order {
-    /// The authority's directory, made by `certs init`.
+    /// Sign with the CA in this directory, which `certs init` created.
     #[arg(long, value_name = "DIR")]
     ca: PathBuf,
-    /// Days until the certificate expires.
+    /// Make the certificate expire after this many days.
     #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS, value_parser = days())]
     days: u32,
-    /// The directory for ca.crt, tls.crt and tls.key.
+    /// The directory to write ca.crt, tls.crt and tls.key to.
     out: PathBuf,
 }
 
@@ -125,15 +125,17 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
         }
         CertsVerb::Node { id, hosts, order } => {
             let next = format!(
-                "copy the directory into the node's as `tls`, for the user that runs it, and put this at the top of\n\
-                 palisade.toml (in a running plain cluster, first \"accept\" on all nodes):\n{}",
+                "copy this directory to `tls` in the node's data directory, owned by the node's user.\n\
+                 Then add these lines at the top of palisade.toml. If the cluster already runs without TLS,\n\
+                 set tls = \"accept\" on all nodes first:\n\
+                 {}",
                 node_settings(Path::new("tls"))
             );
             order.issue(&mut out, &Subject::node(id.map(NodeId), &hosts.host)?, &next)?;
         }
         CertsVerb::Client { name, order } => {
             let next = format!(
-                "copy the directory to the client, and name it there:\nexport {}",
+                "copy this directory to the client, and set this variable to its path there:\nexport {}",
                 assignment(&order.out)
             );
             order.issue(&mut out, &Subject::client(&name)?, &next)?;
@@ -142,7 +144,8 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
             let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
                 .map(|name| quoted(&absolute(&order.out.join(name))));
             let next = format!(
-                "start `palisade gate` with:\n--tls-certificate {own} --tls-key {key} --client-authorities {trusted}"
+                "start `palisade gate` with:\n\
+                 --tls-certificate {own} --tls-key {key} --client-ca-file {trusted}"
             );
             order.issue(&mut out, &Subject::server(&hosts.host)?, &next)?;
         }
@@ -165,28 +168,35 @@ impl Order {
         let unfit = |why| {
             Failure::new(
                 exit::CONFIG,
-                format!("{}: {why}: make one with `palisade certs init`", self.ca.display()),
+                format!(
+                    "cannot use the CA in {}: {why}; hint: create a CA with `palisade certs init`",
+                    self.ca.display()
+                ),
             )
         };
         if matches!(self.ca.join(AUTHORITY_KEY_FILE).try_exists(), Ok(false)) {
-            return Err(unfit("there is no authority with its key"));
+            return Err(unfit("the directory does not contain a CA key"));
         }
         if self.out.join(AUTHORITY_KEY_FILE).exists() {
             let out = self.out.display();
             return Err(Failure::usage(format!(
-                "{out} holds an authority's key, which must not be handed out: choose another OUT"
+                "{out} contains a CA's private key, which must not be distributed; hint: choose another \
+                 output directory"
             )));
         }
         let (authority, validity) = (Authority::open(&self.ca)?, Validity::days(self.days));
         if authority.certificate().not_after() <= unix_now() {
-            return Err(unfit("the authority has expired"));
+            return Err(unfit("the CA has expired"));
         }
         let is_renewal = self.out.join(CERTIFICATE_FILE).exists();
         let certificate = authority.issue(subject, validity, &self.out)?;
         if certificate.not_after() < validity.not_after {
-            remark("the certificate ends early, with its authority: `palisade certs init` makes a new one");
+            remark(
+                "the certificate expires earlier than requested, because its CA expires then; hint: create a \
+                 new CA with `palisade certs init`",
+            );
         }
-        let renewed = "replace any copies of these files; running nodes and clients read them within seconds";
+        let renewed = "replace any copies of these files; running nodes and clients reload them in seconds";
         report(out, &self.out, &certificate, if is_renewal { renewed } else { next })
     }
 }
@@ -204,12 +214,13 @@ fn report(out: &mut Output, dir: &Path, certificate: &Certificate, next: &str) -
 
 fn token(out: &mut Output, name: &str, file: &Path) -> Result<(), Failure> {
     let name = name.strip_prefix("token:").unwrap_or(name);
-    let known_as = token_name(name)
-        .ok_or_else(|| Failure::usage(format!("{name:?} cannot name a token: use one word without #")))?;
+    let known_as = token_name(name).ok_or_else(|| {
+        Failure::usage(format!("invalid token name {name:?}; hint: use a single word without #"))
+    })?;
     let line = format!("{name} {}", create_token(file)?.hash());
     let file = file.display().to_string();
     let next = format!(
-        "add the line to the file that `tokens` names on every node, and give the client --token-file {}",
+        "add the printed line to the `tokens` file of every node, and run the client with --token-file {}",
         quoted(&file)
     );
     out.line(

@@ -62,7 +62,8 @@ impl Given {
         let given = |name: &str| {
             variable(name).ok_or_else(|| {
                 Failure::usage(format!(
-                    "{name} is not set: check is for commands that `palisade lock`, `elect` or `put` runs"
+                    "{name} is not set; hint: run `palisade check` inside a command that `palisade lock`, \
+                     `elect` or `put` started"
                 ))
             })
         };
@@ -85,23 +86,30 @@ impl Given {
     async fn left(&self, global: &Global) -> Result<Duration, Failure> {
         let asked = clock::moment();
         let told = answers::ask(&self.socket, global.timeout).await;
-        let told = told.map_err(|e| Failure::new(exit::OS, format!("{}: {e}", answers::VARIABLE)))?;
+        let told = told.map_err(|e| {
+            Failure::new(exit::OS, format!("cannot query the socket in {}: {e}", answers::VARIABLE))
+        })?;
         match told {
             Told::Left(left) => match left.saturating_sub(clock::moment().since(asked)) {
-                Duration::ZERO => Err(self.lost("nothing is left of its lease")),
+                Duration::ZERO => Err(self.lost("the lease has expired")),
                 left => Ok(left),
             },
-            Told::Gone => Err(self.lost("the process that kept it is gone, or has given it up")),
+            Told::Gone => Err(self.lost("the `palisade` process that held it has exited or released it")),
             Told::Elsewhere => Err(Failure::new(
                 exit::UNAVAILABLE,
                 format!(
-                    "the process that keeps {} cannot be asked from another network namespace than its own: check outside",
+                    "cannot reach the `palisade` process that holds {}: it is in another network namespace; \
+                     hint: run `palisade check` in the network namespace of that process",
                     self.key
                 ),
             )),
             Told::Silent => Err(Failure::new(
                 exit::UNAVAILABLE,
-                format!("the process that keeps {} does not answer: is it stopped?", self.key),
+                format!(
+                    "the `palisade` process that holds {} does not answer; hint: check whether that process \
+                     is stopped",
+                    self.key
+                ),
             )),
         }
     }

@@ -16,7 +16,7 @@ use crate::exit::{self, Failure};
 pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure> {
     args.session.check("NAME", args.name())?;
     if args.value.len() > VALUE_BYTES_MAX {
-        return Err(Failure::usage(format!("--value: at most {VALUE_BYTES_MAX} bytes")));
+        return Err(Failure::usage(format!("--value can be at most {VALUE_BYTES_MAX} bytes")));
     }
     let (key, session, wait, command) = (args.name(), &args.session, &args.wait, &*args.command);
     let get = async |session: &Session, queued: LastHolder| {
@@ -61,7 +61,7 @@ impl Held for Leadership {
 }
 
 impl Granted for Leadership {
-    const LASTS: &str = "this leads";
+    const LASTS: &str = "this process is the leader";
 
     fn guard(&self) -> &Guard {
         self

@@ -18,100 +18,113 @@ use crate::{connect, output};
 
 #[derive(Args, Debug)]
 pub(crate) struct GateArgs {
-    /// The service, as http://HOST:PORT or https://HOST:PORT with an optional path.
+    /// Forward requests to this service: http://HOST:PORT or https://HOST:PORT, with an optional path.
     ///
-    /// Only the gate may be able to write to it.
+    /// Make sure that only the gate can write to the service.
     #[arg(long, value_name = "URL", env = "PALISADE_GATE_UPSTREAM", required_unless_present = "lower_floor")]
     upstream: Option<Upstream>,
-    /// Where to listen.
+    /// Listen on this address.
     #[arg(long, value_name = "IP:PORT", env = "PALISADE_GATE_LISTEN", default_value = "127.0.0.1:7600")]
     listen: SocketAddr,
-    /// Where to serve /metrics and /healthz [default: the port plus 100, on loopback].
+    /// Serve /metrics and /healthz on this address [default: the listen port plus 100, on loopback].
     ///
-    /// The default gives way to a proxy or another program that needs that port, and is then the port plus 99.
+    /// If a proxy or another program needs the default port, the gate uses the listen port plus 99 instead.
     #[arg(long, value_name = "IP:PORT", env = "PALISADE_GATE_ADMIN")]
     admin: Option<SocketAddr>,
-    /// The directory of the gate's ledger. If it is lost, old holders can write again.
+    /// Keep the gate's ledger in this directory. If the ledger is lost, old holders can write again.
     #[arg(long, value_name = "DIR", env = "PALISADE_GATE_DIR")]
+    #[arg(visible_alias = "data-dir")]
     dir: PathBuf,
-    /// Protect this path and all below it with this key. Can be repeated.
+    /// Require a fence of KEY for this path and all paths below it. Can be repeated.
     ///
-    /// Other paths become read-only. The longest matching path counts, and escapes (%20) make no difference.
-    /// Without this option a request may carry a fence of any key.
+    /// All other paths become read-only. The longest matching path applies, and percent-encoding (%20) does not
+    /// affect matching. Without this option, a request can carry a fence of any key.
     #[arg(long, value_name = "/PATH=KEY")]
     protect: Vec<Route>,
-    /// Accept only signed fences, verified with this public key in PEM.
+    /// Accept only signed fences, and verify them with the public key in this PEM file.
     ///
-    /// It is the public half of `fence_signing_key`. Repeat the option to accept two keys while you replace
-    /// one.
+    /// Use the public key that belongs to the nodes' `fence_signing_key`. To accept two keys during a key rotation,
+    /// repeat the option.
     #[arg(long, value_name = "FILE", requires = "cluster")]
     require_signed: Vec<PathBuf>,
-    /// The cluster whose signatures are accepted.
+    /// Accept signatures only from the cluster with this ID.
     ///
-    /// Give the cluster ID that `palisade status` shows. For the 32 digits that `palisade format` prints, the gate asks
-    /// --endpoints for that ID whenever it starts.
+    /// Give the cluster ID that `palisade status` shows. You can also give the 32-digit ID that `palisade format`
+    /// prints. In that case the gate looks up the cluster ID at --endpoints each time it starts.
     #[arg(long, value_name = "ID", env = "PALISADE_GATE_CLUSTER", requires = "require_signed")]
     #[arg(value_parser = cluster)]
     cluster: Option<Cluster>,
     /// Require a fence for GET, HEAD and OPTIONS too.
     #[arg(long)]
     fence_reads: bool,
-    /// Longest pause within or between a request and its answer.
+    /// Time out if a request or its response stalls for this long.
     ///
-    /// After a longer pause the outcome is unknown.
+    /// After a timeout, the outcome of the request is unknown.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    #[arg(visible_alias = "response-timeout")]
     answer_within: Duration,
-    /// After a write with unknown outcome, block newer epochs for this long.
+    /// Block newer epochs for this long after a write whose outcome is unknown.
     ///
-    /// Give the longest time that the service may still act on a request. The outcome is unknown after an
-    /// incomplete answer, or a proxy's error such as 503.
+    /// Give the longest time for which the service may still act on a request. The outcome is unknown after an
+    /// incomplete response, or after a proxy error such as 503.
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration)]
+    #[arg(visible_alias = "max-upstream-time")]
     upstream_max: Duration,
-    /// How many requests of one key may wait for their turn.
+    /// Queue at most this many requests per key.
     #[arg(long, value_name = "N", default_value_t = 100)]
+    #[arg(visible_alias = "queue-size")]
     queue: usize,
-    /// How long a request may wait for its turn.
+    /// Reject a request that has waited in the queue for this long.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    #[arg(visible_alias = "queue-timeout")]
     queue_within: Duration,
-    /// The longest body of a request, in bytes.
+    /// Limit a request body to this many bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 20)]
+    #[arg(visible_alias = "max-body-size")]
     body_max: usize,
-    /// The most requests in progress at once.
+    /// Handle at most this many requests concurrently.
     #[arg(long, value_name = "N", default_value_t = 1024)]
+    #[arg(visible_alias = "max-requests")]
     requests_max: usize,
-    /// Do not serve: lower this key's floor after an invented epoch has raised it.
+    /// Lower this key's floor and exit, instead of serving.
     ///
-    /// Stop the gate and all writers first.
+    /// Use this after a request with a made-up epoch has raised the floor. Stop the gate and all writers first.
     #[arg(long, value_name = "KEY", requires = "to")]
     lower_floor: Option<String>,
-    /// The new floor: the last granted epoch, as `palisade describe KEY` shows it.
+    /// Set the floor to this epoch. Use the last granted epoch, which `palisade describe KEY` shows.
     #[arg(long, value_name = "EPOCH", requires = "lower_floor")]
     to: Option<u64>,
-    /// Allow listening beyond loopback without client certificates.
+    /// Allow listening on a non-loopback address without client certificates.
     #[arg(long)]
     insecure: bool,
-    /// Listen with TLS, and show this certificate.
+    /// Serve TLS with this certificate.
     #[arg(long, value_name = "FILE", env = "PALISADE_GATE_TLS_CERTIFICATE")]
+    #[arg(visible_alias = "tls-cert-file")]
     tls_certificate: Option<PathBuf>,
-    /// Its private key [default: in the certificate's file].
+    /// Read the private key of --tls-certificate from this file [default: the certificate file].
     #[arg(long, value_name = "FILE", env = "PALISADE_GATE_TLS_KEY", requires = "tls_certificate")]
+    #[arg(visible_alias = "tls-key-file")]
     tls_key: Option<PathBuf>,
-    /// Require a certificate of these authorities from every client.
+    /// Require every client to present a certificate from a CA in this file.
     #[arg(long, value_name = "FILE", env = "PALISADE_GATE_CLIENT_AUTHORITIES", requires = "tls_certificate")]
+    #[arg(visible_alias = "client-ca-file")]
     client_authorities: Option<PathBuf>,
-    /// Trust these authorities for a service at https://.
+    /// Verify an https:// upstream with the CA certificates in this file.
     #[arg(long, value_name = "FILE", env = "PALISADE_GATE_UPSTREAM_AUTHORITIES")]
+    #[arg(visible_alias = "upstream-ca-file")]
     upstream_authorities: Option<PathBuf>,
-    /// Show this certificate to the service.
+    /// Authenticate to the upstream with this client certificate.
     #[arg(
         long,
         value_name = "FILE",
         env = "PALISADE_GATE_UPSTREAM_CERTIFICATE",
         requires = "upstream_authorities"
     )]
+    #[arg(visible_alias = "upstream-cert-file")]
     upstream_certificate: Option<PathBuf>,
-    /// Its private key [default: in the certificate's file].
+    /// Read the private key of --upstream-certificate from this file [default: the certificate file].
     #[arg(long, value_name = "FILE", env = "PALISADE_GATE_UPSTREAM_KEY", requires = "upstream_certificate")]
+    #[arg(visible_alias = "upstream-key-file")]
     upstream_key: Option<PathBuf>,
 }
 
@@ -129,7 +142,7 @@ fn cluster(text: &str) -> Result<Cluster, String> {
         .identity
         .map(Cluster::Id)
         .or(named.cluster.map(Cluster::Format))
-        .ok_or_else(|| "it is empty".to_owned())
+        .ok_or_else(|| "the cluster ID is empty".to_owned())
 }
 
 impl Cluster {
@@ -141,8 +154,8 @@ impl Cluster {
         let client = connect::client_in(format, global.endpoints.clone(), global.timeout)?;
         let report = client.read_stale().members().await.map_err(|error| {
             let why = format!(
-                "cannot look up the cluster {format} of --cluster: {error}\n\
-                 hint: give the 16 digits that `palisade status` shows, and the gate needs no endpoints"
+                "cannot look up the cluster {format} given in --cluster: {error}; hint: give the 16-digit ID \
+                 that `palisade status` shows, which needs no lookup"
             );
             Failure::new(connect::code(&error), why)
         })?;
@@ -161,12 +174,15 @@ impl GateArgs {
             }
             (None, true) => {
                 return Err(Failure::usage(
-                    "a service at https:// needs --upstream-authorities: for a public certificate give the system's bundle, \
-                 such as /etc/ssl/certs/ca-certificates.crt",
+                    "an https:// upstream needs a CA file; hint: add --upstream-ca-file. For a public \
+                     certificate, use the system's CA bundle, such as /etc/ssl/certs/ca-certificates.crt",
                 ));
             }
             (Some(_), false) => {
-                return Err(Failure::usage("with --upstream-authorities, --upstream must be https://"));
+                return Err(Failure::usage(
+                    "a CA file was given for an http:// upstream; hint: use an https:// URL in --upstream, \
+                     or remove --upstream-ca-file",
+                ));
             }
         };
         if let Some(own) = &self.tls_certificate {
@@ -184,28 +200,31 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
         let key = Key::new(key).map_err(|e| Failure::usage(format!("--lower-floor: {e}")))?;
         return lower_floor(&args.dir, &key, Epoch(to));
     }
-    let Some(upstream) = args.upstream.clone() else { return Err(Failure::usage("give --upstream")) };
+    let Some(upstream) = args.upstream.clone() else { return Err(Failure::usage("--upstream is required")) };
     let tls = args.tls(&upstream)?;
-    let may_write = "whoever reaches the gate may write unless it has --client-authorities";
+    let may_write = "without --client-ca-file anyone who can reach the gate can write";
     let open = args.client_authorities.is_none().then_some((args.listen, may_write));
     for (address, risk) in
-        open.into_iter().chain(args.admin.map(|admin| (admin, "the administration port has no TLS")))
+        open.into_iter().chain(args.admin.map(|admin| (admin, "the admin port does not use TLS")))
     {
         if !address.ip().is_loopback() && !args.insecure {
-            let why = format!("{address} is not loopback, and {risk}: give --insecure if that is wanted");
+            let why = format!(
+                "{address} is not a loopback address, and {risk}; hint: add --insecure to accept this risk"
+            );
             return Err(Failure::new(exit::CONFIG, why));
         }
     }
     if args.upstream_max < args.answer_within {
-        return Err(Failure::usage("--upstream-max is at least --answer-within"));
+        return Err(Failure::usage("--upstream-max must be at least as long as --answer-within"));
     }
     let cluster = match args.cluster {
         Some(cluster) => Some(cluster.id(global).await?),
         None => None,
     };
     let require_signed = verifier(&args.require_signed, cluster)?;
-    std::fs::create_dir_all(&args.dir)
-        .map_err(|e| Failure::new(exit::CONFIG, format!("cannot make {}: {e}", args.dir.display())))?;
+    std::fs::create_dir_all(&args.dir).map_err(|e| {
+        Failure::new(exit::CONFIG, format!("cannot create the directory {}: {e}", args.dir.display()))
+    })?;
     let listener = listen(args.listen).await?;
     let mut ends = Ends::but_hang_up()?;
     let stop = async move {
@@ -236,11 +255,15 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
 }
 
 async fn usual_admin_port(gate: &mut Gate, own: u16) -> Result<TcpListener, Failure> {
-    let port =
-        own.checked_add(100).ok_or_else(|| Failure::usage("the port plus 100 is no port: give --admin"))?;
+    let port = own.checked_add(100).ok_or_else(|| {
+        Failure::usage(
+            "the default admin port (the listen port plus 100) is above 65535; hint: choose an address with --admin",
+        )
+    })?;
     gate.borrow_admin_port(port, port - 1).await.map_err(|e| {
         let why = format!(
-            "cannot listen on 127.0.0.1:{port} or the port below: {e}\nhint: choose another with --admin"
+            "cannot listen on 127.0.0.1:{port} or on the port below it: {e}; hint: choose another address \
+             with --admin"
         );
         Failure::new(exit::CONFIG, why)
     })
@@ -255,7 +278,12 @@ fn verifier(files: &[PathBuf], cluster: Option<ClusterIdentity>) -> Result<Optio
     let read = |file: &PathBuf| {
         let text = std::fs::read_to_string(file).map_err(|e| e.to_string());
         let key = text.and_then(|text| PublicKey::from_pem(&text).map_err(|e| e.to_string()));
-        key.map_err(|why| Failure::new(exit::CONFIG, format!("--require-signed: {}: {why}", file.display())))
+        key.map_err(|why| {
+            Failure::new(
+                exit::CONFIG,
+                format!("cannot read the public key {} for --require-signed: {why}", file.display()),
+            )
+        })
     };
     let keys = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     Verifier::new(cluster, keys).map(Some).map_err(|e| Failure::usage(format!("--require-signed: {e}")))
@@ -265,7 +293,10 @@ fn verifier(files: &[PathBuf], cluster: Option<ClusterIdentity>) -> Result<Optio
 fn lower_floor(dir: &Path, key: &Key, to: Epoch) -> Result<u8, Failure> {
     let path = dir.join(LEDGER);
     if !path.is_file() {
-        return Err(Failure::new(exit::CONFIG, format!("{}: there is no ledger", path.display())));
+        return Err(Failure::new(
+            exit::CONFIG,
+            format!("there is no ledger at {}; hint: check --dir", path.display()),
+        ));
     }
     let ledger = RedbLedger::open(&path).map_err(|e| failure(&GateError::Ledger(e)))?;
     match ledger.lower_floor(key, to) {

@@ -42,7 +42,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
     if *unlisted > 0 {
         out.line(
             || json!({ "unlisted": unlisted }),
-            || format!("{unlisted} present holders are not listed"),
+            || format!("{unlisted} current holders are not listed"),
         )?;
     }
     for gap in gaps {
@@ -60,7 +60,8 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
             _ => format!(" from {} to {}", local(since_ms), local(until_ms)),
         };
         remark(&format!(
-            "no holder of {} is on record{period}; `palisade locks --search TEXT` finds a key by a part",
+            "the history has no holder of {}{period}; hint: to find a key by part of its name, run `palisade \
+             locks --search TEXT`",
             word(&args.key)
         ));
     }
@@ -124,10 +125,12 @@ fn gap_text(gap: &HistoryGap, node: &str) -> String {
     match gap.why {
         GapCause::Off => format!("{node} keeps no history, because `history_bytes` or `history_days` is 0"),
         GapCause::Forgotten => {
-            format!("grants that ended before {until} are missing: the record of {node} begins then")
+            format!("grants that ended before {until} are missing: the history on {node} begins at that time")
         }
         GapCause::Damaged => {
-            format!("grants that ended from {from} to {until} are missing: a file of {node} is damaged")
+            format!(
+                "grants that ended from {from} to {until} are missing: a history file on {node} is damaged"
+            )
         }
         _ => format!(
             "grants that ended from {from} to {until} are missing: {node} was down, or its disk was full or too slow"

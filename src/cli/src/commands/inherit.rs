@@ -13,9 +13,9 @@ use crate::output::remark;
 
 #[derive(Args, Debug)]
 pub(crate) struct SettingsArg {
-    /// Take the settings from this palisade.toml or node directory, instead of the cluster or backup.
+    /// Take the settings from this palisade.toml or data directory, instead of from the cluster or the backup.
     ///
-    /// They go into inherited.toml, without the keys that depend on the host. No key file is copied.
+    /// The settings are written to inherited.toml, except for host-specific ones. Key files are not copied.
     #[arg(long, value_name = "PATH")]
     settings: Option<PathBuf>,
 }
@@ -50,8 +50,9 @@ impl Source {
         let Source { name, settings } = self;
         let Some(settings) = settings else {
             remark(&format!(
-                "warning: no settings came from {name}, so this node has the defaults: no signed fences, HTTP API or TLS\n\
-                 hint: copy the settings of the cluster into {}, with the files that they name",
+                "warning: {name} provided no settings, so this node uses the defaults (no signed fences, \
+                 HTTP API or TLS); hint: copy the cluster's settings into {}, and copy the files that they \
+                 refer to",
                 dir.join(FILE).display()
             ));
             return Ok(());
@@ -59,15 +60,16 @@ impl Source {
         let Adopted { taken, left, missing } = settings.adopt(dir).map_err(|e| format_failure(&e))?;
         if taken.is_empty() {
             remark(&format!(
-                "no settings were taken over from {name}; if the nodes get theirs from variables, set those for this node too"
+                "no settings were copied from {name}; hint: if the other nodes are configured with \
+                 environment variables, set the same variables for this node"
             ));
         } else {
             let file = dir.join(INHERITED_FILE);
-            remark(&format!("settings from {name} are in {}: {}", file.display(), taken.join(", ")));
+            remark(&format!("copied these settings from {name} to {}: {}", file.display(), taken.join(", ")));
         }
         if !left.is_empty() {
             remark(&format!(
-                "not taken over, so set them in {FILE} if this host needs them: {}",
+                "these settings were not copied: {}; hint: set them in {FILE} if this host needs them",
                 left.join(", ")
             ));
         }
@@ -86,9 +88,9 @@ impl Source {
 fn how_to_get(key: &str) -> &'static str {
     match key {
         "tls_certificate" => {
-            "a certificate for this node's number and address, as `palisade certs node` makes it"
+            "a certificate for this node's ID and address, which `palisade certs node` can issue"
         }
-        "tls_key" => "the key of that certificate, with mode 0600",
+        "tls_key" => "the private key of that certificate, with mode 0600",
         "fence_signing_key" => "a copy of the file that the other nodes use, with mode 0600",
         _ => "a copy of the file that the other nodes use",
     }

@@ -43,8 +43,10 @@ fn show(report: &LimitsReport, all: &[(ShardId, LimitsReport)]) -> (Value, Strin
     if all.len() > 1 {
         shards::differing_limits(all).iter().for_each(|warning| remark(warning));
         object["shards"] = all.iter().map(|(_, report)| to_json(report)).collect();
-        text +=
-            &format!("\neach limit counts in each of {} shards; IN USE is that of the fullest", all.len());
+        text += &format!(
+            "\neach limit applies to each of the {} shards separately; IN USE shows the fullest shard",
+            all.len()
+        );
     }
     (object, text)
 }
@@ -61,8 +63,8 @@ async fn set(
         }
         _ if error.is_final() => connect::failure(&error),
         _ => {
-            let again = format!("They may have been changed: repeat it with --if-revision {expected}");
-            connect::failure_saying(&error, format!("{}. {again}", advice::text(&error)))
+            let hint = format!("the limits may have been changed. Retry with --if-revision {expected}");
+            connect::failure_saying(&error, format!("{}; hint: {hint}", advice::text(&error)))
         }
     })?;
     let mut values = Vec::new();

@@ -28,11 +28,15 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
 fn check(args: &LockArgs) -> Result<(), Failure> {
     if args.resource.is_none() && !args.advisory {
         return Err(Failure::usage(
-            "say what the lock protects with --resource NAME, or that running twice is harmless with --advisory",
+            "either --resource or --advisory is required; hint: name what the lock protects with --resource \
+             NAME, or use --advisory if running twice is harmless",
         ));
     }
     if args.hold != args.command.is_empty() {
-        return Err(Failure::usage("give a command after --, or --hold to run none"));
+        return Err(Failure::usage(
+            "either a command or --hold is required, but not both; hint: put a command after --, or use \
+             --hold to hold the lock without a command",
+        ));
     }
     args.resource.as_deref().map_or(Ok(()), |resource| check_name("--resource", resource))?;
     args.session.check("KEY", &args.key)
@@ -108,7 +112,7 @@ async fn acquire(session: &Session, args: &LockArgs, queued: LastHolder) -> Resu
 
 fn warn_of_size(key: &str, has: u16, asked: u16) {
     stdio::say(format_args!(
-        "palisade: warning: the pool {key} has the size {has}, which --of {asked} does not change; `palisade pool \
-         resize` does"
+        "palisade: warning: the pool {key} has size {has}, so --of {asked} is ignored; hint: to change the \
+         size, run `palisade pool resize`"
     ));
 }

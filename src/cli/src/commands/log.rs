@@ -36,7 +36,7 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
         });
     }
     if code == 0 && matches!(args.verb, LogVerb::Verify(_)) {
-        out.line(|| json!({"record": "ok"}), || "everything was read and is whole".to_owned())?;
+        out.line(|| json!({"record": "ok"}), || "everything was read and is intact".to_owned())?;
     }
     out.flush()?;
     Ok(code)
@@ -80,7 +80,7 @@ fn show_shard(out: &mut Output, shard: ShardId, view: &ShardView) -> Result<u8, 
             },
             || {
                 let vote = state.vote.map_or("nobody".to_owned(), |v| format!("node {v}"));
-                let copies = if *incomplete { ", a copy is not whole" } else { "" };
+                let copies = if *incomplete { ", one copy is incomplete" } else { "" };
                 format!(
                     "shard {shard}: term {}, vote for {vote}, written {generation} times{copies}",
                     state.term
@@ -116,7 +116,7 @@ fn show_shard(out: &mut Output, shard: ShardId, view: &ShardView) -> Result<u8, 
                         0 => "without a snapshot".to_owned(),
                         index => format!("from the snapshot at {index}"),
                     };
-                    format!("a start goes on {from}; the log holds {} to {last}", start.base.index.next())
+                    format!("a start continues {from}; the log holds {} to {last}", start.base.index.next())
                 },
             )?;
             Ok(0)
@@ -251,18 +251,22 @@ fn verify(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
     Ok(code)
 }
 
-const MENDED: &str = "the next start mends it; if there was no crash or power cut, suspect the disk";
-const REPAIRED: &str = "start it: the other members make it whole, if a majority of them is; see to the disk";
-const SPARE: &str = "a newer snapshot is in use and this one goes with the next; suspect the disk";
-const REPLACE: &str = "leave the directory as it is and replace this node under a new id";
+const MENDED: &str = "start the node, which fixes this automatically. If there was no crash or power cut, \
+    check the disk";
+const REPAIRED: &str = "start the node, and check its disk. The other members repair the node if a majority \
+    of the cluster is intact";
+const SPARE: &str = "a newer snapshot is in use, and the next snapshot removes this one. Check the disk";
+const REPLACE: &str = "leave the directory unchanged, and replace this node under a new ID";
 
 fn what_to_do(fault: &RecoverError) -> &'static str {
     match fault {
-        RecoverError::Newer { .. } => "start it with the version that wrote it, or a later one",
-        RecoverError::Foreign { .. } | RecoverError::Missing { .. } | RecoverError::Hole { .. } => {
-            "put the files of this node back where they were; if they are lost, replace it under a new id"
+        RecoverError::Newer { .. } => {
+            "start the node with the version that wrote these files, or with a later version"
         }
-        RecoverError::Source(_) => "see to it that the disk can be read, then verify again",
+        RecoverError::Foreign { .. } | RecoverError::Missing { .. } | RecoverError::Hole { .. } => {
+            "put this node's files back where they were. If they are lost, replace the node under a new ID"
+        }
+        RecoverError::Source(_) => "make sure that the disk can be read, then verify again",
         RecoverError::Damaged { .. } | RecoverError::GenerationLost { .. } => REPLACE,
     }
 }

@@ -28,19 +28,20 @@ pub(crate) struct MemberArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MemberVerb {
-    /// List the nodes, whether they vote, and how far behind they are.
+    /// List the members, whether they vote, and how far they lag behind the leader.
     List(ShardsArg),
-    /// Add a node. Run this on its host.
+    /// Add a node. Run this command on the new node's host.
     ///
-    /// It creates the node's directory, with the settings of the leader. The node joins as a learner, which receives the log and does not
-    /// vote. The command can be repeated. With --shard, the node has only those shards.
+    /// The command creates the node's data directory with the leader's settings. The node joins as a learner, which
+    /// receives the log but does not vote. It is safe to run the command again. With --shard, the node hosts only the
+    /// given shards.
     Add(MemberAddArgs),
     /// Record the new address of a node.
     ///
-    /// Clients and nodes that join later know only this address. Nodes also try the addresses in their
+    /// Clients, and nodes that join later, learn only this address. Nodes also try the addresses in their own
     /// palisade.toml.
     Move {
-        /// The member, and where the others and clients reach it.
+        /// The member's ID, and the address at which other nodes and clients reach it.
         #[arg(value_name = "ID=HOST:PORT")]
         node: String,
         #[command(flatten)]
@@ -50,7 +51,7 @@ pub(crate) enum MemberVerb {
     },
     /// Make a learner a voter once it has caught up.
     Promote {
-        /// The learner.
+        /// The learner's node ID.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         node: u32,
         #[command(flatten)]
@@ -58,9 +59,9 @@ pub(crate) enum MemberVerb {
         #[command(flatten)]
         why: Why,
     },
-    /// Remove a node permanently. Its number cannot be reused.
+    /// Remove a node permanently. Its ID cannot be reused.
     Remove {
-        /// The member.
+        /// The member's node ID.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         node: u32,
         #[command(flatten)]
@@ -68,14 +69,14 @@ pub(crate) enum MemberVerb {
         #[command(flatten)]
         why: Why,
     },
-    /// Replace a voter with a learner once that has caught up.
+    /// Replace a voter with a learner, once the learner has caught up.
     ///
-    /// The old node is removed permanently.
+    /// The old voter is removed permanently.
     Replace {
-        /// The voter that goes.
+        /// The node ID of the voter to remove.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         old: u32,
-        /// The learner that votes from then on.
+        /// The node ID of the learner to promote.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         new: u32,
         #[command(flatten)]
@@ -87,15 +88,15 @@ pub(crate) enum MemberVerb {
 
 #[derive(Args, Debug)]
 pub(crate) struct MemberAddArgs {
-    /// The node's number and address. The number must be above all earlier ones.
+    /// The new node's ID and address. The ID must be higher than every ID that the cluster has used.
     #[arg(value_name = "ID=HOST:PORT")]
     pub(crate) node: String,
-    /// The data directory: missing, empty, or left by an interrupted `member add`.
+    /// The data directory. It must be missing, empty, or left over from an interrupted `member add`.
     pub(crate) dir: PathBuf,
-    /// Where the node listens [default: its address].
+    /// Listen on this address [default: the node's address].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<std::net::SocketAddr>,
-    /// Allow listening beyond loopback without requiring TLS.
+    /// Allow listening on a non-loopback address without requiring TLS.
     #[arg(long)]
     pub(crate) insecure: bool,
     #[command(flatten)]
@@ -193,8 +194,11 @@ impl Place<'_> {
         let (node, address) = text
             .split_once('=')
             .and_then(|(id, address)| Some((id.trim().parse().ok()?, address.trim())))
-            .ok_or_else(|| Failure::usage(format!("{text:?} does not read ID=HOST:PORT")))?;
-        address::check(address).map_err(|why| Failure::usage(format!("the address {address:?}: {why}")))?;
+            .ok_or_else(|| {
+                Failure::usage(format!("invalid node {text:?}; hint: write it as ID=HOST:PORT"))
+            })?;
+        address::check(address)
+            .map_err(|why| Failure::usage(format!("invalid address {address:?}: {why}")))?;
         Ok(Place { node: NodeId(node), address })
     }
 
@@ -204,7 +208,8 @@ impl Place<'_> {
             if shard.0 == 0 { Some(self.address.to_owned()) } else { shard_address(self.address, shard) };
         address.ok_or_else(|| {
             Failure::usage(format!(
-                "{}: shard {shard} would listen {shard} ports further: name a lower port",
+                "the port of {} is too high: shard {shard} listens on that port plus {shard}; hint: choose a \
+                 lower port",
                 self.address
             ))
         })
@@ -234,7 +239,7 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, why: &Why) -> Result<()
             return if chosen.may_skip { Ok(false) } else { Err(refused(MembersError::Unknown(node))) };
         };
         if row.member.address.as_str() == address {
-            remark(&chosen.label(shard, format!("node {node} is known at {address} already")));
+            remark(&chosen.label(shard, format!("node {node} already has the address {address}")));
             return Ok(true);
         }
         let operator = operator_of(&chosen.client(shard), &why.by)?;
@@ -242,8 +247,10 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, why: &Why) -> Result<()
         let action = done.map_err(|e| connect::failure(&e))?;
         // A leader of an older build takes it for the repeat of an addition.
         if find(&chosen.report(shard).await?, node).is_none_or(|row| row.member.address.as_str() != address) {
-            let why =
-                format!("node {node} is not known at {address}: the build of the leader is too old for that");
+            let why = format!(
+                "cannot move node {node} to {address}: the leader's version does not support address \
+                 changes; hint: upgrade the nodes first"
+            );
             return Err(Failure::new(exit::REFUSED, why));
         }
         let json = json!({ "action": action.0, "node": node.0, "address": address });

@@ -41,7 +41,10 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
     spec.insecure = args.insecure;
     let own = spec.peers.get(&spec.node).map(String::as_str).unwrap_or_default();
     if args.listen.is_none() && args.insecure && own.parse::<SocketAddr>().is_err() {
-        remark(&format!("{own} is a name, so this node will listen on all interfaces; --listen names one"));
+        remark(&format!(
+            "{own} is not an IP address, so this node will listen on all interfaces; hint: to choose one \
+             interface, use --listen"
+        ));
     }
     Ok(spec)
 }
@@ -49,7 +52,7 @@ pub(crate) fn spec(args: &FormatArgs) -> Result<FormatSpec, Failure> {
 /// Warns if the configuration of a new directory has to be edited before the node can start.
 pub(crate) fn warn_unless_servable(dir: &Path) {
     if let Err(error) = NodeConfig::read(dir) {
-        remark(&format!("warning: `palisade serve` will refuse this node: {error}"));
+        remark(&format!("warning: `palisade serve` will not start this node: {error}"));
     }
 }
 

@@ -22,7 +22,8 @@ async fn observe(global: &Global, args: &ObserveArgs) -> Result<u8, Failure> {
     let from = from.map_err(|e| Failure::usage(format!("--from: {e}")))?;
     let client = connect::client(global)?;
     let request = client.observe(&args.name);
-    let request = request.map_err(|e| Failure::usage(format!("{}: {e}", args.name)))?;
+    let request =
+        request.map_err(|e| Failure::usage(format!("invalid election name {:?}: {e}", args.name)))?;
     let mut observer = match from {
         Some(cursor) => request.after(cursor),
         None => request,

@@ -16,7 +16,7 @@ use crate::exec::hold::{
     GOODBYE, Got, Granted, Held, LastHolder, Wanted, farewell, holder_now, in_session, unless_ended,
 };
 use crate::exec::signals::Signals;
-use crate::exit::{self, Failure};
+use crate::exit::{self, Failure, before_hints};
 use crate::output::span;
 use crate::output::stored::run_text;
 
@@ -27,7 +27,9 @@ const REST: Duration = Duration::from_millis(200);
 pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> {
     args.session.check("KEY", &args.key)?;
     if args.max_time == Some(Duration::ZERO) {
-        return Err(Failure::usage("--max-time 0 would end every run at once: leave it out for no limit"));
+        return Err(Failure::usage(
+            "--max-time 0 would stop every run immediately; hint: omit --max-time to run without a limit",
+        ));
     }
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
     let slot = match &args.schedule {
@@ -54,7 +56,7 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
             {
                 return Ok(Got::End(Err(nowhere(
                     &args.key,
-                    "the wait ended before the cluster took the request",
+                    "the wait timed out before the cluster accepted the request",
                 ))));
             }
             judge(&args, &slot, turn)
@@ -66,7 +68,7 @@ pub(crate) async fn run(global: &Global, args: OnceArgs) -> Result<u8, Failure> 
             Err(failure)
                 if abandoned.get().is_some() && failure.code == exit::UNAVAILABLE && !left().is_zero() =>
             {
-                tell(&args, format_args!("{failure}; asking again"));
+                tell(&args, format_args!("{}", before_hints(&failure, "; retrying")));
             }
             end => return end,
         }
@@ -97,7 +99,10 @@ async fn ask(
 
 /// Such an end never gets the status of `-E`, which may be 0.
 fn nowhere(key: &str, why: &str) -> Failure {
-    Failure::new(exit::UNAVAILABLE, format!("{key}: the job may run nowhere: {why}"))
+    Failure::new(
+        exit::UNAVAILABLE,
+        format!("{key}: the job was not started here, and might not run on any other host: {why}"),
+    )
 }
 
 /// Whether silence ended the session. A waiter that an operator has evicted stays away.
@@ -140,7 +145,10 @@ fn judge(
         Ok(Turn::Over(last)) if last.tries < args.tries => {
             let rest =
                 args.retry_after.unwrap_or_default().saturating_sub(Duration::from_millis(last.ago_ms));
-            let message = format!("{}, which is after the end of --wait", next_try(&last, rest));
+            let message = format!(
+                "{}, after --wait ends; hint: use a longer --wait, or run the command again later",
+                next_try(&last, rest)
+            );
             Ok(Got::End(Err(Failure::new(status_of(&last), message))))
         }
         Ok(Turn::Over(last)) => Ok(Got::End(Err(given_up(&last)))),
@@ -150,8 +158,8 @@ fn judge(
         Err(error @ AcquireError::Taken) => Ok(Got::End(Err(nowhere(key, &error.to_string())))),
         Err(AcquireError::Call(CallError::Refused(Refusal::ClassMismatch { has }))) => {
             Ok(Got::End(Err(Failure::usage(format!(
-                "{key} is not a job: its class is {has}. Use another key, or run `palisade retire {key}` when no \
-                 host locks it any more"
+                "{key} is not a job: its class is {has}; hint: use another key, or run `palisade retire \
+                 {key}` once no host locks the key any more"
             )))))
         }
         Err(error) => Err(error),
@@ -165,14 +173,15 @@ fn status_of(last: &SlotRun) -> u8 {
 
 fn next_try(last: &SlotRun, rest: Duration) -> String {
     let (run, rest) = (run_text(last), span(rest.as_millis() as u64));
-    format!("{}: slot {} {run}; its next try is due in {rest}", last.key, last.slot)
+    format!("{}: slot {} {run}; the next attempt is due in {rest}", last.key, last.slot)
 }
 
 fn given_up(last: &SlotRun) -> Failure {
     let SlotRun { key, slot, tries, .. } = last;
     let (run, more) = (run_text(last), tries.saturating_add(1));
-    let again = format!("To run it again, use --slot '{}' --tries {more}", slot.replace('\'', r"'\''"));
-    Failure::new(status_of(last), format!("{key}: slot {slot} is given up: its last run {run}. {again}"))
+    let hint = format!("to run the slot again, use --slot '{}' --tries {more}", slot.replace('\'', r"'\''"));
+    let message = format!("{key}: slot {slot} has no attempts left; last run: {run}; hint: {hint}");
+    Failure::new(status_of(last), message)
 }
 
 /// A slot that runs here.
@@ -208,7 +217,8 @@ impl Held for Running {
     }
 
     fn failure(&self, reason: LostReason) -> Failure {
-        Failure::new(exit::LOST, format!("{}; slot {} may run again", self.run.failure(reason), self.slot))
+        let again = format!("; slot {} may run again", self.slot);
+        Failure::new(exit::LOST, before_hints(self.run.failure(reason), again))
     }
 }
 
@@ -245,10 +255,10 @@ impl Granted for Running {
         let why = match recorded {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "a signal ended the wait for the cluster".to_owned(),
+            Err(_) => "a signal interrupted the wait for the cluster".to_owned(),
         };
         let message = format!(
-            "{key}: slot {slot} succeeded, but that could not be recorded, so it may run again: {why}"
+            "{key}: slot {slot} succeeded, but may run again because the result could not be recorded: {why}"
         );
         Err(Failure::new(exit::LOST, message))
     }

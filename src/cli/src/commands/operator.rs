@@ -38,7 +38,7 @@ fn default_by() -> String {
 }
 
 fn session_id(text: &str) -> Result<SessionId, Failure> {
-    text.parse().map_err(|e| Failure::usage(format!("{text}: {e}")))
+    text.parse().map_err(|e| Failure::usage(format!("invalid session ID {text:?}: {e}")))
 }
 
 /// Says what was done, and under which revision it is on record.
@@ -60,7 +60,7 @@ async fn say_ended(
     match done {
         Err(error) if !error.is_final() && shards::are_several(client).await => {
             let message = format!(
-                "{}. The session may have ended in some shards only: repeat this",
+                "{}; hint: the session may have ended in only some shards. Run the command again",
                 advice::text(&error)
             );
             Err(connect::failure_saying(&error, message))
@@ -93,8 +93,8 @@ impl AsOf {
         let shards = shards::count(client).await?;
         if !given.is_empty() && given.len() != shards as usize {
             return Err(Failure::usage(format!(
-                "--as-of: give one revision for each shard, as the first report has printed them; this cluster has \
-                 {shards}, and nobody was reported"
+                "--as-of needs one revision for each shard, and this cluster has {shards}; no session was \
+                 reported dead; hint: copy the value that the first report printed"
             )));
         }
         Ok(match (shards, given) {
@@ -171,10 +171,10 @@ async fn report_owner(
     out.flush()?;
     if ended.is_empty() && failed.is_none() {
         let which =
-            incarnation.map_or(String::new(), |incarnation| format!(" and incarnation {incarnation}"));
+            incarnation.map_or(String::new(), |incarnation| format!(" with incarnation {incarnation}"));
         remark(&format!(
-            "nobody was reported: no session of owner {owner}{which} lives that was opened up to then; `palisade sessions` \
-             lists owners"
+            "no session was reported dead: owner {owner}{which} has no live session that was opened up to \
+             that revision; hint: run `palisade sessions` to list the owners"
         ));
     }
     match failed {
@@ -210,8 +210,9 @@ fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(
     let count = lives.len();
     let choices: String = lives.into_iter().map(choice).collect();
     Err(Failure::usage(format!(
-        "{owner} has {count} incarnations, and nobody was reported: the others may live. Name the one that is dead \
-         (`palisade describe KEY --json` tells whose a lock is), with --as-of {as_of} where an owner is named:{choices}"
+        "no session was reported dead: owner {owner} has {count} incarnations, and some may still be alive; \
+         hint: choose the dead one from the list below, and add --as-of {as_of} if you use --owner. \
+         `palisade describe KEY --json` shows which incarnation holds a lock{choices}"
     )))
 }
 
@@ -219,9 +220,13 @@ fn refuse_namesakes(owner: &str, as_of: &AsOf, meant: &[SessionRow]) -> Result<(
 fn halfway(error: &CallError, as_of: &AsOf, ended: usize) -> String {
     let why = advice::text(error);
     match error {
-        CallError::Beyond { .. } => format!("--as-of: {why}; nobody was reported"),
+        CallError::Beyond { .. } => {
+            format!("no session was reported dead, because --as-of is invalid: {why}")
+        }
         CallError::Name { .. } => why,
-        _ => format!("{why}. {ended} sessions are known to be ended; repeat the report with --as-of {as_of}"),
+        _ => format!(
+            "{why}; hint: {ended} sessions are known to have ended. Repeat the report with --as-of {as_of}"
+        ),
     }
 }
 
@@ -244,8 +249,8 @@ pub(crate) async fn force_release(global: &Global, args: &ForceReleaseArgs) -> R
         return Err(no_such_key(key));
     }
     let what = format!(
-        "{key} is released from epoch {epoch}; its holder is told as soon as it can be reached, and only the \
-         fence stops what it has under way"
+        "{key} is released from epoch {epoch}; the old holder is notified as soon as it can be reached, and \
+         only the fence stops its writes in progress"
     );
     say_done(global, done, &what)
 }
@@ -257,7 +262,7 @@ async fn has_no_record(client: &Client, key: &str) -> bool {
 
 fn no_such_key(key: &str) -> Failure {
     let message =
-        format!("there is no such key: {key} has no record; `palisade locks` lists those that have one");
+        format!("there is no such key: {key} has no record; hint: run `palisade locks` to list the keys");
     Failure::new(exit::REFUSED, message)
 }
 
@@ -275,7 +280,10 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
         }
         // It may have been done.
         Err(error) if !error.is_final() => {
-            let message = format!("{}. To repeat it, add --epoch {epoch}", advice::text(error));
+            let message = format!(
+                "{}; hint: the key may have been retired. Retry with --epoch {epoch}",
+                advice::text(error)
+            );
             return Err(connect::failure_saying(error, message));
         }
         _ => {}
@@ -291,10 +299,11 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     }
     if removed.is_job() {
         object["removed_slots"] = removed.runs.len().into();
-        text += &format!("\nremoved its slots, which can run again: {}", removed.runs.len());
+        text += &format!("\nremoved its slots, which can now run again: {}", removed.runs.len());
     }
     if removed.is_out_of_service() {
-        text += "\nremoved its pause or its drained places: the next caller creates it again, in service";
+        text += "\nremoved its pause or its drained places: the next caller creates the job or pool again, \
+            fully in service";
     }
     let mut out = Output::new(global.json);
     out.line(|| object, || text)?;
@@ -310,7 +319,8 @@ async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(
         (Ok(record), _) => Ok((record.epoch, Stored::read(client, How::default(), &record, u32::MAX).await?)),
         (Err(error), Some(epoch)) if error.is_not_allowed() => Ok((epoch, Stored::default())),
         (Err(error), None) if error.is_not_allowed() => {
-            Err(connect::failure_saying(&error, format!("{error}. With --epoch, `operate` is enough")))
+            let hint = "add --epoch. The command then needs only the `operate` permission";
+            Err(connect::failure_saying(&error, exit::with_hint(&error, hint)))
         }
         (Err(error), _) => Err(connect::failure(&error)),
     }
@@ -322,7 +332,9 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
     let shards = shards::count(&client.shard(args.shards.shard.first().copied().unwrap_or_default())).await?;
     let meant = args.shards.among(shards)?;
     if args.after > 0 && meant.len() > 1 {
-        return Err(Failure::usage("--after: each shard has revisions of its own, so name one with --shard"));
+        return Err(Failure::usage(
+            "--after needs a single shard, because each shard has its own revisions; hint: choose one with --shard",
+        ));
     }
     let (mut out, mut said) = (Output::new(global.json), None);
     let mut all: Vec<(ShardId, OperatorRow)> = Vec::new();
@@ -353,7 +365,11 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
         }
     }
     out.flush()?;
-    output::say_if_none(global, all.is_empty(), "acts are what operators do, as `force-release` and `evict`");
+    output::say_if_none(
+        global,
+        all.is_empty(),
+        "this command lists operator actions, such as `force-release` and `evict`",
+    );
     Ok(0)
 }
 
@@ -366,9 +382,9 @@ mod tests {
         let waited = std::time::Duration::from_secs(10);
         let outage = CallError::Unavailable { waited, last: "refused".to_owned() };
         let text = halfway(&outage, &AsOf::One(LogIndex(42)), 7);
-        assert!(text.contains("7 sessions") && text.ends_with("repeat the report with --as-of 42"), "{text}");
+        assert!(text.contains("7 sessions") && text.ends_with("Repeat the report with --as-of 42"), "{text}");
         let beyond = CallError::Beyond { asked: LogIndex(42), end: LogIndex(9) };
         let text = halfway(&beyond, &AsOf::One(LogIndex(42)), 0);
-        assert!(text.contains("nobody was reported") && !text.contains("repeat"), "{text}");
+        assert!(text.contains("no session was reported dead") && !text.contains("Repeat"), "{text}");
     }
 }

@@ -30,8 +30,8 @@ async fn resize(global: &Global, ResizeArgs { key, to, from }: &ResizeArgs) -> R
         }
         _ if error.is_final() => connect::failure(&error),
         _ => {
-            let again = format!("It may have been changed: repeat it with --from {from}");
-            connect::failure_saying(&error, format!("{}. {again}", advice::text(&error)))
+            let hint = format!("the size may have been changed. Retry with --from {from}");
+            connect::failure_saying(&error, format!("{}; hint: {hint}", advice::text(&error)))
         }
     })?;
     let mut out = Output::new(global.json);
@@ -48,11 +48,12 @@ async fn present_size(client: &Client, key: &str) -> Result<u16, Failure> {
         Ok(answer) => answer.value.map(|pool| pool.size).ok_or_else(|| {
             Failure::new(
                 exit::REFUSED,
-                format!("{key} is no pool: `palisade pool list` shows those that there are"),
+                format!("{key} is not a pool; hint: run `palisade pool list` to list the pools"),
             )
         }),
         Err(error) if error.is_not_allowed() => {
-            Err(connect::failure_saying(&error, format!("{error}. With --from, `operate` is enough")))
+            let hint = "add --from. The command then needs only the `operate` permission";
+            Err(connect::failure_saying(&error, exit::with_hint(&error, hint)))
         }
         Err(error) => Err(connect::failure(&error)),
     }

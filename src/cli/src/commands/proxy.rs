@@ -13,48 +13,56 @@ use crate::{connect, output};
 
 #[derive(Args, Debug)]
 pub(crate) struct ProxyArgs {
-    /// Where to listen: IP:PORT or unix:/PATH. Can be repeated.
+    /// Listen on this address: IP:PORT or unix:/PATH. Can be repeated.
     #[arg(long, value_name = "ADDRESS", env = "PALISADE_PROXY_LISTEN")]
     #[arg(value_delimiter = ',', default_value = "127.0.0.1:7700")]
     listen: Vec<Address>,
-    /// The permissions of a Unix socket, in octal.
+    /// Set the permissions of a Unix socket, in octal.
     #[arg(long, value_name = "MODE", env = "PALISADE_PROXY_SOCKET_MODE", default_value = "660", value_parser = mode)]
     socket_mode: u32,
-    /// Serve HTTPS on the TCP addresses, and show this certificate.
+    /// Serve HTTPS on the TCP addresses with this certificate.
     #[arg(long, value_name = "FILE", env = "PALISADE_PROXY_TLS_CERTIFICATE")]
+    #[arg(visible_alias = "tls-cert-file")]
     tls_certificate: Option<PathBuf>,
-    /// Its private key [default: in the certificate's file].
+    /// Read the private key of --tls-certificate from this file [default: the certificate file].
     #[arg(long, value_name = "FILE", env = "PALISADE_PROXY_TLS_KEY", requires = "tls_certificate")]
+    #[arg(visible_alias = "tls-key-file")]
     tls_key: Option<PathBuf>,
-    /// Also serve callers without TLS, while a cluster moves to TLS.
+    /// Also accept callers without TLS, while the cluster is moving to TLS.
     ///
-    /// They reach the nodes without TLS too, so the nodes count them as plain clients. Without --tls-certificate, this
-    /// applies to callers without a token.
+    /// The proxy forwards their requests without TLS, so the nodes count them as plain clients. Without
+    /// --tls-certificate, this option applies to callers that send no token.
     #[arg(long, env = "PALISADE_PROXY_ACCEPT_PLAIN", value_parser = BoolishValueParser::new(), action = ArgAction::SetTrue)]
+    #[arg(visible_alias = "allow-plaintext")]
     accept_plain: bool,
-    /// Let callers without a token act under the proxy's own name.
+    /// Let callers without a token use the proxy's own identity.
     ///
-    /// That is the name of --certificate or --token-file. Without this option they are anonymous.
+    /// The proxy's identity comes from --certificate or --token-file. Without this option, such callers are
+    /// anonymous.
     #[arg(long, env = "PALISADE_PROXY_OWN_NAME", value_parser = BoolishValueParser::new(), action = ArgAction::SetTrue)]
     own_name: bool,
-    /// Allow listening beyond loopback without TLS, or with --own-name.
+    /// Allow listening on a non-loopback address without TLS, or with --own-name.
     #[arg(long, env = "PALISADE_PROXY_INSECURE", value_parser = BoolishValueParser::new(), action = ArgAction::SetTrue)]
     insecure: bool,
-    /// The most connections of all callers.
+    /// Accept at most this many connections in total.
     #[arg(long, value_name = "N", env = "PALISADE_PROXY_CONNECTIONS_MAX")]
     #[arg(default_value_t = Limits::DEFAULT.connections, value_parser = from::<usize>(4))]
+    #[arg(visible_alias = "max-connections")]
     connections_max: usize,
-    /// The most requests that one caller has in progress.
+    /// Allow each caller at most this many concurrent requests.
     #[arg(long, value_name = "N", env = "PALISADE_PROXY_REQUESTS_MAX")]
     #[arg(default_value_t = Limits::DEFAULT.requests, value_parser = from::<usize>(1))]
+    #[arg(visible_alias = "max-requests")]
     requests_max: usize,
-    /// The most requests of one caller in a second.
+    /// Allow each caller at most this many requests per second.
     #[arg(long, value_name = "N", env = "PALISADE_PROXY_RATE_MAX")]
     #[arg(default_value_t = Limits::DEFAULT.rate, value_parser = from::<u32>(1))]
+    #[arg(visible_alias = "max-rate")]
     rate_max: u32,
-    /// The most tokens in use at once.
+    /// Allow at most this many different tokens to be in use at the same time.
     #[arg(long, value_name = "N", env = "PALISADE_PROXY_TOKENS_MAX")]
     #[arg(default_value_t = Limits::DEFAULT.tokens, value_parser = from::<usize>(1))]
+    #[arg(visible_alias = "max-tokens")]
     tokens_max: usize,
 }
 
@@ -106,13 +114,14 @@ pub(crate) async fn run(global: &Global, args: ProxyArgs) -> Result<u8, Failure>
 }
 
 fn failure(error: StartError) -> Failure {
-    let advice = match error {
+    let hint = match error {
         StartError::Cluster(_) => return Failure::usage(error.to_string()),
         StartError::Plain(_) => {
-            ": give --tls-certificate, or --insecure if that is wanted (--accept-plain needs it too)"
+            "add --tls-certificate, or add --insecure to accept this risk. --accept-plain always needs \
+             --insecure on such an address"
         }
-        StartError::LendsName(_) => ": leave --own-name out, or give --insecure if that is wanted",
-        _ => "",
+        StartError::LendsName(_) => "remove --own-name, or add --insecure to accept this risk",
+        _ => return Failure::new(exit::CONFIG, error.to_string()),
     };
-    Failure::new(exit::CONFIG, format!("{error}{advice}"))
+    Failure::new(exit::CONFIG, exit::with_hint(&error, hint))
 }

@@ -53,7 +53,7 @@ impl Held for Present {
 pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     args.session.check("KEY", &args.key)?;
     if args.value().len() > VALUE_BYTES_MAX {
-        return Err(Failure::usage(format!("VALUE: at most {VALUE_BYTES_MAX} bytes")));
+        return Err(Failure::usage(format!("VALUE can be at most {VALUE_BYTES_MAX} bytes")));
     }
     let mut signals = args.session.signals()?;
     let client = connect::client(global)?;
@@ -95,7 +95,7 @@ async fn keep(
             true => json!({ "key": present.key, "session": session }).to_string(),
             false => format!("{} is there, session {session}", present.key),
         };
-        let lasts = format!("{} is there", present.key);
+        let lasts = format!("{} exists", present.key);
         return hold(present, (line, &lasts), signals).await;
     };
     let mut environment = vec![

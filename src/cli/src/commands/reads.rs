@@ -23,8 +23,8 @@ const SLOTS_SHOWN: u32 = 10;
 /// How long it waits for the owners of earlier holders.
 const OWNERS_WITHIN: std::time::Duration = std::time::Duration::from_secs(3);
 /// Why a key may be missing.
-const ORIGIN: &str =
-    "an ephemeral key is there while its `palisade put` runs, and `palisade set` makes a lasting key";
+const ORIGIN: &str = "`palisade set` creates a lasting (persistent) key, and `palisade put` creates an \
+    ephemeral key that exists while the command runs";
 
 /// Asks as the flags say: each kind of answer comes from a reader of its own.
 macro_rules! ask {
@@ -181,10 +181,12 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
                 ask!(args.how, client, values(&args.prefix, None, 1)).map_err(|e| connect::failure(&e))?;
             }
             let why = match (args.waiting, args.held) {
-                _ if args.search.is_some() => "no such lock has that text in its key or in an owner tag",
-                (true, _) => "nobody waits",
-                (_, true) => "nobody holds a lock",
-                _ => "a key is listed from its first lock until it is retired or reclaimed",
+                _ if args.search.is_some() => {
+                    "no matching lock has that text in its key or in an owner's name"
+                }
+                (true, _) => "no lock has a waiter",
+                (_, true) => "no lock is held",
+                _ => "a key is listed from the first time it is locked until it is retired or reclaimed",
             };
             return listing.say_if_none(global, &client, why).await;
         }
@@ -206,7 +208,7 @@ async fn page_of_locks(
     };
     let step = ask!(args.how, client, search_locks(text, &args.prefix, after, rows))?;
     for key in &step.crowded {
-        remark(&format!("{key} may match too: it has too many holders and waiters to search them all"));
+        remark(&format!("{key} may also match: it has too many holders and waiters to search them all"));
     }
     let next = step.next.map(|key| key.to_string());
     Ok((Page { rows: step.rows, more: next.is_some(), read: step.read }, next))
@@ -236,7 +238,11 @@ impl<T> Kind<T> {
         while let Some(rows) = listing.ask() {
             let Some(page) = stored::if_supported(read(&client, after.as_deref(), rows).await)? else {
                 return listing
-                    .say_if_none(global, &client, &format!("the node runs a release without {}", self.plural))
+                    .say_if_none(
+                        global,
+                        &client,
+                        &format!("the node's version does not support {}", self.plural),
+                    )
                     .await;
             };
             if !listing.show(&page, self.json, self.text, self.cells)? {
@@ -335,16 +341,17 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
             if listing.shown > 0 && !global.json && terminal::shows_stderr() {
                 remark(match shards::are_several(&client).await {
                     true => {
-                        "a session has a row for each shard that it uses; `palisade sessions SESSION` shows all its keys"
+                        "a session has one row for each shard that it uses; run `palisade sessions SESSION` \
+                         to see all its keys"
                     }
-                    false => "`palisade sessions SESSION` shows the keys of one",
+                    false => "run `palisade sessions SESSION` to see the keys of a session",
                 });
             }
             return listing
                 .say_if_none(
                     global,
                     &client,
-                    "a session lives as long as what has opened it, `palisade lock` say",
+                    "a session exists only while its client, such as `palisade lock`, is running",
                 )
                 .await;
         }
@@ -365,7 +372,7 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
             }
         }
         Err(error) => remark(&format!(
-            "this is the part of the session in shard {}, and others were not found: {}",
+            "showing only the session's keys in shard {}, because the other shards cannot be checked: {}",
             session.shard,
             connect::advice::text(&error)
         )),
@@ -374,13 +381,13 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
         let keys = &parts[0].value;
         let why = keys
             .cause
-            .map_or("is not known, or has long ended".to_owned(), |cause| format!("has ended: {cause}"));
+            .map_or("is unknown, or ended long ago".to_owned(), |cause| format!("has ended: {cause}"));
         return Err(Failure::new(exit::REFUSED, format!("session {session}{} {why}", of_owner(keys))));
     }
     // Older nodes have no list of waits, and a shard that is down must not hide the session.
     let waits = stored::if_supported(ask!(how, client, waits()).map(|answer| answer.value))
         .inspect_err(|failure| {
-            remark(&format!("the waits of commands under this session are not known: {failure}"))
+            remark(&format!("cannot list the waits of commands nested under this session: {failure}"))
         })
         .unwrap_or_default()
         .unwrap_or_default();
@@ -388,7 +395,9 @@ async fn session_keys(global: &Global, session: SessionId, how: How) -> Result<u
     for Answer { value: keys, read } in &parts {
         match (&keys.row, keys.cause) {
             (Some(row), _) => show_part(&mut out, (keys, row), &waits.nested_waits(keys), *read)?,
-            (None, Some(cause)) => remark(&format!("its part {} has ended: {cause}", keys.session)),
+            (None, Some(cause)) => {
+                remark(&format!("the part {} of this session has ended: {cause}", keys.session))
+            }
             (None, None) => {}
         }
     }
@@ -441,7 +450,7 @@ pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u
         let page = page.map_err(|e| connect::failure(&e))?;
         if !listing.show(&page, output::resource_json, output::resource_text, columns::resource)? {
             return listing
-                .say_if_none(global, &client, "resources are those that locks were taken for with --resource")
+                .say_if_none(global, &client, "a resource is listed once a lock names it with --resource")
                 .await;
         }
         after = page.rows.last().map(|row| row.resource.to_string());
@@ -464,10 +473,13 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
         return out.flush().map(|()| 0);
     }
     let Some(row) = answer.value else {
-        return Err(Failure::new(exit::REFUSED, format!("{}: there is no such key; {ORIGIN}", args.key)));
+        return Err(Failure::new(
+            exit::REFUSED,
+            format!("{}: there is no such key; hint: {ORIGIN}", args.key),
+        ));
     };
     if row.ending {
-        remark(&format!("the session of {} has ended; the key is about to go", row.key));
+        remark(&format!("the session that owns {} has ended, so the key is about to be deleted", row.key));
     }
     if global.json {
         out.line(|| output::value_read_json(&row, answer.read), String::new)?;

@@ -80,10 +80,10 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     out.line(|| made_json(&first, &total, start), || made_text(&first, &total, start))?;
     out.flush()?;
     remark(
-        "the new cluster has a new ID, which `palisade status` will show. A gate that requires signatures accepts only old \
-         holders until it has that ID\n\
-         hint: stop such gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, and restart \
-         `palisade audit --follow` without --from",
+        "the restored cluster has a new ID, which `palisade status` will show. A gate that requires \
+         signatures accepts only the old cluster's holders until you give it the new ID\n\
+         hint: stop such gates before you start the nodes. Then update --cluster and PALISADE_CLUSTER_ID, \
+         and restart `palisade audit --follow` without --from",
     );
     Ok(0)
 }
@@ -96,11 +96,11 @@ fn wait_for_old_leases(ttl: Duration, assumed: Duration, start: Start) {
         ));
     }
     remark(&format!(
-        "waiting until {} have passed, so that no client of the old cluster still relies on a lock. All old nodes must be \
-         stopped by now\n\
-         hint: restore the other nodes meanwhile, with {}\n\
-         hint: if a client may have a longer TTL, start again with --wait TTL. If all clients are stopped, or the old \
-         cluster has been down for that long, use --no-wait",
+        "waiting {}, so that no client of the old cluster still relies on a lock. All old nodes must already \
+         be stopped\n\
+         hint: meanwhile, restore the other nodes with {}\n\
+         hint: if a client may have a longer TTL, run the restore again with --wait TTL. If all clients are \
+         stopped, or the old cluster has been down for that long, use --no-wait",
         Span::from(ttl),
         same_options(start)
     ));
@@ -131,16 +131,17 @@ fn warn(first: &FirstStates) {
         first.of_old_shards().filter(|old| newest - old.header.taken_ms > APART_MS)
     {
         remark(&format!(
-            "warning: the file of shard {} is {} older than the newest. If it is of an earlier backup, replace it: slots that \
-             have run since would run again",
+            "warning: the backup file of shard {} is {} older than the newest file; hint: if it belongs to \
+             an earlier backup, replace it. Otherwise job slots that have run since then will run again",
             header.shard,
             span((newest - header.taken_ms) / 1_000)
         ));
     }
     if !first.unlike.is_empty() {
         remark(&format!(
-            "warning: in the backup, the access document or the limits of {} are not those of shard 0. All keys keep what \
-             they had: apply the document and set the limits again when the new cluster runs",
+            "warning: in the backup, the access policy or the limits of {} differ from those of shard 0. \
+             Each key keeps the policy and limits that it had; hint: when the new cluster is running, apply \
+             the access policy and set the limits again",
             named(&first.unlike)
         ));
     }
@@ -199,11 +200,11 @@ fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
     let into =
         if first.shards.len() > 1 { format!(" into {} shards", first.shards.len()) } else { String::new() };
     format!(
-        "restored{into} from {} (cluster {}), {reach}; what it acknowledged after that is not here\n\
+        "restored{into} from {} (cluster {}), {reach}; later changes are not included\n\
          every new grant has an epoch above {}\n\
          {} sessions ended, {} keys released, {} waits and {} ephemeral keys dropped\n\
-         {} keys stay in quarantine; `palisade describe KEY` says who held one, `report-dead` or `force-release` \
-         opens it\n\
+         {} keys stay in quarantine; `palisade describe KEY` shows who held a key, and `report-dead` or \
+         `force-release` releases it\n\
          the other nodes of this cluster need the same {} and {}",
         h.name,
         h.cluster,

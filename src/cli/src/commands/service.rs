@@ -25,7 +25,7 @@ pub(crate) async fn drain(global: &Global, args: &PlaceArgs, reason: &str, by: &
         }
         Ok(Some(holder)) => format!("it is still held by {}", holder_text(holder)),
         Err(error) => {
-            format!("if it has a holder, that keeps it until it finishes. Cannot read the holder: {error}")
+            format!("any current holder keeps the place until it finishes. Cannot read the holder: {error}")
         }
     };
     if let Ok(holder) = &holder {
@@ -66,7 +66,9 @@ pub(crate) async fn job(global: &Global, args: &JobArgs) -> Result<u8, Failure> 
 fn pool_and_place(PlaceArgs { key, place }: &PlaceArgs) -> Result<(&str, u16), Failure> {
     let given = place.map(|place| (key.as_str(), place));
     given.or_else(|| place_of(key)).ok_or_else(|| {
-        Failure::usage(format!("{key}: the place is missing. Give its number after the pool, as in `gpus 0`"))
+        Failure::usage(format!(
+            "no place was given for the pool {key}; hint: put the place number after the pool, as in `gpus 0`"
+        ))
     })
 }
 
@@ -76,8 +78,10 @@ fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<LogIndex, Fail
             Failure::new(exit::REFUSED, format!("{key}: {reason}"))
         }
         CallError::Unavailable { .. } => {
-            let message =
-                format!("{}. The order may have taken effect, and is safe to repeat", advice::text(&error));
+            let message = format!(
+                "{}; hint: the action may have taken effect. It is safe to retry",
+                advice::text(&error)
+            );
             connect::failure_saying(&error, message)
         }
         _ => connect::failure(&error),

@@ -40,22 +40,23 @@ pub(crate) fn resolve(given: &str, now: SystemTime) -> Result<String, Failure> {
     }
     if given.trim().is_empty() {
         return Err(Failure::usage(
-            "--slot is empty: give day, hour, week or a name. Is a variable not set?",
+            "--slot is empty; hint: give day, hour, week or a name. If you passed a variable, check that it is set",
         ));
     }
     check_name("--slot", given)?;
     let advice = if given.contains(['%', '$', '`']) {
-        "no shell has expanded it. Use day, hour or week, or start `palisade` from `sh -c`"
+        "the value was not expanded by a shell. Use day, hour or week, or run `palisade` through `sh -c`"
     } else if UNFILLED.iter().any(|mark| given.contains(mark)) || NOTHING.contains(&given.trim()) {
-        "a template has not filled in its value"
+        "the value looks like an unfilled template. Check the program that builds it"
     } else if looks_like_a_schedule(given) {
-        "give a schedule with --schedule, in the place of --slot"
+        "pass a schedule to --schedule instead of --slot"
     } else if looks_like_a_period(given) {
-        "the periods are day, hour and week. For others, use --schedule, such as --schedule '0 4 1 * *'"
+        "the supported periods are day, hour and week. For other periods, use --schedule, as in --schedule \
+         '0 4 1 * *'"
     } else {
         return Ok(given.to_owned());
     };
-    Err(Failure::usage(format!("--slot {given:?} would run the job once and never again: {advice}")))
+    Err(Failure::usage(format!("--slot {given:?} would run the job once and never again; hint: {advice}")))
 }
 
 /// A line of cron, a calendar event of systemd such as `*-*-* 04:00`, or an interval of another scheduler.

@@ -72,7 +72,7 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
     }
     if meant.shard.is_empty() && surveys.len() < shards as usize {
         let why =
-            format!("only shard 0 of {shards} has answered in time: ask again, or name shards with --shard");
+            format!("only shard 0 of {shards} answered in time; hint: retry, or choose shards with --shard");
         return Err(Failure::new(exit::UNAVAILABLE, why));
     }
     let (mut serving, mut troubles) = (Vec::new(), Vec::new());
@@ -182,7 +182,7 @@ async fn trouble(survey: &Survey, leader: LeaderAsked, time: Duration) -> Option
             let leader = survey.newest().and_then(|status| status.leader);
             let leader = leader.map_or(String::new(), |node| format!(", node {node},"));
             let why = unanswered.and_then(Result::err).map_or(String::new(), |error| format!(": {error}"));
-            Some(format!("no answer of a quorum through the leader{leader} within {}{why}", Span::from(time)))
+            Some(format!("no quorum answered through the leader{leader} within {}{why}", Span::from(time)))
         }),
     }
 }
@@ -213,8 +213,8 @@ fn warnings(survey: &Survey) -> impl Iterator<Item = String> {
         (survey.answers().filter(|status| status.repair().is_some()).count(), survey.seen.len());
     let repair = (in_repair * 2 >= all.max(2)).then(|| {
         format!(
-            "{in_repair} of {all} nodes are in repair, and no majority is left to make them whole: see `palisade log \
-             inspect` on each, and put back what was lost from a backup"
+            "{in_repair} of {all} nodes are in repair, so no majority is left to repair them; hint: run \
+             `palisade log inspect` on each node, and restore the lost data from a backup"
         )
     });
     survey.seen.iter().flat_map(expiry_warnings).chain(repair).chain(settings_warnings(survey))
@@ -238,7 +238,7 @@ fn expiry_warnings(seen: &EndpointStatus) -> Vec<String> {
         |(_, seconds): &&(String, i64)| links.is_none() && *seconds <= EXPIRY_WARNING.as_secs().cast_signed();
     let warning = |(which, seconds): &(String, i64)| {
         format!(
-            "warning: on node {node}, the {which} {}: replace it in its file; no restart is needed",
+            "warning: on node {node}, the {which} {}; hint: replace it in its file. No restart is needed",
             expiry(*seconds)
         )
     };

@@ -34,7 +34,9 @@ pub(crate) async fn run(global: &Global, args: &TransferArgs) -> Result<u8, Fail
         .await?;
     match to {
         Some(to) if !done.contains(&true) => {
-            let message = format!("node {to} votes in no shard: `palisade member list` shows the voters");
+            let message = format!(
+                "node {to} is not a voter in any shard; hint: run `palisade member list` to see the voters"
+            );
             Err(Failure::new(exit::REFUSED, message))
         }
         _ => Ok(0),
@@ -65,13 +67,16 @@ async fn hand_over(
     let leader = done.leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"));
     let text = match done.action {
         Some(action) => format!("{leader} leads in term {} (action {action})", done.term),
-        None => format!("{leader} leads in term {}; nothing was to be done", done.term),
+        None => format!("{leader} leads in term {}; no transfer was needed", done.term),
     };
     let (node, action) = (done.leader.map(|node| node.0), done.action.map(|action| action.0));
     chosen.say(shard, json!({ "leader": node, "term": done.term.0, "action": action }), text)?;
     match to {
         Some(to) if done.leader != Some(to) => {
-            let message = format!("leadership was given up, and {leader} has got it instead of node {to}");
+            let message = format!(
+                "the old leader stepped down, but {leader} became the leader instead of node {to}; hint: \
+                 retry the transfer"
+            );
             Err(Failure::new(exit::REFUSED, message))
         }
         _ => Ok(true),
@@ -84,6 +89,7 @@ fn no_transfer(error: &CallError) -> Failure {
     if failure.outage.is_none() {
         return failure;
     }
-    let step = "to move a leader that cannot be reached, send it SIGTERM: it hands over before it stops";
-    connect::failure_saying(error, format!("{failure} ({step})"))
+    let hint = "if you cannot reach the leader, send SIGTERM to its process. A leader transfers leadership \
+        before it stops";
+    connect::failure_saying(error, exit::with_hint(&failure, hint))
 }

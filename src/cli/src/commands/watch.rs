@@ -26,7 +26,8 @@ pub(crate) async fn run(global: &Global, args: &WatchArgs) -> Result<u8, Failure
 }
 
 async fn watch(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
-    let usage = |e: &dyn std::fmt::Display| Failure::usage(format!("{}: {e}", args.prefix));
+    let usage =
+        |e: &dyn std::fmt::Display| Failure::usage(format!("invalid key or prefix {:?}: {e}", args.prefix));
     let selector = match (args.sessions, args.key) {
         (true, _) => Selector::Sessions,
         (false, true) => Selector::key(&args.prefix).map_err(|e| usage(&e))?,
@@ -63,7 +64,8 @@ async fn say_if_incomplete(client: &Client, stands: &Cell<bool>) -> Infallible {
         && client.shards().await.is_ok_and(|shards| shards > 1)
     {
         stdio::say(format_args!(
-            "palisade: the watch still waits for some shards ({last}); `palisade status` says which are well"
+            "palisade: the watch is still waiting for some shards: {last}; hint: run `palisade status` to \
+             see which shards are healthy"
         ));
     }
     std::future::pending().await

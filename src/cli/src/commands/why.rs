@@ -65,7 +65,9 @@ fn deadlock_text(deadlock: &Deadlock) -> String {
     };
     let links: String = deadlock.links.iter().map(link).collect();
     format!(
-        "deadlock for {}:{links}\nhint: to end it, stop one of these processes, or take a lock away from a holder that may then go on without it:\n  {}",
+        "deadlock for {}:{links}\n\
+         hint: to end the deadlock, stop one of these processes, or take a lock away with the command below. \
+         The old holder may keep running without the lock:\n  {}",
         span(deadlock.for_ms()),
         deadlock.command()
     )
@@ -79,13 +81,18 @@ fn why_text(why: &Why, notes: Vec<String>) -> String {
     let Tree { mut lines, has_cycle, .. } = tree;
     lines.extend(notes);
     if why.more {
-        lines.push("Some waits may be missing: there are many, a shard is down or not upgraded, or you may not read all keys.".to_owned());
+        lines.push(
+            "Some waits may be missing: there are too many to list, a shard is down or not upgraded, or you \
+             lack permission to read some keys."
+                .to_owned(),
+        );
     }
     let holders = || why.steps.iter().flat_map(|step| &step.holders);
     let verdict = if let Some(deadlock) = &why.deadlock {
         deadlock_text(deadlock)
     } else if has_cycle {
-        "These waits form a cycle. It is a deadlock unless one of the holders can go on, for example in another thread."
+        "These waits form a cycle. This is a deadlock unless one of the holders can continue, for example in \
+         another thread."
             .to_owned()
     } else if let Some(dead) = holders().find(|holder| holder.grant.standing == Standing::Quarantined) {
         let session = dead.grant.session;
@@ -94,7 +101,7 @@ fn why_text(why: &Why, notes: Vec<String>) -> String {
         )
     } else if let Some(last) = holders().find(|holder| !holder.waits.iter().any(|wait| wait.blocks)) {
         let holder = who(last.grant.owner.as_deref(), last.grant.session);
-        format!("hint: no lock is known to block {holder}; if it takes too long, look at that process")
+        format!("hint: no lock is known to block {holder}; if it takes too long, check that process")
     } else {
         return lines.join("\n");
     };
@@ -132,9 +139,9 @@ impl<'a> Tree<'a> {
                 self.say(
                     2,
                     if self.why.more {
-                        "no wait of the holder is known"
+                        "the holder has no known waits"
                     } else {
-                        "the holder waits for nothing"
+                        "the holder is not waiting for a lock"
                     },
                 );
             }

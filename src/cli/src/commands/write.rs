@@ -7,9 +7,10 @@ use serde_json::json;
 
 use super::{check, value};
 use crate::args::{DeleteArgs, Global, GuardArgs, SetArgs, variable};
+use crate::connect::credentials::quoted;
 use crate::connect::{self, advice};
 use crate::exec::hold::{check_name, farewell, under_own_name};
-use crate::exit::{self, Failure};
+use crate::exit::{self, Failure, with_hint};
 use crate::output::Output;
 
 const FENCE: &str = "PALISADE_FENCE";
@@ -21,12 +22,15 @@ pub(crate) async fn set(global: &Global, args: SetArgs) -> Result<u8, Failure> {
     let words: Vec<OsString> = [args.key, args.value].into_iter().chain(args.set).collect();
     let (pairs, _) = words.as_chunks();
     if pairs.iter().filter(|[_, text]| text == value::STDIN).count() > 1 {
-        return Err(Failure::usage("only one value can be `-`, which reads stdin"));
+        return Err(Failure::usage(
+            "only one value can be `-`, which reads stdin; hint: pass the other values as arguments",
+        ));
     }
     let mut changes = Vec::new();
     for [key, text] in pairs {
-        let key =
-            key.to_str().ok_or_else(|| Failure::usage(format!("the key {} is not UTF-8", key.display())))?;
+        let key = key
+            .to_str()
+            .ok_or_else(|| Failure::usage(format!("the key {} is not valid UTF-8", key.display())))?;
         changes.push((key.to_owned(), Some(value::read("a value", text)?)));
     }
     changes.extend(args.delete.into_iter().map(|key| (key, None)));
@@ -82,7 +86,7 @@ fn revisions(
         (Some(key), _) => check_name("--if-revision", &key).map(|()| (key, revision)),
         (None, [(only, _)]) => Ok((only.clone(), revision)),
         (None, _) => Err(Failure::usage(format!(
-            "--if-revision {revision} does not say which of the keys it is about\n\
+            "--if-revision {revision} is ambiguous, because the write changes several keys\n\
              hint: write --if-revision KEY={revision}"
         ))),
     };
@@ -94,7 +98,8 @@ fn enclosing_fence(changes: &[Change]) -> Result<Fence, Failure> {
     // After `--if-held FENCE` the fence would be taken for a key.
     if let Some((key, _)) = changes.iter().find(|(key, _)| key.parse::<Fence>().is_ok()) {
         return Err(Failure::usage(format!(
-            "the key {key} looks like a fence\nhint: to name a fence, write --if-held=FENCE with the equals sign"
+            "the key {key} looks like a fence\n\
+             hint: to pass a fence, write --if-held=FENCE with the equals sign"
         )));
     }
     let text = variable(FENCE).ok_or_else(|| {
@@ -103,24 +108,75 @@ fn enclosing_fence(changes: &[Change]) -> Result<Fence, Failure> {
              hint: run this command under `palisade lock`, `once` or `elect`, or write --if-held=FENCE"
         ))
     })?;
-    text.parse().map_err(|error| Failure::usage(format!("{FENCE}: {error}")))
+    text.parse().map_err(|error| {
+        Failure::usage(format!(
+            "invalid fence in {FENCE}: {error}; hint: do not change that variable, or write --if-held=FENCE"
+        ))
+    })
 }
 
 fn failure(error: &WriteError) -> Failure {
+    let message = || next_step(error).map_or_else(|| error.to_string(), |step| with_hint(error, step));
     match error {
-        WriteError::Conflict { .. } => Failure::new(exit::REFUSED, error.to_string()),
-        WriteError::NotHeld(_) => Failure::new(exit::LOST, error.to_string()),
+        WriteError::Conflict { .. } => Failure::new(exit::REFUSED, message()),
+        WriteError::NotHeld(_) => Failure::new(exit::LOST, message()),
         WriteError::Invalid(_) => Failure::usage(error.to_string()),
         WriteError::Call(call) if error.is_in_doubt() => {
             let text = advice::text(call);
-            let doubt = "the write may have been applied: read the keys to find out";
+            let doubt = "the write may have been applied. Check with `palisade get` before you retry";
             Failure::new(exit::UNAVAILABLE, format!("{text}\nhint: {doubt}"))
         }
-        WriteError::Call(call @ CallError::Refused(Refusal::OwnedByOther { .. })) => {
-            let hint = "to delete another session's ephemeral key, name its revision with --if-revision";
-            connect::failure_saying(call, format!("{call}\nhint: {hint}"))
-        }
-        WriteError::Call(call) => connect::failure(call),
+        WriteError::Call(call) => match next_step(error) {
+            Some(step) => connect::failure_saying(call, with_hint(call, step)),
+            None => connect::failure(call),
+        },
         _ => Failure::new(exit::UNAVAILABLE, error.to_string()),
+    }
+}
+
+/// What to do after a failed write, in the terms of the command line.
+fn next_step(error: &WriteError) -> Option<String> {
+    let step = match error {
+        WriteError::Conflict { key, modified: LogIndex(0) } => {
+            format!("to write while the key does not exist, use --if-revision {}=0", quoted(key))
+        }
+        WriteError::Conflict { key, .. } => format!(
+            "read the key again with `palisade get --json {}`, and retry with its `modified` revision",
+            quoted(key)
+        ),
+        WriteError::NotHeld(fence) => format!(
+            "stop the work that depends on the lock. `palisade describe {}` shows the current holder",
+            quoted(fence.key().as_str())
+        ),
+        WriteError::Call(CallError::Refused(Refusal::OwnedByOther { .. })) => {
+            "to delete another session's ephemeral key, give its revision with --if-revision".to_owned()
+        }
+        _ => return None,
+    };
+    Some(step)
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_client::InvalidWrite;
+
+    use super::*;
+
+    #[test]
+    fn a_rejected_write_ends_with_exactly_one_hint() {
+        let conflict =
+            |modified| WriteError::Conflict { key: "a b".to_owned(), modified: LogIndex(modified) };
+        for (error, code, step) in [
+            (conflict(7), exit::REFUSED, "`palisade get --json 'a b'`"),
+            (conflict(0), exit::REFUSED, "--if-revision 'a b'=0"),
+            (WriteError::NotHeld("k@3/3".parse().unwrap()), exit::LOST, "`palisade describe k`"),
+            (WriteError::Invalid(InvalidWrite::Twice("k".to_owned())), exit::USAGE, "one change"),
+        ] {
+            let failure = failure(&error);
+            let text = failure.to_string();
+            let (_, hints) = exit::split_hints(&text);
+            assert_eq!((failure.code, hints.matches("hint: ").count()), (code, 1), "{text}");
+            assert!(hints.contains(step), "{text}");
+        }
     }
 }

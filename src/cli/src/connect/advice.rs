@@ -6,6 +6,8 @@ use std::time::Duration;
 use palisade_client::{CallError, Cause, Class, Refusal, UnavailableCause};
 use palisade_types::time::Span;
 
+use crate::exit::with_hint;
+
 /// That a cluster was not usable for so long.
 pub(crate) fn unusable(waited: Duration) -> String {
     format!("no usable cluster within {}", Span::from(waited))
@@ -27,9 +29,13 @@ pub(crate) fn even(members: usize) -> Option<String> {
     let survives = |members: usize| members.saturating_sub(1) / 2;
     let (as_many, fewer) = (survives(members), members.checked_sub(1)?);
     (members.is_multiple_of(2) && members > 0).then(|| match as_many {
-        0 => "two nodes survive no failure: when either is gone, both stand still; three survive one"
+        0 => "a cluster of two nodes stops if either node fails; hint: use three nodes to tolerate one \
+            failure"
             .to_owned(),
-        _ => format!("{members} nodes survive no more failures than {fewer} ({as_many}): take an odd number"),
+        _ => format!(
+            "a cluster of {members} nodes tolerates the same number of failures ({as_many}) as a cluster of \
+             {fewer}; hint: use an odd number of nodes"
+        ),
     })
 }
 
@@ -39,7 +45,7 @@ pub(crate) fn text(error: &CallError) -> String {
         return unusable(*waited);
     }
     match next_step(error) {
-        Some(step) => format!("{error}; {step}"),
+        Some(step) => with_hint(error, step),
         None => error.to_string(),
     }
 }
@@ -54,29 +60,28 @@ fn next_step(error: &CallError) -> Option<&'static str> {
 fn after_refusal(refusal: &Refusal) -> Option<&'static str> {
     match refusal {
         Refusal::ClassMismatch { has: Class::Advisory } => Some(
-            "take it with --advisory; if it was to be --resource NAME, free it and forget its class with \
-             `palisade retire KEY`",
+            "lock the key with --advisory. To switch it to --resource NAME, release it and run `palisade retire KEY`",
         ),
         Refusal::ClassMismatch { has: Class::Fenced } => Some(
-            "take it with --resource NAME; if it was to be --advisory, free it and forget its class with \
-             `palisade retire KEY`",
+            "lock the key with --resource NAME. To switch it to --advisory, release it and run `palisade retire KEY`",
         ),
         Refusal::ClassMismatch { has: Class::Election } => Some(
-            "campaign for it with `palisade elect`; if it was to be a lock, free it and forget its class with \
+            "use `palisade elect` for this key. To turn it into a lock, stop all candidates and run \
              `palisade retire KEY`",
         ),
         _ if refusal.is_other_kind() => Some(
-            "a lasting key ends with `palisade delete`, and an ephemeral key when its `palisade put` ends",
+            "use another key, or remove this one first. Remove a lasting key with `palisade delete`, and an \
+             ephemeral key by stopping the process that put it",
         ),
         Refusal::OwnedByOther { .. } => Some(
-            "it is free when that session ends: within its TTL if it is silent, at once with `palisade report-dead \
-             --session` if its process is dead for certain",
+            "wait for that session to end. A session that is not renewed ends within its TTL. If you are \
+             sure that its process is dead, run `palisade report-dead --session SESSION --evidence TEXT`",
         ),
         Refusal::SessionEnded { cause: Cause::Forgotten, .. } => {
-            Some("`palisade sessions` lists those that live")
+            Some("run `palisade sessions` to list the live sessions")
         }
         Refusal::NotHeld { .. } | Refusal::NotAtEpoch { .. } | Refusal::InUse => {
-            Some("`palisade describe KEY` tells who holds it and at which epoch")
+            Some("run `palisade describe KEY` to see the holder and the current epoch")
         }
         _ => None,
     }
@@ -97,8 +102,9 @@ mod tests {
     #[test]
     fn an_even_number_of_members_is_remarked_upon() {
         assert!([1, 3, 5, 7, 9].into_iter().all(|odd| even(odd).is_none()));
-        assert!(even(2).is_some_and(|said| said.contains("no failure")));
-        assert!(even(4).is_some_and(|said| said.contains("4 nodes survive no more failures than 3 (1)")));
+        assert!(even(2).is_some_and(|said| said.contains("stops if either node fails")));
+        let four = "4 nodes tolerates the same number of failures (1) as a cluster of 3";
+        assert!(even(4).is_some_and(|said| said.contains(four)));
     }
 
     #[test]
@@ -115,7 +121,10 @@ mod tests {
         assert!(text(&full).ends_with("(a:7401: is full: 9 clients)"), "{}", text(&full));
         assert_eq!(outage(&full), None);
         let gone = Refusal::SessionEnded { session: SessionId::default(), cause: Cause::Forgotten };
-        says(&CallError::Refused(gone.clone()), &["is not or no longer remembered", "palisade sessions"]);
+        says(
+            &CallError::Refused(gone.clone()),
+            &["it never existed, or ended too long ago", "palisade sessions"],
+        );
         assert!(!gone.to_string().contains("has ended"), "there may never have been one");
     }
 }

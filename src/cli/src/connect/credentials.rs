@@ -27,19 +27,22 @@ static CHOSEN: OnceLock<CredentialFiles> = OnceLock::new();
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct CredentialArgs {
-    /// Use TLS with this directory's ca.crt, tls.crt and tls.key.
+    /// Use TLS with the ca.crt, tls.crt and tls.key files in this directory.
     #[arg(long, global = true, env = DIR, value_name = "DIR")]
     credentials: Option<PathBuf>,
-    /// Use TLS, and trust the authorities in this PEM file.
+    /// Use TLS, and trust the CA certificates in this PEM file.
     #[arg(long, global = true, env = AUTHORITIES, value_name = "FILE")]
+    #[arg(visible_aliases = ["ca-file", "cacert"])]
     authorities: Option<PathBuf>,
-    /// Show this certificate to the nodes.
+    /// Authenticate to the nodes with this client certificate.
     #[arg(long, global = true, env = CERTIFICATE, value_name = "FILE")]
+    #[arg(visible_aliases = ["cert-file", "cert"])]
     certificate: Option<PathBuf>,
-    /// Its private key [default: in the certificate's file].
+    /// Read the client certificate's private key from this file [default: the certificate file].
     #[arg(long, global = true, env = KEY, value_name = "FILE")]
+    #[arg(visible_alias = "key-file")]
     certificate_key: Option<PathBuf>,
-    /// Show the token in this file or pipe to the nodes [default: that in PALISADE_TOKEN].
+    /// Authenticate with the token in this file or pipe [default: the token in PALISADE_TOKEN].
     #[arg(long, global = true, env = TOKEN, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -122,7 +125,10 @@ pub(crate) fn choose(files: CredentialFiles) {
 pub(crate) fn chosen() -> Result<Option<Credentials>, Failure> {
     static READ: OnceLock<Result<Credentials, String>> = OnceLock::new();
     if variable(TOKEN_TEXT).is_some_and(|text| !text.trim().is_empty() && Token::new(&text).is_none()) {
-        return Err(Failure::new(exit::CONFIG, format!("{TOKEN_TEXT} must hold one token on one line")));
+        return Err(Failure::new(
+            exit::CONFIG,
+            format!("{TOKEN_TEXT} must contain exactly one token, on one line"),
+        ));
     }
     let Some(files) = CHOSEN.get() else { return Ok(None) };
     let read = READ.get_or_init(|| Credentials::read(files.clone()).map_err(|e| e.to_string()));

@@ -173,8 +173,10 @@ async fn ask(
     let answer = match client.status().await {
         // Only one kind of node gives its verdict and withholds its status.
         Err(CallError::Unavailable { waited, .. }) if health.as_ref().is_some_and(|it| it.node.is_some()) => {
-            let last =
-                format!("{endpoint}: it joins, and shows its status only to admins until it has caught up");
+            let last = format!(
+                "{endpoint}: the node is joining the cluster, and shows its status only to admins until it \
+                 has caught up"
+            );
             Err(CallError::Unavailable { waited, last })
         }
         answer => answer,
@@ -257,10 +259,10 @@ impl Survey {
         }
         let (count, all) = (clusters.len(), clusters.into_iter());
         let each: Vec<String> =
-            all.map(|(id, endpoints)| format!("{} to {id}", endpoints.join(", "))).collect();
+            all.map(|(id, endpoints)| format!("{} in cluster {id}", endpoints.join(", "))).collect();
         (count > 1).then(|| {
             format!(
-                "the endpoints lead to {count} clusters, whose locks do not exclude each other: {}",
+                "the endpoints belong to {count} different clusters, whose locks do not exclude each other: {}",
                 each.join("; ")
             )
         })
@@ -278,12 +280,13 @@ impl Survey {
         id_of: fn(&EndpointStatus) -> Option<Id>,
     ) -> Option<String> {
         let stranger = |one: &EndpointStatus| {
-            id_of(one).filter(|id| *id != meant).map(|id| format!("{} belongs to {id}", one.endpoint))
+            id_of(one).filter(|id| *id != meant).map(|id| format!("{} belongs to cluster {id}", one.endpoint))
         };
         let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
         (!each.is_empty()).then(|| {
             format!(
-                "{CLUSTER} names the cluster {meant}, but {} (a cluster that was restored or formed anew has a new ID)",
+                "{CLUSTER} is {meant}, but {}; hint: check the endpoints. If the cluster was restored or \
+                 created again, it has a new ID, so update {CLUSTER}",
                 each.join(", ")
             )
         })
@@ -309,32 +312,33 @@ impl Survey {
     pub(crate) fn trouble(&self) -> Option<String> {
         let (there, all, needed) = self.count();
         let answer = if there == 1 { "answers" } else { "answer" };
+        let answering = format!("{there} of {all} nodes {answer}");
         if there < needed {
             let asked = self.seen.len();
             let unasked = match asked < needed {
-                true => format!(" (of the cluster's {all} nodes the endpoints name {asked})"),
+                true => format!(" (the endpoints list only {asked} of the cluster's {all} nodes)"),
                 false => String::new(),
             };
-            let are = if needed == 1 { "is" } else { "are" };
-            return Some(format!("{there} of {all} {answer}, {needed} {are} needed{unasked}"));
+            return Some(format!("{answering}, but a quorum needs {needed}{unasked}"));
         }
         self.answers().next()?;
         if self.answers().all(NodeStatus::is_forming) {
             return Some(format!(
-                "{there} of {all} {answer}, and none takes part yet: to form a cluster, all founders must run"
+                "{answering}, but the cluster has not formed yet; hint: start all initial members"
             ));
         }
         let Some(leader) = self.newest().and_then(|status| status.leader) else {
             return Some(format!(
-                "{there} of {all} {answer}, and none leads: an election takes a few seconds; where it does not end, the \
-                 nodes do not reach each other, or their disks are slow, hang or are full"
+                "{answering}, but there is no leader; hint: wait a few seconds for the election. If no \
+                 leader is elected, check that the nodes can reach each other, and that their disks are not \
+                 slow, stalled or full"
             ));
         };
         let leader = self.seen.iter().find(|one| one.node == Some(leader))?;
         match &leader.answer {
             Ok(_) => leader.health.as_ref()?.cluster.as_ref().map(ToString::to_string),
             Err(error) if error.is_not_allowed() => None,
-            Err(_) => Some(format!("this client cannot use the leader, {}", leader.said())),
+            Err(_) => Some(format!("this client cannot use the leader: {}", leader.said())),
         }
     }
 
@@ -362,11 +366,13 @@ impl EndpointStatus {
         };
         let node = status.node;
         let said = match status.leader {
-            _ if status.repair().is_some() => format!("node {node} is in repair, and does not count"),
-            _ if status.is_recovering() => format!("node {node} is applying its log after a start"),
-            Some(leader) if leader == node => format!("node {node} leads"),
-            Some(leader) => format!("node {node} says that node {leader} leads"),
-            None => format!("node {node} knows no leader"),
+            _ if status.repair().is_some() => {
+                format!("node {node} is in repair, and does not count toward the quorum")
+            }
+            _ if status.is_recovering() => format!("node {node} has just started, and is applying its log"),
+            Some(leader) if leader == node => format!("node {node} is the leader"),
+            Some(leader) => format!("node {node} reports node {leader} as the leader"),
+            None => format!("node {node} does not know of a leader"),
         };
         self.troubles().fold(said, |said, trouble| format!("{said}; {trouble}"))
     }

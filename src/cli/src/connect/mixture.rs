@@ -56,8 +56,8 @@ async fn look(client: Client, endpoints: Vec<String>) {
     {
         let used = report.value.charter;
         stdio::say(format_args!(
-            "palisade: warning: {mixture}. This command uses the cluster {} with the ID {}. Correct the endpoints, and \
-             set {CLUSTER} to the ID of the cluster that you mean",
+            "palisade: warning: {mixture}. This command uses the cluster {} with ID {}; hint: correct the \
+             endpoints, and set {CLUSTER} to the ID of the cluster that you want",
             used.name,
             used.identity()
         ));
@@ -73,7 +73,7 @@ pub(crate) fn warn_while_serving(global: &Global) -> impl Future<Output = ()> + 
         while has_choice && let Ok(survey) = endpoint_status::take(&endpoints, ANSWER_TIME).await {
             if let Some(mixture) = survey.mixture() {
                 return tracing::error!(
-                    "{mixture}. Correct the endpoints, and set {CLUSTER} to the ID of the cluster that you mean"
+                    "{mixture}; hint: correct the endpoints, and set {CLUSTER} to the ID of the cluster that you want"
                 );
             }
             if survey.answers().count() + survey.refusals().count() == endpoints.len() {

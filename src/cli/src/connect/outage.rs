@@ -9,7 +9,7 @@ use palisade_types::shards::all_shards;
 use super::endpoint_status::{self, Survey, Surveyor};
 use crate::args::{Cli, Global};
 use crate::connect;
-use crate::exit::{self, Failure};
+use crate::exit::{self, Failure, before_hints};
 
 /// How long a last look at each endpoint may take.
 const LAST_LOOK: Duration = Duration::from_secs(1);
@@ -20,12 +20,12 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
         return "";
     }
     if survey.shard != ShardId(0) || survey.shards.is_some() {
-        "; if a shard has moved to other hosts, add them to --endpoints or PALISADE_ENDPOINTS"
+        "; hint: if a shard has moved to other hosts, add those hosts to --endpoints or PALISADE_ENDPOINTS"
     } else if is_default(global) {
-        "; where no cluster is running yet, `palisade dev` starts one on this machine; for one elsewhere set --endpoints \
-         or PALISADE_ENDPOINTS"
+        "; hint: to start a cluster on this machine, run `palisade dev`. To use an existing cluster, set \
+         --endpoints or PALISADE_ENDPOINTS"
     } else {
-        "; whom to ask is what --endpoints or PALISADE_ENDPOINTS says"
+        "; hint: check that the nodes are running, and that --endpoints or PALISADE_ENDPOINTS lists their addresses"
     }
 }
 
@@ -48,9 +48,10 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
     let code = failure.code;
     // Nodes of different clusters do not add up to a majority, so counting them would mislead.
     if let Some(wrong) = survey.wrong_cluster(connect::meant(global)) {
-        return Failure::new(code, format!("{failure}; {wrong}\n{}", survey.told()));
+        let (wrong, hints) = exit::split_hints(&wrong);
+        return Failure::new(code, before_hints(&failure, format!("; {wrong}\n{}{hints}", survey.told())));
     }
-    Failure::new(code, format!("{failure}{}", explanation(&survey, &last, next_step(global, &survey))))
+    Failure::new(code, before_hints(&failure, explanation(&survey, &last, next_step(global, &survey))))
 }
 
 /// The survey of the shard that explains most: one in trouble, and among those the one that was heard of last.
@@ -80,7 +81,8 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
     let has_rights = survey.seen.iter().any(|one| one.access.is_some_and(|revision| revision.0 > 0));
     let stale = match has_rights && survey.answers().all(|status| status.leader.is_none()) {
         true => {
-            "\nunder an access document a node without a leader soon refuses --stale too: rights may have changed"
+            "\nwith an access policy, a node that has no leader soon rejects --stale reads too, because \
+             permissions may have changed"
         }
         false => "",
     };
@@ -90,10 +92,19 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
     let shard = if is_named { format!("in shard {}, ", survey.shard) } else { String::new() };
     match survey.trouble() {
         Some(trouble) => {
-            format!("; {shard}{trouble}\n{}{other}{stale}{}", survey.told(), next.replacen("; ", "\n", 1))
+            let (trouble, hints) = exit::split_hints(&trouble);
+            format!("; {shard}{trouble}\n{}{other}{stale}{hints}{next}", survey.told())
         }
         // They have found each other meanwhile, or it was something else.
-        None => format!(" ({last})\n{}\nnow they answer: try again once that cause is gone", survey.told()),
+        None => {
+            let (last, hints) = exit::split_hints(last);
+            format!(
+                " ({last})\n\
+                 {}{hints}; hint: the nodes answer now, so retry. If the error repeats, fix the cause shown \
+                 in parentheses",
+                survey.told()
+            )
+        }
     }
 }
 
@@ -130,7 +141,9 @@ mod tests {
         assert!(next_step(&global, &survey).contains("palisade dev"));
         let told = explanation(&survey, "refused", next_step(&global, &survey));
         assert!(
-            told.starts_with("; 0 of 3 answer, 2 are needed\n  127.0.0.1:7401         refused\n"),
+            told.starts_with(
+                "; 0 of 3 nodes answer, but a quorum needs 2\n  127.0.0.1:7401         refused\n"
+            ),
             "{told}"
         );
         let (global, survey) = nobody("db1:7401,db2:7401");

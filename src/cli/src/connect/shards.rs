@@ -33,8 +33,9 @@ pub(crate) async fn each<T: Send + 'static>(
 ) -> Result<Vec<T>, Failure> {
     let (tasks, mut results): (Vec<_>, _) = (work.into_iter().map(tokio::spawn).collect(), Vec::new());
     for task in tasks {
-        results
-            .push(task.await.map_err(|e| Failure::new(exit::SOFTWARE, format!("asking the cluster: {e}")))?);
+        results.push(
+            task.await.map_err(|e| Failure::new(exit::SOFTWARE, format!("cannot query the cluster: {e}")))?,
+        );
     }
     Ok(results)
 }
@@ -79,7 +80,11 @@ pub(crate) fn differing_limits(all: &[(ShardId, LimitsReport)]) -> Vec<String> {
         let each: Vec<String> =
             values.iter().map(|(value, of)| format!("{value} in {}", named(of))).collect();
         (each.len() > 1).then(|| {
-            format!("warning: the limit {limit} is {}: repeat `palisade limits set`", each.join(", and "))
+            format!(
+                "warning: the limit {limit} is {}; hint: run `palisade limits set` again to give all shards \
+                 the same value",
+                each.join(", and ")
+            )
         })
     };
     rows().map(|(_, row)| row.limit).collect::<BTreeSet<_>>().into_iter().filter_map(warning).collect()
@@ -110,7 +115,7 @@ pub(crate) fn differing_access(all: &[(ShardId, Access)]) -> Option<String> {
     let ((_, first), others) = groups.split_first().filter(|(_, others)| !others.is_empty())?;
     let others: BTreeSet<ShardId> = others.iter().flat_map(|(_, shards)| shards).copied().collect();
     Some(format!(
-        "warning: the access document of {} differs from that of {}: repeat `palisade access apply`",
+        "warning: the access policy of {} differs from the policy of {}; hint: run `palisade access apply` again",
         named(&Vec::from_iter(others)),
         named(first)
     ))

@@ -17,13 +17,15 @@ const PORT_OFFSET: u16 = 300;
 pub(super) fn addresses(layout: &Layout) -> Vec<SocketAddrV4> {
     let free = |node: u32| {
         let port = layout.first_port(node) + u32::from(PORT_OFFSET);
-        let port = u16::try_from(port).map_err(|_| format!("there is no port {port}"))?;
+        let port = u16::try_from(port).map_err(|_| format!("port {port} is above 65535"))?;
         let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
-        TcpListener::bind(address).map(|_| address).map_err(|error| format!("{address}: {error}"))
+        TcpListener::bind(address)
+            .map(|_| address)
+            .map_err(|error| format!("cannot listen on {address}: {error}"))
     };
     (1..=layout.nodes).map(free).collect::<Result<_, _>>().unwrap_or_else(|why| {
         stdio::say(format_args!(
-            "palisade dev: the HTTP API is off: {why}. Choose another --port to have it"
+            "palisade dev: the HTTP API is off: {why}; hint: to turn it on, choose another --port"
         ));
         Vec::new()
     })

@@ -76,9 +76,9 @@ impl Layout {
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match self.first_port(self.nodes) + u32::from(ADMIN_PORT_OFFSET) {
             ..=65_535 => Ok(()),
-            last => {
-                Err(Failure::usage(format!("these nodes need ports up to {last}: choose a lower --port")))
-            }
+            last => Err(Failure::usage(format!(
+                "these nodes need ports up to {last}, but the highest port is 65535; hint: choose a lower --port"
+            ))),
         }
     }
 
@@ -109,33 +109,44 @@ fn locate_in(given: Option<PathBuf>, variable: impl Fn(&str) -> Option<PathBuf>)
     let home = || variable("HOME").filter(|p| p.is_absolute()).map(|h| h.join(".local/state"));
     match state.or_else(home) {
         Some(base) => Ok(base.join("palisade/dev")),
-        None => Err(Failure::new(exit::CONFIG, "neither XDG_STATE_HOME nor HOME is set: give --dir DIR")),
+        None => Err(Failure::new(
+            exit::CONFIG,
+            "cannot choose a data directory: neither XDG_STATE_HOME nor HOME is set; hint: pass --dir DIR",
+        )),
     }
 }
 
 /// Makes a new directory among the system's temporary files.
 pub(crate) fn temporary(prefix: &str) -> Result<TempDir, Failure> {
     tempfile::Builder::new().prefix(prefix).tempdir().map_err(|e| {
-        Failure::new(exit::OS, format!("no temporary directory in {}: {e}", std::env::temp_dir().display()))
+        Failure::new(
+            exit::OS,
+            format!("cannot create a temporary directory in {}: {e}", std::env::temp_dir().display()),
+        )
     })
 }
 
 pub(crate) fn remove_temporary(dir: TempDir) -> Result<(), Failure> {
     let path = dir.path().to_owned();
-    dir.close().map_err(|e| Failure::new(exit::OS, format!("{}: cannot be removed: {e}", path.display())))
+    dir.close().map_err(|e| Failure::new(exit::OS, format!("cannot remove {}: {e}", path.display())))
 }
 
 /// Makes the directory if need be and claims it for this process, until the file is dropped.
 pub(crate) fn claim(dir: &Path) -> Result<File, Failure> {
-    let trouble = |e: io::Error| Failure::new(exit::CONFIG, format!("{}: {e}", dir.display()));
+    let trouble =
+        |e: io::Error| Failure::new(exit::CONFIG, format!("cannot use the directory {}: {e}", dir.display()));
     std::fs::create_dir_all(dir).map_err(trouble)?;
     let path = dir.join(CLAIM_FILE);
     let file = File::options().create(true).truncate(false).write(true).open(path).map_err(trouble)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(std::fs::TryLockError::WouldBlock) => {
-            Err(Failure::new(exit::CONFIG, format!("{}: in use by another `palisade dev`", dir.display())))
-        }
+        Err(std::fs::TryLockError::WouldBlock) => Err(Failure::new(
+            exit::CONFIG,
+            format!(
+                "{} is in use by another `palisade dev`; hint: stop that process, or choose another --dir",
+                dir.display()
+            ),
+        )),
         Err(std::fs::TryLockError::Error(e)) => Err(trouble(e)),
     }
 }
@@ -158,8 +169,8 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
                 }
                 if identity.node != NodeId(node) || identity.cluster != expected {
                     let message = format!(
-                        "{}: belongs to node {} of another cluster (other --nodes, --shards or --port?): \
-                         use another --dir, or --fresh to start anew",
+                        "{} belongs to node {} of another cluster; hint: check --nodes, --shards and --port. \
+                         To start a new cluster, choose another --dir, or add --fresh to delete the old data",
                         dir.display(),
                         identity.node
                     );
@@ -174,8 +185,8 @@ pub(crate) fn prepare(layout: &Layout) -> Result<(), Failure> {
     if let (Some(node), Some(gone)) = (lived, missing.first()) {
         // A new directory would be a stranger to the nodes that have met the old one.
         let message = format!(
-            "{}: node {node} has run and the directory of node {gone} is missing: \
-             restore it, or use --fresh to start anew",
+            "the data directory of node {gone} is missing from {}, and node {node} has already run; hint: \
+             restore the directory, or add --fresh to delete all data and start again",
             layout.dir.display()
         );
         return Err(Failure::new(exit::CONFIG, message));
@@ -198,8 +209,8 @@ pub(crate) fn made_with(layout: &Layout) -> Option<String> {
         if shards == 1 && layout.shards == 1 { String::new() } else { format!(" --shards {shards}") };
     (cluster == made.cluster()).then(|| {
         format!(
-            "{} holds a cluster that was made with --nodes {nodes}{shards} --port {port}: for other values add another --dir, \
-             or --fresh, which deletes its data",
+            "{} holds a cluster that was created with --nodes {nodes}{shards} --port {port}; hint: to use \
+             other values, choose another --dir, or add --fresh to delete that cluster's data",
             made.dir.display()
         )
     })
@@ -217,10 +228,13 @@ pub(crate) fn identity(dir: &Path) -> Result<Option<Identity>, Failure> {
     match std::fs::read(&path) {
         Ok(bytes) => match read_identity(&bytes) {
             Ok(read) => Ok(Some(read.identity)),
-            Err(e) => Err(Failure::new(exit::CONFIG, format!("{}: {e}", dir.display()))),
+            Err(e) => Err(Failure::new(
+                exit::CONFIG,
+                format!("cannot read the node identity in {}: {e}", dir.display()),
+            )),
         },
         Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(Failure::new(exit::CONFIG, format!("{}: {e}", path.display()))),
+        Err(e) => Err(Failure::new(exit::CONFIG, format!("cannot read {}: {e}", path.display()))),
     }
 }
 
@@ -236,7 +250,9 @@ fn has_lived(dir: &Path) -> bool {
 /// Removes the nodes' directories: all of them or, if one of them is not a `dev` node's or is in use,
 /// none.
 pub(crate) fn wipe(layout: &Layout) -> Result<(), Failure> {
-    let trouble = |path: &Path, e: io::Error| Failure::new(exit::CONFIG, format!("{}: {e}", path.display()));
+    let trouble = |path: &Path, e: io::Error| {
+        Failure::new(exit::CONFIG, format!("cannot wipe {}: {e}", path.display()))
+    };
     let mut doomed: Vec<(PathBuf, DirectoryLock)> = Vec::new();
     for entry in std::fs::read_dir(&layout.dir).map_err(|e| trouble(&layout.dir, e))? {
         let path = entry.map_err(|e| trouble(&layout.dir, e))?.path();
@@ -252,8 +268,12 @@ pub(crate) fn wipe(layout: &Layout) -> Result<(), Failure> {
             // An unfinished format is finished later, anything else is refused there.
             None => (),
             Some(other) => {
-                let message =
-                    format!("{}: belongs to the cluster {}: not wiped", path.display(), other.cluster_name);
+                let message = format!(
+                    "--fresh deleted nothing, because {} belongs to the cluster {}, which `palisade dev` did \
+                     not create; hint: choose another --dir",
+                    path.display(),
+                    other.cluster_name
+                );
                 return Err(Failure::new(exit::CONFIG, message));
             }
         }

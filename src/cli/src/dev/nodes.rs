@@ -113,8 +113,8 @@ impl Nodes {
     fn say(&self, report: &Report) {
         let Report { node, end, after, again, .. } = report;
         let next = match again {
-            Some(again) => format!("starting it again in {:.1} s", again.as_secs_f64()),
-            None => "it is not started again".to_owned(),
+            Some(again) => format!("restarting it in {:.1} s", again.as_secs_f64()),
+            None => "not restarting it".to_owned(),
         };
         let (after, end) = (after.as_secs_f64(), describe_end(end));
         stdio::say(format_args!("{}: node {node} {end} after {after:.1} s; {next}", self.name));
@@ -130,9 +130,9 @@ impl Nodes {
 fn describe_end(end: &Result<ExitStatus, std::io::Error>) -> String {
     match end {
         Ok(status) => match (status.code(), status.signal()) {
-            (Some(code), _) => format!("ended with status {code}"),
+            (Some(code), _) => format!("exited with status {code}"),
             (None, Some(signal)) => format!("was killed by signal {signal}"),
-            (None, None) => "ended".to_owned(),
+            (None, None) => "exited".to_owned(),
         },
         Err(e) => format!("could not be started: {}", why_not_started(e)),
     }
@@ -149,7 +149,7 @@ pub(crate) fn own_program() -> PathBuf {
 /// Why a process of this executable could not be started. That is found in /proc, which the error does not say.
 pub(crate) fn why_not_started(error: &std::io::Error) -> String {
     match error.kind() == std::io::ErrorKind::NotFound && !Path::new("/proc/self/exe").exists() {
-        true => "/proc is not mounted here, or is that of other processes".to_owned(),
+        true => "/proc is not mounted, or belongs to another PID namespace".to_owned(),
         false => error.to_string(),
     }
 }
@@ -168,7 +168,7 @@ impl Report {
     /// What it means for a cluster that was never ready.
     fn failure(&self) -> Failure {
         let code = self.end.as_ref().ok().and_then(ExitStatus::code).and_then(|c| u8::try_from(c).ok());
-        let message = format!("node {} does not start: see its messages above", self.node);
+        let message = format!("node {} failed to start; hint: see the node's messages above", self.node);
         Failure::new(code.filter(|c| *c != 0).unwrap_or(exit::SOFTWARE), message)
     }
 }

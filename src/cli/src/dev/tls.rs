@@ -28,7 +28,7 @@ pub(crate) fn turn_on(layout: &Layout) -> Result<PathBuf, Failure> {
     let (file, list) = (client.join(TOKEN_FILE), layout.dir.join("tls/tokens"));
     let token = Files::default().token(&file).or_else(|_| create_token(&file))?;
     std::fs::write(&list, format!("dev {}\n", token.hash()))
-        .map_err(|e| Failure::new(exit::OS, format!("{}: {e}", list.display())))?;
+        .map_err(|e| Failure::new(exit::OS, format!("cannot write {}: {e}", list.display())))?;
     for node in 1..=layout.nodes {
         let own = format!("tls/node-{node}");
         authority.issue(
@@ -67,5 +67,5 @@ fn configure(dir: &Path, settings: &str) -> Result<(), Failure> {
     }
     let draft = file.with_added_extension("new");
     let written = std::fs::write(&draft, new).and_then(|()| std::fs::rename(&draft, &file));
-    written.map_err(|e| Failure::new(exit::OS, format!("{}: {e}", file.display())))
+    written.map_err(|e| Failure::new(exit::OS, format!("cannot write {}: {e}", file.display())))
 }

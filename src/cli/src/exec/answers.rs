@@ -143,7 +143,7 @@ pub(crate) async fn connect(name: &str) -> io::Result<UnixStream> {
     let uid = stream.peer_cred()?.uid();
     if uid != rustix::process::getuid().as_raw() && uid != 0 {
         let why = format!(
-            "who answers is another user (uid {uid}): ask as the one that the command was started by"
+            "the socket belongs to another user (uid {uid}); hint: run this as the user that started the command"
         );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
@@ -157,7 +157,9 @@ async fn exchange(name: &str) -> io::Result<Told> {
         Some(ms) => Ok(Told::Left(Duration::from_millis(ms))),
         // It closed the socket with our question in it.
         None if text.is_empty() => Ok(Told::Gone),
-        None => Err(io::Error::new(io::ErrorKind::InvalidData, "what answers is not `palisade`")),
+        None => {
+            Err(io::Error::new(io::ErrorKind::InvalidData, "the process at the socket is not `palisade`"))
+        }
     }
 }
 

@@ -22,7 +22,8 @@ impl SessionArgs {
             if self.with_parent || self.with_stdin { Signals::of_helper()? } else { Signals::listen()? };
         if self.with_parent {
             let parent = getppid().ok_or_else(|| {
-                let why = "--with-parent: the parent is in another PID namespace and cannot be seen; take --with-stdin";
+                let why = "--with-parent cannot watch the parent process, which is in another PID namespace; \
+                    hint: use --with-stdin instead";
                 Failure::new(exit::OS, why)
             })?;
             signals.end_with(async move { drop(spawn_blocking(move || end_of_parent(parent)).await) });

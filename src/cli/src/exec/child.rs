@@ -167,7 +167,9 @@ impl<'a> Job<'a> {
         };
         let program = self.program.to_string_lossy();
         let shell = match code == exit::NO_COMMAND && program.contains(' ') {
-            true => format!("; it is run without a shell, which would be: -- sh -c '{program}'"),
+            true => format!(
+                "; hint: the command is not run through a shell. To use a shell, write -- sh -c '{program}'"
+            ),
             false => String::new(),
         };
         Failure::new(code, format!("cannot run {program}: {error}{shell}"))

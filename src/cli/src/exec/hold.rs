@@ -28,7 +28,7 @@ use super::terminal;
 use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
 use crate::connect::mixture::MixtureCheck;
-use crate::exit::{self, Failure};
+use crate::exit::{self, Failure, before_hints};
 use crate::output::{self, holder_text};
 
 /// How long release and close may take at the end; what they do not reach ends with the session.
@@ -132,7 +132,8 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(Err(NotHeld::Conflict(why))) => {
             let holder = who_holds(global, client, wanted.key, &why, &queued).await;
             let itself = if is_held_around_us(&why, &queued) { nesting::NAMED_BEHIND } else { "" };
-            Err(Failure::new(wanted.wait.conflict_code, format!("{}: {why}{holder}{itself}", wanted.key)))
+            let message = before_hints(format!("{}: {why}", wanted.key), holder + itself);
+            Err(Failure::new(wanted.wait.conflict_code, message))
         }
         // Out of reach: nobody would confirm the close either. The session expires.
         Ok(Err(NotHeld::Failed(failure))) if failure.code == exit::UNAVAILABLE => return Err(failure),
@@ -170,7 +171,10 @@ pub(crate) async fn in_session<G: Granted>(
 /// Adds to a loss that authentication has failed, if it has.
 pub(crate) fn with_cause(client: &Client, failure: Failure) -> Failure {
     match client.authentication_error().filter(|_| failure.code == exit::LOST) {
-        Some(cause) => Failure::new(exit::LOST, format!("{failure}; {}", CallError::Authentication(cause))),
+        Some(cause) => Failure::new(
+            exit::LOST,
+            before_hints(&failure, format!("; {}", CallError::Authentication(cause))),
+        ),
         None => failure,
     }
 }
@@ -181,8 +185,9 @@ async fn say_conflict(key: String, conflict: impl Future<Output = Option<Conflic
     if let Some(Conflict { resource, other, keys }) = conflict.await {
         let more = if keys > 2 { format!(" ({keys} keys in all)") } else { String::new() };
         stdio::say(format_args!(
-            "palisade: warning: {resource} is also protected by the key {other}{more}, whose lock does not exclude \
-             that of {key}; see `palisade resources --conflicts`, and `palisade retire` for a key that is out of use"
+            "palisade: warning: the resource {resource} is also protected by the key {other}{more}, and the \
+             locks on {other} and {key} do not exclude each other; hint: run `palisade resources \
+             --conflicts`, and remove a key that is no longer used with `palisade retire`"
         ));
     }
 }
@@ -193,7 +198,7 @@ impl SessionArgs {
         check_name(what, key)?;
         self.owner.as_deref().map_or(Ok(()), |owner| check_name("--owner", owner))?;
         if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {
-            return Err(Failure::usage("--ttl: a session lives for 500ms to 1h"));
+            return Err(Failure::usage("--ttl must be between 500ms and 1h"));
         }
         Ok(())
     }
@@ -217,7 +222,7 @@ impl SessionArgs {
 pub(crate) fn under_own_name(session: SessionBuilder) -> Result<SessionBuilder, Failure> {
     let mut drawn = [0; 8];
     getrandom(&mut drawn, GetRandomFlags::empty())
-        .map_err(|e| Failure::new(exit::OS, format!("no random number: {e}")))?;
+        .map_err(|e| Failure::new(exit::OS, format!("cannot get a random number: {e}")))?;
     let incarnation = format!("{:016x}", u64::from_le_bytes(drawn));
     let owner = own_name(&connect::host(), std::process::id(), &incarnation, counts_as_its_host());
     Ok(session.owner(owner).incarnation(incarnation))
@@ -322,11 +327,11 @@ async fn say_who_holds(wanted: &Wanted<'_>, queued: &LastHolder) -> Infallible {
         let (key, who) = (wanted.key, holder_text(&holder));
         if nesting::runs_us(holder.session) {
             stdio::say(format_args!(
-                "palisade: waiting for {key}, held by {who}: {}, so this waits for itself",
+                "palisade: waiting for {key}, held by {who}; {}, so this command is waiting for itself",
                 nesting::NAMED
             ));
         } else if wanted.tells_wait {
-            stdio::say(format_args!("palisade: waiting for {key}, held by {who} (Ctrl-C gives up)"));
+            stdio::say(format_args!("palisade: waiting for {key}, held by {who} (press Ctrl-C to cancel)"));
         }
     }
     std::future::pending().await
@@ -403,8 +408,12 @@ async fn patient<T>(
 pub(crate) async fn farewell(global: &Global, what: &str, work: impl Future<Output = Result<(), CallError>>) {
     match tokio::time::timeout(GOODBYE.min(global.timeout), work).await {
         Ok(Ok(()) | Err(CallError::SessionLost(_))) => (),
-        Ok(Err(e)) => stdio::say(format_args!("palisade: could not {what}: {e}; it ends with the session")),
-        Err(_) => stdio::say(format_args!("palisade: could not {what} in time; it ends with the session")),
+        Ok(Err(e)) => stdio::say(format_args!(
+            "palisade: could not {what} (the cluster cleans up when the session closes or expires): {e}"
+        )),
+        Err(_) => stdio::say(format_args!(
+            "palisade: could not {what} in time (the cluster cleans up when the session closes or expires)"
+        )),
     }
 }
 
@@ -443,7 +452,7 @@ pub(crate) async fn hold(
         }
         // A program that reads stdout knows what it has started.
         if terminal::shows_stdout() && terminal::shows_stderr() {
-            stdio::say(format_args!("palisade: {lasts} until this command ends (Ctrl-C)"));
+            stdio::say(format_args!("palisade: {lasts} until this command ends (press Ctrl-C to end it)"));
         }
         output::reader_gone().await
     };
@@ -458,8 +467,8 @@ pub(crate) async fn hold(
                 Caught::Child | Caught::Continue | Caught::Other(SignalNumber::WINDOW) => (),
                 Caught::Other(_) if signals.asks_to_let_go() => return Ok(0),
                 Caught::Other(SignalNumber(number)) => stdio::say(format_args!(
-                    "palisade: signal {number} is not from the parent, which may still be at work: {lasts} until that \
-                     ends or sends a signal"
+                    "palisade: ignoring signal {number}, because it is not from the parent process, which \
+                     may still be working; {lasts} until the parent exits or sends a signal"
                 )),
             },
         }

@@ -29,10 +29,10 @@ pub(super) async fn with_operator(
         return Err(failure);
     };
     let guard = held.guard();
-    let told =
+    let message =
         match tokio::time::timeout(ANSWER_WITHIN, client.taken_by(guard.fence(), guard.session())).await {
-            Ok(Ok(Some(taken))) => names::operator_text(Some(&taken)),
-            _ => "; `palisade acts` says who and why".to_owned(),
+            Ok(Ok(Some(taken))) => exit::before_hints(&failure, names::operator_text(Some(&taken))),
+            _ => exit::with_hint(&failure, "run `palisade acts` to see who did this and why"),
         };
-    Err(Failure::new(exit::LOST, format!("{failure}{told}")))
+    Err(Failure::new(exit::LOST, message))
 }

@@ -121,7 +121,10 @@ impl NoteSocket {
             Err(error @ CallError::Refused(_)) => Err(connect::failure(&error)),
             Err(error) => {
                 self.in_doubt = true;
-                Err(Failure::new(connect::code(&error), format!("{error}; the note may still be written")))
+                Err(Failure::new(
+                    connect::code(&error),
+                    exit::before_hints(&error, "; the note may still be written"),
+                ))
             }
         }
     }
@@ -157,8 +160,9 @@ async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> 
 
 fn no_wrapper() -> Failure {
     Failure::usage(
-        "this command holds no key that can have a note: run it under `palisade lock`, `elect` or `once`, of a release \
-         that has notes. `palisade note get KEY` works anywhere",
+        "this command does not hold a key that can have a note; hint: run it under `palisade lock`, `elect` \
+         or `once`, from a version that supports notes. To read a note from anywhere, run `palisade note get \
+         KEY`",
     )
 }
 
@@ -199,17 +203,24 @@ impl Wrapper {
             Err(_) => io::ErrorKind::WouldBlock.into(),
         };
         let (code, message) = match answers::unanswered(&socket, error) {
-            Ok(answers::Told::Gone) => {
-                (exit::LOST, format!("lost {key}: the process that kept it is gone, or has given it up"))
-            }
-            Ok(answers::Told::Elsewhere) => {
-                (exit::UNAVAILABLE, format!("the process that keeps {key} is in another network namespace"))
-            }
+            Ok(answers::Told::Gone) => (
+                exit::LOST,
+                format!("lost {key}: the `palisade` process that held it has exited or released it"),
+            ),
+            Ok(answers::Told::Elsewhere) => (
+                exit::UNAVAILABLE,
+                format!(
+                    "cannot reach the `palisade` process that holds {key}: it is in another network \
+                     namespace; hint: run `palisade note` in the network namespace of that process"
+                ),
+            ),
             Ok(_) => (
                 exit::UNAVAILABLE,
-                format!("the process that keeps {key} is stopped, or waits for the cluster{doubt}"),
+                format!(
+                    "the `palisade` process that holds {key} is stopped, or is waiting for the cluster{doubt}"
+                ),
             ),
-            Err(error) => (exit::OS, format!("{VARIABLE}: {error}")),
+            Err(error) => (exit::OS, format!("cannot query the socket in {VARIABLE}: {error}")),
         };
         Err(Failure::new(code, message))
     }

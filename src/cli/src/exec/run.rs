@@ -61,20 +61,21 @@ pub(crate) async fn run_command(
         Over::Unsupervised => job.end_alone(kill_at(held, kill_after)).await,
     };
     if !all_gone {
-        stdio::say("palisade: not all processes of the command could be ended");
+        stdio::say("palisade: could not kill all processes of the command");
     }
     Err(match over {
         Over::Lost(reason) => held.failure(reason),
-        Over::TooLong => {
-            Failure::new(exit::TOO_LONG, "the command was ended: it ran for longer than --max-time")
-        }
+        Over::TooLong => Failure::new(
+            exit::TOO_LONG,
+            "the command was terminated, because it ran for longer than --max-time",
+        ),
         Over::Unsupervised => {
-            Failure::new(exit::OS, "the command's supervisor was killed, so the command was ended as well")
+            Failure::new(exit::OS, "the command was terminated, because its supervisor process was killed")
         }
         Over::NoKeyboard => Failure::new(
             exit::OS,
-            "the command was ended: it asked for the terminal from a substitution such as <(...), while another job \
-             had the terminal. Use a pipe instead",
+            "the command was terminated, because it needed the terminal inside a substitution such as <(...) \
+             while another job was using the terminal; hint: use a pipe instead",
         ),
         // The clock knows before the client's task does.
         _ => held.failure(LostReason::DeadlinePassed),
@@ -98,12 +99,12 @@ async fn follow(held: &impl Held, job: &mut Job<'_>, answers: &Answers, signals:
                 Some(Report::Stopped(signal)) => job.stopped(signal),
                 Some(Report::Ended(status)) => code = Some(status),
                 Some(Report::LeftBehind) => {
-                    stdio::say("palisade: the command has ended; what it left behind is ended as well");
+                    stdio::say("palisade: the command has exited; terminating its remaining processes");
                 }
                 // It is being ended, whatever has been renewed since.
                 Some(Report::Overdue) => overdue = true,
                 Some(Report::Stuck) => {
-                    stdio::say("palisade: some processes of the command cannot be ended; waiting for them");
+                    stdio::say("palisade: cannot kill some processes of the command; waiting for them");
                     stuck = true;
                 }
                 Some(Report::Gone) => return code.filter(|_| !overdue).map_or(Over::Overdue, Over::Ended),

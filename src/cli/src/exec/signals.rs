@@ -160,7 +160,7 @@ fn all() -> impl Iterator<Item = i32> {
 }
 
 fn unwatched(error: std::io::Error) -> Failure {
-    Failure::new(exit::OS, format!("cannot watch signals: {error}"))
+    Failure::new(exit::OS, format!("cannot install signal handlers: {error}"))
 }
 
 /// The signals that end what runs until it is told to end.

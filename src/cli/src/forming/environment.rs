@@ -36,7 +36,7 @@ impl Wanted {
         let name =
             environment(NAME).ok_or_else(|| refusal(format!("{PEERS} is set, so {NAME} must be set too")))?;
         let name = Name::new(&name).map_err(|why| refusal(format!("{NAME}: {why}")))?;
-        let node = match parsed(NODE, "a node's number")? {
+        let node = match parsed(NODE, "a node ID")? {
             Some(number) => NodeId(number),
             None => node_of(&connect::host(), &peers)?,
         };
@@ -49,9 +49,9 @@ impl Wanted {
         let config = match NodeConfig::of_new(dir, &spec) {
             Ok(config) => Ok(config),
             Err(FormatError::Config(ConfigError::Exposed { listen, .. })) => Err(format!(
-                "this node would listen at {listen}, which other hosts can reach, and plain connections need no \
-                 credentials: set PALISADE_TLS=require with a certificate (`palisade certs node` makes one), \
-                 or set {INSECURE}=yes if you trust the network"
+                "cannot listen on {listen} without TLS: other hosts could connect without credentials; hint: \
+                 set PALISADE_TLS=require and provide a certificate (`palisade certs node` issues one), or \
+                 set {INSECURE}=yes if you trust the network"
             )),
             Err(FormatError::Spec(why)) => Err(format!("{PEERS}: {why}")),
             Err(other) => Err(other.to_string()),
@@ -80,21 +80,23 @@ pub(super) fn shards() -> Result<Option<u32>, Failure> {
     let form = format!("a number from 1 to {SHARDS_MAX}");
     match parsed(SHARDS, &form)? {
         Some(count) if !(1..=SHARDS_MAX).contains(&count) => {
-            Err(refusal(format!("{SHARDS} is {count}: it must be {form}")))
+            Err(refusal(format!("invalid {SHARDS} value {count}; hint: set it to {form}")))
         }
         count => Ok(count),
     }
 }
 
 fn parsed<T: std::str::FromStr>(name: &str, form: &str) -> Result<Option<T>, Failure> {
-    let parse =
-        |text: String| text.parse().map_err(|_| refusal(format!("{name} is {text:?}: it must be {form}")));
+    let parse = |text: String| {
+        text.parse().map_err(|_| refusal(format!("invalid {name} value {text:?}; hint: set it to {form}")))
+    };
     environment(name).map(parse).transpose()
 }
 
 fn is_yes(name: &str) -> Result<bool, Failure> {
     let read = |text: String| {
-        config::flag(&text).ok_or_else(|| refusal(format!("{name} is {text:?}: it must be yes or no")))
+        config::flag(&text)
+            .ok_or_else(|| refusal(format!("invalid {name} value {text:?}; hint: set it to yes or no")))
     };
     environment(name).map_or(Ok(false), read)
 }
@@ -111,7 +113,8 @@ fn node_of(own: &str, peers: &BTreeMap<NodeId, String>) -> Result<NodeId, Failur
     match found[..] {
         [node] => Ok(node),
         _ => Err(refusal(format!(
-            "{} addresses in {PEERS} have this host's name, {own:?}: set {NODE} to this node's number",
+            "cannot determine this node's ID: {} addresses in {PEERS} match the host name {own:?}; hint: set \
+             {NODE} to this node's ID",
             found.len()
         ))),
     }

@@ -62,7 +62,8 @@ pub(crate) fn prepare(global: &Global, dir: &Path, startup: &mut Startup) -> Res
         && asked != shards
     {
         remark(&format!(
-            "warning: {SHARDS} is {asked}, and this cluster has {shards}: only a restore changes that"
+            "warning: {SHARDS} is {asked}, but this cluster's shard count is {shards}; hint: to add shards, \
+             restore from a backup"
         ));
     }
     replace::promote_in_background(dir, startup.pending())
@@ -131,8 +132,9 @@ fn check_same(dir: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), Fa
         return Ok(());
     }
     Err(refusal(format!(
-        "{}: formatted as node {} of {}, with another name, number, list of peers or count of shards than the environment has now. \
-         It has never taken part: empty it, or set the variables as they were",
+        "{} was formatted as node {} of {}, but the environment now has a different cluster name, node ID, \
+         peer list or shard count; hint: set the variables to their earlier values, or empty the directory. \
+         The node has never taken part in a cluster, so no data is lost",
         dir.display(),
         identity.node,
         identity.cluster_name
@@ -150,7 +152,7 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
     if !*exists {
         if found == Volume::Empty {
             format(dir, &wanted.spec).map_err(unusable)?;
-            tracing::info!(node = %wanted.spec.node, "no peer reports a cluster: formatted as a founder");
+            tracing::info!(node = %wanted.spec.node, "no cluster found: formatted as an initial member");
             if let Some(advice) = advice::even(wanted.spec.peers.len()) {
                 tracing::warn!("{advice}");
             }
@@ -161,17 +163,17 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
         return Err(Halt::Wait(mixture));
     }
     let Some(report) = &survey.cluster else {
-        let why = survey
-            .refusals()
-            .next()
-            .map_or(String::new(), |error| format!(" (that takes `members`): {error}"));
-        return Err(Halt::Wait(format!("the cluster exists, and no peer tells its members{why}")));
+        let why = survey.refusals().next().map_or(String::new(), |error| {
+            format!(" (listing them needs the `members` permission): {error}")
+        });
+        return Err(Halt::Wait(format!("the cluster exists, but no peer has listed its members{why}")));
     };
     let (name, address) = (&report.charter.name, wanted.address());
     if *name != wanted.spec.cluster {
         let own = &wanted.spec.cluster;
         return Err(refusal(format!(
-            "{PEERS} leads to the cluster {name}, and {NAME} is {own}: correct one of them"
+            "the peers in {PEERS} belong to the cluster {name}, but {NAME} is {own}; hint: correct one of \
+             the two variables"
         ))
         .into());
     }
@@ -182,9 +184,9 @@ async fn attempt(dir: &Path, wanted: &Wanted, startup: &Startup, exists: &mut bo
             replace::enter(dir, &found, wanted, startup, &survey, &report.charter).await
         }
         _ => Err(Halt::Fail(refusal(format!(
-            "{}: the cluster {name} exists, and this directory has none of its data. If the volume of {address} is \
-             not mounted, mount it. If it is lost, start with {REPLACE}=yes: this node then takes a new number in \
-             place of the old member",
+            "the cluster {name} exists, but {} has none of its data; hint: if the volume of {address} is not \
+             mounted, mount it. If the volume is lost, start with {REPLACE}=yes, and this node replaces the \
+             old member under a new ID",
             dir.display()
         )))),
     }

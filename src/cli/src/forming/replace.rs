@@ -80,7 +80,7 @@ pub(super) async fn enter(
     }
     for (seat, old) in vacated.into_iter().filter_map(|(seat, old)| Some((seat, old?))) {
         operator(&seat.client)?.change_voters(None, Some(old), REASON).await?;
-        tracing::info!(%old, "the member whose volume is lost is removed");
+        tracing::info!(%old, "removed the member whose volume was lost");
     }
     // Also if the list has it: the leader lists members that are not committed yet.
     for (seat, own) in seats.iter().zip(&joined) {
@@ -97,17 +97,17 @@ async fn inherit(dir: &Path, leader: &Client) -> Result<(), Halt> {
         host => host?.settings,
     };
     let Some(Ok(settings)) = text.map(|text| Inherited::parse(Path::new("the leader"), &text)) else {
-        tracing::warn!("the leader has not handed on its settings, so this node has only its own");
+        tracing::warn!("the leader did not provide its settings, so this node uses only its own");
         return Ok(());
     };
     let Adopted { taken, left, .. } = settings.adopt_unattended(dir).map_err(unusable)?;
     if !taken.is_empty() {
-        tracing::info!(keys = taken.join(", "), "settings of the leader are taken over");
+        tracing::info!(keys = taken.join(", "), "copied settings from the leader");
     }
     if !left.is_empty() {
         tracing::warn!(
             keys = left.join(", "),
-            "the leader has settings that this node lacks: set their variables"
+            "the leader has settings that this node lacks; hint: set their environment variables"
         );
     }
     Ok(())
@@ -150,7 +150,8 @@ fn number(seats: &[Seat], joined: &[ShardDir]) -> NodeId {
 fn check_certificate(startup: &Startup, node: NodeId, wanted: &Wanted) -> Result<(), Failure> {
     let Some(why) = startup.certificate_flaw(node, wanted.address()) else { return Ok(()) };
     Err(refusal(format!(
-        "this node would join as node {node}, but {why}. A certificate without a number serves every replacement"
+        "cannot join as node {node}: {why}; hint: use a certificate without a node ID, which is valid for \
+         every replacement node"
     )))
 }
 
@@ -166,8 +167,8 @@ fn predecessor(
             return Ok(None);
         }
         return Err(Halt::Fail(refusal(format!(
-            "no member of the cluster {} has the address {address}, so there is none to replace: compare {PEERS} \
-             with `palisade member list`, or add this node with `palisade member add`",
+            "no member of the cluster {} has the address {address}, so there is no member to replace; hint: \
+             compare {PEERS} with `palisade member list`, or add this node with `palisade member add`",
             report.charter.name
         ))));
     };
@@ -178,7 +179,7 @@ fn predecessor(
     // Only a leader knows how far others are behind, and whether they answer.
     match row.behind {
         Some(_) => Ok(Some(old)),
-        None => Err(Halt::Wait(format!("no leader has said whether node {old} answers"))),
+        None => Err(Halt::Wait(format!("no leader has reported whether node {old} still answers"))),
     }
 }
 
@@ -243,7 +244,7 @@ pub(super) fn promote_in_background(dir: &Path, pending: Pending) -> Result<(), 
             persist(&pending, async || promote(&dir, &client, &shards).await).await
         });
         if let Err(error) = done {
-            tracing::error!(%error, "this node cannot promote itself");
+            tracing::error!(%error, "this node cannot promote itself to a voter");
         }
     };
     let spawned = std::thread::Builder::new().name("replace".into()).spawn(work);
@@ -263,9 +264,9 @@ async fn promote(dir: &Path, client: &Client, shards: &[ShardDir]) -> Result<(),
         }
     }
     if let Err(error) = volume::end_replacing(dir) {
-        tracing::warn!(%error, "the next start will check again that this node votes");
+        tracing::warn!(%error, "cannot mark the replacement as complete; the next start will retry");
     }
-    tracing::info!(%node, "the replacement is complete: this node votes");
+    tracing::info!(%node, "the replacement is complete: this node is a voter");
     Ok(())
 }
 

@@ -57,10 +57,10 @@ pub(super) fn read(path: &Path) -> Result<Document, Failure> {
     };
     let document = match taken {
         Ok(length) if length as u64 > FILE_BYTES_MAX => {
-            Err(format!("it has more than {FILE_BYTES_MAX} bytes"))
+            Err(format!("the file is larger than the limit of {FILE_BYTES_MAX} bytes"))
         }
         Ok(_) => decode(&bytes).and_then(|text| parse(&text)),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(format!("cannot read the access policy: {error}")),
     };
     let document =
         document.map_err(|why| Failure::new(exit::CONFIG, format!("{}: {why}", name.display())))?;
@@ -76,13 +76,13 @@ fn slips(document: &Document) -> impl Iterator<Item = String> {
     let is_list = |name: &&String| {
         name.split([',', ' ']).skip(1).any(|word| NAME_KINDS.iter().any(|kind| word.starts_with(kind)))
     };
-    let lists =
-        names.filter(is_list).map(|name| format!("{name:?} is one name: give each name its own quotes"));
+    let lists = names
+        .filter(is_list)
+        .map(|name| format!("{name:?} is read as a single name; hint: put each name in its own quotes"));
     let padded = prefixes.filter(|prefix| prefix.trim() != *prefix);
-    lists.chain(
-        padded
-            .map(|prefix| format!("the prefix {prefix:?} begins or ends with a space, and so must its keys")),
-    )
+    lists.chain(padded.map(|prefix| {
+        format!("the prefix {prefix:?} begins or ends with a space, so it matches only keys with that space")
+    }))
 }
 
 fn at_line(text: &[u8], offset: usize, why: &str) -> String {
@@ -91,7 +91,7 @@ fn at_line(text: &[u8], offset: usize, why: &str) -> String {
 
 /// The text of a file as editors and shells save it. No encoding is guessed: a wrong guess would change a name.
 fn decode(bytes: &[u8]) -> Result<String, String> {
-    const UNREADABLE: &str = "the text cannot be read: save the file as UTF-8";
+    const UNREADABLE: &str = "invalid text encoding; hint: save the file as UTF-8";
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
         let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
@@ -117,26 +117,36 @@ fn parse(text: &str) -> Result<Document, String> {
     let at = |offset, why: &str| at_line(text.as_bytes(), offset, why);
     let file: File = toml::from_str(text).map_err(|error| {
         let hint = match error.message() {
-            "invalid type: map, expected a sequence" => ": write [[allow]] and [[limit]] with two brackets",
-            why if why.ends_with("expected a sequence") => ": put it in brackets",
+            "invalid type: map, expected a sequence" => {
+                "; hint: write [[allow]] and [[limit]] with two brackets"
+            }
+            why if why.ends_with("expected a sequence") => "; hint: put the value in brackets",
             _ => "",
         };
         at(error.span().unwrap_or_default().start, &format!("{}{hint}", error.message()))
     })?;
     let allow = file.allow.ok_or(
-        "it has no [[allow]], and would forbid everything: if that is meant, begin it with `allow = []`",
+        "the policy has no [[allow]] rule, so it would forbid everything; hint: if you want that, begin the \
+         file with `allow = []`",
     )?;
     let verb = |word: &Spanned<String>| {
         Verb::parse(word.get_ref()).ok_or_else(|| {
             at(
                 word.span().start,
-                &format!("{:?} is no verb: use {}", word.get_ref(), words(Verb::ALL).join(", ")),
+                &format!(
+                    "unknown permission {:?}; hint: use one of {}",
+                    word.get_ref(),
+                    words(Verb::ALL).join(", ")
+                ),
             )
         })
     };
     if let Some((offset, found)) = text.match_indices(INVISIBLE).next() {
         let code = found.chars().next().map_or(0, u32::from);
-        return Err(at(offset, &format!("it has the invisible character U+{code:04X}: type the line again")));
+        return Err(at(
+            offset,
+            &format!("found the invisible character U+{code:04X}; hint: type the line again"),
+        ));
     }
     let mut rules = Vec::new();
     for AllowTable { who, may, keys } in allow.iter().map(Spanned::get_ref) {
@@ -263,14 +273,14 @@ mod tests {
         for (text, said) in [
             (second("keys", "key"), "line 8: unknown field `key`"),
             (second("allow", "deny"), "line 5: unknown field `deny`"),
-            (second("lock", "write"), "line 7: \"write\" is no verb: use read, lock"),
+            (second("lock", "write"), "line 7: unknown permission \"write\"; hint: use one of read, lock"),
             (second("a/", "a/*"), "line 5: [[allow]] number 2"),
-            (second("a/", "a\u{200b}/"), "line 8: it has the invisible character U+200B"),
-            (second("[\"lock\"]", "\"lock\""), "put it in brackets"),
+            (second("a/", "a\u{200b}/"), "line 8: found the invisible character U+200B"),
+            (second("[\"lock\"]", "\"lock\""), "put the value in brackets"),
             (RULE.replace("[[allow]]", "[allow]"), "two brackets"),
             (format!("{RULE}[[limit]]\nkeys = 1"), "line 5: [[limit]] number 1"),
             (format!("{RULE}[[limit]]\nkeys = -1"), "line 6: "),
-            (RULE.repeat(1_000), "at most 16384 fit"),
+            (RULE.repeat(1_000), "the maximum is 16384"),
             (String::new(), "`allow = []`"),
             ("[[limit]]\nprefix = \"a\"\nkeys = 1".to_owned(), "would forbid everything"),
         ] {

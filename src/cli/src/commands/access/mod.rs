@@ -35,11 +35,11 @@ pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure
     Ok(status)
 }
 
-/// Says whether a document is in force.
+/// Says whether an access policy is in force.
 pub(crate) fn in_force(revision: LogIndex) -> String {
     match revision.0 {
-        0 => "no access document: every client may do everything".to_owned(),
-        _ => format!("access document of revision {revision}"),
+        0 => "no access policy: every client has all permissions".to_owned(),
+        _ => format!("access policy at revision {revision}"),
     }
 }
 
@@ -62,9 +62,10 @@ async fn warn_of_differences(client: &Client) -> Result<(), Failure> {
     for (shard, access) in shards::each(all_shards(shards::count(client).await?).map(read)).await? {
         match access {
             Ok(access) => all.push((shard, access)),
-            Err(error) => {
-                remark(&format!("warning: shard {shard} may have another document: {}", advice::text(&error)))
-            }
+            Err(error) => remark(&format!(
+                "warning: cannot check whether shard {shard} has the same access policy: {}",
+                advice::text(&error)
+            )),
         }
     }
     shards::differing_access(&all).iter().for_each(|warning| remark(warning));
@@ -88,7 +89,9 @@ fn show(report: &AccessReport) -> Printout {
 fn summary(document: &Document) -> Printout {
     let (rules, limits) = (document.rules().len(), document.limits().len());
     if !document.rules().iter().any(|rule| rule.may.contains(&Verb::Access)) {
-        remark("no rule allows `access`, so only the `admins` in palisade.toml could replace this document");
+        remark(
+            "no rule grants the `access` permission, so only the `admins` in palisade.toml could replace this policy",
+        );
     }
     (json!({ "rules": rules, "limits": limits }), format!("valid; rules: {rules}, limits: {limits}"))
 }
@@ -98,8 +101,8 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
     let before = client.whoami().await.map_err(|e| connect::failure(&e))?.value;
     if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
         remark(&format!(
-            "warning: under this document {} lacks `access`, and cannot replace it; the `admins` in palisade.toml \
-             always can",
+            "warning: this policy does not give {} the `access` permission, which is needed to replace it; \
+             the `admins` in palisade.toml can always replace it",
             before.caller
         ));
     }
@@ -112,8 +115,8 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
         _ if error.is_final() => connect::failure(&error),
         _ => {
             let some = if shards > 1 { " in some shards" } else { "" };
-            let again = format!("It may have been applied{some}: repeat it with --if-revision {expected}");
-            connect::failure_saying(&error, format!("{}. {again}", advice::text(&error)))
+            let hint = format!("the policy may have been applied{some}. Retry with --if-revision {expected}");
+            connect::failure_saying(&error, format!("{}; hint: {hint}", advice::text(&error)))
         }
     })?;
     let changed = revision != before.revision;
@@ -126,7 +129,9 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
 fn caller(names: &[String]) -> Result<Caller, Failure> {
     let name = |text: &String| {
         if names != [ANONYMOUS] && !NAME_KINDS.iter().any(|kind| text.starts_with(kind)) {
-            return Err(format!("begin {text:?} with its kind: uri:, dns:, cn: or token:"));
+            return Err(format!(
+                "the name {text:?} has no kind; hint: begin it with uri:, dns:, cn: or token:"
+            ));
         }
         Name::new(text).map_err(|error| error.to_string())
     };
@@ -140,7 +145,9 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Printout), 
     let need = match &args.key {
         Some(key) if verb.has_keys() => check_name("KEY", key).map(|()| Need::Key(verb, key))?,
         Some(_) => {
-            return Err(Failure::usage(format!("`{verb}` is about the whole cluster: leave the key out")));
+            return Err(Failure::usage(format!(
+                "the permission `{verb}` applies to the whole cluster, not to a key; hint: omit the key"
+            )));
         }
         None => Need::All(verb),
     };

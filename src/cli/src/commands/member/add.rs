@@ -39,7 +39,11 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
         let action = done.map_err(|e| connect::failure(&e))?;
         let json = json!({ "action": action.0, "node": node.0, "dir": dir.to_string(), "incarnation": incarnation.to_string() });
         if chosen.count > 1 {
-            chosen.say(shard, json.clone(), format!("node {node} learns at {address} (action {action})"))?;
+            chosen.say(
+                shard,
+                json.clone(),
+                format!("node {node} is a learner at {address} (action {action})"),
+            )?;
         }
         Ok((json, action))
     };
@@ -50,7 +54,8 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
         Some((json, action)) => (json, format!("action {action}"), ""),
         None => {
             let shards: Vec<u32> = chosen.shards.iter().map(|shard| shard.0).collect();
-            let again = if is_repeated { " (anew, if it runs without these shards)" } else { "" };
+            let again =
+                if is_repeated { " (restart it if it is already running without these shards)" } else { "" };
             (
                 json!({ "node": node.0, "dir": dir.to_string(), "shards": shards }),
                 named(&chosen.shards),
@@ -59,8 +64,9 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
         }
     };
     let text = format!(
-        "{dir}: node {node} of {}, which learns and does not vote yet ({detail}). Start it with `palisade serve \
-         {dir}`{again}, then `palisade member promote {node}`, or `replace OLD {node}`",
+        "{dir}: node {node} of {}, a learner that does not vote yet ({detail}). Start it with `palisade \
+         serve {dir}`{again}, then run `palisade member promote {node}` or `palisade member replace OLD \
+         {node}`",
         reports[0].charter.name
     );
     chosen.conclude(json, text)
@@ -100,7 +106,8 @@ fn check(
             let there = first_port(row, shard);
             if row.member.node == node && there != address {
                 return refuse(format!(
-                    "node {node} is a member already, at {there}: if it has moved, say `palisade member move {node}={address}`"
+                    "node {node} is already a member, at {there}; hint: if the node has moved, run `palisade \
+                     member move {node}={address}`"
                 ));
             }
             // Each shard sees to that among its own members.
@@ -110,9 +117,7 @@ fn check(
         }
     }
     let (dir, next) = (args.dir.display(), highest.0.saturating_add(1));
-    let anew = format!(
-        "take another number and another directory, as in `palisade member add {next}={address} NEW_DIR`"
-    );
+    let add_new = format!("`palisade member add {next}={address} NEW_DIR`");
     let has = shard_dirs(&args.dir).unwrap_or_default();
     for &shard in &chosen.shards {
         let (report, is_here) = (&reports[shard.0 as usize], has.iter().any(|has| has.shard == shard));
@@ -120,13 +125,14 @@ fn check(
             None if node > report.highest => {}
             None if chosen.count == 1 => {
                 return refuse(format!(
-                    "node {node} has left the cluster for ever, and {dir} was its directory: {anew}"
+                    "node {node}, which used {dir}, was removed from the cluster permanently; hint: use a \
+                     new ID and a new directory, as in {add_new}"
                 ));
             }
             None => {
                 return refuse(format!(
-                    "shard {shard} has had node {}, and takes only higher numbers: leave it out with --shard, or add a new \
-                     host as node {next}",
+                    "shard {shard} accepts only node IDs above {}, the highest ID that it has used; hint: \
+                     list only the other shards in --shard, or add a new host as node {next}",
                     report.highest
                 ));
             }
@@ -134,8 +140,9 @@ fn check(
             // It would come back without the votes and the log that it has promised to keep.
             Some(_) => {
                 return refuse(format!(
-                    "node {node} is a member of shard {shard}, which {dir} lacks. If that was lost, the host is replaced as \
-                     a whole: `palisade member remove {node}`, and then {anew}"
+                    "node {node} is a member of shard {shard}, but {dir} has no data for that shard; hint: \
+                     if the data is lost, replace the whole node. Run `palisade member remove {node}`, and \
+                     then {add_new}"
                 ));
             }
         }

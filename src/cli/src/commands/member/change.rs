@@ -72,13 +72,13 @@ impl Change {
         let text = match (self.go, stays.as_deref()) {
             (None, _) => "done".to_owned(),
             (Some(go), Some([])) => {
-                format!("node {go} has left all shards for ever: stop it, and delete its directory")
+                format!("node {go} has left all shards permanently: stop it, and delete its data directory")
             }
             (Some(go), Some(stays)) => {
                 format!("node {go} is still a member of {}: keep it running", named(stays))
             }
             (Some(go), None) => {
-                format!("node {go} may be needed in other shards: `palisade member list` tells")
+                format!("node {go} may still be a member of other shards: check with `palisade member list`")
             }
         };
         let stays = stays.map(|stays| Vec::from_iter(stays.iter().map(|shard| shard.0)));
@@ -90,7 +90,7 @@ impl Change {
 
     fn in_a_shard(self) -> String {
         match (self.come, self.go) {
-            (Some(new), Some(old)) => format!("node {new} votes in the place of node {old}"),
+            (Some(new), Some(old)) => format!("node {new} votes instead of node {old}"),
             (Some(node), None) => format!("node {node} votes"),
             (None, go) => format!("node {} has left", go.unwrap_or_default()),
         }
@@ -101,8 +101,8 @@ impl Change {
         self.in_a_shard()
             + match (self.come, self.go) {
                 (_, None) => "",
-                (None, _) => " for ever: stop it, and delete its directory",
-                _ => ", which has left for ever: stop that one, and delete its directory",
+                (None, _) => " permanently: stop it, and delete its data directory",
+                _ => ", which has left permanently: stop the old node, and delete its data directory",
             }
     }
 
@@ -115,9 +115,9 @@ impl Change {
         left: &impl Fn() -> Duration,
     ) -> Result<Outcome, Failure> {
         let (operator, timeout) = (operator_of(&chosen.client(shard), &why.by)?, chosen.global.timeout);
-        let there = if chosen.count == 1 { "" } else { " there" };
+        let there = if chosen.count == 1 { "" } else { " in this shard" };
         let mut looks = 0;
-        let state = Arc::new(Mutex::new(chosen.label(shard, "asking the leader".to_owned())));
+        let state = Arc::new(Mutex::new(chosen.label(shard, "contacting the leader".to_owned())));
         let shown = Arc::clone(&state);
         let progress = Progress::show(move || shown.lock().unwrap_or_else(PoisonError::into_inner).clone());
         loop {
@@ -131,19 +131,18 @@ impl Change {
                 Err(CallError::Refused(refusal @ Refusal::NotCaughtUp { node, behind, answers })) => {
                     if left().is_zero() {
                         let waited = Span::from(timeout);
-                        let message = format!(
-                            "{refusal}; gave up after {waited} (--timeout), and nothing has changed{there}"
-                        );
-                        return Err(Failure::new(exit::REFUSED, message));
+                        let end =
+                            format!("; gave up after {waited} (--timeout), and nothing has changed{there}");
+                        return Err(Failure::new(exit::REFUSED, exit::before_hints(&refusal, end)));
                     }
-                    let how = if answers { "catches up" } else { "does not answer yet" };
-                    let text =
-                        format!("node {node} {how}: {behind} commands behind; Ctrl-C changes nothing{there}");
+                    let how = if answers { "is catching up" } else { "does not answer yet" };
+                    let text = format!(
+                        "node {node} {how}: {behind} commands behind; Ctrl-C cancels, and changes nothing{there}"
+                    );
                     *state.lock().unwrap_or_else(PoisonError::into_inner) = chosen.label(shard, text);
                     if looks % SAY_EVERY == 0 && !progress.is_shown() {
-                        let text =
-                            format!("{refusal}; waiting (Ctrl-C gives up, and nothing has changed{there})");
-                        remark(&chosen.label(shard, text));
+                        let waiting = format!("; waiting (Ctrl-C cancels, and changes nothing{there})");
+                        remark(&chosen.label(shard, exit::before_hints(&refusal, waiting)));
                     }
                     looks += 1;
                     tokio::time::sleep(LOOK_EVERY.min(left())).await;

@@ -120,7 +120,7 @@ fn partial_hosts(surveys: &[Survey]) -> impl Iterator<Item = String> {
     }
     let seen = surveys.iter().filter(|survey| survey.overview.is_some()).count();
     let partial = hosts.into_iter().filter(move |(_, shards)| shards.len() < seen);
-    partial.map(|(node, shards)| format!("node {node} has only {}", named(&shards)))
+    partial.map(|(node, shards)| format!("node {node} hosts only {}", named(&shards)))
 }
 
 fn paragraph(out: &mut Output, text: &str) -> Result<(), Failure> {
@@ -176,11 +176,14 @@ fn remarks(seen: &EndpointStatus) -> impl Iterator<Item = String> {
         seen.answer.as_ref().err().map(|error| endpoint_status::why(&seen.endpoint, error)),
         status.filter(|s| s.is_recovering()).map(|_| "recovering: it is applying its log".to_owned()),
         status.and_then(NodeStatus::repair).map(|what| {
-            format!("it neither votes nor counts until a leader has brought it up to date: {what}")
+            format!(
+                "in repair, so it does not vote or count toward the quorum until a leader has brought it up \
+                 to date: {what}"
+            )
         }),
-        status
-            .filter(|s| s.supports > s.version)
-            .map(|s| format!("it supports version {} of the cluster, which is at {}", s.supports, s.version)),
+        status.filter(|s| s.supports > s.version).map(|s| {
+            format!("supports cluster version {}, but the cluster is at version {}", s.supports, s.version)
+        }),
     ];
     let who = seen.node.map_or(seen.endpoint.clone(), |node| format!("node {node}"));
     said.into_iter()

@@ -45,7 +45,7 @@ pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> Option<u8> {
     let task = Task::parse(arguments)?;
     Some(supervise(&task).unwrap_or_else(|e| {
         // Without a socket nobody hears it elsewhere.
-        stdio::say_at_once(format_args!("palisade: cannot supervise: {e}"));
+        stdio::say_at_once(format_args!("palisade: cannot supervise the command: {e}"));
         exit::OS
     }))
 }
@@ -133,7 +133,9 @@ impl Supervisor {
             self.judge();
             if let Err(e) = self.sleep() {
                 // Without poll or timer no deadline is held: nothing may run on.
-                stdio::say_at_once(format_args!("palisade: the supervisor cannot sleep: {e}"));
+                stdio::say_at_once(format_args!(
+                    "palisade: terminating the command, because the supervisor cannot wait for events: {e}"
+                ));
                 self.end(clock::moment());
                 std::thread::sleep(LOOK_AGAIN.0);
             }

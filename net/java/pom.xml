@@ -7,7 +7,7 @@
   <artifactId>palisade-client</artifactId>
   <version>0.1.1</version>
   <name>Palisade client</name>
-  <description>Fenced locks, elections, keys and jobs that run once, by Palisade's HTTP API</description>
+  <description>The client of the Palisade lock service: locks with fencing tokens, elections, jobs and keys</description>
   <licenses>
     <license><name>MIT</name></license>
     <license><name>Apache-2.0</name></license>

@@ -38,20 +38,23 @@ pub(crate) struct Changes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// Only a leader can.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// Who does, if known.
         leader: Option<NodeId>,
     },
     /// It is handing its leadership over.
-    #[error("this node is handing its leadership over")]
+    #[error("this node is transferring leadership")]
     HandingOver,
     /// A new leader does not know what is committed before it has committed a block of its own term. And no
     /// leader changes the voters before its own disk has the members in force.
-    #[error("this leader has not committed in its own term, or not stored the last change, yet")]
+    #[error(
+        "the leader has not yet committed an entry in its term, or has not yet stored the last membership \
+         change"
+    )]
     NotReady,
     /// One change at a time.
-    #[error("another change of members is under way")]
+    #[error("another membership change is in progress")]
     UnderWay,
 }
 

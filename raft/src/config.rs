@@ -58,24 +58,25 @@ pub struct Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// Node number 0.
-    #[error("node ids start at 1")]
+    #[error("node IDs start at 1")]
     NodeZero,
     /// A voter is listed twice.
     #[error("voter {0} is listed twice")]
     VoterTwice(NodeId),
     /// Too many voters.
-    #[error("{0} voters are more than {VOTERS_MAX}")]
+    #[error("a cluster can have at most {VOTERS_MAX} voters, not {0}")]
     TooManyVoters(usize),
     /// The times do not fit together.
     #[error(
-        "0 < heartbeat < suspect_after, 2 heartbeats <= election_min <= election_max, and 0 < disk_stall must hold"
+        "invalid timeouts: they must satisfy 0 < heartbeat < suspect_after, 2 * heartbeat <= election_min <= \
+         election_max, and 0 < disk_stall"
     )]
     Times,
     /// A limit is zero.
     #[error("{0} must not be zero")]
     Zero(&'static str),
     /// The restored blocks do not follow one another, or are of another shard.
-    #[error("the restored log breaks at index {0}")]
+    #[error("the restored log is not contiguous at index {0}")]
     BrokenLog(LogIndex),
     /// The restored log does not hold the edge of the restored snapshot.
     #[error("the restored log does not reach the snapshot at index {0}")]

@@ -17,8 +17,8 @@ use crate::node::Raft;
 /// What a leader has said, and what is known here, cannot both be true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the log here is committed up to index {committed}, and node {leader}, which leads in term {term}, has another one: the \
-     two have diverged"
+    "this node's log is committed up to index {committed}, but has diverged from the log of node {leader}, \
+     the leader of term {term}"
 )]
 pub struct Contradiction {
     /// Who leads.

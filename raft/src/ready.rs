@@ -133,7 +133,7 @@ pub struct ReadAnswer {
 
 /// Only a leader can do this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node does not lead")]
+#[error("this node is not the leader")]
 pub struct NotLeader {
     /// Who does, if known.
     pub leader: Option<NodeId>,
@@ -146,7 +146,7 @@ pub enum ProposeError {
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
     /// It is handing its leadership over: see [`crate::Raft::transfer`].
-    #[error("this node is handing its leadership over")]
+    #[error("this node is transferring leadership")]
     HandingOver,
 }
 
@@ -173,13 +173,13 @@ pub struct Round {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RoundError {
     /// Only a leader can.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// Who does, if known.
         leader: Option<NodeId>,
     },
     /// A new leader does not know what is committed before it has committed a block of its own term.
-    #[error("this leader has not committed in its own term yet")]
+    #[error("the leader has not yet committed an entry in its term")]
     NotReady,
 }
 

@@ -32,22 +32,22 @@ pub(crate) struct Transfer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// Only a leader can.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// Who does, if known.
         leader: Option<NodeId>,
     },
     /// It leads already.
-    #[error("node {0} leads already")]
+    #[error("node {0} is already the leader")]
     LeadsAlready(NodeId),
     /// That node does not vote here, and so cannot lead.
     #[error("node {0} is not a voter of this cluster")]
     NotAVoter(NodeId),
     /// There is no other voter.
-    #[error("there is no other voter to lead")]
+    #[error("there is no other voter to transfer leadership to")]
     Alone,
     /// Another hand-over is under way; it ends within one shortest election timeout.
-    #[error("leadership is being handed over already")]
+    #[error("a leadership transfer is already in progress")]
     UnderWay,
 }
 

@@ -260,7 +260,7 @@ pub(crate) fn read_chunks(
         each(chunk);
     }
     if sum.id(header.id.edge()) != header.id {
-        return Err(damaged(0, "its chunks are not those the header names".to_string()));
+        return Err(damaged(0, "the snapshot's chunks do not match its header".to_string()));
     }
     Ok(())
 }
@@ -283,7 +283,7 @@ pub fn read_snapshot(
         fault => RecoverError::Source(fault),
     })?;
     let header = read_header(&file, &page, &owner)?.filter(|h| h.id == id).ok_or_else(|| {
-        let what = "its header is unreadable or another snapshot's".to_string();
+        let what = "the header is unreadable or belongs to another snapshot".to_string();
         RecoverError::Damaged { file: file.clone(), offset: 0, what }
     })?;
     read_chunks(source, &owner, &file, &header, &mut each)

@@ -84,7 +84,10 @@ impl BackupHeader {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
     /// A newer version wrote it.
-    #[error("the backup has format {0}, and this version reads format 1: use the version that wrote it")]
+    #[error(
+        "the backup has format {0}, but this build reads only format 1; hint: use the Palisade version that \
+         wrote the backup"
+    )]
     Newer(u16),
     /// It is none, or damaged.
     #[error("the backup is damaged at byte {offset}: {what}")]
@@ -95,7 +98,7 @@ pub enum BackupError {
         what: String,
     },
     /// It could not be read.
-    #[error("the backup cannot be read: {0}")]
+    #[error("cannot read the backup: {0}")]
     Unreadable(String),
 }
 
@@ -213,23 +216,23 @@ impl<'a> BackupReader<'a> {
         let word = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let damaged = |what: &str| BackupError::Damaged { offset: 0, what: what.to_string() };
         if word(0) != MAGIC {
-            return Err(damaged("this is no backup"));
+            return Err(damaged("the file is not a Palisade backup"));
         }
         let (format, len) = (word(4) as u16, word(8) as usize);
         if len > HEADER_MAX {
-            return Err(damaged("its header is too long"));
+            return Err(damaged("the header is too long"));
         }
         bytes.resize(PREFIX + len + 4, 0);
         fill(pull, PREFIX as u64, &mut bytes[PREFIX..])?;
         let (body, crc) = bytes.split_at(PREFIX + len);
         if crc32fast::hash(body).to_le_bytes() != *crc {
-            return Err(damaged("the checksum of its header differs"));
+            return Err(damaged("the header's checksum does not match"));
         }
         // Only now: a format that is newer by damage is damage.
         if format != BACKUP_FORMAT {
             return Err(BackupError::Newer(format));
         }
-        let header = decode(&body[PREFIX..]).map_err(|e| damaged(&format!("its header: {e}")))?;
+        let header = decode(&body[PREFIX..]).map_err(|e| damaged(&format!("invalid header ({e})")))?;
         let mut digest = Xxh3::default();
         digest.update(&bytes);
         let edge = header.snapshot.map_or(Edge::default(), |id| id.edge());
@@ -268,14 +271,14 @@ impl<'a> BackupReader<'a> {
         let (kind, len, crc) = (word(0), word(4) as usize, word(8));
         let max = match kind {
             END => return self.end(&head).map(|()| None),
-            _ if self.settings.is_some() => return Err(damaged(at, "a part follows the settings")),
+            _ if self.settings.is_some() => return Err(damaged(at, "unexpected record after the settings")),
             CHUNK => SNAPSHOT_CHUNK_MAX,
             BLOCK => HEADER_BYTES + BODY_BYTES_MAX,
             SETTINGS => SETTINGS_BYTES_MAX,
-            _ => return Err(damaged(at, "no part begins here")),
+            _ => return Err(damaged(at, "unknown record type")),
         };
         if len > max {
-            return Err(damaged(at, "a part is too long"));
+            return Err(damaged(at, "a record is too long"));
         }
         let mut body = vec![0; len];
         fill(self.pull, at + PART as u64, &mut body)?;
@@ -283,7 +286,7 @@ impl<'a> BackupReader<'a> {
         sum.update(&head[..PART - 4]);
         sum.update(&body);
         if sum.finalize() != crc {
-            return Err(damaged(at, "the checksum of a part differs"));
+            return Err(damaged(at, "a record's checksum does not match"));
         }
         self.digest.update(&head);
         self.digest.update(&body);
@@ -291,8 +294,9 @@ impl<'a> BackupReader<'a> {
         match kind {
             CHUNK => self.take_chunk(at, body),
             SETTINGS => {
-                self.settings =
-                    Some(String::from_utf8(body).map_err(|_| damaged(at, "the settings are not text"))?);
+                self.settings = Some(
+                    String::from_utf8(body).map_err(|_| damaged(at, "the settings are not valid UTF-8"))?,
+                );
                 return self.next_part();
             }
             _ => self.take_block(at, body),
@@ -303,7 +307,7 @@ impl<'a> BackupReader<'a> {
     fn take_chunk(&mut self, at: u64, chunk: Vec<u8>) -> Result<BackupPart, BackupError> {
         let wanted = self.header.snapshot.map_or(0, |id| id.chunks);
         if self.blocks > 0 || self.chunks.chunks >= wanted {
-            return Err(damaged(at, "there is a chunk too many"));
+            return Err(damaged(at, "unexpected snapshot chunk"));
         }
         self.chunks.add(&chunk);
         if self.chunks.chunks == wanted {
@@ -315,7 +319,7 @@ impl<'a> BackupReader<'a> {
     fn check_snapshot(&self, at: u64) -> Result<(), BackupError> {
         match self.header.snapshot {
             Some(id) if self.chunks.id(id.edge()) != id => {
-                Err(damaged(at, "its chunks are not those its header names"))
+                Err(damaged(at, "the snapshot's chunks do not match the header"))
             }
             _ => Ok(()),
         }
@@ -324,13 +328,16 @@ impl<'a> BackupReader<'a> {
     fn take_block(&mut self, at: u64, body: Vec<u8>) -> Result<BackupPart, BackupError> {
         self.check_snapshot(at)?;
         let block =
-            Block::decode(Bytes::from(body)).map_err(|e| damaged(at, &format!("a block is none: {e}")))?;
+            Block::decode(Bytes::from(body)).map_err(|e| damaged(at, &format!("invalid block ({e})")))?;
         let follows = block.first() == self.edge.index.next()
             && block.prev_chain() == self.edge.chain
             && block.term() >= self.edge.term
             && block.shard() == self.header.shard;
         if !follows || self.blocks == self.header.blocks {
-            return Err(damaged(at, &format!("block {} does not follow {}", block.first(), self.edge.index)));
+            return Err(damaged(
+                at,
+                &format!("the block at index {} does not follow index {}", block.first(), self.edge.index),
+            ));
         }
         self.blocks += 1;
         self.edge = block.edge();
@@ -340,21 +347,21 @@ impl<'a> BackupReader<'a> {
     fn end(&mut self, head: &[u8; PART]) -> Result<(), BackupError> {
         let at = self.offset;
         if head[4..] != [TRAILER as u8, 0, 0, 0, 0, 0, 0, 0] {
-            return Err(damaged(at, "its trailer is none"));
+            return Err(damaged(at, "invalid trailer"));
         }
         self.digest.update(head);
         let mut digest = [0; TRAILER];
         fill(self.pull, at + PART as u64, &mut digest)?;
         if u128::from_le_bytes(digest) != self.digest.digest128() {
-            return Err(damaged(at, "the digest of the whole differs"));
+            return Err(damaged(at, "the digest of the whole file does not match"));
         }
         self.check_snapshot(at)?;
         if self.blocks != self.header.blocks || self.edge != self.header.end {
-            return Err(damaged(at, "it ends before the index its header names"));
+            return Err(damaged(at, "the log entries do not end at the index given in the header"));
         }
         let after = (self.pull)(&mut [0]).map_err(BackupError::Unreadable)?;
         if after > 0 {
-            return Err(damaged(at + (PART + TRAILER) as u64, "something follows its end"));
+            return Err(damaged(at + (PART + TRAILER) as u64, "unexpected data after the trailer"));
         }
         Ok(())
     }
@@ -377,7 +384,7 @@ fn fill(
 ) -> Result<(), BackupError> {
     match pull(to).map_err(BackupError::Unreadable)? {
         read if read == to.len() => Ok(()),
-        read => Err(damaged(at + read as u64, "it ends too soon")),
+        read => Err(damaged(at + read as u64, "the file is truncated")),
     }
 }
 

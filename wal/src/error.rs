@@ -20,8 +20,8 @@ pub enum RecoverError {
     },
     /// Term or vote may be lost: the node could vote twice, so it never votes again.
     #[error(
-        "{file} is damaged: both copies of a generation at byte {offset} are unreadable, so the newest may be \
-         lost; replace this node under a new id"
+        "{file} is damaged: both copies of the record at byte {offset} are unreadable, so the newest record \
+         may be lost; hint: replace this node, using a new node ID"
     )]
     GenerationLost {
         file: String,
@@ -33,8 +33,8 @@ pub enum RecoverError {
     Missing { file: String },
     /// A part of the log is gone, and no snapshot stands for it.
     #[error(
-        "{file}: the log begins behind index {to}, and no readable snapshot reaches that far: {from} to {to} are \
-         missing; put back the files that were removed, or replace this node under a new id"
+        "{file}: log entries {from} to {to} are missing, and no readable snapshot covers them; hint: put \
+         back the files that were removed, or replace this node, using a new node ID"
     )]
     Hole {
         /// The first segment there is.
@@ -45,14 +45,17 @@ pub enum RecoverError {
         to: LogIndex,
     },
     /// A file belongs to another cluster, node, incarnation or shard.
-    #[error("{file} is foreign: it belongs to another {whose}")]
+    #[error("{file} belongs to another {whose}")]
     Foreign {
         file: String,
         /// Of which kind the difference is.
         whose: &'static str,
     },
     /// A file was written by a newer version. It is left as it is.
-    #[error("{file} has format {format}, newer than this build")]
+    #[error(
+        "{file} has format {format}, which is newer than this build supports; hint: run the newer Palisade \
+         version that wrote the file"
+    )]
     Newer {
         file: String,
         /// Its format number.

@@ -314,7 +314,7 @@ impl Files {
 fn check_length(source: &dyn Source, file: &str, header: &SnapshotHeader) -> Result<(), RecoverError> {
     let last = chunk_offset(header.id.chunks - 1);
     if source.read_part(file, last, 1)?.is_empty() {
-        let what = "it is too short".to_string();
+        let what = "the file is truncated".to_string();
         return Err(RecoverError::Damaged { file: file.to_string(), offset: last, what });
     }
     Ok(())

@@ -131,7 +131,7 @@ pub fn read_identity(file: &[u8]) -> Result<IdentityRead, RecoverError> {
                 let identity = decode(page.owner, &mut fields)
                     .ok()
                     .and_then(|identity| with_shard(identity, page.format, page.owner.shard))
-                    .ok_or_else(|| damaged(offset as u64, "its fields make no sense"))?;
+                    .ok_or_else(|| damaged(offset as u64, "the identity has invalid fields"))?;
                 if page.kind != copy as u16 || found.as_ref().is_some_and(|f| *f != identity) {
                     return Err(damaged(offset as u64, "the two copies differ"));
                 }

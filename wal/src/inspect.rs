@@ -156,7 +156,7 @@ fn segment_view(source: &dyn Source, owner: Owner, number: u64) -> SegmentView {
     let header = match recover::read_header(source, owner, number, &file) {
         Ok(Some(header)) => header,
         Ok(None) => {
-            view.fault = Some("its header is unreadable".into());
+            view.fault = Some("the segment's header is unreadable".into());
             return view;
         }
         Err(fault) => {
@@ -177,7 +177,7 @@ impl SegmentView {
         let mut offset = DATA_START;
         while let Some((batch, _)) = header.batch(bytes, owner, offset) {
             let Some(body) = batch.body(bytes) else {
-                self.fault = Some(format!("the body of batch {} at {offset} is unreadable", batch.seq));
+                self.fault = Some(format!("the body of batch {} at byte {offset} is unreadable", batch.seq));
                 break;
             };
             if self.batches == 0 {

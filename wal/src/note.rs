@@ -64,31 +64,41 @@ impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Note::TornTail { file, offset, bytes, batch } => {
-                write!(f, "{file}: dropped {bytes} bytes at {offset}: batch {batch} was never finished")
+                write!(
+                    f,
+                    "{file}: dropped {bytes} bytes at offset {offset}, because batch {batch} was not \
+                     completely written"
+                )
             }
             Note::SuspectTail { file, offset, bytes, batch } => write!(
                 f,
-                "{file}: dropped {bytes} bytes at {offset}: batch {batch} is unreadable though its mark is not; \
-                 a crash does this, and so does damage just before one"
+                "{file}: dropped {bytes} bytes at offset {offset}, because batch {batch} is unreadable \
+                 although its mark page is intact (caused by a crash, or by damage just before a crash)"
             ),
             Note::SnapshotDamaged { fault } => write!(
                 f,
-                "{fault}; the log reaches back to before it, so nothing is lost: the next snapshot replaces it"
+                "{fault}; no data is lost, because the log still covers this snapshot, and the next snapshot \
+                 will replace it"
             ),
             Note::Restarted { snapshot, log } => write!(
                 f,
-                "the log ends at {log} or says otherwise than the snapshot at {snapshot}: it begins anew behind that"
+                "the log (last index {log}) ends before the snapshot at index {snapshot} or conflicts with \
+                 it, so the log restarts after the snapshot"
             ),
-            Note::Leftover { file } => write!(f, "{file}: not needed any more; removed"),
+            Note::Leftover { file } => write!(f, "{file}: removed, because the file is no longer needed"),
             Note::Unfinished { file } => {
-                write!(f, "{file}: its creation was never finished; it is made anew")
+                write!(f, "{file}: recreated, because the file was not completely created")
             }
-            Note::Unknown { file } => write!(f, "{file}: not one of ours; left alone"),
+            Note::Unknown { file } => write!(f, "{file}: ignored, because it is not a Palisade file"),
             Note::HardStateCopy { file } => {
-                write!(f, "{file}: a copy is unreadable or unfinished; written anew")
+                write!(f, "{file}: rewritten, because one copy was unreadable or incomplete")
             }
             Note::TermRaised { from, to } => {
-                write!(f, "the log holds term {to} but the stored term is {from}: raised, vote forgotten")
+                write!(
+                    f,
+                    "the log contains term {to}, but the stored term is {from}: raised the stored term and \
+                     cleared the vote"
+                )
             }
         }
     }

@@ -150,7 +150,7 @@ pub enum DiskFault {
         errno: i32,
     },
     /// Fewer bytes were written than asked for, and the rest could not be.
-    #[error("{file}: {written} of {wanted} bytes written")]
+    #[error("{file}: only {written} of {wanted} bytes were written")]
     Short {
         file: String,
         /// How many bytes were asked for.

@@ -124,8 +124,10 @@ pub fn recover_with(
     let mut hard_state = witness.state;
     hard_state.commit = hard_state.commit.max(log.hint).max(snapshot.map_or(LogIndex(0), |s| s.last));
     if let Some(edge) = restart.filter(|edge| edge.index < hard_state.commit) {
-        let what =
-            format!("the snapshot contradicts the log, which is committed up to {}", hard_state.commit);
+        let what = format!(
+            "the snapshot conflicts with the log, which is committed up to index {}",
+            hard_state.commit
+        );
         return Err(RecoverError::Damaged { file: snapshot_file(shard, edge.index), offset: 0, what });
     }
     let term = log.last_term().max(snapshot.map_or(Term(0), |s| s.term));
@@ -184,7 +186,7 @@ fn suspicion(suspect: Suspect, log: &Log) -> Option<Repair> {
         may_have_acknowledged_upto: Some(index),
         file,
         offset,
-        what: format!("batch {} is unreadable though its mark is not", mark.seq),
+        what: format!("batch {} is unreadable although its mark page is intact", mark.seq),
         segment: 0,
         seq: 0,
         keep: LogIndex(0),
@@ -383,7 +385,7 @@ pub(crate) fn read_header(
             if header.number == number {
                 return Ok(Some(header));
             }
-            let what = format!("it holds segment {}", header.number);
+            let what = format!("the file contains segment {}", header.number);
             Err(RecoverError::Damaged { file: file.to_string(), offset: 0, what })
         }
     }
@@ -417,7 +419,7 @@ fn set_limits(segments: &mut [Segment]) -> Result<(), RecoverError> {
         segment.limit = limit;
         if let Some(opening) = segment.header.opening {
             if opening.first_seq > limit {
-                let what = "it was opened with a later batch than a segment after it".to_string();
+                let what = "the segment starts at a later batch than a segment that follows it".to_string();
                 return Err(segment.damaged(0, what));
             }
             limit = opening.first_seq;
@@ -437,7 +439,7 @@ fn check_opening(
     let expected = (log.seq + 1, log.chain);
     let Some(Opening { first_seq, prev_chain, .. }) = segment.header.opening else {
         if at == 0 && log_start.segment == LogStart::START.segment {
-            return Err(segment.damaged(0, "the first segment was not made by a start".to_string()));
+            return Err(segment.damaged(0, "the first segment has no record of a node start".to_string()));
         }
         return Ok(());
     };
@@ -450,7 +452,9 @@ fn check_opening(
             let (file, offset) = site(&segments[..=before], log.seq + 1);
             Err(RecoverError::Damaged { file, offset, what })
         }
-        None => Err(segment.damaged(0, "the first segment does not start the log".to_string())),
+        None => {
+            Err(segment.damaged(0, "the first segment does not contain the start of the log".to_string()))
+        }
     }
 }
 
@@ -504,7 +508,7 @@ fn check_tail(
     let bytes = live.iter().map(|s| s.junk).sum();
     match judge(evidence) {
         Diagnosis::Damaged => {
-            let what = format!("batch {seq} is unreadable, and it was acknowledged ({evidence:?})");
+            let what = format!("batch {seq} was acknowledged, but is unreadable ({evidence:?})");
             Err(RecoverError::Damaged { file, offset, what })
         }
         Diagnosis::Suspect => {

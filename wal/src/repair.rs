@@ -112,7 +112,7 @@ impl Repair {
                 1 => RepairKind::Damaged,
                 2 => RepairKind::Whole,
                 3 => RepairKind::Suspect { term, index },
-                _ => return Err(DecodeError::Unknown { what: "kind of repair", value: u64::from(kind) }),
+                _ => return Err(DecodeError::Unknown { what: "repair kind", value: u64::from(kind) }),
             },
             first_suspect,
             may_have_acknowledged_upto: (upto > LogIndex(0)).then_some(upto),
@@ -131,15 +131,15 @@ impl fmt::Display for Repair {
         let Repair { file, offset, what, first_suspect, .. } = self;
         match self.kind {
             RepairKind::Damaged => write!(f, "{file} is damaged at byte {offset} ({what})")?,
-            RepairKind::Whole => write!(f, "the state is to be fetched anew ({what})")?,
+            RepairKind::Whole => write!(f, "the state must be fetched from the leader again ({what})")?,
             RepairKind::Suspect { term, index } => {
                 write!(f, "{file}: the last batch, up to index {index} of term {term}, is unreadable")?;
             }
         }
-        write!(f, "; what this node held from index {first_suspect} on")?;
+        write!(f, "; this node may have lost its log entries from index {first_suspect}")?;
         match self.may_have_acknowledged_upto {
-            Some(upto) => write!(f, ", to {upto} at least, is in doubt"),
-            None => write!(f, " is in doubt"),
+            Some(upto) => write!(f, " to at least {upto}"),
+            None => write!(f, " onward"),
         }
     }
 }
@@ -197,7 +197,7 @@ pub(crate) fn read(source: &dyn Source, owner: Owner) -> Result<Option<Repair>, 
     Err(RecoverError::Damaged {
         file,
         offset: 0,
-        what: "both copies of the marker are unreadable".to_string(),
+        what: "both copies of the repair marker are unreadable".to_string(),
     })
 }
 
@@ -238,7 +238,7 @@ pub fn prepare_shard(
     {
         let ops = set_aside(source, owner, &marker)?;
         if !ops.is_empty() {
-            let why = format!("{} files are set aside as {}/{ASIDE}…", ops.len(), shard_dir(shard));
+            let why = format!("moving {} files aside to {}/{ASIDE}…", ops.len(), shard_dir(shard));
             return Ok(Preparation::Steps { why, ops });
         }
     }
@@ -294,7 +294,12 @@ pub(crate) fn foresee(
     let owner = identity.owner(shard);
     let (file, offset, what) = match fault {
         RecoverError::Damaged { file, offset, what } => (file, *offset, what.clone()),
-        RecoverError::Missing { file } | RecoverError::Hole { file, .. } => (file, 0, fault.to_string()),
+        RecoverError::Missing { file } | RecoverError::Hole { file, .. } => {
+            // The hint is for a node that refuses to start, and this node repairs itself.
+            let mut what = fault.to_string();
+            what.truncate(what.find("; hint: ").unwrap_or(what.len()));
+            (file, 0, what)
+        }
         RecoverError::Source(SourceError::Io { file, reason }) => (file, 0, reason.clone()),
         _ => return Err(fault.clone()),
     };

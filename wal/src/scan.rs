@@ -170,20 +170,24 @@ impl Log {
         if let Some(keep) = batch.truncate_after {
             self.blocks.truncate(self.blocks.partition_point(|b| b.last() <= keep));
             if self.last() != keep {
-                return Err(damaged(format!("batch {} cuts the log inside a block, at {keep}", batch.seq)));
+                return Err(damaged(format!(
+                    "batch {} truncates the log in the middle of a block, at index {keep}",
+                    batch.seq
+                )));
             }
             self.begins.iter_mut().for_each(|b| b.cut(keep));
         }
         if batch.restart {
-            let edge = restart_edge(batch, body)
-                .ok_or_else(|| damaged(format!("batch {} begins the log behind no edge", batch.seq)))?;
+            let edge = restart_edge(batch, body).ok_or_else(|| {
+                damaged(format!("batch {} restarts the log without a valid starting position", batch.seq))
+            })?;
             (self.base, self.restarted) = (edge, true);
             self.blocks.clear();
         }
         self.hint = self.hint.max(batch.commit_hint);
         if self.hint > self.last() {
             return Err(damaged(format!(
-                "the log ends at {} before what was committed, {}",
+                "the log ends at index {}, before the commit index {}",
                 self.last(),
                 self.hint
             )));
@@ -193,7 +197,7 @@ impl Log {
         while !rest.is_empty() {
             let block = take_block(&mut rest).map_err(|fault| match fault {
                 BlockError::Unknown { format, .. } => RecoverError::Newer { file: file.to_string(), format },
-                fault => damaged(format!("batch {} holds no block: {fault}", batch.seq)),
+                fault => damaged(format!("batch {} contains an invalid block ({fault})", batch.seq)),
             })?;
             let follows = block.shard() == self.owner.shard
                 && block.first() == self.last().next()
@@ -202,7 +206,7 @@ impl Log {
             let first = count > 0 || block.first() == batch.first;
             if !follows || !first {
                 return Err(damaged(format!(
-                    "batch {}: {block:?} does not follow {}",
+                    "in batch {}, {block:?} does not follow index {}",
                     batch.seq,
                     self.last()
                 )));
@@ -211,7 +215,10 @@ impl Log {
             count += 1;
         }
         if count != batch.blocks || self.last() != batch.last {
-            return Err(damaged(format!("batch {} holds other blocks than it says", batch.seq)));
+            return Err(damaged(format!(
+                "the blocks in batch {} do not match the batch's header",
+                batch.seq
+            )));
         }
         Ok(())
     }

@@ -102,7 +102,7 @@ impl Scrub {
             }
         };
         if header.number != number {
-            return Err(damaged(0, "it holds another segment"));
+            return Err(damaged(0, "the file contains another segment"));
         }
         let marked: Vec<u64> = header.marks(&bytes, self.owner).map(|mark| mark.seq).collect();
         // A crash may have torn the last batch that was begun here. No other batch may be missing.
@@ -113,7 +113,11 @@ impl Scrub {
         let has_lost_marks = (bytes.len() as u64) < DATA_START;
         let Some(mut end) = self.beginning(&header, &bytes).or(before) else {
             let is_lost = has_lost_marks || marked.iter().copied().any(was_durable);
-            return if is_lost { Err(damaged(DATA_START, "its first batch is unreadable")) } else { Ok(()) };
+            return if is_lost {
+                Err(damaged(DATA_START, "the segment's first batch is unreadable"))
+            } else {
+                Ok(())
+            };
         };
         let mut offset = DATA_START;
         while let Some((batch, chain)) = header.batch(&bytes, self.owner, offset)
@@ -128,7 +132,7 @@ impl Scrub {
             (at == number + 1 || has_lost_marks) && next != end && next.seq >= end.seq
         });
         if leaves_gap || marked.iter().any(|seq| *seq > end.seq && was_durable(*seq)) {
-            let what = format!("batch {} is unreadable, and the log continues after it", end.seq + 1);
+            let what = format!("batch {} is unreadable, but the log continues after it", end.seq + 1);
             return Err(damaged(offset, &what));
         }
         self.before = Some((number, end));

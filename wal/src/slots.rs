@@ -109,7 +109,7 @@ impl<T: SlotValue> Slots<T> {
             return Err(RecoverError::Damaged {
                 file: file.to_string(),
                 offset: 0,
-                what: "its generations do not follow one another".to_string(),
+                what: "the generation numbers of the two records are not consecutive".to_string(),
             });
         }
         let slot = (newest.0 % 2) as usize;

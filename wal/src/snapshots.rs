@@ -37,10 +37,10 @@ const EIO: i32 = 5;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotLost {
     /// The disk is full.
-    #[error("no space for the snapshot; it is tried again with the next")]
+    #[error("not enough disk space for the snapshot")]
     NoSpace,
     /// What was written reads back as something else.
-    #[error("the snapshot was written, but what is read back differs: {0}")]
+    #[error("the snapshot failed verification after it was written: {0} does not match")]
     Unverified(String),
 }
 
@@ -386,7 +386,7 @@ impl Snapshots {
                 if read == w.header {
                     w.step = Step::CheckChunk;
                 } else {
-                    self.unverified("its header".into());
+                    self.unverified("the header".into());
                 }
             }
             Step::CheckChunk => {
@@ -406,7 +406,7 @@ impl Snapshots {
                 }
                 let id = w.checked.id(w.edge);
                 if w.header.is_none_or(|h| h.id != id) {
-                    self.unverified("its digest".into());
+                    self.unverified("the digest".into());
                     return;
                 }
                 if !early {
@@ -447,7 +447,7 @@ impl Snapshots {
             Some(header) => self.wanted.push_back(Wanted { tag, header: *header, chunk, bytes: SLOT_START }),
             None => {
                 let file = snapshot_file(self.owner.shard, id.last);
-                let fault = DiskFault::Io { file, op: "find the snapshot", errno: ENOENT };
+                let fault = DiskFault::Io { file, op: "opening the snapshot", errno: ENOENT };
                 self.read.push_back((tag, Err(fault)));
             }
         }
@@ -478,7 +478,7 @@ impl Snapshots {
             Some(bytes) => Ok(slot.slice_ref(bytes)),
             None => {
                 let file = snapshot_file(self.owner.shard, header.id.last);
-                Err(DiskFault::Io { file, op: "check a chunk of the snapshot", errno: EIO })
+                Err(DiskFault::Io { file, op: "verifying a snapshot chunk", errno: EIO })
             }
         });
         self.read.push_back((tag, result));

@@ -175,7 +175,7 @@ impl Lines {
 
 fn missing(lines: u64) -> String {
     let were = if lines == 1 { "line was" } else { "lines were" };
-    format!("palisade: {lines} {were} lost here, since nobody read\n")
+    format!("palisade: {lines} {were} lost here because stderr was not being read\n")
 }
 
 fn write_all(bytes: &[u8]) -> io::Result<()> {
@@ -324,7 +324,7 @@ mod tests {
         LINES.flush(Duration::from_secs(60));
         let text = READER.text();
         let all: Vec<&str> = text.lines().filter(|line| !line.starts_with('x')).collect();
-        let missing = format!("palisade: {lost} lines were lost here, since nobody read");
+        let missing = format!("palisade: {lost} lines were lost here because stderr was not being read");
         assert_eq!(all, [&missing, "next", "last"]);
         assert_eq!(text.lines().count() as u64, 3 + 9 - lost);
     }
@@ -342,7 +342,7 @@ mod tests {
         LINES.push(b"two\n".to_vec());
         LINES.flush(Duration::from_secs(60));
         let read = READ.lock().unwrap().clone().unwrap();
-        let text = "palisade: 1 line was lost here, since nobody read\ntwo\n";
+        let text = "palisade: 1 line was lost here because stderr was not being read\ntwo\n";
         assert_eq!(String::from_utf8(read).unwrap(), text);
         assert_eq!(LINES.waiting().lost_ever, 1);
     }

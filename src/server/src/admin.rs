@@ -76,7 +76,7 @@ fn router(cores: Cores) -> Router {
 async fn healthz(State(cores): State<Cores>) -> Response {
     let beats = cores.running().flat_map(|core| core.heartbeats().map(move |beat| (core, beat)));
     let still = beats.filter(|(_, (_, beat))| beat.age().is_some_and(|age| age > ALIVE_WITHIN));
-    let line = |(core, (name, _))| readiness::named(core, &format!("core {name} does not run\n"));
+    let line = |(core, (name, _))| readiness::named(core, &format!("core {name} is stalled\n"));
     match still.map(line).collect::<String>() {
         lines if lines.is_empty() => "ok\n".into_response(),
         lines => (StatusCode::SERVICE_UNAVAILABLE, lines).into_response(),
@@ -94,13 +94,13 @@ async fn request<T>(
     }
     let (reply, answer) = tokio::sync::oneshot::channel();
     if core.inbox.len() >= INBOX_MAX {
-        let why = Reason::Starved.because("the core has too much to do, or has ended");
+        let why = Reason::Starved.because("the event loop is overloaded or has stopped");
         return Err((StatusCode::SERVICE_UNAVAILABLE, why));
     }
     core.inbox.send(event(reply));
     match tokio::time::timeout(ANSWER_WITHIN, answer).await {
         Ok(Ok(report)) => Ok(report),
-        _ => Err((StatusCode::GATEWAY_TIMEOUT, Reason::Starved.because("the core does not answer"))),
+        _ => Err((StatusCode::GATEWAY_TIMEOUT, Reason::Starved.because("the event loop is not responding"))),
     }
 }
 
@@ -190,11 +190,16 @@ async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) 
     credentials(&cores[0].guard(), &mut out);
     metrics::render_build(&mut out);
     let lost = "palisade_stderr_lines_lost_total";
-    metrics::header(&mut out, lost, "counter", "Lines of the log that were lost, since nobody read them.");
+    metrics::header(&mut out, lost, "counter", "Log lines dropped because stderr was not being read.");
     // Writing to a String cannot fail.
     let _ = writeln!(out, "{lost} {}", stdio::lost());
     let started = "palisade_start_time_seconds";
-    metrics::header(&mut out, started, "gauge", "When this process started, in seconds since 1970.");
+    metrics::header(
+        &mut out,
+        started,
+        "gauge",
+        "Start time of this process, in seconds since the Unix epoch.",
+    );
     let _ = writeln!(out, "{started} {}", *STARTED_MS as f64 / 1e3);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
 }
@@ -207,20 +212,24 @@ fn credentials(guard: &Guard, out: &mut String) {
             "TLS handshakes that had to wait for others.",
             &guard.put_off,
         ),
-        ("palisade_requests_not_allowed_total", "Requests refused for lack of a right.", &guard.not_allowed),
+        (
+            "palisade_requests_not_allowed_total",
+            "Requests refused because the caller lacks a permission.",
+            &guard.not_allowed,
+        ),
         (
             "palisade_credentials_refused_total",
-            "Connections refused or closed for their credentials.",
+            "Connections refused or closed because of their TLS settings, certificate or token.",
             &guard.refusals,
         ),
         (
             "palisade_credentials_reloads_total",
-            "Changed certificates or tokens taken into use.",
+            "Successful reloads of changed certificate or token files.",
             &guard.reloads,
         ),
         (
             "palisade_credentials_reloads_failed_total",
-            "Changed certificates or tokens refused.",
+            "Failed reloads of changed certificate or token files.",
             &guard.bad_reloads,
         ),
     ] {
@@ -233,7 +242,7 @@ fn credentials(guard: &Guard, out: &mut String) {
         return;
     }
     let name = "palisade_certificate_connections";
-    metrics::header(out, name, "gauge", "Connections of clients with a certificate from this issuer.");
+    metrics::header(out, name, "gauge", "Client connections with a certificate from this issuer.");
     for one in guard.issuers.in_use() {
         let _ = writeln!(out, r#"{name}{{issuer="{}"}} {}"#, escaped(&one.issuer), one.connections);
     }
@@ -250,13 +259,13 @@ fn heartbeats(cores: &[&CoreView], out: &mut String) {
     one(
         "palisade_executor_longest_stall_seconds",
         "gauge",
-        "The longest delay of a core's loop since the start.",
+        "Longest stall of the core's event loop since the process started.",
         &|beat| beat.longest_stall().as_secs_f64(),
     );
     one(
         "palisade_executor_heartbeat_age_seconds",
         "gauge",
-        "How long ago the core was seen alive.",
+        "Time since the last heartbeat of the core's event loop.",
         &|beat| beat.age().map_or(f64::INFINITY, |age| age.as_secs_f64()),
     );
 }

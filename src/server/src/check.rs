@@ -67,7 +67,10 @@ pub(crate) fn pass_trials(
     let mut passed: BTreeSet<String> = names_passed(trials).chain(as_plain.into_iter().flatten()).collect();
     passed.extend(all.has_all_variables.then(|| passed::VARIABLES.to_owned()));
     if let Err(error) = before.replace(dir, &passed) {
-        tracing::warn!(%error, "the next start will not know which trials this one has passed");
+        tracing::warn!(
+            %error,
+            "cannot record which certificate checks passed, so the next start cannot detect a regression"
+        );
     }
     Ok(())
 }
@@ -84,7 +87,8 @@ fn refuse_setbacks(dir: &Path, guard: &Guard, trials: &[Trial], before: &Passed)
             return Err(refusal(
                 guard,
                 &format!(
-                    "{flaw}. The last start had no such flaw: if this is meant, delete {}",
+                    "{flaw}; hint: the previous start passed this check, so if the change is intended, \
+                     delete {}",
                     record.display()
                 ),
             ));

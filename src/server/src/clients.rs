@@ -118,7 +118,12 @@ impl Clients {
             self.push(conn, push, now, sockets, group);
         }
         for conn in actions.shed.drain(..) {
-            self.order(conn, Order::Shed(conn, "this node is too far behind for its watches"), now, sockets);
+            self.order(
+                conn,
+                Order::Shed(conn, "this node is too far behind the leader to serve the client's watches"),
+                now,
+                sockets,
+            );
         }
         if let Some(drain) = actions.drain.take() {
             sockets.obey(Order::Drain(drain), now);

@@ -152,9 +152,9 @@ impl Echo {
             | Request::SetLimits { .. }
             | Request::StandBy
             | Request::Unreached { .. }
-            | Request::Status => {
-                Reply::Refused(Refusal::BadRequest { reason: "an echo has no state to read".to_owned() })
-            }
+            | Request::Status => Reply::Refused(Refusal::BadRequest {
+                reason: "an echo server has no state to read".to_owned(),
+            }),
         }
     }
 

@@ -20,7 +20,7 @@ pub enum ServeError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The configuration does not fit the identity.
-    #[error("{file}: `peers` names nodes {found:?}, the cluster was formatted with {expected:?}")]
+    #[error("{file}: `peers` lists nodes {found:?}, but the cluster was formatted with nodes {expected:?}")]
     Members {
         file: String,
         /// The nodes it names.
@@ -33,8 +33,8 @@ pub enum ServeError {
     SigningKey(#[from] SigningKeyError),
     /// The configuration listens where another member is reached.
     #[error(
-        "{file}: listens at {address}, which is the address of node {other}, and this is the directory of node {node}: two \
-         directories may have been swapped; put each back in its place"
+        "{file}: `listen` is {address}, the address of node {other}, but this is the data directory of node \
+         {node}; hint: check whether two data directories were swapped"
     )]
     AnothersAddress {
         file: String,
@@ -47,14 +47,15 @@ pub enum ServeError {
     },
     /// The kernel refuses io_uring.
     #[error(
-        "io_uring is not available ({0}): a kernel of 5.8 or later is needed, with kernel.io_uring_disabled = 0 and no \
-         seccomp filter against it (in containers: allow io_uring_setup, io_uring_enter, io_uring_register); or set \
-         `io = \"auto\"`, which does without"
+        "io_uring is not available: {0}; hint: set `io = \"auto\"` to run without io_uring, or use Linux 5.8 \
+         or later with kernel.io_uring_disabled = 0 and a seccomp filter that allows io_uring_setup, \
+         io_uring_enter and io_uring_register"
     )]
     IoUring(io::Error),
     /// Too little memory may be locked.
     #[error(
-        "only {bytes} bytes of memory may be locked, {needed} are needed: raise it (ulimit -l, LimitMEMLOCK=64M)"
+        "io_uring needs {needed} bytes of locked memory, but the limit is {bytes}; hint: raise the limit \
+         (ulimit -l, LimitMEMLOCK=64M)"
     )]
     LockedMemory {
         /// The limit.
@@ -64,21 +65,24 @@ pub enum ServeError {
     },
     /// The kernel has no memory for io_uring that may be locked.
     #[error(
-        "io_uring gets no memory: {bytes} bytes may be locked, and the processes of this user have locked too much of them \
-         already: raise the limit (ulimit -l, LimitMEMLOCK=64M)"
+        "cannot allocate locked memory for io_uring: this user's processes already use too much of the limit \
+         of {bytes} bytes; hint: raise the limit (ulimit -l, LimitMEMLOCK=64M)"
     )]
     MemoryLocked {
         /// The limit.
         bytes: u64,
     },
     /// Too few files may be open.
-    #[error("only {limit} files may be open: raise it (ulimit -n, LimitNOFILE=)")]
+    #[error("the limit of {limit} open files is too low; hint: raise the limit (ulimit -n, LimitNOFILE=)")]
     Files { limit: u64 },
     /// A port is taken.
-    #[error("{address}: the port is taken by another process")]
+    #[error(
+        "cannot listen on {address}: the port is taken by another process; hint: stop that process, or use \
+         another port"
+    )]
     PortTaken { address: SocketAddr },
     /// An address cannot be listened on.
-    #[error("{address}: cannot listen: {error}")]
+    #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: io::Error },
     /// The system refused something else.
     #[error("{what}: {error}")]
@@ -123,6 +127,6 @@ pub enum CoreError {
     #[error("the disk failed: {0}")]
     Disk(#[from] DiskFault),
     /// A socket or the epoll set.
-    #[error("sockets: {0}")]
+    #[error("socket I/O failed: {0}")]
     Io(#[from] io::Error),
 }

@@ -13,21 +13,21 @@ pub(crate) const EXIT_OUTDATED: i32 = 78;
 
 /// Logs why this node cannot go on, and ends the process.
 pub(crate) fn fatal(why: &str) -> ! {
-    tracing::error!(why, "this node ends now");
+    tracing::error!(why, "exiting because of a fatal error");
     stdio::flush();
     std::process::exit(EXIT_FATAL)
 }
 
 /// Ends the process of a node that its next start repairs.
 pub(crate) fn start_again(why: &str) -> ! {
-    tracing::error!(why, "this node ends now, and has to be started again");
+    tracing::error!(why, "exiting: this node must be restarted");
     stdio::flush();
     std::process::exit(EXIT_REPAIR)
 }
 
 /// Ends the process of a node whose directory must not be used again: nothing that it does counts with its peers.
 pub(crate) fn outdated(why: &str) -> ! {
-    tracing::error!(why, "this node must not go on with this directory, and ends now");
+    tracing::error!(why, "exiting: this node must not use this data directory");
     stdio::flush();
     std::process::exit(EXIT_OUTDATED)
 }

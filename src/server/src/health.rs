@@ -26,7 +26,8 @@ pub(crate) struct Facts {
 /// The health status of a node whose core runs. It has no shard until its cluster is formed.
 pub(crate) fn assess(shard: Option<&Shard>, facts: Facts) -> Health {
     let Facts { unfit, requires_tls, flaws, pending, missing } = facts;
-    let forming = || Reason::Forming.because(format!("forming: nodes {missing:?} have not been met"));
+    let forming =
+        || Reason::Forming.because(format!("forming: waiting to connect to initial members {missing:?}"));
     let mut health = shard.map_or_else(|| unready(forming()), Shard::health);
     health.node = pending.map(|why| Reason::Starting.because(why)).or(health.node);
     match unfit {
@@ -34,7 +35,7 @@ pub(crate) fn assess(shard: Option<&Shard>, facts: Facts) -> Health {
         Some(unfit) if unfit.reason == Reason::Starved || !requires_tls => health.warning = Some(unfit),
         Some(unfit) => {
             if let Some(leader) = shard.filter(|shard| shard.is_leading()).and_then(Shard::leader) {
-                let text = format!("node {leader} leads, and clients cannot use it: {unfit}");
+                let text = format!("clients cannot use the leader, node {leader}: {unfit}");
                 health.cluster = Some(unfit.reason.because(text));
             }
             health.node = Some(unfit);
@@ -82,8 +83,8 @@ impl Journal {
         }
         let parts = [
             (&health.node, "this node is not ready", "this node is ready again"),
-            (&health.cluster, "nothing can be locked", "the cluster serves again"),
-            (&health.warning, "this needs attention", "the warning is over"),
+            (&health.cluster, "nothing can be locked", "the cluster is available again"),
+            (&health.warning, "health warning", "the health warning has cleared"),
         ];
         for (said, (trouble, bad, well)) in self.said.get_or_insert_default().iter_mut().zip(parts) {
             match (std::mem::replace(said, trouble.as_ref().map(|it| it.reason)), trouble) {

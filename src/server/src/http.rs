@@ -89,7 +89,7 @@ pub(crate) struct Serving(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 impl Serving {
     /// Call it before the calling thread is pinned.
     pub(crate) fn start(proxy: Proxy) -> Result<Serving, ServeError> {
-        let host = |error| ServeError::Host { what: "starting the thread for HTTP", error };
+        let host = |error| ServeError::Host { what: "cannot start the HTTP thread", error };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(host)?;
         for address in proxy.addresses() {
             tracing::info!(%address, "serving the HTTP API");

@@ -44,174 +44,174 @@ macro_rules! metrics {
 }
 
 metrics! {
-    /// Turns of the loop.
+    /// Iterations of the event loop.
     turns, "counter", "palisade_turns_total";
-    /// Batches of the log written and synced.
+    /// Log batches written and synced.
     log_batches, "counter", "palisade_log_batches_total";
-    /// Times a file was made durable (by a sync, or by writes that sync themselves), of any kind.
+    /// Disk syncs of any file, including synchronous writes.
     syncs, "counter", "palisade_device_syncs_total";
     /// Bytes written to files and synced.
     synced_bytes, "counter", "palisade_synced_bytes_total";
-    /// Nanoseconds from the start of a write to the end of its sync, summed.
+    /// Total time spent in disk writes and their syncs, in nanoseconds.
     sync_ns, "counter", "palisade_sync_nanoseconds_total";
-    /// Times glommio's executor was interrupted because an operation on a file had not begun.
+    /// Times that the glommio executor was interrupted because a file operation had not started.
     rescues, "counter", "palisade_executor_rescues_total";
-    /// Segments of the log created or reused.
+    /// Log segments created or reused.
     segments, "counter", "palisade_log_segments_created_total";
-    /// Requests of clients taken.
+    /// Client requests received.
     requests, "counter", "palisade_requests_total";
-    /// Renewal frames among them.
+    /// Session renewal requests received. They also count as client requests.
     renewals, "counter", "palisade_renewal_frames_total";
-    /// Answers given.
+    /// Replies sent to clients.
     replies, "counter", "palisade_replies_total";
-    /// Messages pushed unasked.
+    /// Messages pushed to clients without a request, such as a grant to a waiter.
     pushes, "counter", "palisade_pushes_total";
-    /// Signatures made of fences of grants, those of answers that were repeated included.
+    /// Fences signed, including those in replies to retries.
     fences_signed, "counter", "palisade_fences_signed_total";
-    /// Those of them that the consensus core made, which it does only without socket cores.
+    /// Fences signed on the consensus core, which signs only if there are no socket cores.
     consensus_signed, "counter", "palisade_consensus_core_signatures_total";
     /// Messages sent to peers.
     peer_sent, "counter", "palisade_peer_messages_sent_total";
     /// Messages received from peers.
     peer_received, "counter", "palisade_peer_messages_received_total";
-    /// Messages to peers dropped: no link, or its buffer was full.
+    /// Messages to peers dropped because there was no connection or its buffer was full.
     peer_dropped, "counter", "palisade_peer_messages_dropped_total";
-    /// Messages from peers dropped: of a shard that is not here, or of an earlier connection of the peer.
+    /// Messages from peers dropped because they were for another shard or came from a replaced connection.
     peer_astray, "counter", "palisade_peer_messages_astray_total";
     /// Connections accepted.
     accepted, "counter", "palisade_connections_accepted_total";
-    /// Connections refused or closed by this node: full, late with their hello, malformed, too slow.
+    /// Connections refused or closed because the node was full, or the other side was slow or misbehaved.
     shed, "counter", "palisade_connections_shed_total";
-    /// Clients that were told to come again, because this node was full or busy.
+    /// Clients told to retry later because this node was full or busy.
     told_to_come_again, "counter", "palisade_clients_told_to_come_again_total";
-    /// Clients that have introduced themselves and wait to be let in.
+    /// Clients that have sent their hello and are waiting to be admitted.
     in_line, "gauge", "palisade_clients_in_line";
-    /// Blocks this node sealed as a leader.
+    /// Blocks of commands that this node proposed as the leader.
     blocks_sealed, "counter", "palisade_blocks_sealed_total";
-    /// Blocks applied.
+    /// Blocks of commands applied.
     blocks_applied, "counter", "palisade_blocks_applied_total";
-    /// Commands (entries of the log) applied.
+    /// Commands (log entries) applied.
     commands_applied, "counter", "palisade_commands_applied_total";
     /// Sessions renewed.
     sessions_renewed, "counter", "palisade_sessions_renewed_total";
-    /// Reads answered, of any consistency.
+    /// Reads served, at any consistency level.
     reads, "counter", "palisade_reads_total";
-    /// Linearizable reads answered by this node while another led.
+    /// Linearizable reads that this node served as a follower.
     follower_reads, "counter", "palisade_follower_reads_total";
-    /// Reads answered by lease.
+    /// Reads served under the leader's lease.
     lease_reads, "counter", "palisade_lease_reads_total";
-    /// Stale reads answered.
+    /// Stale reads served.
     stale_reads, "counter", "palisade_stale_reads_total";
-    /// Confirmation rounds started as a leader.
+    /// Rounds that this node started to confirm that it is still the leader.
     rounds, "counter", "palisade_rounds_total";
-    /// Sessions this node decided to expire.
+    /// Sessions that this node expired as the leader.
     expiries, "counter", "palisade_sessions_expired_total";
-    /// Changes of leadership seen.
+    /// Leader changes seen by this node.
     leader_changes, "counter", "palisade_leader_changes_total";
-    /// Requests answered with Busy or QuotaExceeded.
+    /// Requests rejected with Busy, QuotaExceeded or DiskFull.
     turned_away, "counter", "palisade_requests_turned_away_total";
-    /// Operators' actions answered as done by this node.
+    /// Operator actions that this node reported as completed.
     operator_acts, "counter", "palisade_operator_acts_total";
-    /// Leaderships this node began to hand over.
+    /// Leadership transfers that this node started.
     hand_overs, "counter", "palisade_hand_overs_total";
-    /// Those of them that nobody took in time.
+    /// Leadership transfers that timed out because no other node took over.
     hand_overs_given_up, "counter", "palisade_hand_overs_given_up_total";
-    /// Milliseconds this node was held up, as credited to sessions.
+    /// Total time that this node was stalled, in milliseconds. Session leases are extended by this time.
     stalled_ms, "counter", "palisade_stalled_milliseconds_total";
-    /// Pushes to watches.
+    /// Messages sent to watches.
     watch_deliveries, "counter", "palisade_watch_deliveries_total";
-    /// Pushes that told a slow watch only the newest change of each key.
+    /// Messages to slow watches that contained only the newest change of each key.
     watch_coalesced, "counter", "palisade_watch_coalesced_total";
     /// Watches ended because their client was too slow.
     watch_resyncs, "counter", "palisade_watch_resyncs_total";
-    /// Watches served.
+    /// Open watches.
     watches, "gauge", "palisade_watches";
-    /// Connections open, without standbys.
+    /// Open connections, excluding standby connections.
     connections, "gauge", "palisade_connections";
-    /// Connections of clients that are served elsewhere, and wait here for a change of leader.
+    /// Standby connections: clients of another node keep them open in case the leader changes.
     standbys, "gauge", "palisade_standbys";
-    /// Standbys refused or closed for lack of room.
+    /// Standby connections refused or closed because this node was at capacity.
     standbys_shed, "counter", "palisade_standbys_shed_total";
-    /// Connections that this node relays to the leader for clients that do not reach it.
+    /// Client connections that this node relays to the leader because the client cannot reach the leader.
     relays, "gauge", "palisade_relays";
-    /// New connections of clients that have introduced themselves, with or without TLS, standbys included.
+    /// New client connections that sent a hello, with or without TLS, including standby connections.
     client_handshakes, "counter", "palisade_client_handshakes_total";
     /// Clients that are connected without TLS.
     plain_clients, "gauge", "palisade_plain_clients";
-    /// The current term.
+    /// Current Raft term.
     term, "gauge", "palisade_term";
-    /// Whether this node leads.
+    /// 1 if this node is the leader.
     leads, "gauge", "palisade_leads";
-    /// Whether this node knows a leader: one that is cut off, or without a quorum, knows none.
+    /// 1 if this node knows a leader. 0 if the node is partitioned or there is no quorum.
     leader_known, "gauge", "palisade_leader_known";
-    /// Passes of the scrub over files that are not written any more.
+    /// Completed passes of the scrub, which checks files that are no longer being written.
     scrub_passes, "counter", "palisade_scrub_passes_total";
-    /// Bytes the scrub has read.
+    /// Bytes read by the scrub.
     scrub_bytes, "counter", "palisade_scrub_bytes_total";
-    /// Files the scrub found damaged.
+    /// Damaged files found by the scrub.
     scrub_damage, "counter", "palisade_scrub_damaged_files_total";
-    /// When the scrub or a start last found damage, in seconds since 1970; 0 if none has. It outlasts restarts.
+    /// Unix time at which the scrub or a node start last found damage, or 0. Persists across restarts.
     damage_found_at, "gauge", "palisade_disk_damage_timestamp_seconds";
-    /// Whether a write has taken a second within the last 30 seconds.
+    /// 1 if a disk write took at least a second within the last 30 seconds.
     disk_slow, "gauge", "palisade_disk_slow";
-    /// Whether the disk is full: the log found no room for its next segment.
+    /// 1 if the disk has no space for the next log segment.
     disk_full, "gauge", "palisade_disk_full";
-    /// Whether this replica is in repair: it neither votes nor counts.
+    /// 1 if this node is in repair, so it does not vote or count toward the quorum.
     in_repair, "gauge", "palisade_in_repair";
-    /// The first index that this replica may have lost, while it is in repair; 0 otherwise.
+    /// First log index that this node may have lost, while it is in repair. Otherwise 0.
     repair_first_suspect, "gauge", "palisade_repair_first_suspect_index";
-    /// The last command in the log.
+    /// Index of the last command in the log.
     last_index, "gauge", "palisade_last_index";
-    /// Durable in this node's log up to here.
+    /// Index of the last command that is durable on this node.
     durable_index, "gauge", "palisade_durable_index";
-    /// Committed, as far as this node knows.
+    /// Index of the last command that this node knows to be committed.
     commit_index, "gauge", "palisade_commit_index";
-    /// Applied up to here.
+    /// Index of the last command applied.
     applied_index, "gauge", "palisade_applied_index";
-    /// Milliseconds for which the silent session that is overdue for longest lives on past its deadline; at
-    /// the leader.
+    /// Milliseconds by which the most overdue session has outlived its lease. Reported by the leader.
     expiry_lag_ms, "gauge", "palisade_expiry_lag_milliseconds";
-    /// Keys of ended sessions that wait for their release.
+    /// Keys of ended sessions that have not been released yet.
     ending_keys, "gauge", "palisade_ending_keys";
     /// Live sessions.
     sessions, "gauge", "palisade_sessions";
-    /// Grants that hold a lock, a leadership, a job or a place.
+    /// Grants currently held on locks, elections, jobs and pool places.
     held, "gauge", "palisade_locks_held";
-    /// Claims that wait for one, without the candidates of elections.
+    /// Waiters for locks, jobs and pool places. Election candidates are not counted.
     waiters, "gauge", "palisade_waiters";
     /// Grants in quarantine.
     quarantined, "gauge", "palisade_locks_quarantined";
-    /// Jobs that count as failed. Paused jobs do not.
+    /// Jobs that count as failed. A paused job never counts as failed.
     failed_jobs, "gauge", "palisade_jobs_failed";
     /// Jobs that an operator has paused.
     paused_jobs, "gauge", "palisade_jobs_paused";
-    /// Places of pools that an operator has drained.
+    /// Pool places that an operator has drained.
     drained_places, "gauge", "palisade_places_drained";
-    /// Members that vote.
+    /// Voting members.
     voters, "gauge", "palisade_voters";
-    /// Those of them that answer and keep up, by the word of the leader. Without one, those that this node reaches.
+    /// Voters that respond and keep up, as reported by the leader. If there is no leader, the voters that
+    /// this node can reach.
     voters_up, "gauge", "palisade_voters_up";
-    /// The quota of the state.
+    /// Maximum size of the state, in bytes.
     state_limit, "gauge", "palisade_state_limit_bytes";
-    /// Records of keys.
+    /// Lock and election keys on record, whether held or free.
     keys, "gauge", "palisade_keys";
     /// Ephemeral keys.
     values, "gauge", "palisade_ephemeral_keys";
-    /// Bytes of the names and values of ephemeral keys.
+    /// Size of the names and values of ephemeral keys, in bytes.
     value_bytes, "gauge", "palisade_ephemeral_bytes";
-    /// Lasting keys.
+    /// Lasting (persistent) keys.
     lasting_keys, "gauge", "palisade_lasting_keys";
-    /// Bytes of lasting keys. They may fill a quarter of the quota.
+    /// Size of lasting keys, in bytes. They can use up to a quarter of the state size limit.
     lasting_bytes, "gauge", "palisade_lasting_bytes";
     /// Keys that have a note.
     notes, "gauge", "palisade_notes";
-    /// Bytes of notes and their keys. They may fill a quarter of the quota.
+    /// Size of notes and their keys, in bytes. They can use up to a quarter of the state size limit.
     note_bytes, "gauge", "palisade_note_bytes";
-    /// Jobs that run once.
+    /// Run-once jobs on record.
     jobs, "gauge", "palisade_jobs";
-    /// Bytes of jobs and their slots. They may fill a quarter of the quota.
+    /// Size of jobs and their slots, in bytes. They can use up to a quarter of the state size limit.
     job_bytes, "gauge", "palisade_job_bytes";
-    /// Bytes of the state, by the account that the quota is for.
+    /// Size of the state, in bytes, as counted against the state size limit.
     state_bytes, "gauge", "palisade_state_bytes";
     /// Resources that keys claim to protect.
     resources, "gauge", "palisade_resources";
@@ -219,28 +219,28 @@ metrics! {
     resource_conflicts, "gauge", "palisade_resource_conflicts";
     /// Differences between the settings of this node and those of other members.
     settings_differences, "gauge", "palisade_settings_differences";
-    /// Bytes of the log.
+    /// Size of the log, in bytes.
     log_bytes, "gauge", "palisade_log_bytes";
-    /// Index of the state that the newest snapshot on this disk holds.
+    /// Index of the last command in this node's newest snapshot.
     snapshot_index, "gauge", "palisade_snapshot_index";
-    /// Bytes of that snapshot.
+    /// Size of this node's newest snapshot, in bytes.
     snapshot_bytes, "gauge", "palisade_snapshot_bytes";
-    /// Snapshots taken of the own state, and durable.
+    /// Snapshots that this node took and saved to disk.
     snapshots_taken, "counter", "palisade_snapshots_taken_total";
-    /// Snapshots of a leader that took the place of the own state.
+    /// Snapshots received from a leader and installed.
     snapshots_installed, "counter", "palisade_snapshots_installed_total";
-    /// Comparisons of the own state with that of the others in which a quorum had the same.
+    /// State comparisons in which a quorum had the same state as this node.
     states_agreed, "counter", "palisade_states_agreed_total";
-    /// Chunks of snapshots sent to other nodes.
+    /// Snapshot chunks sent to other nodes.
     snapshot_chunks_sent, "counter", "palisade_snapshot_chunks_sent_total";
-    /// Backups of the cluster that clients have begun at this node.
+    /// Backups that clients started on this node.
     backups, "counter", "palisade_backups_total";
 }
 
 /// Appends what this process is a build of: 1, as the value of such a metric is.
 pub(crate) fn render_build(out: &mut String) {
     let name = "palisade_build_info";
-    header(out, name, "gauge", "The build that runs here, in the labels.");
+    header(out, name, "gauge", "Always 1. The labels give the version, the protocol version and the build.");
     // Writing to a String cannot fail.
     let (version, build) = (env!("CARGO_PKG_VERSION"), palisade_os::build::version());
     let _ = writeln!(out, "{name}{{version=\"{version}\",protocol=\"{VERSION_MAX}\",build=\"{build}\"}} 1");
@@ -250,22 +250,22 @@ pub(crate) fn render_build(out: &mut String) {
 pub(crate) fn render_health(health: &Health, shards: &[(ShardId, &Health)], out: &mut String) {
     if !shards.is_empty() {
         let name = "palisade_shard_ready";
-        header(out, name, "gauge", "Whether locks can be taken in a shard, as far as this node knows.");
+        header(out, name, "gauge", "1 if locks can be acquired in this shard, as far as this node knows.");
         for (shard, health) in shards {
             // Writing to a String cannot fail.
             let _ = writeln!(out, "{name}{{core=\"{shard}\"}} {}", u8::from(health.cluster.is_none()));
         }
     }
     for (name, help, trouble) in [
-        ("palisade_node_ready", "Whether clients can use this node.", &health.node),
-        ("palisade_cluster_ready", "Whether locks can be taken, as far as this node knows.", &health.cluster),
+        ("palisade_node_ready", "1 if clients can use this node.", &health.node),
+        ("palisade_cluster_ready", "1 if locks can be acquired, as far as this node knows.", &health.cluster),
     ] {
         header(out, name, "gauge", help);
         // Writing to a String cannot fail.
         let _ = writeln!(out, "{name} {}", u8::from(trouble.is_none()));
     }
     let name = "palisade_trouble";
-    header(out, name, "gauge", "What is wrong with this node or its cluster, and what is worth a warning.");
+    header(out, name, "gauge", "1 for each reason that is currently in the health status, by scope.");
     for (scope, trouble) in
         [("node", &health.node), ("cluster", &health.cluster), ("warning", &health.warning)]
     {
@@ -301,23 +301,31 @@ fn render_seconds(cores: &[(ShardId, &Metrics)], out: &mut String) {
             let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", metric(metrics).get() as f64 / per_second);
         }
     };
-    one("palisade_longest_wait_seconds", "gauge", "For how long the oldest waiter has waited.", 1e3, |m| {
+    one("palisade_longest_wait_seconds", "gauge", "Time that the oldest waiter has waited.", 1e3, |m| {
         &m.longest_wait_ms
     });
     one(
         "palisade_out_of_service_seconds",
         "gauge",
-        "The age of the oldest pause or drained place.",
+        "Longest time that a job has been paused or a pool place drained.",
         1e3,
         |m| &m.out_of_service_ms,
     );
-    one("palisade_expiry_lag_seconds", "gauge", "How overdue the oldest silent session is.", 1e3, |m| {
-        &m.expiry_lag_ms
-    });
-    one("palisade_sync_seconds_total", "counter", "Time of writes and their syncs, summed.", 1e9, |m| {
-        &m.sync_ns
-    });
-    one("palisade_stalled_seconds_total", "counter", "Time for which this node was held up.", 1e3, |m| {
+    one(
+        "palisade_expiry_lag_seconds",
+        "gauge",
+        "Time by which the most overdue session has outlived its lease. Reported by the leader.",
+        1e3,
+        |m| &m.expiry_lag_ms,
+    );
+    one(
+        "palisade_sync_seconds_total",
+        "counter",
+        "Total time spent in disk writes and their syncs.",
+        1e9,
+        |m| &m.sync_ns,
+    );
+    one("palisade_stalled_seconds_total", "counter", "Total time that this node was stalled.", 1e3, |m| {
         &m.stalled_ms
     });
 }
@@ -328,7 +336,7 @@ fn render_stages(cores: &[(ShardId, &Metrics)], name: &str, per_unit: f64, out: 
         out,
         name,
         "summary",
-        "Time of operations in each stage of a leader; quantiles of the last ten seconds.",
+        "Time that operations spend in each stage on the leader. Quantiles cover the last ten seconds.",
     );
     let shown = |microseconds: &Metric| microseconds.get() as f64 / per_unit;
     for (core, metrics) in cores {
@@ -350,7 +358,7 @@ fn render_hand_overs(cores: &[(ShardId, &Metrics)], out: &mut String) {
         out,
         name,
         "counter",
-        "Leaderships this node began to hand over because clients could not use it.",
+        "Leadership transfers that this node started because clients could not use it.",
     );
     for (core, metrics) in cores {
         for (why, count) in Unfit::ALL.iter().zip(&metrics.unfit_hand_overs) {
@@ -408,7 +416,7 @@ mod tests {
         let mut out = String::new();
         Metrics::render(&[(ShardId(0), &core)], &mut out);
         assert!(out.contains(
-            "# HELP palisade_device_syncs_total Times a file was made durable (by a sync, or by writes that sync themselves), of any kind.\n\
+            "# HELP palisade_device_syncs_total Disk syncs of any file, including synchronous writes.\n\
              # TYPE palisade_device_syncs_total counter\npalisade_device_syncs_total{core=\"0\"} 3\n"
         ));
         out.clear();

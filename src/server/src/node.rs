@@ -42,7 +42,8 @@ const PUBLISH_EVERY: Duration = Duration::from_millis(20);
 /// How often the overview of the cluster is made.
 const OVERVIEW_EVERY: Duration = Duration::from_millis(500);
 /// Why a peer is none that answers as a web server does.
-const IN_HTTP: &str = "it answers in HTTP, as an administration port does: `peers` names the ports of `listen`, which are 100 below";
+const IN_HTTP: &str = "the address answers in HTTP, so it is probably an admin port; hint: in `peers`, use \
+                       the port of `listen`, which is the admin port minus 100";
 
 /// What a node is told at its start, and shares with the other threads.
 pub(crate) struct Context {
@@ -112,7 +113,10 @@ impl Node {
         // A node that is alone forms by itself.
         self.cluster.write_boot(&mut self.group);
         if !self.cluster.members.is_formed() {
-            tracing::info!(missing = ?self.cluster.members.missing(), "waiting to meet all initial members");
+            tracing::info!(
+                missing = ?self.cluster.members.missing(),
+                "waiting to connect to all initial members"
+            );
         }
         self.start_group_if_ready(clock::now());
         self.sockets.open()?;
@@ -362,7 +366,7 @@ impl Node {
             }
             (Role::New, Kind::PeerHello) => cluster.on_hello(id, frame, now, sockets, group),
             (Role::New, _) => {
-                sockets.refuse(id, RefusedReason::Malformed, "the first frame is a hello".to_owned())
+                sockets.refuse(id, RefusedReason::Malformed, "the first frame must be a hello".to_owned())
             }
             (Role::Dialled(node), Kind::PeerHello) => {
                 cluster.on_answer(id, node, frame, now, sockets, group);
@@ -371,7 +375,7 @@ impl Node {
             }
             (Role::Dialled(node), Kind::HelloRefused) => cluster.on_refused(id, node, frame, now, sockets),
             (role, kind) => {
-                sockets.protocol_error(id, format!("a {kind:?} frame has no place here ({role:?})"))
+                sockets.protocol_error(id, format!("unexpected {kind:?} frame on this connection ({role:?})"))
             }
         }
     }
@@ -396,7 +400,7 @@ impl Node {
             return;
         }
         let identity = self.cluster.members.cluster_identity();
-        tracing::info!(cluster = %identity, "this node takes part in its cluster");
+        tracing::info!(cluster = %identity, "this node is participating in the cluster");
         self.clients.on_formed(identity);
         if let Some(key) = self.context.signing_key.take() {
             let signer = signing::signer(key, identity, &self.cluster.name());

@@ -44,7 +44,7 @@ pub(super) fn recover(dir: &Path, identity: &Identity, shard: ShardId) -> Result
                 return Ok(*recovered);
             }
             Preparation::Steps { why, ops } => {
-                tracing::error!(why, "the shard's files are prepared for a repair");
+                tracing::error!(why, "preparing the shard's files for a repair");
                 ops.iter().try_for_each(|op| perform(dir, op))?;
             }
         }
@@ -52,7 +52,7 @@ pub(super) fn recover(dir: &Path, identity: &Identity, shard: ShardId) -> Result
     Err(refuse(RecoverError::Damaged {
         file: dir.display().to_string(),
         offset: 0,
-        what: "it stays damaged although everything damaged was set aside".to_owned(),
+        what: "the damage persists after all damaged files were moved aside".to_owned(),
     }))
 }
 
@@ -79,9 +79,10 @@ fn say(recovered: &Recovered) {
         first_suspect = repair.first_suspect.0,
         file = repair.file,
         offset = repair.offset,
-        "in repair: this node neither votes nor counts until a leader has brought it up to date. That needs a majority of \
-         members that are not in repair (`palisade status` shows who is); where there is none, nothing is served: see \
-         `palisade log inspect` on each member, and put back what was lost from a backup"
+        "in repair: this node does not vote or count toward the quorum until a leader has brought it up to \
+         date. The repair needs a majority of members that are not in repair, and without that majority the \
+         cluster is unavailable; hint: run `palisade status` to see which members are in repair; if there is \
+         no healthy majority, run `palisade log inspect` on each member and restore from a backup"
     );
 }
 

@@ -77,13 +77,14 @@ impl Scrubbed {
                 tracing::error!(
                     %fault,
                     alone,
-                    "the scrub has found damage that no other node need or can make good: make a backup now, and see to \
-                     the disk"
+                    "the scrub has found damage that will not be repaired from another node; hint: take a \
+                     backup now, and check the disk"
                 );
                 continue;
             }
             start_again(&format!(
-                "the scrub has found damage: {fault}. The next start finds the same, and the others make this node whole"
+                "the scrub has found damage: {fault}; hint: restart the node, which will then repair itself \
+                 from the other nodes"
             ));
         }
     }

@@ -89,7 +89,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let taken = configs.iter().map(|own| for_tls + own.cores.sockets.len() * socket_cores::DESCRIPTORS);
     let room = host::room(config.connections_max, for_http + taken.sum::<usize>(), shards.len())?;
     let dealt = startup.cores.deal(identity.node, shards.iter().map(|own| own.shard), identity.shards);
-    dealt.map_err(|error| ServeError::Host { what: "making an eventfd", error })?;
+    dealt.map_err(|error| ServeError::Host { what: "cannot create an eventfd", error })?;
     let (mut shares, founders) = (Vec::new(), Founders::default());
     for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {
         let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
@@ -267,7 +267,7 @@ fn secure(config: &Config, view: &CoreView) -> Result<Secure, ServeError> {
     let guard = view.guard();
     let handshakes =
         guard.certificates().map(|_| Handshakes::start(&guard, &view.inbox, config.hello_timeout));
-    let refused = |error| ServeError::Host { what: "starting the threads for handshakes", error };
+    let refused = |error| ServeError::Host { what: "cannot start the TLS handshake threads", error };
     Ok(Secure::new(guard, handshakes.transpose().map_err(refused)?))
 }
 
@@ -276,10 +276,10 @@ fn open_disk(dir: &Path, plan: Plan, view: &CoreView) -> Result<Disk, ServeError
     let disk = disk.map_err(|error| match error {
         OpenError::Disk(fault) => fatal(&CoreError::Disk(fault).to_string()),
         OpenError::Ring(error) => ServeError::IoUring(error),
-        OpenError::Threads(error) => ServeError::Host { what: "starting the threads of the disk", error },
+        OpenError::Threads(error) => ServeError::Host { what: "cannot start the disk threads", error },
     })?;
     let status = disk.status();
-    tracing::info!(io = %status.io, why = status.io_why, "the disk is open");
+    tracing::info!(io = %status.io, why = status.io_why, "disk I/O is ready");
     Ok(disk)
 }
 
@@ -287,7 +287,7 @@ fn start_history(dir: &Path, config: &NodeConfig, view: &CoreView) -> Result<Opt
     let settings = history::Settings::new(dir.to_owned(), view.shard, config);
     let start = || Keeper::start(view.thread_name("history"), settings, Arc::clone(&view.inbox));
     let keeper = config.history.is_on().then(start).transpose();
-    keeper.map_err(|error| ServeError::Host { what: "starting the thread for the history", error })
+    keeper.map_err(|error| ServeError::Host { what: "cannot start the history thread", error })
 }
 
 fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView) -> Result<(), ServeError> {
@@ -300,7 +300,7 @@ fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView
         interval: config.scrub_interval,
         view: view.clone(),
     };
-    scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "starting the scrub", error })
+    scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "cannot start the scrub thread", error })
 }
 
 /// The state that the newest snapshot holds, if there is one.
@@ -315,7 +315,7 @@ fn restore(
     let state = read_state(&DirectorySource::new(dir), identity, shard, id)
         .map_err(|error| DirectoryError::State { dir: dir.to_owned(), error })?;
     let took_ms = clock::now().since(began).as_millis() as u64;
-    tracing::info!(snapshot = id.last.0, bytes = id.bytes, took_ms, "the state of the snapshot is restored");
+    tracing::info!(snapshot = id.last.0, bytes = id.bytes, took_ms, "loaded the state from a snapshot");
     Ok(Some(state))
 }
 

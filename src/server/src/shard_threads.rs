@@ -52,7 +52,7 @@ pub(crate) fn run(
     stops: Stops,
 ) -> Result<(), ServeError> {
     // SIGUSR2 is harmless to a node, whichever form its disk has.
-    sys::install_wake_signal().map_err(refused("handling signals"))?;
+    sys::install_wake_signal().map_err(refused("cannot install a signal handler"))?;
     let count = shares.len();
     let threads = Arc::new(ShardThreads {
         cores,
@@ -85,7 +85,7 @@ pub(crate) fn run(
             run();
         } else {
             begin_heaps_whole(true);
-            std::thread::Builder::new().name(name).spawn(run).map_err(refused("starting a thread"))?;
+            std::thread::Builder::new().name(name).spawn(run).map_err(refused("cannot start a thread"))?;
         }
     }
     ends.iter().take(count).try_for_each(|end| end.inspect_err(|_| threads.stop()))?;
@@ -112,7 +112,7 @@ impl ShardThreads {
             std::thread::Builder::new()
                 .name("stop".into())
                 .spawn(wait)
-                .map_err(refused("starting a thread"))?;
+                .map_err(refused("cannot start a thread"))?;
         }
         if cores.consensus.is_some() || !cores.sockets.is_empty() || !cores.spin.is_zero() {
             let pinned_to: Vec<_> = cores.consensus.iter().chain(cores.sockets.iter().flatten()).collect();
@@ -120,7 +120,7 @@ impl ShardThreads {
                 socket_cores = cores.sockets.len(),
                 ?pinned_to,
                 spin_us = cores.spin.as_micros(),
-                "the cores start"
+                "starting the cores"
             );
         }
         host::pin(cores.consensus);
@@ -142,10 +142,13 @@ impl ShardThreads {
         tracing::error!(
             dir = %dir.display(),
             why,
-            "this shard must not go on with its directory, and ends now; the others go on, and need theirs"
+            "stopping this shard, which must not use its directory any more; the other shards keep running \
+             and still need their directories"
         );
-        let text =
-            format!("it has ended at this node: {why}. If it was meant to leave, delete {}", dir.display());
+        let text = format!(
+            "stopped on this node: {why}; hint: if this node was meant to leave the shard, delete {}",
+            dir.display()
+        );
         view.set_fate(Fate::Rejected(text));
         view.guard().forget_rights(view.shard);
     }
@@ -159,7 +162,7 @@ impl ShardThreads {
         let Ok(()) = stops.recv() else { return };
         self.stop();
         if stops.recv_timeout(timeout).is_err() {
-            tracing::error!("the cores do not end");
+            tracing::error!("the cores did not stop in time; exiting anyway");
             stdio::flush();
         }
         std::process::exit(EXIT_FATAL)

@@ -18,19 +18,21 @@ const KEY_BYTES_MAX: u64 = 16 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum SigningKeyError {
     /// The file cannot be read.
-    #[error("{file}: the key of `fence_signing_key` cannot be read: {error}")]
+    #[error("cannot read the `fence_signing_key` file {file}: {error}")]
     Read { file: PathBuf, error: io::Error },
     /// It is a directory, a pipe or the like.
-    #[error("{file}: `fence_signing_key` names no plain file")]
+    #[error("{file}: `fence_signing_key` must be a regular file")]
     NoFile { file: PathBuf },
     /// Others than its owner may read or write it.
     #[error(
-        "{file}: the key of `fence_signing_key` has mode {mode:04o} and belongs to user {owner}, so others may use it: replace \
-         it if they may have, and `chmod 600` it; only of a file of root's (user 0) may the group read. If a platform has made it so, set {OPEN_SECRETS}=yes"
+        "{file}: other users can access the `fence_signing_key` file, which has mode {mode:04o} and belongs \
+         to user {owner} (only a file owned by root may be group-readable); hint: run `chmod 600` on the \
+         file, and replace the key if others may have read it; if your platform sets this mode, set \
+         {OPEN_SECRETS}=yes"
     )]
     Exposed { file: PathBuf, mode: u32, owner: u32 },
     /// It is no key.
-    #[error("{file}: `fence_signing_key`: {why}")]
+    #[error("cannot use the `fence_signing_key` file {file}: {why}")]
     Key {
         file: PathBuf,
         /// What is wrong with it.
@@ -62,7 +64,7 @@ pub(crate) fn read_key(dir: &Path, path: &Path) -> Result<SigningKey, SigningKey
 
 /// Signs for the cluster of this identity and name.
 pub(crate) fn signer(key: SigningKey, cluster: ClusterIdentity, name: &str) -> Signer {
-    tracing::info!(cluster = name, public_key = %key.public(), "grants are signed");
+    tracing::info!(cluster = name, public_key = %key.public(), "fence signing is enabled");
     Signer::new(cluster, key)
 }
 

@@ -183,7 +183,7 @@ impl Sockets {
         let stream = TcpStream::from(socket);
         prepare(&stream, timeout)?;
         self.insert(stream, address, role, WRITE)
-            .ok_or_else(|| io::Error::other("the connection could not be watched"))
+            .ok_or_else(|| io::Error::other("cannot register the connection with epoll"))
     }
 
     fn insert(&mut self, stream: TcpStream, remote: SocketAddr, role: Role, interest: u32) -> Option<ConnId> {
@@ -193,7 +193,7 @@ impl Sockets {
         });
         let id = self.name(slot);
         if let Err(error) = self.epoll.add(&stream, interest, id.0) {
-            tracing::warn!(%error, "a connection cannot be watched");
+            tracing::warn!(%error, "cannot register a connection with epoll");
             self.free.push(slot);
             return None;
         }
@@ -261,7 +261,7 @@ impl Sockets {
     /// Closes a connection for a fault of the other side.
     pub(crate) fn shed(&mut self, id: ConnId, why: &str) {
         if let Some(conn) = self.get(id) {
-            tracing::debug!(conn = %id, role = ?conn.role, why, "a connection is closed");
+            tracing::debug!(conn = %id, role = ?conn.role, why, "closing a connection");
             self.metrics.shed.one();
             self.close(id);
         }
@@ -352,7 +352,7 @@ impl Sockets {
         let peer = conn.role.is_peer();
         if conn.unsent() > if peer { PEER_UNSENT_MAX } else { CLIENT_UNSENT_MAX } {
             if !peer {
-                self.shed(id, "it does not read its answers");
+                self.shed(id, "the client is not reading its replies");
             }
             return None;
         }
@@ -442,7 +442,7 @@ impl Sockets {
             self.unread.remove(&id);
         }
         if let Err(error) = self.epoll.modify(&conn.stream, interest, id.0) {
-            tracing::warn!(conn = %id, %error, "a connection cannot be watched");
+            tracing::warn!(conn = %id, %error, "cannot register a connection with epoll");
             self.close(id);
         }
     }
@@ -498,7 +498,10 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         // Another process may have the port of IPv4 alone.
         Err(e) if e.kind() == io::ErrorKind::AddrInUse => {
             let listener = bind_one(address, true)?;
-            tracing::warn!(%address, "another process has this port of IPv4: only IPv6 is served");
+            tracing::warn!(
+                %address,
+                "listening on IPv6 only, because another process uses this port on IPv4"
+            );
             Ok(listener)
         }
         bound => bound,

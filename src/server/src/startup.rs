@@ -39,8 +39,9 @@ impl Startup {
     pub fn begin() -> Result<Startup, ServeError> {
         palisade_tuning::free_at_once();
         let host = |what| move |error| ServeError::Host { what, error };
-        let cores = Cores::new().map_err(host("making an eventfd"))?;
-        let stops = Stops::start(|| Notifier::start(&cores)).map_err(host("waiting for signals"))?;
+        let cores = Cores::new().map_err(host("cannot create an eventfd"))?;
+        let stops =
+            Stops::start(|| Notifier::start(&cores)).map_err(host("cannot set up signal handling"))?;
         Ok(Startup { cores, stops, admin: None })
     }
 
@@ -59,7 +60,7 @@ impl Startup {
             return Ok(());
         }
         start_renewal(Arc::clone(guard), self.cores.clone())
-            .map_err(|error| ServeError::Host { what: "watching the files of credentials", error })
+            .map_err(|error| ServeError::Host { what: "cannot watch the credential files", error })
     }
 
     /// Why peers would refuse this process's certificate as that of this member. `None` without TLS.
@@ -84,7 +85,7 @@ impl Startup {
         address.set_port(address.port().saturating_add(ADMIN_PORT_OFFSET));
         if self.admin != Some(address) {
             admin::start(listen(address)?, self.cores.clone())
-                .map_err(|error| ServeError::Host { what: "starting the administration thread", error })?;
+                .map_err(|error| ServeError::Host { what: "cannot start the admin port's thread", error })?;
             self.admin = Some(address);
         }
         Ok(())
@@ -117,7 +118,7 @@ pub(crate) fn unusable(address: SocketAddr, error: io::Error) -> ServeError {
 pub(super) fn rejected(why: &str, is_formed: bool) -> ! {
     if !is_formed && ASKS_AGAIN.load(Ordering::Relaxed) {
         start_again(&format!(
-            "the cluster exists already, and the next start asks its members what to do ({why})"
+            "the cluster already exists, so the next start will ask its members how to proceed: {why}"
         ));
     }
     outdated(why)

@@ -48,8 +48,8 @@ impl Warnings {
             tracing::warn!(
                 %node,
                 clients,
-                "clients were told to come again: more come than `connections_max` or the limit on open files allows, or \
-                 more at once than can be let in"
+                "told clients to retry later: this node is at its connection limit (`connections_max`, or \
+                 the limit on open files), or clients are connecting faster than it can accept them"
             );
         }
     }
@@ -60,7 +60,8 @@ impl Warnings {
             self.next_of_log = now + PAUSE;
             tracing::warn!(
                 %node,
-                "the log has reached `log_bytes_max`: new sessions and locks are refused until a snapshot lets it go"
+                "the log has reached `log_bytes_max`: new sessions and locks are refused until a snapshot \
+                 allows the log to be truncated"
             );
         }
     }

@@ -146,8 +146,8 @@ pub enum Stop {
     Disk(palisade_wal::DiskFault),
     /// The cluster has risen to a version that this node does not support.
     #[error(
-        "the cluster is at version {version}, and this node supports up to {supports}: start it with a build that supports it, \
-         and without a `hold_version` below it; its directory is as it should be"
+        "the cluster is at version {version}, but this node supports up to {supports} (its data directory is \
+         intact); hint: run a build that supports version {version}, and remove any lower `hold_version`"
     )]
     Version {
         /// That of the cluster.
@@ -158,8 +158,8 @@ pub enum Stop {
     /// This replica has come to another state than a quorum of the voters. Its driver gives all of its state up
     /// (`palisade_wal::reseed_steps`), so that the others make it whole at its next start.
     #[error(
-        "up to index {index} this node has come to {own:032x} and a quorum of the others to {agreed:032x}: its memory has \
-         changed, or its build does not do what theirs do"
+        "this node's state at index {index} differs from the quorum's (hash {own:032x} instead of \
+         {agreed:032x}), which indicates faulty memory or a build that behaves differently"
     )]
     Differs {
         /// Up to there.
@@ -171,9 +171,9 @@ pub enum Stop {
     },
     /// So many replicas differ that none of them can be right by the word of a quorum.
     #[error(
-        "up to index {index} the nodes have come to different states, and no quorum to the same ({}): nothing says which is \
-         right. Start them again, which makes their states anew from their logs; if this comes back, look for bad memory and \
-         for nodes of different builds",
+        "the nodes have different states at index {index}, and no quorum agrees on one state ({}); hint: \
+         restart the nodes to rebuild their states from their logs, and if the error recurs, check for \
+         faulty memory and for nodes that run different builds",
         Told(told)
     )]
     Split {
@@ -186,7 +186,7 @@ pub enum Stop {
     #[error("this node holds acknowledged data that the cluster lacks: {0}")]
     Lacking(Contradiction),
     /// A committed entry cannot be applied.
-    #[error("a committed entry cannot be applied: {0}")]
+    #[error("cannot apply a committed entry: {0}")]
     Apply(String),
 }
 

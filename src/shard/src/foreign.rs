@@ -13,7 +13,8 @@ use crate::refusals::bad;
 /// Why a request is none for this shard.
 pub(crate) fn refusal(config: &ShardConfig, request: &Request) -> Option<Refusal> {
     let (own, shards) = (config.shard, config.wal.shards);
-    let elsewhere = |home: ShardId| format!("belongs to shard {home} of {shards}, and this is shard {own}");
+    let elsewhere =
+        |home: ShardId| format!("belongs to shard {home} of {shards}, but was sent to shard {own}");
     if let Some(key) = request.routed_by()
         && let home = shard_of(key, shards)
         && home != own

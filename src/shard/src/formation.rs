@@ -49,21 +49,22 @@ pub enum PeerDecision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stranger {
     /// No member has this number.
-    #[error("node {0} is no member of this cluster")]
+    #[error("node {0} is not a member of this cluster")]
     NotAMember(NodeId),
     /// It was one.
     #[error(
-        "node {0} has left the cluster, and nobody comes back under a number that was given: its directory is of no \
-         use any more. To take part again, let it join as a new member (`palisade member add`)"
+        "node {0} has left the cluster, so its node ID and data directory cannot be used again; hint: add \
+         the host as a new member with `palisade member add`"
     )]
     Left(NodeId),
     /// It says it is this node.
-    #[error("node {0} introduced itself with this node's own number")]
+    #[error("a peer claims to be node {0}, which is this node's own ID")]
     Myself(NodeId),
     /// Its directory is not the one this cluster was formed with.
     #[error(
-        "node {node} has incarnation {shown}, this cluster was formed with {known}: its directory was formatted anew. \
-         Start it with the directory it had, or replace it under a new number"
+        "the data directory of node {node} was reformatted (its incarnation is {shown}, but the cluster has \
+         recorded {known}); hint: start the node with its original directory, or replace the node, using a \
+         new node ID"
     )]
     OtherIncarnation {
         node: NodeId,

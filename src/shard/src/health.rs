@@ -25,7 +25,8 @@ impl Shard {
         health.cluster = replica.cluster_trouble(&raft, &absent);
         health.warning = replica.disk_trouble().filter(|_| !replica.is_left_behind()).or_else(|| {
             let is_degraded = !absent.is_empty() && health.cluster.is_none() && replica.is_term_settled();
-            let text = || format!("the cluster serves, but survives fewer failures: {}", listed(&absent));
+            let text =
+                || format!("the cluster is available, but tolerates fewer failures: {}", listed(&absent));
             is_degraded.then(|| Reason::Degraded.because(text()))
         });
         health
@@ -51,13 +52,14 @@ impl Replica {
         }
         if !self.has_caught_up() {
             return Some(
-                Reason::Starting.because(format!("catching up: applied {applied} of {commit} committed")),
+                Reason::Starting
+                    .because(format!("catching up: applied {applied} of {commit} committed entries")),
             );
         }
         (self.is_left_behind() || self.has_old_rights()).then(|| {
             Reason::Behind.because(format!(
-                "more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} committed. If it does not catch \
-                 up, check this node's disk, CPU and network"
+                "more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} committed entries; \
+                 hint: if this node does not catch up, check its disk, CPU and network"
             ))
         })
     }
@@ -65,26 +67,29 @@ impl Replica {
     fn no_leader(&self) -> Trouble {
         Reason::NoLeader.because(match self.raft.leads() {
             true => {
-                "elected, and not yet serving: no quorum has written its first entry. Check the nodes' disks"
+                "this node was elected leader, but is not serving yet: no quorum has written its first \
+                 entry; hint: check the nodes' disks"
             }
-            false => "no leader is known: `palisade status` shows which nodes are missing",
+            false => "no leader is known; hint: run `palisade status` to see which nodes are missing",
         })
     }
 
     fn disk_trouble(&self) -> Option<Trouble> {
         if self.wal.is_out_of_space() {
-            return Some(Reason::DiskFull.because("this node's disk is full: make room there"));
+            return Some(Reason::DiskFull.because("this node's disk is full; hint: free disk space"));
         }
         if self.is_disk_stalled() {
             let seconds = self.raft.disk_wait().as_secs();
-            let text =
-                format!("this node's disk has not finished a write for {seconds} s: check or replace it");
+            let text = format!(
+                "this node's disk has not finished a write for {seconds} s; hint: check or replace the disk"
+            );
             return Some(Reason::DiskStalled.because(text));
         }
         self.is_disk_slow().then(|| {
             let seconds = SLOW_WRITE.as_secs();
             Reason::DiskSlow.because(format!(
-                "this node's disk has lately taken more than {seconds} s for a write: see what else uses it"
+                "a recent write to this node's disk took more than {seconds} s; hint: check what else uses \
+                 the disk"
             ))
         })
     }
@@ -98,21 +103,27 @@ impl Replica {
             let is_stuck = self.raft.leader_commit() < self.overdue_index().min(raft.last);
             return (is_stuck && !self.is_left_behind()).then(|| {
                 Reason::NoQuorum.because(format!(
-                    "no quorum has made an entry durable within {} s: `palisade status` shows which nodes fail",
+                    "no quorum has written an entry to disk within {} s; hint: run `palisade status` to see \
+                     which nodes are failing",
                     self.commit_patience().as_secs()
                 ))
             });
         }
         if !self.raft.membership().reached(|voter| absent.iter().all(|(node, _)| *node != voter)) {
-            let text = format!("no quorum makes entries durable: {}. Bring them back", listed(absent));
+            let text = format!(
+                "no quorum can write entries to disk: {}; hint: bring those nodes back into service",
+                listed(absent)
+            );
             return Some(Reason::NoQuorum.because(text));
         }
         if let Some(node) = self.space.short_at {
             return Some(
-                Reason::DiskFull.because(format!("the disk of node {node} is full: make room there")),
+                Reason::DiskFull
+                    .because(format!("the disk of node {node} is full; hint: free disk space on that node")),
             );
         }
-        let text = "the leader's log has reached `log_bytes_max`: it needs a snapshot, or a higher limit";
+        let text = "the leader's log has reached `log_bytes_max`; hint: wait for the next snapshot, or raise \
+                    the limit";
         self.is_log_full().then(|| Reason::LogFull.because(text))
     }
 

@@ -61,7 +61,7 @@ pub enum PeerCodecError {
     #[error(transparent)]
     Block(#[from] BlockError),
     /// A block belongs to another shard than the message.
-    #[error("a block of shard {0} in a message of shard {1}")]
+    #[error("a message for shard {1} contains a block of shard {0}")]
     OtherShard(ShardId, ShardId),
 }
 
@@ -354,7 +354,7 @@ fn decode_append_reply(kind: u8, r: &mut Reader<'_>) -> Result<AppendReply, Deco
         APPEND_REJECTED | APPEND_REJECTED_7 => {
             AppendResult::Rejected { prev_index: a, hint_index: b, hint_term: Term(r.u64()?) }
         }
-        other => return Err(DecodeError::Unknown { what: "kind of answer", value: u64::from(other) }),
+        other => return Err(DecodeError::Unknown { what: "append reply kind", value: u64::from(other) }),
     };
     Ok(AppendReply { term, round, condition, result })
 }

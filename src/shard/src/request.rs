@@ -108,7 +108,7 @@ impl Shard {
                 self.watches.watch(now, self.replica.applied, conn, wish)
             }
             Request::Unwatch { watch } => self.watches.unwatch(conn, watch),
-            _ => Reply::Refused(bad("this is no request about a watch")),
+            _ => Reply::Refused(bad("expected a watch or unwatch request")),
         }
     }
 }

@@ -31,10 +31,10 @@ pub enum RestoreError {
     #[error(transparent)]
     Backup(#[from] BackupError),
     /// The snapshot in it.
-    #[error("the snapshot in the backup cannot be used: {0}")]
+    #[error("cannot use the snapshot in the backup: {0}")]
     State(#[from] SnapshotFault),
     /// A block in it.
-    #[error("the command at {index} in the backup cannot be applied: {why}")]
+    #[error("cannot apply the command at index {index} of the backup: {why}")]
     Apply { index: LogIndex, why: String },
     /// The epochs.
     #[error(transparent)]
@@ -141,8 +141,8 @@ impl Restoration {
         let first = self.old.first().map_or(header, |old| &old.header);
         if (header.cluster, header.shards, header.limits) != (first.cluster, first.shards, first.limits) {
             return Err(alloc::format!(
-                "it is of {} (cluster {}), and the file of shard 0 is of {} (cluster {}): take all files from a backup of \
-                 one cluster",
+                "the file is a backup of {} (cluster {}), but the file of shard 0 is a backup of {} (cluster \
+                 {}); hint: take all files from a backup of one cluster",
                 header.name,
                 header.cluster,
                 first.name,
@@ -153,7 +153,8 @@ impl Restoration {
         if header.shard.0 as usize != next || header.shard.0 >= header.shards {
             let BackupHeader { shard, shards, .. } = header;
             return Err(alloc::format!(
-                "it holds shard {shard} of {shards}, not shard {next}: give each file the name that `palisade backup` gave it"
+                "the file contains shard {shard} of {shards}, not shard {next}; hint: keep the file names \
+                 that `palisade backup` chose"
             ));
         }
         check_growth(header.shards, self.shards)
@@ -168,7 +169,8 @@ impl Restoration {
     pub fn finish(self, formatted: ClusterId) -> Result<FirstStates, RestoreError> {
         let Some(first) = self.old.first().filter(|first| first.header.shards as usize == self.old.len())
         else {
-            let why = "it holds only one of the cluster's shards: name the directory with the files of all";
+            let why = "the backup does not contain all of the cluster's shards; hint: name the directory \
+                       that contains the files of all shards";
             return Err(RestoreError::Unfit(why.to_string()));
         };
         let unlike =
@@ -213,7 +215,7 @@ impl OldShard {
             end.term
         );
         let (Ok(by), Ok(reason)) = (Name::new(BY), Name::new(&reason)) else {
-            return Err(RestoreError::Unfit("the restore has no fit name".to_string()));
+            return Err(RestoreError::Unfit("cannot create the audit record of the restore".to_string()));
         };
         let at = Applied { index: first_revision(*end, floor), clock_ms: end.clock_ms };
         let restored = machine.restore_share(at, floor, by, reason, share)?;
@@ -237,12 +239,15 @@ pub fn check_growth(old: u32, new: u32) -> Result<(), String> {
     if new >= old && new.is_multiple_of(old) {
         return Ok(());
     }
-    let why = if new < old { "shards cannot be joined" } else { "each of them can only be divided evenly" };
+    let why = if new < old { "shards cannot be merged" } else { "each shard can only be split evenly" };
     let more = match old.checked_mul(2).filter(|twice| *twice <= SHARDS_MAX) {
-        Some(twice) => alloc::format!(", or name a multiple of {old}, such as {twice}"),
+        Some(twice) => alloc::format!(", or use a multiple of {old}, such as {twice}"),
         None => String::new(),
     };
-    Err(alloc::format!("--shards {new}: the backup has {old} shards, and {why}: leave the option out{more}"))
+    Err(alloc::format!(
+        "cannot restore with --shards {new}: the backup has {old} shards, and {why}; hint: omit \
+         --shards{more}"
+    ))
 }
 
 /// The first state of a cluster of one shard, from the backup of such a cluster: see [`Restoration`].
@@ -272,7 +277,9 @@ fn replay(reader: &mut BackupReader<'_>, header: &BackupHeader) -> Result<Machin
         match (part, &mut restore) {
             (BackupPart::Chunk(chunk), Some(restore)) => restore.push(&chunk)?,
             (BackupPart::Chunk(_), None) => {
-                return Err(RestoreError::Unfit("the backup has chunks of no snapshot".to_string()));
+                return Err(RestoreError::Unfit(
+                    "the backup contains snapshot chunks, but its header lists no snapshot".to_string(),
+                ));
             }
             (BackupPart::Block(block), _) => {
                 if let Some(restore) = restore.take() {
@@ -293,7 +300,7 @@ fn finished(restore: Restore, header: &BackupHeader) -> Result<Machine, RestoreE
     match header.snapshot {
         Some(id) if id.last == machine.applied() => Ok(machine),
         _ => Err(RestoreError::Unfit(
-            "the snapshot in the backup holds the state of another index".to_string(),
+            "the index of the snapshot in the backup does not match the backup's header".to_string(),
         )),
     }
 }
@@ -315,7 +322,8 @@ fn why(error: ApplyError) -> String {
         ApplyError::Malformed { error, .. } => error.to_string(),
         ApplyError::Newer { version, .. } => {
             alloc::format!(
-                "it raises the cluster to version {version}: restore with a build that supports it"
+                "the command upgrades the cluster to version {version}, which this build does not support; \
+                 hint: restore with a newer build"
             )
         }
     }

@@ -38,9 +38,9 @@ pub enum Showing {
 pub enum Astray {
     /// What is shown cannot have followed what is on record.
     #[error(
-        "shows start {shown}, which does not follow start {known} that has been let in: its directory is an old copy \
-         (a backup, a snapshot), or one of two copies. Stop it and do not start this directory again: replace \
-         the node under a new number"
+        "runs from an old copy of its data directory (a backup or a disk snapshot), or from one of two \
+         copies: its start number {shown} does not follow the recorded start {known}; hint: stop the node, \
+         never start this directory again, and replace the node, using a new node ID"
     )]
     Outdated {
         /// The number of the start that is shown.
@@ -50,8 +50,8 @@ pub enum Astray {
     },
     /// The record is older than all that is shown.
     #[error(
-        "shows start {shown} and cannot prove any more that it follows start {known}: let it meet the other members, \
-         or replace the node under a new number"
+        "cannot prove that its start number {shown} follows the recorded start {known}; hint: let the node \
+         connect to the other members, or replace the node, using a new node ID"
     )]
     Unproven {
         /// The number of the start that is shown.

@@ -84,7 +84,7 @@ fn two_bad_copies_of_a_generation_mean_a_new_node_id() {
                 offset: (slot * 2 * PAGE) as u64,
             };
             assert_eq!(read(&file).unwrap_err(), fault);
-            assert!(fault.to_string().contains("replace this node under a new id"));
+            assert!(fault.to_string().contains("replace this node, using a new node ID"));
         }
     }
     let file = written(2);

@@ -17,7 +17,8 @@ use tower_service::Service as _;
 use crate::tls::{Certificates, Channel};
 use crate::views::CoreView;
 
-const JOINING: &str = "joining: until this node has caught up with a leader, it answers only its `admins`\n";
+const JOINING: &str = "joining: until this node has caught up with a leader, it only answers the clients \
+                       listed in `admins`\n";
 
 /// No request keeps its connection from making way for a new one, so a probe always finds room.
 pub(super) struct Port {
@@ -84,7 +85,8 @@ impl<S: Sync> FromRequestParts<S> for Admitted {
         let caller = origin.caller(&parts.headers).map_err(|why| {
             origin.view.guard().refused(&origin.from, &why);
             let text = format!(
-                "{why}\nOn this port, use https with a certificate or with `Authorization: Bearer TOKEN`.\n"
+                "{why}\nOn the admin port, use HTTPS with a client certificate or with `Authorization: \
+                 Bearer TOKEN`.\n"
             );
             let headers = [(header::WWW_AUTHENTICATE, "Bearer"), (header::CONNECTION, "close")];
             (StatusCode::UNAUTHORIZED, headers, text).into_response()

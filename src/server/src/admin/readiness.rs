@@ -72,10 +72,13 @@ impl NodeHealth {
         let others: Vec<String> = troubled.map(|(other, _)| other.core.shard.to_string()).collect();
         let also = match others.len() {
             0 => String::new(),
-            1 => format!(" (shard {} has trouble too)", others[0]),
-            _ => format!(" (shards {} have trouble too)", others.join(", ")),
+            1 => format!(" (shard {} also has a problem)", others[0]),
+            _ => format!(" (shards {} also have problems)", others.join(", ")),
         };
-        Some((shard.status, trouble.reason.because(named(&shard.core, &trouble.text) + &also)))
+        // The hint stays last.
+        let (cause, hint) =
+            trouble.text.split_at(trouble.text.find("; hint: ").unwrap_or(trouble.text.len()));
+        Some((shard.status, trouble.reason.because(named(&shard.core, cause) + &also + hint)))
     }
 
     /// Why clients should go to another node. A shard without a leader has none at any node, so it keeps no client from

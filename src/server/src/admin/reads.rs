@@ -43,7 +43,7 @@ pub(super) async fn page(
     let host = Host { node: cores[0].node, shards: cores[0].shards, own };
     let admit = move |shard| {
         let core = cores.iter().find(|core| core.shard == shard).cloned();
-        let core = core.ok_or_else(|| Unanswered::Unavailable("it is not on this node".to_owned()))?;
+        let core = core.ok_or_else(|| Unanswered::Unavailable("the shard is not on this node".to_owned()))?;
         Ok((core, caller.clone().map_err(Unanswered::Unauthenticated)?))
     };
     let ask = move |shard, query| {
@@ -53,8 +53,7 @@ pub(super) async fn page(
             read(&core, caller, query).await
         }
     };
-    let other =
-        "this is the administration port of a node, and not its HTTP API: it has the live page at /\n";
+    let other = "this is a node's admin port, not its HTTP API; hint: the web UI is at /\n";
     page::answer_within(access, request, host, ask)
         .await
         .unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
@@ -69,7 +68,12 @@ pub(super) async fn render_deadlocks(cores: &[&CoreView], caller: &Arc<Caller>, 
         read(core, Arc::clone(caller), query).await.map_err(drop)
     };
     if let Ok(graph) = read_waits((&shards, first.shards), None, ask, |_| ()).await {
-        metrics::header(out, "palisade_deadlocks", "gauge", "Cycles of holders that wait for each other.");
+        metrics::header(
+            out,
+            "palisade_deadlocks",
+            "gauge",
+            "Deadlocks: cycles of holders that wait for each other.",
+        );
         // Writing to a String cannot fail.
         let _ = writeln!(out, "palisade_deadlocks {}", graph.value.deadlocks().len());
     }
@@ -107,16 +111,18 @@ pub(super) async fn render_jobs(cores: Vec<&CoreView>, caller: Arc<Caller>, out:
         }
     };
     let now = clock::wall_ms();
-    series("palisade_job_failed", "Whether a job counts as failed. A paused job does not.", &|job| {
-        Some(job.has_failed().into())
-    });
-    series("palisade_job_paused", "Whether a job is paused.", &|job| Some(job.paused.is_some().into()));
+    series(
+        "palisade_job_failed",
+        "1 if the job counts as failed. A paused job never counts as failed.",
+        &|job| Some(job.has_failed().into()),
+    );
+    series("palisade_job_paused", "1 if the job is paused.", &|job| Some(job.paused.is_some().into()));
     series(
         "palisade_job_first_run_timestamp_seconds",
-        "When a job that has never succeeded first ran.",
+        "Unix time of the first run of a job that has never succeeded.",
         &|job| Some(now.saturating_sub(job.first_run_ago_ms?) / 1_000),
     );
-    series("palisade_job_last_success_timestamp_seconds", "When a job last succeeded.", &|job| {
+    series("palisade_job_last_success_timestamp_seconds", "Unix time of the job's last success.", &|job| {
         Some(now.saturating_sub(job.success.as_ref()?.ago_ms) / 1_000)
     });
 }

@@ -44,15 +44,17 @@ impl Clients {
         // It would take this shard for the whole cluster.
         if self.hello.shards > 1 && version < VERSION_SHARDS {
             let text = format!(
-                "this cluster has {} shards, and this client knows none: use one that speaks protocol version {VERSION_SHARDS}",
+                "this cluster has {} shards, but this client does not support shards; hint: use a client \
+                 that supports protocol version {VERSION_SHARDS}",
                 self.hello.shards
             );
             return sockets.refuse(id, RefusedReason::Version, text);
         }
         if hello.cluster.is_some_and(|cluster| cluster != self.hello.cluster) {
             let text = format!(
-                "this is cluster {} ({}): the endpoints name nodes of several; those restored from a backup without the \
-                 same --as-of are not one cluster",
+                "this node belongs to cluster {} ({}), but the client expects another cluster; hint: check \
+                 that all endpoints belong to one cluster (nodes restored from a backup with different \
+                 --as-of values form separate clusters)",
                 self.hello.cluster, self.cluster_name
             );
             return sockets.refuse(id, RefusedReason::Cluster, text);
@@ -140,7 +142,7 @@ impl Clients {
         match admission {
             Admission::Enter { conn, instead_of } => {
                 if let Some(other) = instead_of {
-                    let why = "it makes room for a client that has a session";
+                    let why = "closed to admit a client that has a session";
                     self.order(other, Order::Shed(other, why), now, sockets);
                 }
                 self.greet(conn, sockets, group);
@@ -159,7 +161,7 @@ impl Clients {
 
     fn greet(&mut self, id: ConnId, sockets: &mut Sockets, group: &Group) {
         sockets.introduce(id, Role::Client);
-        tracing::debug!(conn = %id, caller = ?sockets.caller(id), "a client is let in");
+        tracing::debug!(conn = %id, caller = ?sockets.caller(id), "accepted a client");
         let Some(&Conn { version, is_standby, .. }) = sockets.get(id) else { return };
         sockets.count_as_standby(id, is_standby);
         (self.hello.version, self.hello.leader) = (version, group.shard().and_then(Shard::leader));
@@ -177,12 +179,10 @@ impl Clients {
             self.metrics.shed.one();
         }
         let why = match self.queue.is_full() {
-            true => {
-                "this node has as many clients as it takes (`connections_max`, or its limit on open files)"
-            }
-            false => "more clients come to this node at once than it can let in soon",
+            true => "this node is at its connection limit (`connections_max`, or the limit on open files)",
+            false => "clients are connecting faster than this node can accept them",
         };
-        let text = format!("{why}: try another node, or come again in {retry_after_ms} ms");
+        let text = format!("{why}; hint: try another node, or retry in {retry_after_ms} ms");
         // Earlier versions read no time.
         let knows_time = sockets.get(id).is_some_and(|conn| conn.version >= VERSION_ERRANDS);
         let refused = HelloRefused { reason: RefusedReason::Full, text };

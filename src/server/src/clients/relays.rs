@@ -26,20 +26,23 @@ impl Clients {
         sockets: &mut Sockets,
     ) {
         let Some((_, address)) = followed.filter(|(leader, _)| *leader == wanted) else {
-            let text = format!("this node does not follow node {wanted}, or has no connection to it");
+            let text = format!(
+                "cannot relay to node {wanted}: this node does not follow that leader, or has no connection \
+                 to it"
+            );
             return sockets.refuse(id, RefusedReason::Stopping, text);
         };
         // The client takes this connection for one that never leaves its host, and would send its token again.
         let is_plain = sockets.get(id).is_some_and(|conn| conn.tls.is_none());
         if has_token && is_plain && !address.ip().to_canonical().is_loopback() {
-            let text = "a token is relayed to another host only over TLS".to_owned();
+            let text = "cannot relay a token to another host without TLS".to_owned();
             return sockets.refuse(id, RefusedReason::Credentials, text);
         }
         if sockets.relays() >= RELAYS_MAX.min(self.queue.places_left() / PLACES_PER_RELAY) {
             return sockets.refuse(
                 id,
                 RefusedReason::Full,
-                "this node has no room for another relay".to_owned(),
+                "this node is at its limit of relayed connections".to_owned(),
             );
         }
         if let Err(error) = sockets.begin_relay(id, address) {
@@ -49,7 +52,12 @@ impl Clients {
                 format!("cannot connect to node {wanted}: {error}"),
             );
         }
-        tracing::debug!(conn = %id, caller = ?sockets.caller(id), leader = %wanted, "a client is relayed");
+        tracing::debug!(
+            conn = %id,
+            caller = ?sockets.caller(id),
+            leader = %wanted,
+            "relaying a client to the leader"
+        );
         let version = palisade_wire::VERSION_RELAYS;
         if let Some(out) = sockets.out(id) {
             ServerHello { version, leader: Some(wanted), ..self.hello.clone() }.encode(out);

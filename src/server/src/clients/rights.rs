@@ -61,7 +61,7 @@ impl Clients {
         let is_new =
             document.map(Arc::as_ptr) != told.and_then(|told| told.document.as_ref()).map(Arc::as_ptr);
         if is_new {
-            tracing::info!(rules = document.map(|it| it.rules().len()), "the access document has changed");
+            tracing::info!(rules = document.map(|it| it.rules().len()), "the access policy has changed");
         }
         if is_new || told.is_none_or(|told| told.is_joining != is_joining) {
             let rights = self.rights.insert(Rights { document: document.cloned(), is_joining });

@@ -57,7 +57,9 @@ impl SocketCores {
             let (mailbox, heartbeat) = (Arc::clone(&worker.mailbox), Arc::clone(&worker.heartbeat));
             let thread = std::thread::Builder::new().name(format!("core-{name}")).spawn(move || {
                 pin(cpu);
-                worker.run().unwrap_or_else(|error| fatal(&format!("the sockets of core {name}: {error}")));
+                worker
+                    .run()
+                    .unwrap_or_else(|error| fatal(&format!("socket I/O failed on core {name}: {error}")));
             })?;
             Ok(Handle { mailbox, orders: Vec::new(), heartbeat, looks_in_vain: 0, thread })
         };
@@ -101,7 +103,7 @@ impl SocketCores {
             core.looks_in_vain = if stands { core.looks_in_vain + 1 } else { 0 };
             if core.looks_in_vain == LOOKS_MAX {
                 start_again(&format!(
-                    "core {number} has not run for {LOOKS_MAX} s: look at what else uses its CPU"
+                    "core {number} has not run for {LOOKS_MAX} s; hint: check what else uses its CPU"
                 ));
             }
         }

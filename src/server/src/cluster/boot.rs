@@ -33,7 +33,10 @@ impl Cluster {
             group.disk.start(Owner::Boot, op);
         }
         if self.members.is_formed() && !was_formed {
-            tracing::info!(cluster = self.name(), "the cluster is formed: all initial members have met");
+            tracing::info!(
+                cluster = self.name(),
+                "the cluster is formed: all initial members have connected"
+            );
         }
         if done {
             self.meet_again(now, sockets, group);

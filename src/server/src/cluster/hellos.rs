@@ -55,7 +55,8 @@ impl Cluster {
             Err(error) => error.to_string(),
             Ok(said) if said.node != node => {
                 format!(
-                    "node {} answers at its address: check `peers`, and whose directory it was started with",
+                    "the peer's address belongs to node {}; hint: check `peers`, and which data directory \
+                     that node was started with",
                     said.node
                 )
             }
@@ -79,10 +80,10 @@ impl Cluster {
             Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_busy(node, &text, now),
             // A new certificate, or the next entry of the peer's log, may put that right at any moment.
             Ok(HelloRefused { reason: RefusedReason::Credentials, text }) => {
-                self.peers.on_closed(node, conn, now, &format!("it refused this node: {text}"));
+                self.peers.on_closed(node, conn, now, &format!("the peer refused this node: {text}"));
             }
             Ok(refused) => {
-                self.peers.on_refused(node, &format!("it refused this node: {}", refused.text), now);
+                self.peers.on_refused(node, &format!("the peer refused this node: {}", refused.text), now);
             }
             Err(error) => self.peers.on_refused(node, &error.to_string(), now),
         }
@@ -126,7 +127,7 @@ impl Cluster {
                 sockets.close(conn);
             }
             Err((reason, text)) => {
-                tracing::warn!(peer = %node, text, "a peer is refused");
+                tracing::warn!(peer = %node, text, "refused a peer");
                 sockets.refuse(conn, reason, text);
             }
         }
@@ -142,8 +143,8 @@ impl Cluster {
         let present = group.shard().map_or(ClusterVersion::FIRST, |shard| shard.machine().version());
         if said.supports < present {
             let text = format!(
-                "the cluster is at version {present}, and node {} supports up to {}: start it with a build that supports it, \
-                 and without a `hold_version` below it",
+                "the cluster is at version {present}, but node {} supports up to {}; hint: run a build that \
+                 supports version {present}, and remove any lower `hold_version`",
                 said.node, said.supports
             );
             return Err((RefusedReason::Version, text));
@@ -174,7 +175,11 @@ impl Cluster {
     /// Closes the connections of peers that have turned out to be old copies. They dial again, and are told.
     fn let_out(&self, nodes: Vec<NodeId>, sockets: &mut Sockets) {
         for node in nodes {
-            tracing::warn!(peer = %node, "a peer is let out: another member has let in a later start of it");
+            tracing::warn!(
+                peer = %node,
+                "disconnecting a peer that runs from an old copy of its data directory: another member has \
+                 accepted a later start of that node"
+            );
             let conns = [self.peers.incoming(node), self.peers.conn(node)];
             conns.into_iter().flatten().for_each(|id| sockets.close(id));
         }

@@ -177,7 +177,8 @@ impl Members {
     fn other_shard(&self, hello: &PeerHello) -> Option<String> {
         (hello.cluster == self.identity.cluster && hello.shard != self.shard).then(|| {
             format!(
-                "shard {} of node {} has met shard {} of node {}: `peers` names the first port of each node, that of shard 0",
+                "shard {} of node {} is connected to shard {} of node {}; hint: `peers` must list the first \
+                 port of each node, which is the port of shard 0",
                 self.shard, self.identity.node, hello.shard, hello.node
             )
         })
@@ -194,13 +195,14 @@ impl Members {
         let known = hello.known.iter().find(|k| k.node == self.identity.node)?;
         let why = starts::judge(Some(known.start), &[], own).err().filter(Astray::is_final)?;
         if hello.expects.is_some_and(|e| e != self.identity.incarnation) {
-            let text = "this directory was formatted anew: start the node with the one it had, or replace it under a new number";
+            let text = "this data directory was reformatted; hint: start the node with its original \
+                        directory, or replace the node, using a new node ID";
             return Some(format!(
-                "node {} knows another incarnation of node {}; {text}",
+                "node {} has recorded another incarnation of node {}: {text}",
                 hello.node, self.identity.node
             ));
         }
-        Some(format!("node {} says that node {} {why}", hello.node, self.identity.node))
+        Some(format!("node {} reports that node {} {why}", hello.node, self.identity.node))
     }
 
     /// Whether a member has been met with this incarnation.
@@ -233,7 +235,7 @@ impl Members {
         match decision {
             PeerDecision::Accept => {}
             PeerDecision::Store(all) if *self.founders.get_or_init(|| all.clone()) != all => {
-                start_again("a founder was formatted anew while the shards were being formed")
+                start_again("an initial member was reformatted while the shards were forming")
             }
             PeerDecision::Store(all) => self.wanted.members = all,
             PeerDecision::Refuse(stranger @ (Stranger::OtherIncarnation { .. } | Stranger::Left(_))) => {
@@ -255,8 +257,9 @@ impl Members {
             }
             Ok(Showing::Later(_)) if connected => {
                 let text = format!(
-                    "node {node} has another process, which is still connected: two of them have one directory or a copy \
-                     of it, or the end of the other has not been noticed yet. If this goes on, stop one of them"
+                    "node {node} has another process that is still connected: either two processes use the \
+                     same data directory or copies of it, or the old process's exit has not been detected \
+                     yet; hint: if this persists, stop one of the processes"
                 );
                 return Err((RefusedReason::Twice, text));
             }
@@ -303,17 +306,18 @@ impl Members {
         }
         if hello.shards != own.shards {
             let text = format!(
-                "node {} has {} shards, and node {} has {}: format or restore all nodes with the same --shards or \
-                 PALISADE_SHARDS; if they were, check `peers`, and whose directory each node was started with",
+                "node {} has {} shards, but node {} has {}; hint: format or restore all nodes with the same \
+                 --shards or PALISADE_SHARDS; if you did, check `peers`, and which data directory each node \
+                 was started with",
                 own.node, own.shards, hello.node, hello.shards
             );
             return Err((RefusedReason::Cluster, text));
         }
         if hello.cluster != own.cluster {
             let text = format!(
-                "node {} belongs to cluster {} with {} shards, not to {} with {}: check `peers`, and whose directory each \
-                 node was started with; nodes restored from a backup are one cluster only if all were given the same \
-                 --as-of, --epoch-floor and --peers",
+                "node {} belongs to cluster {} ({} shards), not to cluster {} ({} shards); hint: check \
+                 `peers`, and which data directory each node was started with; nodes restored from a backup \
+                 form one cluster only if they all used the same --as-of, --epoch-floor and --peers",
                 own.node, own.cluster, own.shards, hello.cluster, hello.shards
             );
             return Err((RefusedReason::Cluster, text));
@@ -323,8 +327,9 @@ impl Members {
         }
         if let Some(expected) = hello.expects.filter(|e| *e != own.incarnation) {
             let text = format!(
-                "node {} expects incarnation {expected} here, and this is node {} with {}: check the addresses in `peers` \
-                 and `palisade member list`; if they are right, the directory was formatted anew",
+                "node {} expects incarnation {expected} at this address, but found node {} with incarnation \
+                 {}; hint: check the addresses in `peers` and `palisade member list`; if they are correct, \
+                 the data directory was reformatted",
                 hello.node, own.node, own.incarnation
             );
             return Err((RefusedReason::Stranger, text));
@@ -335,7 +340,7 @@ impl Members {
             !hello.known.is_empty() || hello.holds.is_some_and(|holds| holds.term > self.holds.term);
         if !self.is_formed() && has_cluster && hello.expects.is_none() {
             let text = format!(
-                "node {} has formed a cluster without this directory of node {}",
+                "node {} has already formed a cluster that does not include this data directory of node {}",
                 hello.node, own.node
             );
             return Err((RefusedReason::Stranger, text));
@@ -399,9 +404,10 @@ impl Members {
 fn lost(hello: &PeerHello, high_water: Holding) -> String {
     let Holding { term, last } = hello.holds.unwrap_or_default();
     format!(
-        "node {} begins in term {term} with a log up to {last}, and was in term {} and had acknowledged {}: its directory is \
-         an old copy (a backup, a snapshot), or its disk has lost what was written. Stop it and do not start this directory \
-         again: replace the node under a new number",
+        "node {} runs from an old copy of its data directory (a backup or a disk snapshot), or its disk has \
+         lost writes: it is in term {term} with a log up to index {last}, but had reached term {} and \
+         acknowledged index {}; hint: stop the node, never start this directory again, and replace the node, \
+         using a new node ID",
         hello.node, high_water.term, high_water.last
     )
 }

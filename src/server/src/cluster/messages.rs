@@ -33,7 +33,7 @@ impl Cluster {
                 }
             }
             Err(error) => {
-                tracing::error!(peer = %from, %error, "a peer sent bytes that are no message");
+                tracing::error!(peer = %from, %error, "a peer sent a malformed message");
                 sockets.protocol_error(id, error.to_string());
             }
         }

@@ -47,7 +47,7 @@ impl Names {
         };
         match std::thread::Builder::new().name("resolver".into()).spawn(look_up) {
             Ok(_) => name.asked = Some(now),
-            Err(error) => name.failure = Some(format!("no thread for the look-up: {error}")),
+            Err(error) => name.failure = Some(format!("cannot start a thread for the lookup: {error}")),
         }
         now
     }
@@ -56,7 +56,9 @@ impl Names {
         let Some(name) = self.all.get_mut(address) else { return };
         (name.asked, name.failure) = (None, None);
         match result {
-            Ok(addresses) if addresses.is_empty() => name.failure = Some("the answer is empty".to_owned()),
+            Ok(addresses) if addresses.is_empty() => {
+                name.failure = Some("the DNS response has no addresses".to_owned())
+            }
             Ok(addresses) => name.addresses = addresses,
             Err(why) => name.failure = Some(why),
         }
@@ -77,8 +79,10 @@ impl Names {
     pub(super) fn address(&self, address: &str, turn: usize) -> Result<SocketAddr, String> {
         match self.all.get(address) {
             Some(Name { addresses, .. }) if !addresses.is_empty() => Ok(addresses[turn % addresses.len()]),
-            Some(Name { failure: Some(why), .. }) => Err(format!("DNS gives no address for its name: {why}")),
-            _ => Err("DNS has not answered for its name yet".to_owned()),
+            Some(Name { failure: Some(why), .. }) => {
+                Err(format!("cannot resolve the peer's host name: {why}"))
+            }
+            _ => Err("DNS has not answered for the peer's host name yet".to_owned()),
         }
     }
 

@@ -129,7 +129,7 @@ impl Peers {
             match self.links.get(&node).map(|l| l.state) {
                 Some(State::Dialling { conn, .. }) => {
                     // Its end comes back through `on_closed`, which plans the next attempt.
-                    self.report(node, "no answer in time");
+                    self.report(node, "the connection attempt timed out");
                     sockets.close(conn);
                     self.pause(node, now, PAUSE_MIN);
                 }
@@ -214,13 +214,16 @@ impl Peers {
         if let Some(link) = self.links.get_mut(&node) {
             tracing::info!(peer = %node, address = %link.address(), "linked to a peer");
             if link.fallback == Some(conn) {
-                tracing::warn!(peer = %node, "the link is plain, because the peer does not speak TLS");
+                tracing::warn!(
+                    peer = %node,
+                    "the link to a peer is not encrypted, because the peer does not speak TLS"
+                );
             }
             link.state = State::Linked { conn };
             link.pause = PAUSE_MIN;
             link.reported.clear();
             link.mismatch = None;
-            (link.why_down, self.has_news) = ("it was lost".to_owned(), true);
+            (link.why_down, self.has_news) = ("the connection was lost".to_owned(), true);
         }
     }
 
@@ -268,7 +271,7 @@ impl Peers {
                 ),
                 Mismatch::Mode => ("tls", format!("require on node {own}; off on node {node}")),
             };
-            let text = format!("`{setting}` differs: {how}. They cannot connect to each other");
+            let text = format!("`{setting}` differs: {how}, so the nodes cannot connect to each other");
             Some(Difference::new(setting.to_owned(), vec![node], text))
         };
         self.links.iter().filter_map(difference).collect()
@@ -389,7 +392,7 @@ impl Link {
             turn: 0,
             reported: BTreeSet::new(),
             fallback: None,
-            why_down: "it is being made".to_owned(),
+            why_down: "still connecting".to_owned(),
             mismatch: None,
         }
     }

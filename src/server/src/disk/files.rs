@@ -204,7 +204,7 @@ impl Files {
 
     fn sync_directory(&self, file: &str) -> Result<(), DiskFault> {
         let parent = File::open(self.dir.join(file).parent().unwrap_or(&self.dir));
-        parent.and_then(|open| sync_opened(&open)).map_err(fault(file, "fsync of its directory"))?;
+        parent.and_then(|open| sync_opened(&open)).map_err(fault(file, "fsync of the parent directory"))?;
         self.metrics.syncs.one();
         Ok(())
     }

@@ -95,7 +95,7 @@ impl Disk {
                 Box::new(RingWriter::new(crate::sys::honours_dsync(dir)?)?),
                 Executor::start(FILE_THREADS)?,
             )),
-            false => Err(io::Error::other("the file system refuses O_DIRECT")),
+            false => Err(io::Error::other("the file system does not support O_DIRECT")),
         };
         let threads = || -> io::Result<Form> {
             Ok(Form::Threads(ThreadWriter::start(&inbox, &metrics)?, Pool::start(FILE_THREADS)?))

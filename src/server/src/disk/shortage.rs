@@ -22,7 +22,7 @@ impl Shortage {
     pub(super) fn wait(&mut self, error: &io::Error) {
         if self.0 == PAUSES {
             start_again(&format!(
-                "the kernel takes no write for the log's ring, probably for lack of memory: {error}"
+                "cannot submit a log write to io_uring, probably because the kernel is out of memory: {error}"
             ));
         }
         std::thread::sleep(Duration::from_millis(1 << self.0));

@@ -18,8 +18,12 @@ impl Group {
             Stop::Differs { .. } => {
                 let given_up = repair::give_up(&self.dir, &self.identity, self.id, &stop.to_string());
                 match given_up {
-                    Ok(()) => start_again(&format!("{stop}. At its next start the others make it whole")),
-                    Err(error) => fatal(&format!("{stop}. It could not be marked for a repair: {error}")),
+                    Ok(()) => start_again(&format!(
+                        "{stop}; hint: restart the node, which will then fetch the state from the leader"
+                    )),
+                    Err(error) => {
+                        fatal(&format!("{stop}, and the node could not be marked for repair: {error}"))
+                    }
                 }
             }
             Stop::Split { .. } | Stop::Disk(_) | Stop::Apply(_) => fatal(&stop.to_string()),
@@ -35,10 +39,10 @@ impl Group {
             }
             Note::HandingOver { to, why: Some(why) } => {
                 let (to, reason) = (to.map(|node| node.0), why.word());
-                tracing::warn!(%node, ?to, reason, "handing the leadership over, because {}", why.text());
+                tracing::warn!(%node, ?to, reason, "transferring leadership because {}", why.text());
             }
             Note::HandingOver { to, why: None } => {
-                tracing::info!(%node, to = ?to.map(|node| node.0), "handing the leadership over");
+                tracing::info!(%node, to = ?to.map(|node| node.0), "transferring leadership");
             }
             Note::DiskFull => {
                 let Shortage { needed, free } = self.disk.shortage();
@@ -47,20 +51,30 @@ impl Group {
                     dir = %self.dir.display(),
                     free_bytes = free,
                     needed_bytes = needed,
-                    "the disk is full: what frees something still passes, the rest is refused unless others have room. Make \
-                     room there, and all goes on by itself"
+                    "the disk is full: unless enough other nodes have space, only requests that free \
+                     something are accepted; hint: free disk space, and this node will resume automatically"
                 );
             }
-            Note::DiskHasRoom => tracing::info!(%node, "the disk has room again"),
+            Note::DiskHasRoom => tracing::info!(%node, "the disk has free space again"),
             Note::Suspecting { leader } => {
-                tracing::info!(%node, %leader, "the leader is silent or its connection has ended; asking the others");
+                tracing::info!(
+                    %node,
+                    %leader,
+                    "the leader is silent or disconnected; checking with the other nodes"
+                );
             }
             Note::Outrun { ms } => {
                 let dir = self.dir.display();
-                tracing::warn!(%node, %dir, ms, "stepping down: this disk has not finished a write that the others have");
+                tracing::warn!(
+                    %node,
+                    %dir,
+                    ms,
+                    "stepping down: this node's disk has not finished a write that the other nodes have \
+                     finished"
+                );
             }
             Note::HandOverGivenUp => {
-                tracing::warn!(%node, "nobody has taken the leadership over; leading on")
+                tracing::warn!(%node, "the leadership transfer timed out; this node remains the leader")
             }
             Note::Deposed { term } => tracing::info!(%node, %term, "no longer leading"),
             Note::Following { leader, term } => {
@@ -73,30 +87,45 @@ impl Group {
                 tracing::debug!(%node, %session, %cause, "a session is over")
             }
             Note::SnapshotTaken(id) => {
-                tracing::info!(%node, last = %id.last, bytes = id.bytes, "a snapshot is durable");
+                tracing::info!(%node, last = %id.last, bytes = id.bytes, "saved a snapshot");
             }
             Note::SnapshotInstalled(id) => {
-                tracing::info!(%node, last = %id.last, bytes = id.bytes, "the leader's snapshot is installed");
+                tracing::info!(
+                    %node,
+                    last = %id.last,
+                    bytes = id.bytes,
+                    "installed a snapshot from the leader"
+                );
             }
             Note::BackupBegun { last } => {
-                tracing::info!(%node, %last, "a client takes a backup of the cluster");
+                tracing::info!(%node, %last, "a client started a backup");
             }
             Note::SnapshotGivenUp { last, why } => {
-                tracing::warn!(%node, %last, why, "a snapshot came to nothing; another is taken later");
+                tracing::warn!(%node, %last, why, "discarded a snapshot; another will be taken later");
             }
             Note::SnapshotUnreadable { last, fault } => {
-                tracing::error!(%node, %last, %fault, "the newest snapshot cannot be read; another is taken");
+                tracing::error!(%node, %last, %fault, "cannot read the newest snapshot; taking another");
             }
             Note::Repaired { last } => {
-                tracing::info!(%node, %last, "the repair is over: this replica is whole, votes and counts again");
+                tracing::info!(
+                    %node,
+                    %last,
+                    "the repair is complete: this node votes and counts toward the quorum again"
+                );
             }
             Note::Members(members) => {
                 let of =
                     |m: &palisade_types::MemberRecord| format!("{}={} ({:?})", m.node, m.address, m.suffrage);
                 let members: Vec<String> = members.nodes().iter().map(of).collect();
-                tracing::info!(%node, members = members.join(", "), "the members are these from here on");
+                tracing::info!(%node, members = members.join(", "), "using this cluster membership");
             }
-            Note::Stalled { ms } => tracing::warn!(%node, ms, "this node was held up; sessions are credited"),
+            Note::Stalled { ms } => {
+                tracing::warn!(
+                    %node,
+                    ms,
+                    "this node stalled; session leases are extended by the length of the stall"
+                )
+            }
         }
     }
 }
@@ -105,7 +134,8 @@ impl Group {
 fn how_to_save(stop: &Stop, dir: &Path) -> String {
     let dir = dir.display().to_string().replace('\'', r"'\''");
     format!(
-        "{stop}. Some member has probably been started from an old copy of its directory. Nothing was cut off here: save it \
-         before anything else with `palisade backup --offline '{dir}' FILE`, of which `palisade restore` makes a new cluster"
+        "{stop}. A member was probably started from an old copy of its data directory. This node's log is \
+         unchanged; hint: before you do anything else, run `palisade backup --offline '{dir}' FILE`; \
+         `palisade restore` can create a new cluster from that backup"
     )
 }

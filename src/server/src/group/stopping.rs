@@ -46,12 +46,15 @@ impl Stopping {
                 return false;
             }
             let leader = group.shard().and_then(Shard::leader);
-            tracing::info!(leader = ?leader.map(|node| node.0), "done with handing over");
+            tracing::info!(
+                leader = ?leader.map(|node| node.0),
+                "finished waiting for the leadership transfer"
+            );
             *self = Stopping::Writing { until: now + DISK_PATIENCE };
         }
         let gives_up = !group.disk.is_idle() && now >= self.deadline();
         if gives_up {
-            tracing::warn!("the disk does not finish; stopping without it");
+            tracing::warn!("stopping without waiting for unfinished disk writes");
         }
         gives_up || group.disk.is_idle()
     }

@@ -90,7 +90,7 @@ impl Store {
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => None,
                 // The next start may be able to read it.
                 Err(error) => {
-                    tracing::warn!(file = %path.display(), %error, "cannot read a file of the history");
+                    tracing::warn!(file = %path.display(), %error, "cannot read a history file");
                     continue;
                 }
             };
@@ -100,7 +100,10 @@ impl Store {
             match header.filter(is_ours) {
                 Some(header) => found.push(header),
                 None => {
-                    tracing::warn!(file = %path.display(), "deleting a damaged or foreign file of the history");
+                    tracing::warn!(
+                        file = %path.display(),
+                        "deleting a history file that is damaged or belongs to another cluster or shard"
+                    );
                     let _ = fs::remove_file(&path);
                 }
             }
@@ -207,7 +210,7 @@ impl Store {
             tracing::warn!(
                 free,
                 needed,
-                "the disk is nearly full, so no history is kept until there is room"
+                "the disk is nearly full, so no history is recorded; hint: free disk space"
             );
         }
         self.has_room = lacking == 0;

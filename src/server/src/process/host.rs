@@ -60,8 +60,8 @@ pub(crate) fn check(dir: &Path) -> Result<(), ServeError> {
     if sys::is_in_memory(dir).map_err(host)? {
         tracing::warn!(
             dir = %dir.display(),
-            "the directory lies in memory (tmpfs): nothing survives a restart of the host, and a node that lost \
-             its directory must be replaced under a new id"
+            "the data directory is in memory (tmpfs): a reboot loses all of its data, and the node must then \
+             be replaced, using a new node ID"
         );
     }
     Ok(())
@@ -70,12 +70,12 @@ pub(crate) fn check(dir: &Path) -> Result<(), ServeError> {
 /// Pins the calling thread, if a CPU is named for it.
 pub(crate) fn pin(cpu: Option<usize>) {
     if let Some(cpu) = cpu.filter(|cpu| !palisade_tuning::pin_current_thread(*cpu)) {
-        tracing::warn!(cpu, "`cores` names a CPU that this process may not use: the core is not pinned");
+        tracing::warn!(cpu, "cannot pin a core: `cores` lists a CPU that this process is not allowed to use");
     }
 }
 
 fn host(error: io::Error) -> ServeError {
-    ServeError::Host { what: "asking for limits", error }
+    ServeError::Host { what: "cannot query the host's limits or file system", error }
 }
 
 /// How many connections a node has room for.
@@ -98,18 +98,20 @@ pub(crate) fn room(configured: usize, taken: usize, shards: usize) -> Result<Roo
         room_within(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken) / shards, configured);
     if room.clients == 0 && shards > 1 {
         let why = format!(
-            "only {limit} files may be open: raise it (ulimit -n, LimitNOFILE=) to 1,024 for each of the {shards}"
+            "the limit of {limit} open files is too low; hint: raise the limit (ulimit -n, LimitNOFILE=) to \
+             1,024 for each of the {shards} shards"
         );
-        return Err(ServeError::Host {
-            what: "dividing the open files among the shards",
-            error: io::Error::other(why),
-        });
+        return Err(ServeError::Host { what: "cannot start all shards", error: io::Error::other(why) });
     }
     if room.clients == 0 {
         return Err(ServeError::Files { limit });
     }
     if room.clients < configured {
-        tracing::info!(limit, clients = room.clients, "the limit on open files bounds the number of clients");
+        tracing::info!(
+            limit,
+            clients = room.clients,
+            "the limit on open files reduces the maximum number of clients"
+        );
     }
     Ok(room)
 }

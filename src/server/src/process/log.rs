@@ -40,7 +40,7 @@ pub(crate) fn start(filter: &str) {
     let started =
         if is_json { lines.json().flatten_event(true).try_init() } else { lines.try_init() }.is_ok();
     if let Some(error) = refused {
-        tracing::warn!(%error, "the log filter is malformed; `info` is used");
+        tracing::warn!(%error, "invalid log filter; using `info` instead");
     }
     if started {
         end_on_panic();
@@ -53,7 +53,7 @@ fn parse(filter: &str) -> Result<EnvFilter, String> {
     let names_a_crate = filter.contains(['=', ',', ':'])
         || ["palisade", "glommio"].iter().any(|name| filter.starts_with(name));
     if !names_a_crate && filter.parse::<LevelFilter>().is_err() {
-        return Err(format!("{filter:?} is none of error, warn, info and debug"));
+        return Err(format!("{filter:?} is not a log level (error, warn, info or debug)"));
     }
     EnvFilter::try_new(with_present_targets(filter)).map_err(|error| error.to_string())
 }
@@ -95,7 +95,7 @@ fn with_present_targets(filter: &str) -> String {
 
 fn end_on_panic() {
     std::panic::set_hook(Box::new(|info| {
-        tracing::error!(%info, "a bug: this node ends now");
+        tracing::error!(%info, "exiting because of an internal error (a bug in Palisade)");
         // Whatever the filter of the log: this must be heard of.
         let thread = std::thread::current();
         stdio::say(format_args!("thread '{}' {info}", thread.name().unwrap_or("unnamed")));

@@ -33,7 +33,7 @@ impl Notifier {
     pub(crate) fn start(cores: &Cores) -> Option<Arc<Notifier>> {
         let name = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())?;
         Notifier::start_at(&name, cores.clone())
-            .inspect_err(|error| stdio::say(format_args!("palisade: NOTIFY_SOCKET is not usable: {error}")))
+            .inspect_err(|error| stdio::say(format_args!("palisade: cannot use NOTIFY_SOCKET: {error}")))
             .ok()
     }
 
@@ -41,7 +41,7 @@ impl Notifier {
         let address = match name.as_bytes() {
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
             [b'/', ..] => SocketAddr::from_pathname(name)?,
-            _ => return Err(io::Error::other("it must begin with / or @")),
+            _ => return Err(io::Error::other("the value must begin with / or @")),
         };
         let socket = UnixDatagram::unbound()?;
         // A manager that does not read must not delay a stop.

@@ -51,7 +51,7 @@ impl Stops {
     fn stop(&self, signal: i32, notifier: Option<&Notifier>) {
         // Held until the exit, so that no core starts meanwhile.
         let taker = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        tracing::info!(signal, "asked to stop");
+        tracing::info!(signal, "received a signal to stop");
         if let Some(notifier) = notifier {
             notifier.stopping();
         }

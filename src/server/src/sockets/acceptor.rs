@@ -105,7 +105,7 @@ impl Acceptor {
                 Err(e) if concerns_one(&e) => {}
                 Err(error) => {
                     if self.warned.is_time(now) {
-                        tracing::warn!(%error, "nobody can connect to this node at present");
+                        tracing::warn!(%error, "cannot accept connections at the moment");
                     }
                     (self.recovers, self.was_short) = (Some(now + RECOVERY), true);
                 }
@@ -123,7 +123,7 @@ impl Acceptor {
         match epoll.modify(listener, interest, LISTENER) {
             Ok(()) => (self.is_shut, self.is_awaited) = (shut, false),
             // It is tried again in the next turn.
-            Err(error) => tracing::warn!(%error, "the listener cannot be watched"),
+            Err(error) => tracing::warn!(%error, "cannot register the listening socket with epoll"),
         }
     }
 }
@@ -177,7 +177,7 @@ impl Sockets {
             let Some((stream, from)) = self.acceptor.accept(now) else { return };
             self.metrics.accepted.one();
             if let Err(error) = prepare(&stream, CLIENT_TIMEOUT) {
-                tracing::debug!(%error, "a connection was gone before it was set up");
+                tracing::debug!(%error, "a connection closed before it was set up");
                 continue;
             }
             if let Some(id) = self.insert(stream, from, Role::New, sys::READ) {
@@ -199,7 +199,7 @@ impl Sockets {
             if is_silent && self.get(id).is_some_and(Conn::has_unread) {
                 self.acceptor.await_hello(id, now);
             } else if is_silent {
-                self.shed(id, "it did not introduce itself in time");
+                self.shed(id, "no hello was received in time");
             }
         }
         self.acceptor.watch(&self.epoll, now);

@@ -132,14 +132,14 @@ impl Sockets {
     /// Closes a client or a stranger that leaves more bytes of an unfinished frame than any request has.
     pub(crate) fn bound_unfinished(&mut self, id: ConnId, bytes: usize) {
         if bytes > UNFINISHED_MAX {
-            self.protocol_error(id, format!("a client's frame has at most {UNFINISHED_MAX} bytes"));
+            self.protocol_error(id, format!("a client frame can be at most {UNFINISHED_MAX} bytes"));
         }
     }
 
     /// Tells a connection how it has broken the protocol, and closes it.
     pub(crate) fn protocol_error(&mut self, id: ConnId, text: String) {
         self.metrics.shed.one();
-        tracing::debug!(conn = %id, text, "a connection broke the protocol");
+        tracing::debug!(conn = %id, text, "closing a connection after a protocol error");
         if let Some(out) = self.out(id) {
             ProtocolError { text }.encode(out);
         }

@@ -65,7 +65,7 @@ impl Sockets {
         self.dirty.push(id);
         self.resumable.push(id);
         if !is_watched {
-            self.shed(id, "it cannot be watched");
+            self.shed(id, "cannot register the connection with epoll");
         }
     }
 

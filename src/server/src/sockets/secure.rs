@@ -134,7 +134,7 @@ impl Sockets {
         let Some(conn) = self.get_mut(id) else { return };
         if is_off {
             // Any frame tells a TLS client that this is not TLS.
-            let (from, text) = (conn.remote, "it speaks TLS, and `tls` is off on this node");
+            let (from, text) = (conn.remote, "the connection uses TLS, but `tls` is off on this node");
             ProtocolError { text: text.to_owned() }.encode(&mut conn.out);
             self.guard().refused(&from, text);
             self.metrics.shed.one();

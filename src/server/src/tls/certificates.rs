@@ -143,9 +143,10 @@ impl Proof {
     pub(crate) fn lapse(&self, now: Time) -> Option<&'static str> {
         if self.is_distrusted.load(Ordering::Relaxed) {
             return Some(
-                "the certificate's authority is no longer trusted: connect with one from a trusted authority",
+                "the certificate's CA is no longer trusted; hint: connect with a certificate from a trusted \
+                 CA",
             );
         }
-        (now >= self.ends).then_some("the certificate has expired: connect with a new one")
+        (now >= self.ends).then_some("the certificate has expired; hint: connect with a new certificate")
     }
 }

@@ -152,8 +152,8 @@ impl Guard {
         let issuer =
             set.missing_issuer.as_ref().filter(|_| *lock(&self.trusted_issuer) != set.missing_issuer)?;
         Some(format!(
-            "the chain of this node's certificate ends at the unknown issuer {issuer}, and no client has accepted it \
-             yet: append that issuer's certificate to the certificate's file"
+            "this node's certificate chain ends at the unknown issuer {issuer}, and no client has accepted \
+             the chain yet; hint: append that issuer's certificate to the certificate file"
         ))
     }
 
@@ -195,10 +195,9 @@ impl Guard {
     /// What is to be said of the files, other than the outcome of trials.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Some(set) = self.certificates() else { return Vec::new() };
-        let due = set
-            .due()
-            .into_iter()
-            .map(|(which, left)| format!("the {which} {}: replace it in its file", expiry(left)));
+        let due = set.due().into_iter().map(|(which, left)| {
+            format!("the {which} {}; hint: replace the certificate in its file", expiry(left))
+        });
         set.authorities.warnings().iter().cloned().chain(due).chain(self.incomplete_chain()).collect()
     }
 
@@ -223,7 +222,7 @@ impl Guard {
         let trials = place.iter().flat_map(|place| self.trials(place));
         let flaw = trials.filter(|trial| trial.matters).find_map(|trial| trial.flaw);
         if let Some(why) = &flaw {
-            tracing::warn!(why, "others will refuse this node's certificate");
+            tracing::warn!(why, "peers or clients will refuse this node's certificate");
         }
         *lock(&self.flaw) = flaw;
     }
@@ -241,7 +240,7 @@ impl Guard {
         self.handshakes.one();
         let Some(shown @ [_, ..]) = tls.peer_certificates() else { return Ok(Channel::Tls(None)) };
         let chain: Option<Vec<Certificate>> = shown.iter().map(|der| Certificate::parse(der)).collect();
-        let chain = chain.ok_or("a certificate of the chain is malformed: issue it again")?;
+        let chain = chain.ok_or("a certificate in the chain is malformed; hint: reissue the certificate")?;
         let proof = Arc::new(set.proof(chain, may_be_member, unix_now()));
         // The authority may have been taken out during the handshake.
         let newer = self.certificates().filter(|current| !Arc::ptr_eq(current, set));
@@ -268,21 +267,29 @@ impl Guard {
         let token = (!token.is_empty() && self.has_files()).then(|| TokenHash::of(token));
         let proof = match channel {
             Channel::Plain if self.mode() == TlsMode::Require && token.is_some() => {
+                return Err("this node requires TLS; hint: to send a token, also give the CA file \
+                            (--authorities FILE)"
+                    .into());
+            }
+            Channel::Plain if self.mode() == TlsMode::Require => {
                 return Err(
-                    "this node requires TLS: a token also needs the node's authority (--authorities FILE)"
+                    "this node requires TLS; hint: connect with the CA file and a client certificate \
+                     (--credentials DIR)"
                         .into(),
                 );
             }
-            Channel::Plain if self.mode() == TlsMode::Require => {
-                return Err("this node requires TLS: connect with its authority and a certificate (--credentials DIR)".into());
-            }
             Channel::Plain if token.is_some() && !from.ip().is_loopback() => {
-                return Err("a token counts only over TLS or loopback: use TLS, and replace this token, which others may have read".into());
+                return Err(
+                    "a token is accepted only over TLS or loopback; hint: use TLS, and replace this token, \
+                     because it was sent unencrypted"
+                        .into(),
+                );
             }
             Channel::Tls(None) if token.is_none() && !self.settings.allows_anonymous => {
                 let or_token = if self.tokens.is_some() { " or a token (--token-file FILE)" } else { "" };
                 return Err(format!(
-                    "this node requires a client certificate (--credentials DIR){or_token}: `palisade certs` makes one"
+                    "this node requires a client certificate (--credentials DIR){or_token}; hint: create \
+                     credentials with `palisade certs`"
                 ));
             }
             Channel::Plain => None,
@@ -297,12 +304,14 @@ impl Guard {
     }
 
     fn name_of(&self, token: &TokenHash) -> Result<Name, &'static str> {
-        let tokens = self
-            .tokens
-            .as_ref()
-            .ok_or("this node takes no tokens: set `tokens` there, or connect without one")?;
+        let tokens = self.tokens.as_ref().ok_or(
+            "this node does not accept tokens; hint: set `tokens` on the node, or connect without a token",
+        )?;
         let name = tokens.current().name_of(token).cloned();
-        name.ok_or("this node does not know the token: unless it was revoked, add the line that `palisade certs token` printed to its `tokens` file")
+        name.ok_or(
+            "this node does not know the token; hint: unless the token was revoked, add the line that \
+             `palisade certs token` printed to the node's `tokens` file",
+        )
     }
 
     /// Why a client that was let in has to go.
@@ -321,7 +330,7 @@ impl Guard {
     pub(crate) fn refused(&self, from: &dyn std::fmt::Display, why: &str) {
         self.refusals.one();
         let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
-        tracing::warn!(%from, why, not_logged = (skipped > 0).then_some(skipped), "a connection is refused");
+        tracing::warn!(%from, why, not_logged = (skipped > 0).then_some(skipped), "refused a connection");
     }
 
     /// The same for a request that lacks a right.
@@ -329,7 +338,7 @@ impl Guard {
         self.not_allowed.one();
         let Some(skipped) = lock(&self.lines).take(clock::now()) else { return };
         let (from, not_logged) = (caller.address().map(Name::as_str), (skipped > 0).then_some(skipped));
-        tracing::warn!(from, why = refusal.to_string(), not_logged, "a request is refused");
+        tracing::warn!(from, why = refusal.to_string(), not_logged, "refused a request");
     }
 
     /// A handshake has failed. If that was for the dates of the other side's certificate, this node's clock may be wrong.
@@ -397,9 +406,8 @@ impl Guard {
 fn names_of(proof: &Proof, now: Time) -> Result<Vec<Name>, &'static str> {
     match (proof.lapse(now), proof.chain[0].names()) {
         (Some(why), _) => Err(why),
-        (None, []) => Err(
-            "the certificate holds no usable name: issue one with a URI, a DNS name, or a common name that is a UTF8String (a BMPString is not read)",
-        ),
+        (None, []) => Err("the certificate has no usable name; hint: issue a certificate with a URI, a DNS \
+                           name, or a common name that is a UTF8String (BMPString is not supported)"),
         (None, names) => Ok(names.to_vec()),
     }
 }

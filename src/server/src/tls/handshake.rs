@@ -120,7 +120,7 @@ impl Handshake {
         };
         let side = if let Purpose::Dial(_) = self.purpose { Side::Client } else { Side::Server };
         let Some(failure) = Failure::of(&error, side) else {
-            return Some(Err(format!("the connection ended in the TLS handshake: {error}").into()));
+            return Some(Err(format!("the connection closed during the TLS handshake: {error}").into()));
         };
         guard.note_failure(&error);
         let is_told = flush(&self.conn.stream, &mut self.unsent).is_ok();

@@ -59,7 +59,7 @@ impl Queue {
     fn push(&self, arrived: Time, handshake: Handshake) {
         self.load.fetch_add(usize::from(!handshake.is_of_standby()), Relaxed);
         if self.sender.send((arrived, handshake)).is_err() {
-            fatal("a thread for handshakes has ended");
+            fatal("a TLS handshake thread has exited");
         }
         // Only a count that overflows could be refused.
         let _ = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
@@ -158,7 +158,9 @@ impl Worker {
         let mut sleep = Duration::ZERO;
         loop {
             let ready = self.epoll.wait(&mut events, sleep);
-            let ready = ready.unwrap_or_else(|error| fatal(&format!("handshakes: {error}")));
+            let ready = ready.unwrap_or_else(|error| {
+                fatal(&format!("a TLS handshake thread cannot poll its sockets: {error}"))
+            });
             events[..ready].iter().for_each(|event| self.step(event.u64));
             self.deliver();
             self.tend_backlog();
@@ -201,7 +203,7 @@ impl Worker {
         while let Some(Handshake { conn, .. }) =
             self.standbys.pop_oldest_if(|it| is_crowded || it.is_abandoned())
         {
-            let why = "a standby has waited for its handshake in vain".to_owned();
+            let why = "dropped a standby connection that was waiting for its TLS handshake".to_owned();
             self.finished.push(Finished { conn, result: Err(why.into()) });
         }
     }
@@ -264,7 +266,7 @@ impl Worker {
             }
             // Its answer may have arrived while this thread did not run.
             self.step(key);
-            self.finish(key, Err("the TLS handshake did not end in time".to_owned().into()));
+            self.finish(key, Err("the TLS handshake timed out".to_owned().into()));
         }
         Duration::ZERO
     }

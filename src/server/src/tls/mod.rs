@@ -33,7 +33,7 @@ const NICENESS: i32 = 5;
 /// On Linux the nice value belongs to the calling thread.
 fn lower_priority() {
     if let Err(error) = rustix::process::nice(NICENESS) {
-        tracing::debug!(%error, "this thread keeps its priority");
+        tracing::debug!(%error, "cannot lower this thread's priority");
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn start_renewal(guard: Arc<Guard>, cores: Cores) -> io::Result<()> {
         lower_priority();
         loop {
             if hangups.read(&mut [0; 64]).is_ok() {
-                tracing::info!("SIGHUP: the files of credentials are compared");
+                tracing::info!("received SIGHUP; checking the credential files for changes");
                 renewal.guard.issuers.log();
             }
             if renewal.renew() {
@@ -79,7 +79,8 @@ impl Renewal {
             for host in old.iter().flat_map(|old| set.own().hosts_dropped(old.own())) {
                 tracing::warn!(
                     host,
-                    "the new certificate lacks a name of the old one: clients that dial it will fail"
+                    "the new certificate lacks a host name that the old certificate had, so clients that \
+                     connect to that name will fail"
                 );
             }
             self.guard.try_again();
@@ -100,7 +101,11 @@ impl Renewal {
         let Some(place) = lock(&self.guard.place).clone() else { return };
         let dir = &self.guard.dir;
         if let Err(error) = Passed::read(dir).add(dir, names_passed(set.trials(&place))) {
-            tracing::warn!(%error, "the next start will not know which trials the new certificates have passed");
+            tracing::warn!(
+                %error,
+                "cannot record which checks the new certificates passed, so the next start cannot detect a \
+                 regression"
+            );
         }
     }
 
@@ -163,9 +168,21 @@ impl Renewal {
             };
             entry.insert(now);
             if left < 0 {
-                tracing::error!(role, name, serial, "a certificate {}: replace it in its file", expiry(left));
+                tracing::error!(
+                    role,
+                    name,
+                    serial,
+                    "a certificate {}; hint: replace the certificate in its file",
+                    expiry(left)
+                );
             } else {
-                tracing::warn!(role, name, serial, "a certificate {}: replace it in its file", expiry(left));
+                tracing::warn!(
+                    role,
+                    name,
+                    serial,
+                    "a certificate {}; hint: replace the certificate in its file",
+                    expiry(left)
+                );
             }
         }
     }

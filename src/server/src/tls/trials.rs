@@ -63,12 +63,15 @@ impl Certificates {
                 )
             });
         let unnamed = format!(
-            "the certificate is not valid for {host}, where clients are sent to this node: issue one that names it"
+            "the certificate is not valid for {host}, the address that clients are given for this node; \
+             hint: issue a certificate that includes {host}"
         );
         vec![
             Trial {
                 name: MEMBER.to_owned(),
-                flaw: as_member.map(|why| format!("a peer with these authorities would refuse it: {why}")),
+                flaw: as_member.map(|why| {
+                    format!("a peer that trusts the same CAs would refuse the certificate: {why}")
+                }),
                 matters: place.has_peers,
             },
             Trial {
@@ -76,7 +79,10 @@ impl Certificates {
                 // Clients may trust other authorities than those of their own certificates.
                 matters: !as_server.as_ref().is_some_and(is_unknown),
                 flaw: as_server.map(|error| {
-                    format!("a client with these authorities would refuse it: {}", why(&error, Side::Client))
+                    format!(
+                        "a client that trusts the same CAs would refuse the certificate: {}",
+                        why(&error, Side::Client)
+                    )
                 }),
             },
             Trial {
@@ -94,7 +100,11 @@ impl Certificates {
             return None;
         }
         if !self.own().validity().contains(&now) {
-            return Some("it has expired or is not valid yet, or a part of its chain is: renew it, or correct this host's clock".to_owned());
+            return Some(
+                "the certificate, or a certificate in its chain, has expired or is not valid yet; hint: \
+                 renew the certificate, or correct this host's clock"
+                    .to_owned(),
+            );
         }
         self.trials(place)
             .into_iter()

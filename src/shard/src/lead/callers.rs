@@ -28,7 +28,8 @@ fn has_names(replica: &Replica) -> bool {
 pub(crate) fn delegated(caller: &Caller, name: &Name) -> Result<Arc<Caller>, Refusal> {
     caller.delegate(name).map(Arc::new).ok_or_else(|| {
         Refusal::not_allowed(&format!(
-            "{name} is not below a name of {caller}: use a proved name, a slash, and more"
+            "{caller} cannot act as {name}; hint: use one of the caller's authenticated names, followed by a \
+             slash and a suffix"
         ))
     })
 }

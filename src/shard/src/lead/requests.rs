@@ -20,7 +20,7 @@ use crate::lead::pending::{Origin, Proof};
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
 
-const NO_RESOURCE: &str = "a fenced acquire names the resource it protects";
+const NO_RESOURCE: &str = "a fenced acquire must name the resource that it protects";
 
 impl Lead {
     pub(crate) fn take_request(
@@ -201,7 +201,7 @@ impl Lead {
             Request::Operate { by, reason, act } => {
                 self.take_order(replica, now, (conn, id), by, reason, act)
             }
-            _ => Err(bad("that is answered by any node")),
+            _ => Err(bad("this request is not handled by the leader (any node can answer it)")),
         }
     }
 
@@ -253,7 +253,7 @@ impl Lead {
                     CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death };
                 (command, Priority::Growth, wait_until)
             }
-            _ => return Err(bad("that is no request about a note, a job or a pool")),
+            _ => return Err(bad("expected a request about a note, a job or a pool")),
         };
         self.submit(replica, command, Origin::Client { conn, id, wait_until, proof }, priority)
     }
@@ -271,10 +271,13 @@ impl Lead {
     ) -> Result<(), Refusal> {
         let ends = act.ends();
         if ends.is_some_and(|session| session.shard != replica.config.shard) {
-            return Err(bad("that session lives in another shard"));
+            return Err(bad("the session belongs to another shard"));
         }
         if matches!(act, OperatorAct::Restore { .. }) {
-            return Err(bad("a backup is restored by `palisade restore`, into new directories"));
+            return Err(bad(
+                "cannot restore a backup into a running cluster; hint: use `palisade restore`, which creates \
+                 new data directories",
+            ));
         }
         self.check_transfer(replica, &act)?;
         self.check_members(replica, &act)?;
@@ -310,7 +313,7 @@ impl Lead {
         session: SessionId,
     ) -> Result<(), Refusal> {
         if session.shard != replica.config.shard {
-            return Err(bad("that session lives in another shard"));
+            return Err(bad("the session belongs to another shard"));
         }
         if proof == Proof::Attachment && !self.attachments.owns(conn, session) {
             return Err(Refusal::NotAttached { session });
@@ -358,7 +361,7 @@ fn granted_ttl(asked_ms: u32) -> Result<u32, Refusal> {
         return Ok(TTL_DEFAULT.as_millis() as u32);
     }
     if !(TTL_MIN..=TTL_MAX).contains(&Duration::from_millis(u64::from(asked_ms))) {
-        return Err(bad("a TTL lies between 500 ms and 1 h"));
+        return Err(bad("the TTL must be between 500 ms and 1 h"));
     }
     Ok(asked_ms)
 }

@@ -92,13 +92,14 @@ impl Lead {
             request
         {
             if inside != token {
-                return Err(bad("an open shows the token that it opens with"));
+                return Err(bad("the session token sent with an open request must match the token inside \
+                                the request"));
             }
             self.take_request(replica, now, conn, id, Proof::Token, request)?;
             self.tokens.keepers.insert(conn);
             return Ok(());
         }
-        let session = request.session().ok_or_else(|| bad("that request takes no token"))?;
+        let session = request.session().ok_or_else(|| bad("this request does not accept a session token"))?;
         let command = WithToken { conn, id, token, session, request };
         match tie(replica, replica.clients.caller(conn), token, session) {
             Ok(tie) => self.take_tied(replica, now, tie, command),

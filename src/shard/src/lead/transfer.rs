@@ -61,7 +61,7 @@ impl Lead {
             return Err(Refusal::NotAVoter { node });
         }
         if to.is_none() && replica.raft.membership().voters().len() == 1 {
-            return Err(bad("there is no other voter to lead"));
+            return Err(bad("there is no other voter to transfer leadership to"));
         }
         let (term, leader) = (replica.raft.status().term, replica.config.node);
         if asked == self.term && to != Some(leader) {

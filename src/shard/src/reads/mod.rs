@@ -33,7 +33,7 @@ impl Shard {
         out: &mut Actions,
     ) -> Result<(), Refusal> {
         if read.query.rows() == Some(0) {
-            return Err(bad("a page has at least one row"));
+            return Err(bad("the page size must be at least 1"));
         }
         let need = need_of_query(&read.query);
         let is_about_data = need.is_some_and(|need| need != Need::Status);

@@ -39,7 +39,9 @@ impl Replica {
 
     /// The members that an order makes of those in force.
     pub(crate) fn ordered_members(&self, act: &OperatorAct) -> Result<Members, Refusal> {
-        let Some(members) = self.members() else { return Err(bad("this cluster does not know its members")) };
+        let Some(members) = self.members() else {
+            return Err(bad("this cluster has no record of its members"));
+        };
         let changed = match act {
             // One that is there with the same directory has moved.
             OperatorAct::AddMember { node, incarnation, address } => match members.get(*node) {
@@ -49,7 +51,7 @@ impl Replica {
                 _ => members.add_learner(*node, *incarnation, address.clone()),
             },
             OperatorAct::ChangeVoters { come, go } => members.change_voters(*come, *go),
-            _ => return Err(bad("that changes no members")),
+            _ => return Err(bad("this operator action is not a membership change")),
         };
         let changed = changed.map_err(Refusal::Members)?;
         match act {

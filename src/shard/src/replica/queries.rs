@@ -128,7 +128,9 @@ impl Replica {
             Query::PartByToken { token } => {
                 Reply::Part { read, part: self.machine.part_by_token(*token).map(Box::new) }
             }
-            Query::Host | Query::Health => Reply::Refused(bad("the server answers that, not its shard")),
+            Query::Host | Query::Health => {
+                Reply::Refused(bad("this query is answered by the node, not by a shard"))
+            }
             Query::Members => match self.cluster_report() {
                 Some(report) => Reply::Members { read, report },
                 None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),

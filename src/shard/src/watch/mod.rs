@@ -308,7 +308,7 @@ impl Watches {
         let bad = |reason: &str| Err(Refusal::BadRequest { reason: String::from(reason) });
         if let Some(known) = self.conns.get(&conn) {
             if known.watches.contains_key(&watch) {
-                return bad("that number is in use by another watch of this connection");
+                return bad("the watch ID is already in use on this connection");
             }
             if known.watches.len() >= self.config.per_connection {
                 return Err(LimitKind::WatchesPerConnection.exceeded(self.config.per_connection as u64));
@@ -322,9 +322,8 @@ impl Watches {
             return Err(Refusal::ClusterReset);
         }
         let Some(revision) = cursor.revision(self.shard) else {
-            return bad(
-                "the cursor names no revision of this shard: it is of a watch of other keys. Begin without it",
-            );
+            return bad("the cursor has no revision for this shard, because it comes from a watch of other \
+                        keys; hint: start the watch without the cursor");
         };
         let oldest = self.history.compacted();
         if !present && revision < oldest && !self.mutants.has(Mutant::ResumeHidesGap) {

@@ -14,7 +14,7 @@ use super::*;
 mod samples;
 
 fn belongs_to(reply: Reply, shard: u32) {
-    let words = format!("belongs to shard {shard} of 4, and this is shard 0");
+    let words = format!("belongs to shard {shard} of 4, but was sent to shard 0");
     assert!(
         matches!(&reply, Reply::Refused(Refusal::BadRequest { reason }) if reason.contains(&words)),
         "{reply:?}"

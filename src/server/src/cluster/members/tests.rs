@@ -260,7 +260,7 @@ fn a_copy_of_the_last_start_is_refused_where_more_was_heard_of_it_and_a_node_tha
             Ok(met) => assert!(fits && met == Met::Wait, "{term} {last}"),
             Err((reason, text)) => {
                 assert!(!fits && reason == RefusedReason::Outdated, "{term} {last}: {text}");
-                assert!(text.contains("replace the node under a new number"), "{text}");
+                assert!(text.contains("replace the node, using a new node ID"), "{text}");
             }
         }
     }
@@ -278,7 +278,7 @@ fn a_hello_that_was_meant_for_another_node_is_refused_and_stops_nobody() {
     assert_eq!(nodes[0].met(&for_the_second), Err(RefusedReason::Stranger));
 
     let formatted_anew = start(identity(2, 99), BootRecord::default(), 999);
-    assert!(formatted_anew.is_outdated(&for_the_second).is_some_and(|why| why.contains("formatted anew")));
+    assert!(formatted_anew.is_outdated(&for_the_second).is_some_and(|why| why.contains("was reformatted")));
 }
 
 #[test]
@@ -305,7 +305,10 @@ fn a_peer_of_another_shard_is_a_wrong_address_and_ends_nobody() {
     hello.shard = ShardId(1);
     assert_eq!(other.is_outdated(&hello), None);
     let (reason, text) = other.meet(&hello, false, Holding::default()).unwrap_err();
-    assert!(reason == RefusedReason::Stranger && text.contains("has met shard 1 of node 2"), "{text}");
+    assert!(
+        reason == RefusedReason::Stranger && text.contains("is connected to shard 1 of node 2"),
+        "{text}"
+    );
 }
 
 #[test]

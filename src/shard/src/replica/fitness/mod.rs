@@ -100,23 +100,27 @@ impl Unfit {
     /// The cause and the next step.
     pub fn text(self) -> &'static str {
         match self {
-            Unfit::DiskFull => "this node's disk is full: make room there",
+            Unfit::DiskFull => "this node's disk is full; hint: free disk space",
             Unfit::Certificate => {
-                "this node's certificate has expired, or is not valid yet: replace it in its file"
+                "this node's certificate has expired or is not valid yet; hint: replace the certificate file"
             }
-            Unfit::CertificateEnds => "this node's certificate is about to expire: replace it in its file",
+            Unfit::CertificateEnds => {
+                "this node's certificate is about to expire; hint: replace the certificate file"
+            }
             Unfit::Clock => {
-                "this node's wall clock differs from the others' so much that it refuses good certificates: set it right"
+                "this node's wall clock is so far from the other nodes' clocks that it rejects valid \
+                 certificates; hint: correct the clock"
             }
             Unfit::Starved => {
-                "this node gets next to no CPU: look at its quota, and at what else runs on its host"
+                "this node gets almost no CPU time; hint: check its CPU quota and the other processes on its \
+                 host"
             }
             Unfit::Unreached => {
-                "more clients fail to reach this node than it hears from: look at its address, its certificate and the \
-                 network between them"
+                "more clients fail to reach this node than succeed; hint: check its address, its certificate \
+                 and the network"
             }
             Unfit::Unsigned => {
-                "this node does not sign fences, and another voter does: set `fence_signing_key`"
+                "this node does not sign fences, but another voter does; hint: set `fence_signing_key`"
             }
         }
     }

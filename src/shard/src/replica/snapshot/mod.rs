@@ -36,7 +36,7 @@ pub enum StateError {
     #[error(transparent)]
     Disk(#[from] RecoverError),
     /// What is in it makes no state, or this build does not know its format.
-    #[error("the snapshot at {last} cannot be used: {fault}")]
+    #[error("cannot use the snapshot at index {last}: {fault}")]
     State {
         /// Of the state after this index.
         last: LogIndex,
@@ -44,7 +44,7 @@ pub enum StateError {
         fault: SnapshotFault,
     },
     /// It holds the state of another index.
-    #[error("the snapshot at {last} holds the state of {found}")]
+    #[error("the snapshot for index {last} contains the state at index {found}")]
     Other {
         /// The index it is named after.
         last: LogIndex,

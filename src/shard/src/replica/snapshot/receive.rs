@@ -119,7 +119,10 @@ impl Replica {
         if !receiving.begun {
             receiving.begun = true;
             if self.wal.snapshot().is_some_and(|newest| newest.last >= id.last) {
-                return self.refuse_received("a newer one is here".to_string(), out);
+                return self.refuse_received(
+                    "this node already has a snapshot that is at least as new".to_string(),
+                    out,
+                );
             }
             self.wal.snapshot_begin(id.last, id.term, id.chain, id.clock_ms);
             return;
@@ -156,8 +159,11 @@ impl Replica {
             Err(fault) => return self.refuse_received(fault.to_string(), out),
         };
         if machine.applied() != id.last {
-            let what =
-                alloc::format!("its state is that after {}, it is named {}", machine.applied(), id.last);
+            let what = alloc::format!(
+                "the snapshot contains the state at index {}, but its ID says index {}",
+                machine.applied(),
+                id.last
+            );
             return self.refuse_received(what, out);
         }
         match self.wal.snapshot_finish() {
@@ -165,8 +171,10 @@ impl Replica {
                 self.snapshots.receiving = None;
                 self.snapshots.ready = Some(Ready { id, machine });
             }
-            Some(_) => self.refuse_received("its chunks are not those it is named after".to_string(), out),
-            None => self.refuse_received("the disk gave it up".to_string(), out),
+            Some(_) => {
+                self.refuse_received("the received chunks do not match the snapshot's ID".to_string(), out)
+            }
+            None => self.refuse_received("the snapshot could not be written to disk".to_string(), out),
         }
     }
 

@@ -1,6 +1,6 @@
-# Alerts for Palisade. The manual is in /usr/share/doc/palisade, and each rule names its section.
-# The label `core` is the shard. Nodes have copies of the same state, and shards have different parts of it.
-# `for` starts again whenever a condition pauses, so rules for faults that come and go look at a range of time.
+# Alerts for Palisade. Each rule's `runbook` is a section of the manual, which is in /usr/share/doc/palisade.
+# The label `core` is the shard. Nodes hold copies of the same state, and each shard holds a part of that state.
+# The `for` timer resets whenever a condition clears, so the rules for intermittent faults use a time range.
 groups:
   - name: palisade
     rules:
@@ -9,7 +9,7 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
           runbook: docs/on-call.md#a-node-is-down
 
       - alert: PalisadeNodeRestarting
@@ -25,7 +25,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus has lost all targets of the job {{ $labels.job }}."
+          summary: "The Prometheus job {{ $labels.job }} no longer has any targets."
           runbook: docs/on-call.md#a-node-is-down
 
       - alert: PalisadeVoterMissing
@@ -33,10 +33,10 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} of the voters do not answer or keep up. The cluster survives fewer failures."
+          summary: "Voters that are down or lagging: {{ $value }}. The cluster tolerates fewer failures."
           runbook: docs/on-call.md#a-node-is-down
 
-      # Each shard that was seen within a day, unless a leader served it for most of the last minute.
+      # Fires for each shard seen in the last day, unless a leader served it for most of the last minute.
       - alert: PalisadeCannotLock
         expr: >-
           count by (job, core) (count_over_time(palisade_leads[1d])) and on (job) up
@@ -45,7 +45,7 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "No leader serves shard {{ $labels.core }}, so none of its keys can be locked."
+          summary: "Shard {{ $labels.core }} has no working leader, so none of its keys can be locked."
           runbook: docs/on-call.md#nothing-can-be-locked
 
       - alert: PalisadeNodeNotReady
@@ -53,7 +53,7 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "Clients cannot use {{ $labels.instance }}. Its /readyz says why."
+          summary: "Clients cannot use {{ $labels.instance }}. See the node's /readyz for the cause."
           runbook: docs/on-call.md#a-node-is-down
 
       - alert: PalisadeDiskTrouble
@@ -69,10 +69,10 @@ groups:
         for: 3m
         labels: {severity: warning, reason: disk_slow}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is slow or hangs."
+          summary: "The disk of {{ $labels.instance }} is slow or stalled."
           runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
 
-      # It fires for three days. The node keeps the time on its disk, so a restart does not end it.
+      # Fires for three days. The node stores the time of the damage on disk, so a restart does not clear the alert.
       - alert: PalisadeDiskDamaged
         expr: >-
           time() - max by (job, instance) (max_over_time(palisade_disk_damage_timestamp_seconds[5m]) > 0)
@@ -82,20 +82,20 @@ groups:
           summary: "The disk of {{ $labels.instance }} returned damaged data {{ $value | humanizeDuration }} ago."
           runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
 
-      # Raise it above your longest job. Candidates of elections do not count.
+      # Set the threshold above the duration of your longest job. Election candidates do not count as waiters.
       - alert: PalisadeLongWait
         expr: max by (job) (palisade_longest_wait_seconds) > 900
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Somebody has waited for a lock for {{ $value | humanizeDuration }}."
+          summary: "A client has been waiting for a lock for {{ $value | humanizeDuration }}."
           runbook: docs/on-call.md#a-job-or-a-lock-is-stuck
 
       - alert: PalisadeDeadlock
         expr: max by (job) (max_over_time(palisade_deadlocks[1m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Lock holders wait for each other. `palisade status` shows who, and how to end it."
+          summary: "Lock holders are deadlocked. Run `palisade status` to see the cycle and how to break it."
           runbook: docs/on-call.md#holders-wait-for-each-other
 
       - alert: PalisadeQuarantine
@@ -103,10 +103,10 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} locks stay closed until an operator frees them."
+          summary: "Locks in quarantine: {{ $value }}. They cannot be acquired until an operator releases them."
           runbook: docs/on-call.md#a-lock-is-in-quarantine
 
-      # Keep the time above the pause between tries. It fires until the slot, or a newer one, succeeds.
+      # Keep `for` longer than the delay between attempts. Fires until the failed slot or a newer slot succeeds.
       - alert: PalisadeJobFailed
         expr: max by (job, key) (palisade_job_failed) == 1
         for: 15m
@@ -122,11 +122,11 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} jobs have failed that have no series of their own."
+          summary: "Failed jobs without their own metric series: {{ $value }}. Run `palisade jobs` to find them."
           runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
 
-      # The cluster knows no schedules. Name your daily jobs here, and copy the rule for other periods.
-      # A job that has never succeeded counts from its first run. After a pause, a job gets one period to run again.
+      # The cluster does not know your schedules. Match your daily jobs here, and copy the rule for other periods.
+      # A job that has never succeeded is timed from its first run. A resumed job gets one period to run again.
       - alert: PalisadeJobOverdue
         expr: >-
           time() - (max by (job, key) (palisade_job_last_success_timestamp_seconds{key=~".*(nightly|daily).*"})
@@ -141,7 +141,7 @@ groups:
         expr: max by (job) (palisade_out_of_service_seconds) > 3 * 86400
         labels: {severity: info}
         annotations:
-          summary: "A job has been paused, or a place drained, for {{ $value | humanizeDuration }}."
+          summary: "A job has been paused, or a pool place has been drained, for {{ $value | humanizeDuration }}."
           runbook: docs/on-call.md#take-a-gpu-or-a-job-out-of-service
 
       - alert: PalisadeRequestsRefused
@@ -159,7 +159,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The state has {{ $value | humanizePercentage }} of its limit."
+          summary: "The cluster state has reached {{ $value | humanizePercentage }} of its size limit."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
       - alert: PalisadeExpiryLate
@@ -167,10 +167,10 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Locks of dead clients are freed {{ $value | humanizeDuration }} late."
+          summary: "Sessions are expiring {{ $value | humanizeDuration }} late, so their locks are released late."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
-      # Each election raises the term. Unlike a counter, the term outlasts restarts.
+      # Each election raises the term. Unlike a counter, the term persists across restarts.
       - alert: PalisadeLeaderUnstable
         expr: >-
           max by (job) (max by (job, core) (palisade_term)
@@ -185,16 +185,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} resources are protected by several keys, which do not exclude each other."
+          summary: "Resources protected by several lock keys: {{ $value }}. Different keys do not exclude each other."
           runbook: docs/on-call.md#two-keys-protect-one-resource
 
-      # Keep the time above that of a rolling change of the settings.
+      # Keep `for` longer than a rolling change of the settings takes.
       - alert: PalisadeSettingsDiffer
         expr: max by (job) (max_over_time(palisade_settings_differences[1m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The nodes differ in a setting that should be the same on all. `palisade status` names it."
+          summary: "A setting that should be the same on all nodes differs. Run `palisade status` for details."
           runbook: docs/on-call.md#the-settings-of-the-nodes-differ
 
       - alert: PalisadeCertificateExpiring
@@ -202,7 +202,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate {{ $labels.name }} at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          summary:
+            "Certificate {{ $labels.name }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/on-call.md#a-certificate-ends-or-is-refused
 
       - alert: PalisadeCredentialsRefused
@@ -210,7 +211,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses its changed {{ $labels.files }}, and keeps the old ones."
+          summary: "{{ $labels.instance }} rejected its new {{ $labels.files }}, and is still using the old ones."
           runbook: docs/on-call.md#a-certificate-ends-or-is-refused
 
       # A new process may have lost lines before its first scrape.
@@ -220,5 +221,5 @@ groups:
           or palisade_stderr_lines_lost_total > 0 and time() - palisade_start_time_seconds < 900
         labels: {severity: warning}
         annotations:
-          summary: "Nobody reads the log of {{ $labels.instance }}."
+          summary: "{{ $labels.instance }} is dropping log lines because its stderr is not being read."
           runbook: docs/on-call.md#log-lines-are-lost

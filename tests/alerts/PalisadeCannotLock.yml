@@ -16,7 +16,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, core: "0", severity: critical}
             exp_annotations:
-              summary: No leader serves shard 0, so none of its keys can be locked.
+              summary: Shard 0 has no working leader, so none of its keys can be locked.
               runbook: docs/on-call.md#nothing-can-be-locked
   - name: fires for a shard without a leader, and not for the one that serves
     interval: 15s
@@ -39,7 +39,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, core: "1", severity: critical}
             exp_annotations:
-              summary: No leader serves shard 1, so none of its keys can be locked.
+              summary: Shard 1 has no working leader, so none of its keys can be locked.
               runbook: docs/on-call.md#nothing-can-be-locked
   - name: fires when a leader serves only now and then
     interval: 15s
@@ -56,7 +56,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, core: "0", severity: critical}
             exp_annotations:
-              summary: No leader serves shard 0, so none of its keys can be locked.
+              summary: Shard 0 has no working leader, so none of its keys can be locked.
               runbook: docs/on-call.md#nothing-can-be-locked
   - name: fires when no node answers
     interval: 15s
@@ -73,7 +73,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, core: "0", severity: critical}
             exp_annotations:
-              summary: No leader serves shard 0, so none of its keys can be locked.
+              summary: Shard 0 has no working leader, so none of its keys can be locked.
               runbook: docs/on-call.md#nothing-can-be-locked
   - name: is silent for a failover
     interval: 15s

@@ -14,7 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, name: "cn:a", severity: warning}
             exp_annotations:
-              summary: The certificate cn:a at n1 ends in 10d 0h 0m 0s.
+              summary: Certificate cn:a on n1 expires in 10d 0h 0m 0s.
               runbook: docs/on-call.md#a-certificate-ends-or-is-refused
   - name: is silent 20 days before the end of a year
     interval: 1m

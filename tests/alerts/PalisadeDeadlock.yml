@@ -11,7 +11,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: Lock holders wait for each other. `palisade status` shows who, and how to end it.
+              summary: Lock holders are deadlocked. Run `palisade status` to see the cycle and how to break it.
               runbook: docs/on-call.md#holders-wait-for-each-other
   - name: is silent once the deadlock has ended
     interval: 30s

@@ -27,7 +27,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, reason: disk_slow, severity: warning}
             exp_annotations:
-              summary: The disk of n1 is slow or hangs.
+              summary: The disk of n1 is slow or stalled.
               runbook: docs/on-call.md#a-disk-is-full-slow-or-damaged
   - name: is silent for one slow write, and for a disk that is full for a moment
     interval: 15s

@@ -14,7 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: Locks of dead clients are freed 30s late.
+              summary: Sessions are expiring 30s late, so their locks are released late.
               runbook: docs/on-call.md#requests-are-refused-or-slow
   - name: is silent for one delay
     interval: 15s

@@ -14,7 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, severity: warning}
             exp_annotations:
-              summary: Nobody reads the log of n1.
+              summary: n1 is dropping log lines because its stderr is not being read.
               runbook: docs/on-call.md#log-lines-are-lost
   - name: fires when lines were lost before the first scrape
     interval: 1m
@@ -29,7 +29,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, severity: warning}
             exp_annotations:
-              summary: Nobody reads the log of n1.
+              summary: n1 is dropping log lines because its stderr is not being read.
               runbook: docs/on-call.md#log-lines-are-lost
   - name: is silent about an old loss
     interval: 1m

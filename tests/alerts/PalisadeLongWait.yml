@@ -12,7 +12,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: Somebody has waited for a lock for 20m 0s.
+              summary: A client has been waiting for a lock for 20m 0s.
               runbook: docs/on-call.md#a-job-or-a-lock-is-stuck
   - name: is silent under contention
     interval: 1m

@@ -12,7 +12,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, severity: critical}
             exp_annotations:
-              summary: n1 does not answer.
+              summary: Prometheus cannot scrape n1.
               runbook: docs/on-call.md#a-node-is-down
   - name: fires when a node answers only now and then
     interval: 15s
@@ -25,7 +25,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, severity: critical}
             exp_annotations:
-              summary: n1 does not answer.
+              summary: Prometheus cannot scrape n1.
               runbook: docs/on-call.md#a-node-is-down
   - name: is silent for a quick restart, and for other jobs
     interval: 15s

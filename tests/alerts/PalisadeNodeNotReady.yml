@@ -12,7 +12,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, severity: warning}
             exp_annotations:
-              summary: Clients cannot use n1. Its /readyz says why.
+              summary: Clients cannot use n1. See the node's /readyz for the cause.
               runbook: docs/on-call.md#a-node-is-down
   - name: fires when a node is ready only now and then, or misses scrapes
     interval: 15s
@@ -25,7 +25,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, instance: n1, severity: warning}
             exp_annotations:
-              summary: Clients cannot use n1. Its /readyz says why.
+              summary: Clients cannot use n1. See the node's /readyz for the cause.
               runbook: docs/on-call.md#a-node-is-down
   - name: is silent while a node starts
     interval: 15s

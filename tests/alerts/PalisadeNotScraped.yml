@@ -14,7 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: critical}
             exp_annotations:
-              summary: Prometheus has lost all targets of the job palisade.
+              summary: The Prometheus job palisade no longer has any targets.
               runbook: docs/on-call.md#a-node-is-down
   - name: is silent when one target is replaced
     interval: 1m

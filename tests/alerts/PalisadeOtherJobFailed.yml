@@ -12,7 +12,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: a, severity: warning}
             exp_annotations:
-              summary: 1 jobs have failed that have no series of their own.
+              summary: "Failed jobs without their own metric series: 1. Run `palisade jobs` to find them."
               runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
   - name: fires if the scraper may read no job
     interval: 1m
@@ -24,7 +24,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: a, severity: warning}
             exp_annotations:
-              summary: 2 jobs have failed that have no series of their own.
+              summary: "Failed jobs without their own metric series: 2. Run `palisade jobs` to find them."
               runbook: docs/on-call.md#a-job-has-failed-or-has-not-run
   - name: is silent if each failed job has its series
     interval: 1m

@@ -12,7 +12,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: a, severity: info}
             exp_annotations:
-              summary: A job has been paused, or a place drained, for 4d 0h 0m 0s.
+              summary: A job has been paused, or a pool place has been drained, for 4d 0h 0m 0s.
               runbook: docs/on-call.md#take-a-gpu-or-a-job-out-of-service
   - name: is silent over a weekend
     interval: 1m

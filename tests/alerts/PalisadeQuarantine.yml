@@ -16,7 +16,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: critical}
             exp_annotations:
-              summary: 5 locks stay closed until an operator frees them.
+              summary: "Locks in quarantine: 5. They cannot be acquired until an operator releases them."
               runbook: docs/on-call.md#a-lock-is-in-quarantine
   - name: is silent once the locks are freed
     interval: 1m

@@ -14,7 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: 2 resources are protected by several keys, which do not exclude each other.
+              summary: "Resources protected by several lock keys: 2. Different keys do not exclude each other."
               runbook: docs/on-call.md#two-keys-protect-one-resource
   - name: is silent once the wrong key is retired
     interval: 1m

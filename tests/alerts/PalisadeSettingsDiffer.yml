@@ -11,7 +11,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: "The nodes differ in a setting that should be the same on all. `palisade status` names it."
+              summary: "A setting that should be the same on all nodes differs. Run `palisade status` for details."
               runbook: docs/on-call.md#the-settings-of-the-nodes-differ
   - name: is silent during a rolling change
     interval: 1m

@@ -18,7 +18,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: The state has 90% of its limit.
+              summary: The cluster state has reached 90% of its size limit.
               runbook: docs/on-call.md#requests-are-refused-or-slow
   - name: is silent below the threshold
     interval: 1m

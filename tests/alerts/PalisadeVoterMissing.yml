@@ -18,7 +18,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: 1 of the voters do not answer or keep up. The cluster survives fewer failures.
+              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
               runbook: docs/on-call.md#a-node-is-down
   - name: fires when a voter comes and goes
     interval: 15s
@@ -33,7 +33,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: 1 of the voters do not answer or keep up. The cluster survives fewer failures.
+              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
               runbook: docs/on-call.md#a-node-is-down
   - name: is silent for a quick restart
     interval: 15s

@@ -1,5 +1,5 @@
-//! A node that answers everything at once, without consensus and disk: the limit that benches hold
-//! results against.
+//! A node that answers every request immediately, without consensus or disk I/O. Benchmarks use it as an upper bound
+//! for their results.
 //!
 //! ```sh
 //! cargo run --profile dist --example echo -- 127.0.0.1:7999

@@ -1,11 +1,12 @@
-"""Leads an election from a program that is not written in Rust, and works only while it leads.
+"""Joins an election through the `palisade` command, and works only while it is the leader.
 
     python3 leader_election.py jobs/scheduler "10.0.0.7:9000"
 
 Set PALISADE_ENDPOINTS unless you use `palisade dev`.
 
-`palisade elect` runs beside the program and ends with it, whatever ends it: then the next one leads at once. It prints
-one line of JSON when it leads, and ends when it does not any more. Keep its stdout open: it ends with that as well.
+`palisade elect` runs as a child process. It prints one line of JSON when it becomes the leader, and exits when it loses
+the leadership. It also exits when this program ends for any reason, and the next candidate then leads immediately.
+Keep the child's stdout open, because closing it also makes the child exit.
 """
 
 import json
@@ -20,11 +21,11 @@ leader = subprocess.Popen(
 )
 grant = leader.stdout.readline()
 if grant:
-    # To be shown with every write: a resource that checks it refuses a leader that was replaced and does not know yet.
+    # Send the fence with every write, so that the resource can reject a leader that has been replaced without noticing.
     print("leading under", json.loads(grant)["fence"], flush=True)
     while leader.poll() is None:
         try:
-            leader.wait(timeout=0.1)  # Here stands a piece of the work.
+            leader.wait(timeout=0.1)  # Do one step of your work here.
         except subprocess.TimeoutExpired:
             pass
     print("no longer the leader", flush=True)

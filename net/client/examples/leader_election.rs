@@ -1,9 +1,11 @@
-//! Several workers of which one at a time leads. It leads until it is told to stop or loses the leadership;
-//! then the next one follows, at once where it resigned, within the TTL where it died.
+//! Elects one leader among several workers. A worker leads until it is told to stop or loses the leadership. The next
+//! worker takes over immediately if the leader resigns, or within the TTL if the leader dies.
 //!
-//!     cargo run --example leader_election -p palisade-client -- scheduler 10.0.0.7:9000
+//! ```sh
+//! cargo run --example leader_election -p palisade-client -- scheduler 10.0.0.7:9000
+//! ```
 //!
-//! Run it in two terminals, and stop the one that leads with Ctrl-C.
+//! Run the example in two terminals, then stop the leader with Ctrl-C.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use palisade_client::{
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// How long a leader may take to stop when this process is told to end.
+/// How long the leader's work may take to stop after this process receives a signal.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 #[tokio::main(flavor = "current_thread")]
@@ -28,7 +30,7 @@ async fn main() -> Result<(), Error> {
     run(&client, &election, &address, Duration::from_secs(10), |said| println!("{said}")).await
 }
 
-/// Campaigns and leads, over and over, until this process gets SIGTERM or SIGINT.
+/// Campaigns and leads repeatedly, until this process receives SIGTERM or SIGINT.
 pub(crate) async fn run(
     client: &Client,
     election: &str,
@@ -44,8 +46,8 @@ pub(crate) async fn run(
                 Ok(session) => session,
                 Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => {
-                    say(format!("an outage: {error}"));
-                    // A limit of the access document refuses at once.
+                    say(format!("cannot open a session, retrying: {error}"));
+                    // Pause before the retry, because a limit in the access policy rejects a session immediately.
                     tokio::time::sleep(Duration::from_secs(1)).await;
                     continue;
                 }
@@ -54,10 +56,10 @@ pub(crate) async fn run(
         };
         let mut leading = std::pin::pin!(campaign(&session, election, address, &say));
         tokio::select! {
-            // What is lost is lost for good: whoever wants to lead again campaigns in a new session.
+            // A lost leadership does not come back. The next iteration campaigns in a new session.
             reason = &mut leading => say(format!("no longer the leader: {}", reason?)),
             () = end.received() => {
-                // In order: the work is told and stops, then we resign, then the session is closed.
+                // Shut down in order: stop the work, resign, then close the session.
                 let (closed, led) = tokio::join!(session.shut_down(STOP_WITHIN), leading);
                 say(format!("stopped: {}", led?));
                 return Ok(closed?);
@@ -66,7 +68,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Leads once; why no longer.
+/// Campaigns once and leads. Returns the reason why the leadership or the campaign ended.
 async fn campaign(
     session: &Session,
     election: &str,
@@ -80,7 +82,7 @@ async fn campaign(
     }
 }
 
-/// Leads until it is lost. The leadership is dropped, and with that resigned, when the work has stopped.
+/// Works until the leadership is lost. Returning drops the leadership, which resigns after the work has stopped.
 async fn lead(leadership: Leadership, say: &impl Fn(String)) -> LostReason {
     say(format!("leading under {}", leadership.fence()));
     let lost = leadership.lost();
@@ -90,8 +92,8 @@ async fn lead(leadership: Leadership, say: &impl Fn(String)) -> LostReason {
     }
 }
 
-/// What a leader does. Whatever it writes elsewhere carries the fence, for only that keeps a leader that was
-/// paused from overwriting what its successor wrote: see the example `protected_writer`.
+/// The leader's work. Send the fence with every write, because only the fence stops a paused leader from overwriting
+/// its successor's data. See the `protected_writer` example.
 async fn work(leadership: &Leadership) {
     loop {
         assert!(leadership.fence().epoch().0 > 0);

@@ -1,7 +1,9 @@
-//! A nightly job that every host starts, and that runs once for each day. A late host finds it done, a waiting host
-//! takes over if it fails, and the file refuses a run that has been replaced.
+//! A nightly job that every host starts, but that runs only once per day. A host that starts late finds the job done. A
+//! waiting host takes over if the run fails. The output file rejects writes from a run that has been replaced.
 //!
-//!     cargo run --example nightly_job -p palisade-client -- /tmp/report.txt "$(date +%F)"
+//! ```sh
+//! cargo run --example nightly_job -p palisade-client -- /tmp/report.txt "$(date +%F)"
+//! ```
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -28,7 +30,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 pub(crate) fn report(session: &Session, path: &Path, day: &str) -> Result<(), Box<dyn std::error::Error>> {
     let end = session.once("nightly-report", day, |run| {
         run.on_lost(|reason| {
-            // Another host may run the slot now. `eprintln!` would panic before the exit if stderr is closed.
+            // Another host may now run the slot. Avoid `eprintln!`, which would panic before the exit if stderr is
+            // closed.
             let _ = writeln!(std::io::stderr(), "stopping: {reason}");
             std::process::exit(84);
         });
@@ -43,8 +46,8 @@ pub(crate) fn report(session: &Session, path: &Path, day: &str) -> Result<(), Bo
     Ok(())
 }
 
-/// The resource's half: the floor stands in the first line, and checking it, raising it and writing are
-/// one step under the file's lock.
+/// Checks the fence at the resource. The file's first line stores the floor. The file lock makes checking the floor,
+/// raising the floor and writing one step.
 fn write_fenced(path: &Path, fence: &Fence, text: &str) -> Result<(), Box<dyn std::error::Error>> {
     let mut file: File = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
     file.lock()?;
@@ -52,7 +55,7 @@ fn write_fenced(path: &Path, fence: &Fence, text: &str) -> Result<(), Box<dyn st
     file.read_to_string(&mut old)?;
     let (first, rest) = old.split_once('\n').unwrap_or(("0", ""));
     let floor = Floor(first.parse()?).admit(fence)?;
-    // A database would do all this in one transaction; here a crash in the midst may tear the file.
+    // A database would do this in one transaction. Here, a crash during the write can leave a partial file.
     let new = format!("{}\n{rest}{text}\n", floor.0);
     file.seek(SeekFrom::Start(0))?;
     file.write_all(new.as_bytes())?;

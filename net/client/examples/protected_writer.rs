@@ -1,7 +1,9 @@
-//! Why a fence: a writer that has lost its lock without noticing writes all the same, and the resource
-//! refuses it. Here an operator takes the lock away; a pause longer than the lease does the same.
+//! Shows why writes need a fence. A writer loses its lock without noticing and writes anyway, and the resource rejects
+//! the write. In this example, an operator revokes the lock. A pause longer than the lease has the same effect.
 //!
-//!     cargo run --example protected_writer -p palisade-client
+//! ```sh
+//! cargo run --example protected_writer -p palisade-client
+//! ```
 
 use std::sync::{Mutex, PoisonError};
 
@@ -23,13 +25,13 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-/// The resource: a balance beside its floor. Checking, raising and writing are one step, under the mutex
-/// here; in a database they would be one transaction.
+/// The protected resource: a balance and its floor. The mutex makes checking the floor, raising the floor and writing
+/// one step. A database would use a transaction.
 #[derive(Default)]
 pub(crate) struct Account(Mutex<(Floor, i64)>);
 
 impl Account {
-    /// Writes for whoever holds this fence, unless somebody newer has acted.
+    /// Sets the balance, unless the account has already seen a newer fence.
     pub(crate) fn set(&self, fence: &Fence, balance: i64) -> Result<(), Refused> {
         let mut account = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let floor = account.0.admit(fence)?;
@@ -42,24 +44,24 @@ impl Account {
     }
 }
 
-/// Two writers in a row, of which the first does not notice that it was replaced. Returns the refusal of its
+/// Runs two writers in turn. The first writer does not notice that it has been replaced. Returns the rejection of its
 /// late write.
 pub(crate) fn meet(client: &Client, account: &Account) -> Result<Refused, Error> {
     let (first, second) = (writer(client, "first")?, writer(client, "second")?);
     let lock = |session: &Session| session.fenced(ACCOUNT, "accounts-db").acquire();
     let held: Guard = lock(&first)?;
     account.set(held.fence(), 100)?;
-    // It has read 100 and is about to write 100 + 50. Meanwhile somebody takes its lock away.
+    // The first writer reads 100 and is about to write 100 + 50. Before it can write, an operator revokes its lock.
     let (read, epoch): (i64, Epoch) = (account.balance(), held.fence().epoch());
     client.wait_for(async |client| {
         client.operator("example")?.force_release(ACCOUNT, epoch, "it takes too long").await
     })?;
     let taken = lock(&second)?;
     account.set(taken.fence(), account.balance() - 30)?;
-    // The first goes on where it was. A fence is shown with every write, so nothing depends on whether it
-    // has heard of its loss by now.
+    // The first writer continues. Every write carries a fence, so it does not matter whether the writer has noticed the
+    // loss of its lock.
     let Err(refused) = account.set(held.fence(), read + 50) else {
-        return Err("a write was lost: the resource has not looked at the fence".into());
+        return Err("a write was lost: the resource did not check the fence".into());
     };
     taken.release()?;
     Ok(refused)

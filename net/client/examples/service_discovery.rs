@@ -1,8 +1,11 @@
-//! Instances of a service announce where they listen, and whoever wants to talk to the service lists them.
-//! An instance that stops takes its announcement with it; one that dies is gone when its session is.
+//! Service discovery with ephemeral keys. Each instance of a service announces its address, and clients list the
+//! instances. An announcement is removed when its instance stops. If the instance dies, the announcement is removed
+//! when its session expires.
 //!
-//!     cargo run --example service_discovery -p palisade-client -- serve web 1 10.0.0.7:8080
-//!     cargo run --example service_discovery -p palisade-client -- list web
+//! ```sh
+//! cargo run --example service_discovery -p palisade-client -- serve web 1 10.0.0.7:8080
+//! cargo run --example service_discovery -p palisade-client -- list web
+//! ```
 
 use std::time::Duration;
 
@@ -29,17 +32,17 @@ fn main() -> Result<(), Error> {
     }
 }
 
-/// Serves for ever. A lost session, after an outage that outlasted its TTL, say, is no reason to stop: the
-/// announcement went with it, and is made again.
+/// Keeps the instance announced indefinitely. If the session is lost, for example after an outage longer than the TTL,
+/// the announcement is lost too. The loop then registers the instance again.
 fn serve(client: &Client, service: &str, instance: &str, address: &str) -> Result<(), Error> {
     loop {
         match register(client, service, instance, address) {
             Ok(session) => {
                 println!("{service}/{instance} is announced at {address}");
                 let reason = client.wait_for(async |_| session.lost().await);
-                eprintln!("to be announced anew: {reason}");
+                eprintln!("lost the session, announcing again: {reason}");
             }
-            // An outage, or an earlier life of this instance whose session has not ended yet.
+            // The cluster is unavailable, or the session of a previous run of this instance has not expired yet.
             Err(error) if passes(&error) => {
                 eprintln!("not announced yet: {error}");
                 std::thread::sleep(Duration::from_secs(1));
@@ -53,8 +56,8 @@ fn passes(error: &CallError) -> bool {
     !error.is_final() || matches!(error, CallError::Refused(Refusal::OwnedByOther { .. }))
 }
 
-/// Announces an instance. The announcement lives as long as the session: drop it, or close it, to take it
-/// back.
+/// Announces an instance for as long as the returned session lives. Drop or close the session to withdraw the
+/// announcement.
 pub(crate) fn register(
     client: &Client,
     service: &str,
@@ -67,7 +70,7 @@ pub(crate) fn register(
     Ok(session)
 }
 
-/// The instances of a service and their addresses, those on their way out left aside.
+/// Lists the instances of a service with their addresses. Instances whose sessions are ending are skipped.
 pub(crate) fn instances(client: &Client, service: &str) -> Result<Vec<(String, String)>, CallError> {
     let prefix = prefix(service);
     let rows = client.list(&prefix)?.into_iter().filter(|row| !row.ending);
@@ -75,7 +78,7 @@ pub(crate) fn instances(client: &Client, service: &str) -> Result<Vec<(String, S
     Ok(rows.map(|row| (instance(&row.key), String::from_utf8_lossy(&row.value).into_owned())).collect())
 }
 
-/// The slash keeps `web` and `web-admin` apart.
+/// Returns the key prefix of a service. The trailing slash keeps `web` from matching `web-admin`.
 fn prefix(service: &str) -> String {
     format!("services/{service}/")
 }

@@ -1,4 +1,4 @@
-//! The access document, and the names of clients.
+//! Updates to the access policy.
 
 use std::sync::Arc;
 
@@ -10,13 +10,15 @@ use crate::client::Client;
 use crate::error::CallError;
 
 impl Client {
-    /// Replaces the access document, and returns the new one's revision.
+    /// Replaces the access policy, and returns the revision of the new policy.
     ///
-    /// `if_revision` is that of the document in force, or 0 if there is none. It keeps a delayed repetition from undoing
-    /// a later document. The call also succeeds if this name has applied the same document, and that is in force.
+    /// `if_revision` must be the revision of the current policy, or 0 if there is no policy. This check prevents a
+    /// delayed retry from overwriting a newer policy. The call also succeeds if the current policy equals `document`
+    /// and was applied under this client's name.
     ///
-    /// With several shards, both revisions are those of shard 0. It decides, and the call succeeds when all others have its
-    /// document. After a failure they may differ until the call is repeated. A client that names a shard changes only that.
+    /// With several shards, both revisions refer to shard 0. The policy is applied to shard 0 first, and the call
+    /// succeeds once all other shards have a copy. After a failure, the shards may have different policies until you
+    /// retry. A client returned by [`Client::shard`] changes only its own shard.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -33,7 +35,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `BadRequest` when the revision is another; as [`Client::whoami`].
+    /// Returns [`CallError::Refused`] with `BadRequest` if `if_revision` is not the current revision. Also fails for
+    /// the same reasons as [`Client::whoami`].
     pub async fn apply_access(
         &self,
         document: Document,

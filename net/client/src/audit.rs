@@ -1,4 +1,4 @@
-//! The audit: every change in the order of its shard's log, read in pages from the nodes' histories.
+//! The audit log: every change in the order of its shard's log, read in pages from the nodes.
 
 mod cursor;
 mod pages;
@@ -19,36 +19,42 @@ use pages::{Fetched, Miss};
 /// The pause of a reader that has seen everything.
 const POLL: Duration = Duration::from_millis(200);
 
-/// Why the audit cannot go on. The stream keeps its place, so the next call tries again.
+/// An error from reading the audit log. The stream keeps its position, so the next call retries from there.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[allow(clippy::large_enum_variant, reason = "`resume` is released without a box")]
 pub enum AuditError {
-    /// Rows are missing. The revisions are those of the first of [`Audit::shards_with_gap`].
-    #[error("no node that answers keeps all changes behind revision {after}, only those behind {oldest}")]
+    /// Some rows are no longer available. The revisions refer to the first shard in [`Audit::shards_with_gap`].
+    #[error(
+        "cannot read the audit log after revision {after}: the reachable nodes keep only the changes after \
+         revision {oldest}"
+    )]
     Gap {
         /// The stream is complete up to this revision.
         after: LogIndex,
-        /// Some node has all rows behind this one.
+        /// At least one node has all rows after this revision.
         oldest: LogIndex,
-        /// Start a new stream here to accept the gap, in all those shards.
+        /// A cursor that skips the gap in every affected shard. Start a new stream from it to continue.
         resume: AuditCursor,
     },
-    /// The cursor is not of this cluster.
-    #[error("the cursor belongs to another cluster, or to this one before it was restored: start without it")]
+    /// The cursor belongs to another cluster, or to this cluster before a restore.
+    #[error(
+        "the cursor belongs to another cluster, or to this cluster before it was restored; \
+         hint: start without the cursor"
+    )]
     ClusterReset,
-    /// The call itself failed.
+    /// The request for the next page failed.
     #[error(transparent)]
     Call(CallError),
 }
 
 impl AuditError {
-    /// Whether reading on is pointless. Ask this in a retry loop.
+    /// Returns `true` if a retry cannot succeed.
     pub fn is_final(&self) -> bool {
         !matches!(self, AuditError::Call(error) if !error.is_final())
     }
 
-    /// As [`CallError::is_not_allowed`].
+    /// Returns `true` if the client lacks a permission. See [`CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, AuditError::Call(error) if error.is_not_allowed())
     }
@@ -63,10 +69,10 @@ impl From<CallError> for AuditError {
     }
 }
 
-/// A stream of who changed what, complete and in order. Made by [`Client::audit`].
+/// A stream of audit log rows, which record who changed what. Created by [`Client::audit`].
 ///
-/// Each shard's rows come in the order of its log. Those of different shards follow their [`AuditRow::time`], which
-/// counts seconds on each leader's clock, so that order is only rough.
+/// The rows of each shard are complete and in log order. Rows from different shards are merged by [`AuditRow::time`].
+/// That time is in seconds on each leader's clock, so the order across shards is approximate.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::AuditError> {
@@ -121,8 +127,10 @@ impl Lane {
 }
 
 impl Client {
-    /// Prepares an [`Audit`] behind a cursor, or from the oldest row that any node keeps. It needs `read` for all keys.
-    /// It reads all shards, or the one that this client names.
+    /// Creates an [`Audit`] stream that starts after the cursor `from`, or at the oldest row that any node still has.
+    ///
+    /// The client needs the `read` permission for all keys. The stream covers all shards, unless [`Client::shard`] has
+    /// selected one.
     pub fn audit(&self, from: Option<AuditCursor>) -> Audit {
         let marks = (0..).map(ShardId).zip(from.iter().flat_map(AuditCursor::marks));
         let lanes = marks.map(|(shard, mark)| Lane::new(shard, Some(*mark))).collect();
@@ -131,11 +139,14 @@ impl Client {
 }
 
 impl Audit {
-    /// Returns the next row with the cursor behind it. `None` ends a pass: it had every change that was acknowledged
-    /// before its first call. The next call begins another. Dropping the future loses nothing.
+    /// Returns the next row, and a cursor that resumes after that row.
+    ///
+    /// `None` marks the end of a pass. A pass includes every change that was acknowledged before the first call of that
+    /// pass. The next call starts a new pass. This method is cancel safe: dropping the future loses no rows.
     ///
     /// # Errors
-    /// [`AuditError`]. If a shard does not answer, the pass has the rows of the others and then ends with that error.
+    /// Returns an [`AuditError`] if rows cannot be read. If a shard does not answer, the pass returns the rows of the
+    /// other shards and then ends with the error.
     pub async fn next(&mut self) -> Result<Option<(AuditRow, AuditCursor)>, AuditError> {
         while !self.lanes.iter().any(|lane| self.is_read(lane))
             || self.lanes.iter().any(|lane| self.is_due(lane))
@@ -158,10 +169,12 @@ impl Audit {
         Ok(first_trouble.map_or(Ok(None), Err)?)
     }
 
-    /// Like [`Audit::next`], but waits for a row. It asks five times a second, and outlasts an outage.
+    /// Waits for the next row, and returns it with a cursor that resumes after that row.
+    ///
+    /// This method polls the cluster five times a second, and keeps retrying during an outage.
     ///
     /// # Errors
-    /// An [`AuditError`] that is final.
+    /// Returns an [`AuditError`] only if the error is final.
     pub async fn follow(&mut self) -> Result<(AuditRow, AuditCursor), AuditError> {
         loop {
             match self.next().await {
@@ -172,7 +185,8 @@ impl Audit {
         }
     }
 
-    /// After [`AuditError::Gap`], which of several shards lack rows. With one shard there are none.
+    /// Returns the shards that have missing rows, after an [`AuditError::Gap`]. The list is always empty if the cluster
+    /// has only one shard.
     pub fn shards_with_gap(&self) -> Vec<ShardId> {
         let gaps = self.lanes.iter().filter(|lane| lane.gap.is_some() && self.lanes.len() > 1);
         gaps.map(|lane| lane.shard).collect()

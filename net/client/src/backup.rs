@@ -1,5 +1,5 @@
-//! Backups of the running cluster, piece by piece. What becomes of the pieces is the caller's business:
-//! `palisade backup` writes them into a file.
+//! Streams a backup of a running cluster in pieces. The caller stores the pieces; `palisade backup` writes them to a
+//! file.
 
 use std::collections::VecDeque;
 
@@ -23,10 +23,10 @@ pub enum BackupPiece {
     Block(Block),
 }
 
-/// A backup that is being fetched. Made by [`Client::backup`].
+/// A backup in progress. Created by [`Client::backup`].
 ///
-/// The connected node sends the pieces. If it fails, another node continues, provided that it has the same
-/// snapshot and log. It usually does.
+/// The connected node sends the pieces. If that node fails, another node continues the backup, provided that it has the
+/// same snapshot and log. This is usually the case.
 pub struct Backup {
     client: Client,
     plan: BackupPlan,
@@ -38,8 +38,12 @@ pub struct Backup {
 }
 
 impl Client {
-    /// Begins a backup of the cluster: everything acknowledged to anybody before this was called is in it.
-    /// Use it to store backups your own way; `palisade backup` writes them to a file.
+    /// Starts a backup that includes every change acknowledged to any client before this call.
+    ///
+    /// Use this method to store backups in your own way. To write a backup to a file, run `palisade backup`.
+    ///
+    /// A backup covers one shard. With several shards, call this method on [`Client::shard`] for each shard. A restore
+    /// needs the backups of all shards.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -53,13 +57,14 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`CallError::Unavailable`], [`CallError::Refused`]. A backup is of one log: with several shards it is refused unless
-    /// [`Client::shard`] names one. A restore needs that of each.
+    /// Returns [`CallError::Unavailable`] during an outage. Returns [`CallError::Refused`] if the cluster rejects the
+    /// request, or if the cluster has several shards and none is selected.
     pub async fn backup(&self) -> Result<Backup, CallError> {
         match self.call(CallRequest::Read { query: Query::PlanBackup, from: ReadFrom::Any }).await? {
             Reply::BackupPlanned { plan, .. } if plan.shards > 1 && self.named_shard().is_none() => {
                 let reason = format!(
-                    "the cluster has {} shards, and a backup is of one: take that of each with `Client::shard`",
+                    "a backup covers one shard, but the cluster has {} shards; \
+                     hint: back up each shard with `Client::shard`",
                     plan.shards
                 );
                 Err(CallError::Refused(Refusal::BadRequest { reason }))
@@ -78,17 +83,17 @@ impl Client {
 }
 
 impl Backup {
-    /// The snapshot and the range of the log that this backup consists of. Use it to report how far the backup
-    /// reaches.
+    /// Returns the snapshot and the range of the log that this backup contains.
     pub fn plan(&self) -> &BackupPlan {
         &self.plan
     }
 
-    /// Fetches the next piece: first the chunks, then the blocks. Call it until it returns `None`.
+    /// Fetches the next piece, or returns `None` when the backup is complete. All snapshot chunks come before the log
+    /// blocks.
     ///
     /// # Errors
-    /// [`Refusal::Compacted`] when no node that can be reached has the rest any more: begin another
-    /// backup. Else as [`Client::backup`]. Nothing more comes then.
+    /// Fails with [`Refusal::Compacted`] if no reachable node still has the rest of the backup. Start a new backup in
+    /// that case. Also fails for the same reasons as [`Client::backup`]. The backup cannot continue after an error.
     pub async fn next(&mut self) -> Result<Option<BackupPiece>, CallError> {
         self.ask_ahead();
         if let Some(answer) = self.chunks.pop_front() {
@@ -121,16 +126,20 @@ impl Backup {
         let Reply::Blocks { blocks, .. } = reply else { return Err(unexpected(&reply)) };
         let damaged = |what: String| CallError::Refused(Refusal::BadRequest { reason: what });
         for bytes in blocks {
-            let block =
-                Block::decode(bytes).map_err(|e| damaged(format!("a block that is none came: {e}")))?;
+            let block = Block::decode(bytes)
+                .map_err(|e| damaged(format!("the node sent an invalid log block: {e}")))?;
             if block.first() != self.after.next() {
-                return Err(damaged(format!("block {} does not follow {}", block.first(), self.after)));
+                return Err(damaged(format!(
+                    "log block {} does not follow index {}",
+                    block.first(),
+                    self.after
+                )));
             }
             self.after = block.last();
             self.blocks.push_back(block);
         }
         match self.blocks.is_empty() {
-            true => Err(damaged(format!("nothing came behind {}", self.after))),
+            true => Err(damaged(format!("the node sent no log blocks after index {}", self.after))),
             false => Ok(()),
         }
     }

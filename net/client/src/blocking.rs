@@ -1,6 +1,8 @@
-//! The client for programs without an executor: the same calls, and each waits for its answer. A thread
-//! of the client's own renews the sessions and talks to the cluster; it ends when the last client,
-//! session and guard is gone, after it has closed what was left.
+//! A blocking client for programs without an async runtime.
+//!
+//! The API mirrors the async API, but each call blocks until it has a result. A background thread talks to the cluster
+//! and renews the sessions. When the last client, session and guard are dropped, the thread closes any remaining
+//! sessions and exits.
 //!
 //! ```no_run
 //! use palisade_client::ClientConfig;
@@ -11,7 +13,7 @@
 //! let client = Client::connect(ClientConfig::new(["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]))?;
 //! let session = client.session().owner("batch-2").open()?;
 //! let guard = session.fenced("reports/daily", "reports-bucket").acquire()?;
-//! // The resource refuses the write if anybody newer has acted.
+//! // The resource rejects the write if it has seen a newer fence.
 //! write(guard.fence(), "totals")?;
 //! guard.release()?;
 //! session.close()?;
@@ -19,18 +21,20 @@
 //! # }
 //! ```
 //!
-//! Threads that hold guards are told to stop, and waited for, by [`Session::shut_down`], at a signal by
-//! [`Session::shut_down_at_signal`].
+//! # Shutting down
+//! Call [`Session::close`] before the program exits. A program that exits right after it drops its last guard may exit
+//! before the release reaches the cluster.
 //!
-//! A child made by fork(2) does not have that thread: there every call ends with [`CallError::Stopped`] or its like at
-//! once, and no guard is valid: what the parent holds stays the parent's. A daemon connects after it has forked, a
-//! server that forks workers does so in each.
+//! If other threads hold guards, call [`Session::shut_down`], which tells those threads to stop and waits for them.
+//! [`Session::shut_down_at_signal`] does this on SIGTERM or SIGINT.
 //!
-//! A program that ends by itself right after it dropped its last guard may end before the cluster has
-//! heard of it; [`Session::close`] waits for that.
+//! # Forking
+//! A child process created by `fork(2)` does not have the background thread. In the child, every call fails immediately
+//! with [`CallError::Stopped`] or an equivalent error, and no guard is valid. The parent keeps its locks. A daemon must
+//! connect after it forks, and a server that forks workers must connect in each worker.
 //!
 //! # Panics
-//! Blocking calls panic inside an async task on tokio, because they would stall its thread.
+//! Blocking calls panic inside an async tokio task, because they would stall the runtime's thread.
 
 mod audit;
 mod calls;
@@ -100,7 +104,7 @@ impl Thread {
     }
 }
 
-/// The entry point for programs without an async runtime. Cheap to clone. See [`crate::Client`].
+/// A blocking client for one cluster. Cloning a client is cheap. See [`crate::Client`] for details.
 #[derive(Clone)]
 pub struct Client {
     inner: crate::Client,
@@ -108,10 +112,11 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts the client and its thread. It does not wait for the cluster: calls do.
+    /// Creates a client and starts its background thread. This returns without waiting for a connection to the cluster.
     ///
     /// # Errors
-    /// As [`crate::Client::connect`]; [`ConnectError::System`] also when there can be no thread.
+    /// Returns [`ConnectError::System`] if the thread cannot be started. Also fails for the same reasons as
+    /// [`crate::Client::connect`].
     pub fn connect(config: ClientConfig) -> Result<Client, ConnectError> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(ConnectError::System)?;
         let handle = runtime.handle().clone();
@@ -134,7 +139,9 @@ impl Client {
                 let thread = Thread { runtime: handle, process: std::process::id(), gone: inner.gone() };
                 Ok(Client { inner, thread })
             }
-            Err(_) => Err(ConnectError::System(std::io::Error::other("the client's thread has died"))),
+            Err(_) => {
+                Err(ConnectError::System(std::io::Error::other("the background thread exited unexpectedly")))
+            }
         }
     }
 
@@ -143,23 +150,23 @@ impl Client {
         SessionBuilder { inner: self.inner.session(), thread: self.thread.clone() }
     }
 
-    /// This client, but for one shard. See [`crate::Client::shard`].
+    /// Returns a client that sends all its calls to one shard. See [`crate::Client::shard`].
     pub fn shard(&self, shard: crate::ShardId) -> Client {
         Client { inner: self.inner.shard(shard), thread: self.thread.clone() }
     }
 
-    /// The shard that [`Client::shard`] has named.
+    /// Returns the shard that [`Client::shard`] selected, if any.
     pub fn named_shard(&self) -> Option<crate::ShardId> {
         self.inner.named_shard()
     }
 
-    /// The cluster in use, without a request or a right. See [`crate::Client::known_cluster`].
+    /// Returns the cluster that this client last connected to. See [`crate::Client::known_cluster`].
     pub fn known_cluster(&self) -> Option<crate::KnownCluster> {
         self.inner.known_cluster()
     }
 
-    /// Blocks on a call of the async client. Use it for calls that have no blocking form, such as those of
-    /// [`crate::Operator`].
+    /// Runs a call on the underlying async client, and blocks until the call completes. Use it for calls that have no
+    /// blocking version, such as the methods of [`crate::Operator`].
     ///
     /// ```no_run
     /// # fn example(client: palisade_client::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -174,7 +181,7 @@ impl Client {
 
 pub use calls::{LeaseReader, Reader, StaleReader};
 
-/// Sets a session's TTL and tags before it is opened. Made by [`Client::session`].
+/// A builder that sets a session's TTL and tags. Created by [`Client::session`].
 #[must_use = "a builder opens nothing until `open` is called"]
 pub struct SessionBuilder {
     inner: crate::SessionBuilder,
@@ -187,12 +194,12 @@ impl SessionBuilder {
         SessionBuilder { inner: self.inner.ttl(ttl), ..self }
     }
 
-    /// Names the owner, for listings and death reports. See [`crate::SessionBuilder::owner`].
+    /// Sets the owner name, which listings show and death reports use. See [`crate::SessionBuilder::owner`].
     pub fn owner(self, owner: impl Into<String>) -> SessionBuilder {
         SessionBuilder { inner: self.inner.owner(owner), ..self }
     }
 
-    /// Tags this run of the owner, for death reports. See [`crate::SessionBuilder::incarnation`].
+    /// Sets a tag that identifies this run of the owner in death reports. See [`crate::SessionBuilder::incarnation`].
     pub fn incarnation(self, incarnation: impl Into<String>) -> SessionBuilder {
         SessionBuilder { inner: self.inner.incarnation(incarnation), ..self }
     }
@@ -202,17 +209,17 @@ impl SessionBuilder {
         SessionBuilder { inner: self.inner.near(key), ..self }
     }
 
-    /// Opens the session; from now on it renews itself.
+    /// Opens the session. The client then renews the session in the background.
     ///
     /// # Errors
-    /// As [`crate::SessionBuilder::open`].
+    /// Fails for the same reasons as [`crate::SessionBuilder::open`].
     pub fn open(self) -> Result<Session, CallError> {
         let inner = self.thread.block_on(self.inner.open())?;
         Ok(Session { inner, thread: self.thread })
     }
 }
 
-/// A lease that owns your locks, leaderships and ephemeral keys. It dereferences to [`crate::Session`].
+/// A lease that owns locks, leaderships and ephemeral keys. Dereferences to [`crate::Session`].
 #[derive(Clone)]
 pub struct Session {
     inner: crate::Session,
@@ -238,7 +245,7 @@ impl Session {
         AdvisoryRequest { inner: self.inner.advisory(key), thread: self.thread.clone() }
     }
 
-    /// Prepares a campaign, for when one instance must lead. See [`crate::Session::campaign`].
+    /// Prepares a campaign to become the leader of an election. See [`crate::Session::campaign`].
     pub fn campaign(&self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> CampaignRequest {
         CampaignRequest { inner: self.inner.campaign(election, value), thread: self.thread.clone() }
     }
@@ -246,33 +253,35 @@ impl Session {
     /// Sets an ephemeral key, for example to announce an address. See [`crate::Session::put`].
     ///
     /// # Errors
-    /// As [`crate::Session::put`].
+    /// Fails for the same reasons as [`crate::Session::put`].
     pub fn put(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.thread.block_on(self.inner.put(key, value))
     }
 
-    /// Removes an ephemeral key: see [`crate::Session::delete`].
+    /// Deletes an ephemeral key of this session. See [`crate::Session::delete`].
     ///
     /// # Errors
-    /// As [`crate::Session::delete`].
+    /// Fails for the same reasons as [`crate::Session::delete`].
     pub fn delete(&self, key: &str) -> Result<(), CallError> {
         self.thread.block_on(self.inner.delete(key))
     }
 
-    /// Tells the guards that they are lost, waits for them to be dropped by other threads, and closes the
-    /// session: see [`crate::Session::shut_down`].
+    /// Marks all guards as lost, waits for other threads to drop them, and closes the session. See
+    /// [`crate::Session::shut_down`].
     ///
     /// # Errors
-    /// As [`crate::Session::shut_down`].
+    /// Fails for the same reasons as [`crate::Session::shut_down`].
     pub fn shut_down(&self, within: Duration) -> Result<(), ShutDownError> {
         self.thread.block_on(self.inner.shut_down(within))
     }
 
-    /// Runs [`Session::shut_down`] on SIGTERM or SIGINT, so that a service stops gracefully. `tell` gets the
-    /// result on the client's thread and must not block. See [`crate::Session::shut_down_at_signal`].
+    /// Runs [`Session::shut_down`] on SIGTERM or SIGINT, so that a service stops gracefully.
+    ///
+    /// `tell` is called with the result on the client's background thread, and must not block. See
+    /// [`crate::Session::shut_down_at_signal`].
     ///
     /// # Errors
-    /// As [`crate::Session::shut_down_at_signal`].
+    /// Fails for the same reasons as [`crate::Session::shut_down_at_signal`].
     pub fn shut_down_at_signal(
         &self,
         within: Duration,
@@ -284,10 +293,10 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the session and waits until the cluster has confirmed it. Call it before the program exits.
+    /// Closes the session and waits for the cluster to confirm. Call it before the program exits.
     ///
     /// # Errors
-    /// As [`crate::Session::close`].
+    /// Fails for the same reasons as [`crate::Session::close`].
     pub fn close(self) -> Result<(), CallError> {
         self.thread.block_on(self.inner.close())
     }
@@ -302,13 +311,13 @@ macro_rules! waiting {
         }
 
         impl $name {
-            /// Limits the wait. Without this or [`Self::no_wait`], a job waits for an hour and any other request
-            /// for ever.
+            /// Limits how long the request waits. By default, a job waits for one hour, and other requests wait
+            /// indefinitely.
             pub fn wait(self, time: Duration) -> $name {
                 $name { inner: self.inner.wait(time), ..self }
             }
 
-            /// Fails at once with [`AcquireError::Held`] instead of waiting, for work that you can skip.
+            /// Makes the request fail immediately with [`AcquireError::Held`] instead of waiting.
             pub fn no_wait(self) -> $name {
                 $name { inner: self.inner.no_wait(), ..self }
             }
@@ -326,7 +335,7 @@ macro_rules! request {
     ($(#[$doc:meta])* $name:ident) => {
         waiting! {
             $(#[$doc])*
-            #[must_use = "nothing is asked before `acquire` is called"]
+            #[must_use = "this does nothing until `acquire` is called"]
             $name
         }
 
@@ -336,12 +345,12 @@ macro_rules! request {
                 $name { inner: self.inner.shared(), ..self }
             }
 
-            /// Asks for any free one of so many places of a pool. See [`crate::FencedRequest::of`].
+            /// Requests any free place in a pool of `places` places. See [`crate::FencedRequest::of`].
             pub fn of(self, places: u16) -> $name {
                 $name { inner: self.inner.of(places), ..self }
             }
 
-            /// Calls `tell` if the pool has another size. See [`crate::FencedRequest::on_other_size`].
+            /// Calls `tell` if the pool exists with a different size. See [`crate::FencedRequest::on_other_size`].
             pub fn on_other_size(self, tell: impl FnOnce(u16) + Send + 'static) -> $name {
                 $name { inner: self.inner.on_other_size(tell), ..self }
             }
@@ -352,7 +361,7 @@ macro_rules! request {
                 $name { inner: self.inner.quarantine(), ..self }
             }
 
-            /// Gives the lock up this long after its grant. See [`crate::FencedRequest::max_hold`].
+            /// Releases the lock automatically `time` after the grant. See [`crate::FencedRequest::max_hold`].
             pub fn max_hold(self, time: Duration) -> $name {
                 $name { inner: self.inner.max_hold(time), ..self }
             }
@@ -360,16 +369,16 @@ macro_rules! request {
             /// Sends the request and blocks until the lock is granted.
             ///
             /// # Errors
-            /// As [`crate::FencedRequest::acquire`].
+            /// Fails for the same reasons as [`crate::FencedRequest::acquire`].
             pub fn acquire(self) -> Result<Guard, AcquireError> {
                 let inner = self.thread.block_on(self.inner.acquire())?;
                 Ok(Guard { watchers: Watchers::default(), inner, thread: self.thread })
             }
 
-            /// Acquires without waiting, for work that you can skip; `None` if the lock is not available.
+            /// Acquires the lock without waiting. Returns `None` if the lock is not available.
             ///
             /// # Errors
-            /// As [`crate::FencedRequest::try_acquire`].
+            /// Fails for the same reasons as [`crate::FencedRequest::try_acquire`].
             pub fn try_acquire(self) -> Result<Option<Guard>, CallError> {
                 let inner = self.thread.block_on(self.inner.try_acquire())?;
                 Ok(inner.map(|inner| Guard { watchers: Watchers::default(), inner, thread: self.thread }))
@@ -379,16 +388,16 @@ macro_rules! request {
 }
 
 request! {
-    /// Sets the mode and wait of a fenced lock, then acquires it. Made by [`Session::fenced`].
+    /// A request for a fenced lock. Created by [`Session::fenced`].
     FencedRequest
 }
 
 request! {
-    /// Sets the mode and wait of an advisory lock, then acquires it. Made by [`Session::advisory`].
+    /// A request for an advisory lock. Created by [`Session::advisory`].
     AdvisoryRequest
 }
 
-/// A held lock. Keep it while the work runs: dropping it releases. It dereferences to [`crate::Guard`].
+/// A held lock. Dropping the guard releases the lock. Dereferences to [`crate::Guard`].
 #[must_use = "a guard releases its lock when it is dropped"]
 #[derive(Debug)]
 pub struct Guard {
@@ -421,14 +430,14 @@ impl Guard {
     /// Runs `work` only if enough of the lease is left to finish it. See [`crate::Guard::protect`].
     ///
     /// # Errors
-    /// As [`crate::Guard::protect`].
+    /// Fails for the same reasons as [`crate::Guard::protect`].
     pub fn protect<T>(&self, needs: Duration, work: impl FnOnce(&Fence) -> T) -> Result<T, TooLate> {
         self.inner.in_time(needs)?;
         Ok(work(self.inner.fence()))
     }
 
-    /// Waits up to `time` for the lock to be lost; `None` if it is still held. Use it in place of a sleep
-    /// between rounds of work.
+    /// Waits up to `time` for the lock to be lost, and returns the reason. Returns `None` if the lock is still held.
+    /// Use it instead of sleeping between rounds of work.
     ///
     /// ```no_run
     /// # fn example(guard: palisade_client::blocking::Guard) -> Result<(), Box<dyn std::error::Error>> {
@@ -446,19 +455,22 @@ impl Guard {
         self.thread.block_on(async { tokio::time::timeout(time, self.inner.lost()).await.ok() })
     }
 
-    /// Calls `tell` once if the lock is lost before the guard is released or dropped. Use it to interrupt
-    /// work with a flag or a signal. It runs on the thread that renews the sessions, so it must not block.
+    /// Calls `tell` once if the lock is lost before the guard is released or dropped. Use it to interrupt work with a
+    /// flag or a signal.
+    ///
+    /// The callback runs on the thread that renews the sessions, so it must not block.
     pub fn on_lost(&self, tell: impl FnOnce(LostReason) + Send + 'static) {
         let lost = self.inner.lost();
         let watcher = self.thread.spawn(async move { tell(lost.await) }).abort_handle();
         self.watchers.0.lock().unwrap_or_else(PoisonError::into_inner).push(watcher);
     }
 
-    /// Turns an exclusive lock into a shared one: see [`crate::Guard::downgrade`]. This cancels the
-    /// [`Guard::on_lost`] callbacks, even on failure. Register them again on the returned guard.
+    /// Turns an exclusive lock into a shared lock. See [`crate::Guard::downgrade`].
+    ///
+    /// This cancels the [`Guard::on_lost`] callbacks, even on failure. Register them again on the returned guard.
     ///
     /// # Errors
-    /// As [`crate::Guard::downgrade`].
+    /// Fails for the same reasons as [`crate::Guard::downgrade`].
     pub fn downgrade(self) -> Result<Guard, NotDowngraded> {
         let Guard { watchers, inner, thread } = self;
         drop(watchers);
@@ -472,10 +484,10 @@ impl Guard {
         }
     }
 
-    /// Releases and waits until the cluster has confirmed it. Unlike `drop`, it reports a lost lock.
+    /// Releases the lock and waits for the cluster to confirm. Unlike `drop`, this reports whether the lock was lost.
     ///
     /// # Errors
-    /// As [`crate::Guard::release`].
+    /// Fails for the same reasons as [`crate::Guard::release`].
     pub fn release(self) -> Result<(), CallError> {
         let Guard { watchers, inner, thread } = self;
         drop(watchers);
@@ -483,33 +495,33 @@ impl Guard {
     }
 }
 
-/// The error of [`Guard::downgrade`]. Take the guard out of it to keep the lock.
+/// The error returned by [`Guard::downgrade`]. Take the guard out of the error to keep the lock.
 #[derive(Debug, thiserror::Error)]
-#[error("not downgraded: {error}")]
+#[error("cannot downgrade the lock: {error}")]
 pub struct NotDowngraded {
-    /// The guard, if it still holds its lock as before. Keep it to go on under the exclusive lock.
+    /// The guard, if the lock is still held in its previous mode.
     pub guard: Option<Box<Guard>>,
-    /// Why the downgrade failed. Log it, or match on it to tell a refusal from an outage.
+    /// The reason why the downgrade failed.
     #[source]
     pub error: CallError,
 }
 
 impl NotDowngraded {
-    /// Whether a retry is pointless: the guard is gone, or the error is final. Ask this in a retry loop.
+    /// Returns `true` if a retry cannot succeed, because the guard is gone or the error is final.
     pub fn is_final(&self) -> bool {
         self.guard.is_none() || self.error.is_final()
     }
 }
 
 waiting! {
-    /// Sets how long a candidate waits, then enters the election. Made by [`Session::campaign`].
-    #[must_use = "nothing is asked before `lead` is called"]
+    /// A request to become the leader of an election. Created by [`Session::campaign`].
+    #[must_use = "this does nothing until `lead` is called"]
     CampaignRequest
 }
 
 waiting! {
-    /// Sets the wait and the tries of a slot, then runs it. Made by [`Session::job`].
-    #[must_use = "nothing is asked before `run` or `begin` is called"]
+    /// A request to run one slot of a job. Created by [`Session::job`].
+    #[must_use = "this does nothing until `run` or `begin` is called"]
     JobRequest
 }
 
@@ -522,14 +534,14 @@ impl CampaignRequest {
     /// Blocks until this candidate is the leader.
     ///
     /// # Errors
-    /// As [`crate::CampaignRequest::lead`].
+    /// Fails for the same reasons as [`crate::CampaignRequest::lead`].
     pub fn lead(self) -> Result<Leadership, AcquireError> {
         let inner = self.thread.block_on(self.inner.lead())?;
         Ok(Leadership { inner, thread: self.thread })
     }
 }
 
-/// A won election. Keep it while you lead: dropping it resigns. It dereferences to [`crate::Leadership`].
+/// The leadership of an election. Dropping this value resigns. Dereferences to [`crate::Leadership`].
 #[must_use = "a leadership is resigned when it is dropped"]
 #[derive(Debug)]
 pub struct Leadership {
@@ -546,16 +558,16 @@ impl Deref for Leadership {
 }
 
 impl Leadership {
-    /// Changes the value that observers are shown: see [`crate::Leadership::proclaim`].
+    /// Changes the value that observers see. See [`crate::Leadership::proclaim`].
     ///
     /// # Errors
-    /// As [`crate::Leadership::proclaim`].
+    /// Fails for the same reasons as [`crate::Leadership::proclaim`].
     pub fn proclaim(&self, said: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.thread.block_on(self.inner.proclaim(said))
     }
 
-    /// Waits up to `time` for the leadership to be lost; `None` if you still lead. Use it in place of a
-    /// sleep.
+    /// Waits up to `time` for the leadership to be lost, and returns the reason. Returns `None` if you still lead. Use
+    /// it instead of sleeping between rounds of work.
     pub fn lost_within(&self, time: Duration) -> Option<LostReason> {
         if self.thread.is_missing() {
             return Some(LostReason::Stopped);
@@ -563,10 +575,10 @@ impl Leadership {
         self.thread.block_on(async { tokio::time::timeout(time, self.inner.lost()).await.ok() })
     }
 
-    /// Resigns and waits until the cluster has confirmed it.
+    /// Resigns and waits for the cluster to confirm.
     ///
     /// # Errors
-    /// As [`crate::Leadership::resign`].
+    /// Fails for the same reasons as [`crate::Leadership::resign`].
     pub fn resign(self) -> Result<(), CallError> {
         self.thread.block_on(self.inner.resign())
     }

@@ -1,4 +1,4 @@
-//! A candidate that campaigns again and again, in one session after another.
+//! A candidate that campaigns repeatedly, and replaces its session when the session is lost.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ type OnLeader = Box<dyn FnMut(Option<&Leader>) + Send>;
 /// Set once a candidate must end: it was cancelled, or its observer has failed.
 type Ending = watch::Sender<Option<Result<(), ObserveError>>>;
 
-/// Why [`Candidate::run`] ended without being cancelled.
+/// The reason why [`Candidate::run`] stopped without being canceled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeadError<E> {
@@ -33,12 +33,12 @@ pub enum LeadError<E> {
     Failed(E),
 }
 
-/// Ends a [`Candidate`] from any task or thread. Made by [`Candidate::canceller`].
+/// A handle that stops a [`Candidate`] from any task or thread. Created by [`Candidate::canceller`].
 #[derive(Clone, Debug)]
 pub struct Canceller(Ending);
 
 impl Canceller {
-    /// Makes the candidate stop its work, resign and return. It does not wait for that.
+    /// Tells the candidate to stop its work, resign and return. This call does not wait for the candidate.
     pub fn cancel(&self) {
         self.end(Ok(()));
     }
@@ -53,7 +53,8 @@ impl Canceller {
     }
 }
 
-/// Leads an election whenever it can. Made by [`SessionBuilder::lead`].
+/// A candidate that campaigns in an election repeatedly, and runs your work whenever it leads. Created by
+/// [`SessionBuilder::lead`].
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -66,7 +67,7 @@ impl Canceller {
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "nothing is asked before `run` is awaited"]
+#[must_use = "this does nothing until `run` is awaited"]
 pub struct Candidate {
     sessions: SessionBuilder,
     election: String,
@@ -81,8 +82,10 @@ pub struct Candidate {
 }
 
 impl SessionBuilder {
-    /// Prepares a [`Candidate`]. It opens a session with these settings, and another one whenever that is lost. Use it
-    /// for a service that must lead again after any outage. [`Session::campaign`] explains the arguments.
+    /// Prepares a [`Candidate`], for a service that must lead again after any outage.
+    ///
+    /// The candidate opens a session with this builder's settings, and opens a new session whenever the current one is
+    /// lost. See [`Session::campaign`] for the arguments.
     pub fn lead(self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> Candidate {
         let election = election.into();
         Candidate {
@@ -105,30 +108,33 @@ impl Candidate {
         Candidate { max_hold: Some(time), ..self }
     }
 
-    /// Calls `tell` when a leadership was lost, after the work has ended. Resigning and cancelling are not losses.
+    /// Calls `tell` when a leadership is lost, after the work has ended. Resigning and canceling do not count as
+    /// losses.
     pub fn on_lost(self, tell: impl FnMut(LostReason) + Send + 'static) -> Candidate {
         Candidate { on_lost: Some(Box::new(tell)), ..self }
     }
 
-    /// Calls `tell` with the present leader or `None`, and then with each change. It runs in a task of its own, and
-    /// must not block.
+    /// Calls `tell` with the current leader or `None`, and again on every change. The callback runs in a separate task,
+    /// and must not block.
     pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
         Candidate { on_leader: Some(Box::new(tell)), ..self }
     }
 
-    /// Returns a handle that ends [`Candidate::run`]. Use it to stop gracefully.
+    /// Returns a handle that stops [`Candidate::run`] gracefully.
     pub fn canceller(&self) -> Canceller {
         self.canceller.clone()
     }
 
-    /// Campaigns, and runs `on_elected` each time this candidate wins. When `on_elected` returns, the candidate resigns
-    /// and campaigns again. When the leadership is lost, the future of `on_elected` is dropped. Outages are waited out.
+    /// Campaigns repeatedly, and runs `on_elected` each time this candidate wins.
     ///
-    /// After [`Canceller::cancel`] it drops the work, resigns, closes its session and returns `Ok`. Dropping the future
-    /// does the same, but does not wait for the cluster.
+    /// When `on_elected` returns, the candidate resigns and campaigns again. When the leadership is lost, the future of
+    /// `on_elected` is dropped. During an outage, the candidate keeps retrying.
+    ///
+    /// After [`Canceller::cancel`], the candidate drops the work, resigns, closes its session and returns `Ok`.
+    /// Dropping the future of `run` has the same effect, but does not wait for the cluster to confirm.
     ///
     /// # Errors
-    /// [`LeadError`]. The candidate has resigned.
+    /// Returns a [`LeadError`] if the work fails or the candidate cannot continue. The candidate has resigned by then.
     pub async fn run<E>(
         mut self,
         mut on_elected: impl AsyncFnMut(&Leadership) -> Result<(), E>,

@@ -1,5 +1,5 @@
-//! What the driver has reported of one claim. The acquire, its guard and whoever watches that share it with the driver,
-//! in one allocation.
+//! The state of one claim as the driver has reported it. The driver, the acquire call, the guard and the guard's
+//! watchers share this state in one allocation.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};

@@ -1,4 +1,4 @@
-//! The client: a handle to a task that speaks with the cluster.
+//! The client: a handle to a background task that talks to the cluster.
 
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
@@ -91,10 +91,10 @@ impl Shared {
     }
 }
 
-/// The entry point: create one per cluster, then open sessions and read through it.
+/// A client for one Palisade cluster. Use it to open sessions, read state and watch for changes.
 ///
-/// It finds the leader, reconnects and retries. It is cheap to clone. Its background task ends when the last
-/// clone, session and guard are dropped.
+/// The client finds the leader, reconnects and retries automatically. Create one client per cluster; cloning it is
+/// cheap. The client's background task ends when the last clone, session and guard are dropped.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -117,14 +117,17 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts a client on the current tokio runtime (which must have I/O and time enabled). It does
-    /// not wait for the cluster: calls do.
+    /// Creates a client and starts its background task on the current tokio runtime, which must have I/O and time
+    /// enabled.
+    ///
+    /// This returns without waiting for a connection. An unreachable cluster is reported by later calls.
     ///
     /// # Errors
-    /// [`ConnectError::Config`], and [`ConnectError::System`] when the kernel gives no timer.
+    /// Returns [`ConnectError::Config`] if the configuration is invalid, and [`ConnectError::System`] if the operating
+    /// system cannot provide a timer or random numbers.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     pub fn connect(config: ClientConfig) -> Result<Client, ConnectError> {
         let (client, driver) = Client::begin(config)?;
         tokio::spawn(driver.run());
@@ -156,8 +159,9 @@ impl Client {
 
     /// Waits for [`ClientConfig::call_timeout`], then returns the last connection problem as an error.
     ///
-    /// A watch or an observer retries for ever. Race its first item against this to report an unreachable
-    /// cluster. It returns early if every endpoint answers in HTTP, which means that the ports are wrong.
+    /// Watches and observers retry indefinitely during an outage. To report an unreachable cluster, race their first
+    /// item against this future. The future completes early if authentication fails, or if every endpoint answers in
+    /// HTTP, which means that the ports are wrong.
     pub async fn unavailable(&self) -> CallError {
         let (_nobody, answer) = oneshot::channel::<Result<Infallible, CallError>>();
         match self.shared.answer(answer).await {
@@ -166,20 +170,19 @@ impl Client {
         }
     }
 
-    /// Why authentication has failed, unless a node has let this client in since. Use it to explain a lock that was lost
-    /// with [`crate::LostReason::DeadlinePassed`].
+    /// Returns the last authentication failure, unless a node has accepted this client since then. Use it to explain a
+    /// lock that was lost with [`crate::LostReason::DeadlinePassed`].
     pub fn authentication_error(&self) -> Option<AuthenticationError> {
         self.shared.diagnosis.rejection()
     }
 
-    /// The cluster as of the newest connection, or `None` before the first. Unlike [`Client::members`], this needs no
-    /// request and no right.
+    /// Returns the cluster that this client last connected to, or `None` before the first connection. Unlike
+    /// [`Client::members`], this sends no request and needs no permission.
     pub fn known_cluster(&self) -> Option<KnownCluster> {
         self.shared.diagnosis.cluster()
     }
 
-    /// How many connections this client and its watches have made, and how many standbys they have now. Use it to see what a
-    /// failover costs.
+    /// Returns connection statistics for this client and its watches. Use them to measure the cost of a failover.
     pub fn link_counts(&self) -> LinkCounts {
         self.shared.dialer.tally.read()
     }
@@ -194,14 +197,16 @@ impl Client {
         SessionBuilder::new(self.shared.clone(), self.shard)
     }
 
-    /// Reads the local status of the connected node, for monitoring. It may differ from the state of the
-    /// cluster. To ask a particular node, create a client with only that endpoint.
+    /// Reads the local status of the connected node, which may differ from the state of the cluster.
     ///
-    /// This is about shard 0, unless [`Client::shard`] names another. So are [`Client::host_status`], [`Client::health`],
-    /// [`Client::overview`] and [`Client::members`].
+    /// To query a particular node, create a client with only that endpoint.
+    ///
+    /// The status describes shard 0, unless [`Client::shard`] selects another shard. The same applies to
+    /// [`Client::host_status`], [`Client::health`], [`Client::overview`] and [`Client::members`].
     ///
     /// # Errors
-    /// [`CallError::Unavailable`], [`CallError::Refused`].
+    /// Returns [`CallError::Unavailable`] if no node answers in time, and [`CallError::Refused`] if the node rejects
+    /// the request.
     pub async fn status(&self) -> Result<NodeStatus, CallError> {
         match self.call(CallRequest::Status).await? {
             Reply::Status(status) => Ok(*status),
@@ -209,11 +214,12 @@ impl Client {
         }
     }
 
-    /// Asks the connected node how it uses its host. Use it to find a node that does without io_uring. It asks
-    /// one shard, as [`Client::status`] does.
+    /// Reads how the connected node uses its host, for example whether it runs without io_uring. Like
+    /// [`Client::status`], this queries one shard.
     ///
     /// # Errors
-    /// As [`Client::status`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
+    /// Returns [`CallError::Refused`] with `NotYet` if the node runs an older release. Also fails for the same reasons
+    /// as [`Client::status`].
     pub async fn host_status(&self) -> Result<crate::HostStatus, CallError> {
         match self.call(CallRequest::ReadStale { query: Query::Host }).await? {
             Reply::Host(host) => Ok(*host),
@@ -221,12 +227,13 @@ impl Client {
         }
     }
 
-    /// Asks the connected node whether it and its cluster can serve a client now. The leader knows most of the cluster.
-    /// Who may not see the node's status gets the reasons without their details. It asks one shard, as
-    /// [`Client::status`] does.
+    /// Asks the connected node whether it and its cluster can serve clients now.
+    ///
+    /// The leader has the most complete view of the cluster. A client without permission to see the node's status gets
+    /// the reasons without their details. Like [`Client::status`], this queries one shard.
     ///
     /// # Errors
-    /// As [`Client::host_status`].
+    /// Fails for the same reasons as [`Client::host_status`].
     pub async fn health(&self) -> Result<crate::Health, CallError> {
         match self.call(CallRequest::ReadStale { query: Query::Health }).await? {
             Reply::Health(health) => Ok(*health),
@@ -234,12 +241,14 @@ impl Client {
         }
     }
 
-    /// Asks the connected node for the cluster at a glance: the verdict, every member, and the load. Use it to learn
-    /// whether a node may be restarted. It works without a quorum, and is up to two seconds old. It is about one
-    /// shard, as [`Client::status`] is: a node can be spared only if all its shards can.
+    /// Reads a summary of the cluster from the connected node: the health status, every member, and the load.
+    ///
+    /// Use it to find out whether a node can be restarted safely. The call works without a quorum, and the data can be
+    /// up to two seconds old. Like [`Client::status`], this queries one shard. A node is safe to restart only if every
+    /// shard can do without it.
     ///
     /// # Errors
-    /// As [`Client::host_status`].
+    /// Fails for the same reasons as [`Client::host_status`].
     pub async fn overview(&self) -> Result<crate::Overview, CallError> {
         match self.call(CallRequest::ReadStale { query: Query::Overview }).await? {
             Reply::Overview(overview) => Ok(*overview),
@@ -286,7 +295,7 @@ pub(crate) fn unexpected(reply: &Reply) -> CallError {
     match reply {
         Reply::Refused(refusal) => CallError::Refused(refusal.clone()),
         _ => CallError::Refused(palisade_types::Refusal::BadRequest {
-            reason: "the answer does not fit the question".to_owned(),
+            reason: "the node sent an unexpected reply to this request".to_owned(),
         }),
     }
 }

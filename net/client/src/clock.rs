@@ -1,7 +1,7 @@
-//! The clock of leases, and an alarm by it. It goes on while the machine sleeps, so that a suspended laptop wakes up
-//! knowing that its lease has run out, and at its own rate while the wall clock is being corrected.
+//! The lease clock, and an alarm based on it. The clock keeps running while the machine is suspended, so a laptop wakes
+//! up knowing that its lease has expired. Corrections to the wall clock do not change its rate.
 //!
-//! The only unsafe code of the client is here: registering the timer with the runtime.
+//! This module has the client's only unsafe code, which registers the timer with the runtime.
 #![allow(unsafe_code)]
 
 use std::io;

@@ -1,4 +1,4 @@
-//! What handles ask of the driver.
+//! The commands that handles send to the driver.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

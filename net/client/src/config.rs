@@ -1,4 +1,4 @@
-//! What a client needs to know before it starts.
+//! The client's configuration.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::pin::ClusterPin;
 /// Names the only cluster that may be used.
 const CLUSTER_VARIABLE: &str = "PALISADE_CLUSTER_ID";
 
-/// How to reach a cluster. Start from [`ClientConfig::new`] and change what differs.
+/// The settings of a [`Client`](crate::Client). Start from [`ClientConfig::new`], then change the fields that you need.
 ///
 /// ```
 /// use palisade_client::ClientConfig;
@@ -23,48 +23,58 @@ const CLUSTER_VARIABLE: &str = "PALISADE_CLUSTER_ID";
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ClientConfig {
-    /// The nodes, as `HOST:PORT`. One is enough to find the others, but list all, since any may be down. Do
-    /// not use the administration ports. An entry may hold several endpoints separated by commas, spaces or
-    /// newlines, so you can pass the content of a file or an environment variable.
+    /// The node addresses, as `HOST:PORT`. Do not use the admin ports.
+    ///
+    /// One address is enough to discover the other nodes, but list them all, because any node may be down. An entry can
+    /// contain several addresses separated by commas, spaces or newlines, so you can pass the contents of a file or an
+    /// environment variable.
     pub endpoints: Vec<String>,
-    /// Refuses every cluster that was formatted with another name or other peers. Prefer [`ClientConfig::identity`].
+    /// If set, the client rejects any cluster that was formatted with a different name or different peers. Prefer
+    /// [`ClientConfig::identity`].
     pub cluster: Option<ClusterId>,
-    /// Set this to refuse every other cluster, in case an endpoint is wrong or all nodes have lost their data. With `None`
-    /// the client takes the first cluster that answers. [`ClientConfig::only_cluster`] sets it from text.
+    /// The expected cluster ID. If set, the client rejects every other cluster, which protects against a wrong endpoint
+    /// and against a cluster whose nodes have all lost their data.
+    ///
+    /// With `None`, the client uses the first cluster that answers. [`ClientConfig::only_cluster`] sets this field from
+    /// a string.
     pub identity: Option<ClusterIdentity>,
-    /// Whether `PALISADE_CLUSTER_ID` names the cluster if neither `cluster` nor `identity` does. On by default. Switch it off
-    /// in a program that uses several clusters.
+    /// Whether to read the cluster ID from `PALISADE_CLUSTER_ID` when neither `cluster` nor `identity` is set. The
+    /// default is `true`. Set it to `false` in a program that uses several clusters.
     pub reads_environment: bool,
-    /// Whether a client that names no cluster asks its other endpoints for theirs, once, and logs a warning if they differ.
-    /// On by default.
+    /// Whether to check once that all endpoints belong to the same cluster, and log a warning if they do not. This
+    /// applies only if no cluster ID is configured. The default is `true`.
     pub checks_endpoints: bool,
-    /// How long opening a session, reading, releasing and closing wait for a usable cluster before
-    /// they fail as unavailable. 10 s by default. A failover takes up to half a second, and about 3 s
-    /// with nodes of an earlier release: a shorter time makes a change of leader visible.
+    /// How long a call, such as opening a session, reading, releasing or closing, waits for a usable cluster before it
+    /// fails as unavailable. The default is 10 s.
+    ///
+    /// A failover takes up to half a second, or about 3 s with nodes of an earlier release. With a shorter timeout, a
+    /// leader change can make calls fail.
     pub call_timeout: Duration,
-    /// How long to wait for a TCP connection before the next node is tried. 1 s by default; a node that was just
-    /// named as the leader gets twice as long, and so does one that did not answer before.
+    /// How long to wait for a TCP connection before trying the next node. The default is 1 s. The timeout is doubled
+    /// for a node that was just named as the leader, and for a node that did not answer before.
     pub dial_timeout: Duration,
-    /// How long a node may stay silent during a request before the client tries another. 2 s by default. A
-    /// shorter time detects a hung node sooner, but may abandon one that is only slow.
+    /// How long a node may stay silent during a request before the client tries another node. The default is 2 s. A
+    /// shorter timeout detects a hung node sooner, but may abandon a node that is only slow.
     pub silence_timeout: Duration,
-    /// The shortest pause between two tries. 25 ms by default; doubled up to
-    /// [`ClientConfig::backoff_max`], with jitter.
+    /// The shortest pause between two attempts. The default is 25 ms. The pause doubles, with jitter, up to
+    /// [`ClientConfig::backoff_max`].
     pub backoff_min: Duration,
-    /// The longest pause between two tries. 1 s by default.
+    /// The longest pause between two attempts. The default is 1 s.
     pub backoff_max: Duration,
-    /// Set this to use TLS, a certificate or a token. With `None`, the default, connections are plain and anonymous.
+    /// The credentials for TLS, a client certificate or a token. With `None`, the default, connections are unencrypted
+    /// and anonymous.
     pub credentials: Option<Credentials>,
-    /// Whether a client with a lasting session also connects to the nodes that do not lead, so that it follows a new leader
-    /// at once and without a handshake. On by default. Switch it off to save those connections.
+    /// Whether a client with a long-lived session keeps standby connections to the followers, so that it can switch to
+    /// a new leader immediately and without a handshake. The default is `true`. Set it to `false` to use fewer
+    /// connections.
     pub standbys: bool,
-    /// Whether a shard is also sought at the members of other shards. On by default. Switch it off to ask each shard of
-    /// one node for its own status.
+    /// Whether the client also looks for a shard at the members of other shards. The default is `true`. Set it to
+    /// `false` to ask each shard of a single node for its own status.
     pub seeks_shards: bool,
 }
 
 impl ClientConfig {
-    /// A configuration with the usual values, for these nodes. Start here, then change the fields that you need.
+    /// Creates a configuration with these endpoints and default values for all other fields.
     pub fn new<I>(endpoints: I) -> ClientConfig
     where
         I: IntoIterator,
@@ -87,11 +97,14 @@ impl ClientConfig {
         }
     }
 
-    /// Names the cluster that is meant. The client then uses no node of another one, whatever the endpoints say.
+    /// Restricts the client to one cluster. The client then rejects nodes of any other cluster, even if they are listed
+    /// as endpoints.
     ///
-    /// `id` is the cluster ID: the 16 hexadecimal digits that `palisade status` prints. A cluster that was restored from
-    /// a backup, or formed anew, has another one. The 32 digits that `palisade format` prints are taken too, alone or
-    /// before a dash and the ID. Alone they do not tell a cluster from one that was formed anew.
+    /// `id` is the cluster ID: the 16 hexadecimal digits that `palisade status` prints. A cluster gets a new ID when it
+    /// is restored from a backup or formed again.
+    ///
+    /// The 32 digits that `palisade format` prints are also accepted, either alone or followed by a dash and the
+    /// cluster ID. Those 32 digits alone do not distinguish a cluster from one that was formed again.
     ///
     /// ```
     /// use palisade_client::ClientConfig;
@@ -101,7 +114,7 @@ impl ClientConfig {
     /// ```
     ///
     /// # Errors
-    /// [`ConnectError::Config`] when the text is not such an id.
+    /// Returns [`ConnectError::Config`] if `id` is not in one of these forms.
     pub fn only_cluster(mut self, id: &str) -> Result<ClientConfig, ConnectError> {
         let pin = ClusterPin::parse(id.trim()).ok_or_else(|| ConnectError::Config(malformed(id)))?;
         (self.cluster, self.identity) = (pin.format, pin.identity);
@@ -161,20 +174,22 @@ impl ClientConfig {
             return Some(format!("{CLUSTER_VARIABLE}: {}", malformed(&id)));
         }
         if self.endpoints.is_empty() {
-            return Some("no endpoint is given".to_owned());
+            return Some("no endpoints; hint: give the HOST:PORT address of at least one node".to_owned());
         }
         for endpoint in &self.endpoints {
             if let Err(why) = address::check(endpoint) {
-                return Some(format!("{endpoint:?} is no HOST:PORT: {why}"));
+                return Some(format!("{endpoint:?} is not a HOST:PORT address: {why}"));
             }
         }
         if self.backoff_min.is_zero() || self.backoff_min > self.backoff_max {
             return Some(
-                "the pauses between tries must be above zero, the longest not below the shortest".to_owned(),
+                "`backoff_min` must be greater than zero and no greater than `backoff_max`".to_owned(),
             );
         }
         let zero = [self.call_timeout, self.dial_timeout, self.silence_timeout].iter().any(Duration::is_zero);
-        zero.then(|| "a timeout is zero".to_owned())
+        zero.then(|| {
+            "`call_timeout`, `dial_timeout` and `silence_timeout` must be greater than zero".to_owned()
+        })
     }
 }
 
@@ -185,7 +200,7 @@ impl From<NoEndpoints> for ConnectError {
 }
 
 fn malformed(id: &str) -> String {
-    format!("{id:?} is not the id of a cluster: use the 16 hexadecimal digits that `palisade status` prints")
+    format!("{id:?} is not a cluster ID; hint: use the 16 hexadecimal digits that `palisade status` prints")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The authorities that a client trusts, and the certificate or token that it shows.
+//! The CAs that a client trusts, and the certificate or token that it sends.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -22,25 +22,27 @@ const FRESH: Duration = Duration::from_secs(1);
 /// How long a connection waits for that. A disk that hangs must not end a session.
 const READ_TIME: Duration = Duration::from_millis(100);
 
-/// The files for [`Credentials::read`]. Start from `default()` or [`CredentialFiles::in_dir`], and set what you have.
+/// The files for [`Credentials::read`]. Start from `default()` or [`CredentialFiles::in_dir`], then set the fields that
+/// you need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CredentialFiles {
-    /// The authorities of the nodes' certificates, in PEM. With them the client uses TLS, and never anything else.
+    /// A PEM file with the CA certificates that the nodes' certificates are checked against. If set, the client always
+    /// uses TLS.
     pub authorities: Option<PathBuf>,
-    /// The client's certificate with its chain, in PEM. It needs `authorities`.
+    /// A PEM file with the client's certificate and its chain. Requires `authorities`.
     pub certificate: Option<PathBuf>,
-    /// Its private key, in PEM. Leave it out if it is in the certificate's file.
+    /// A PEM file with the client's private key. Leave it unset if the key is in the certificate file.
     pub key: Option<PathBuf>,
-    /// A bearer token. It is sent only over TLS or to a loopback address.
+    /// A file with a bearer token. The token is sent only over TLS or to a loopback address.
     pub token: Option<PathBuf>,
-    /// The token itself, if there is no file of it.
+    /// A bearer token given directly. It is used only if `token` is not set.
     pub token_text: Option<Token>,
 }
 
 impl CredentialFiles {
-    /// The `ca.crt` of a directory, and its `tls.crt` and `tls.key` if it has either. Use it for the output of
-    /// `palisade certs`, or for a Kubernetes secret.
+    /// Selects the standard files in a directory: `ca.crt`, and also `tls.crt` and `tls.key` if either exists. Use it
+    /// for the output of `palisade certs`, or for a Kubernetes secret.
     pub fn in_dir(dir: impl AsRef<Path>) -> CredentialFiles {
         let [authorities, certificate, key] =
             [AUTHORITIES_FILE, CERTIFICATE_FILE, KEY_FILE].map(|name| dir.as_ref().join(name));
@@ -75,14 +77,14 @@ impl CredentialFiles {
     }
 }
 
-/// Under which names a connection acts.
+/// The identity with which a connection authenticates.
 #[derive(Clone, Debug)]
 pub enum Identity {
-    /// None. Of the configuration's credentials it uses only the authorities.
+    /// No identity. The connection uses only the CAs from the configured credentials.
     Anonymous,
-    /// That of this token alone, never those of the configuration's certificate.
+    /// The identity of this token. The configured client certificate is never sent.
     Token(Token),
-    /// Those of the configuration's credentials.
+    /// The identity of the configured credentials.
     Own,
 }
 
@@ -130,10 +132,11 @@ impl Loaded {
     }
 }
 
-/// What a client needs for a secured cluster. Put it into [`crate::ClientConfig::credentials`].
+/// The CAs, certificate and token for a secured cluster. Assign this value to [`crate::ClientConfig::credentials`].
 ///
-/// The files are read again every few seconds, so replace them to renew a certificate. A bad set is logged, and the
-/// last good one stays in use. Clones share that work: give all clients of a process clones of one value.
+/// The files are reloaded every few seconds, so you can renew a certificate by replacing them. If the new files are
+/// invalid, the client logs a warning and keeps the last valid credentials. Clones share the reloading, so give all
+/// clients in a process clones of one value.
 ///
 /// ```no_run
 /// use palisade_client::{ClientConfig, Credentials};
@@ -166,26 +169,28 @@ struct Watched {
 }
 
 impl Credentials {
-    /// Reads the files of [`CredentialFiles::in_dir`].
+    /// Loads the credentials from the standard files in a directory. See [`CredentialFiles::in_dir`].
     ///
     /// # Errors
-    /// As [`Credentials::read`].
+    /// Fails for the same reasons as [`Credentials::read`].
     pub fn from_dir(dir: impl AsRef<Path>) -> Result<Credentials, ConnectError> {
         Credentials::read(CredentialFiles::in_dir(dir))
     }
 
-    /// Reads these files. Use it for a token, or for files with other names.
+    /// Loads the credentials from the given files. Use it for a token, or for files with nonstandard names.
     ///
     /// # Errors
-    /// [`ConnectError::Config`] when a file is missing or damaged, others may read a secret, or the files do not
-    /// go together.
+    /// Returns [`ConnectError::Config`] if a file is missing or invalid, if other users can read a secret, or if the
+    /// files do not match each other.
     pub fn read(mut files: CredentialFiles) -> Result<Credentials, ConnectError> {
         let lacks = |what: &str| Err(ConnectError::Config(what.to_owned()));
         if files.key.is_some() && files.certificate.is_none() {
-            return lacks("a private key is given without a certificate: give that too");
+            return lacks("a private key was given without a certificate; hint: give the certificate too");
         }
         if files.certificate.is_some() && files.authorities.is_none() {
-            return lacks("a certificate is given without the authorities of the nodes: give those too");
+            return lacks(
+                "a certificate was given without a CA file; hint: give the CA file of the nodes too",
+            );
         }
         // The program may change its directory later.
         for file in [&mut files.authorities, &mut files.certificate, &mut files.key, &mut files.token]
@@ -204,8 +209,8 @@ impl Credentials {
         Ok(Credentials(Arc::new(AssertUnwindSafe(files))))
     }
 
-    /// For the HTTP API inside a node: `in_use` returns the CAs and the certificate that the node uses now. With
-    /// `allows_plain`, a node that has no TLS yet is used without it, as its peers do.
+    /// Creates credentials for the HTTP API inside a node. `in_use` returns the node's current CAs and certificate.
+    /// With `allows_plain`, the client connects without TLS to a node that has no TLS yet, as that node's peers do.
     #[doc(hidden)]
     pub fn of_node(
         in_use: impl Fn() -> (Authorities, palisade_tls::Identity) + Send + Sync + 'static,
@@ -225,8 +230,8 @@ impl Credentials {
         Credentials(Arc::new(AssertUnwindSafe(Source::Node(Box::new(load)))))
     }
 
-    /// For a proxy's metrics: why the files are refused, if they are, and the certificate in use. `None` if the
-    /// credentials are not read from files.
+    /// Returns the error from the last reload, if any, and the certificate in use, for a proxy's metrics. Returns
+    /// `None` if the credentials do not come from files.
     #[doc(hidden)]
     pub async fn state_of_files(&self) -> Option<(Option<FileError>, Option<Certificate>)> {
         let Source::Files(files) = &**self.0 else { return None };
@@ -271,11 +276,11 @@ impl Watched {
             if new.is_in_date() || !old.is_in_date() {
                 return Ok(());
             }
-            let why = "it has expired or is not valid yet: renew it, or correct this host's clock";
+            let why = "the certificate has expired or is not valid yet; hint: renew it, or correct this host's clock";
             Err(Problem::Unfit(why.to_owned()).of(&self.certificate))
         };
         match self.loaded.reload_checked(check) {
-            Ok(true) => tracing::info!("read changed credentials"),
+            Ok(true) => tracing::info!("reloaded the changed credentials"),
             Ok(false) => {}
             Err(error) => {
                 tracing::warn!(%error, "the changed credentials cannot be used; keeping the old ones")

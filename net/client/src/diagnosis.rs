@@ -1,4 +1,4 @@
-//! What has gone wrong on the way to the cluster, for error messages.
+//! Records connection problems for use in error messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,13 +13,14 @@ use crate::error::IS_FULL;
 use crate::link;
 use crate::rejections::AuthenticationError;
 
-/// What a node tells every client that connects. Returned by [`crate::Client::known_cluster`].
+/// The description of the cluster that a node sends to each client on connection. Returned by
+/// [`crate::Client::known_cluster`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KnownCluster {
-    /// The id, as [`crate::ClientConfig::cluster`] takes it.
+    /// The ID that the cluster was formatted with, as used in [`crate::ClientConfig::cluster`].
     pub id: ClusterId,
-    /// The members, as `HOST:PORT`.
+    /// The addresses of the members, as `HOST:PORT`.
     pub addresses: Vec<String>,
 }
 
@@ -117,8 +118,8 @@ impl Diagnosis {
         if self.lock().strangers.insert(endpoint.to_owned()) {
             tracing::warn!(
                 endpoint,
-                "this node belongs to another cluster: either it was restored or formed anew, or the endpoints \
-                 mix clusters whose locks do not exclude each other"
+                "this node belongs to another cluster: either the cluster was restored or formed again, or the \
+                 endpoints mix clusters whose locks do not exclude each other; hint: check the list of endpoints"
             );
         }
     }
@@ -133,22 +134,23 @@ impl Diagnosis {
             LinkError::Timeout => {
                 palisade_dial::dns_trouble(endpoint).unwrap_or_else(|| "does not answer".to_owned())
             }
-            LinkError::Silent => "has fallen silent".to_owned(),
-            LinkError::Protocol(what) => format!("does not speak our protocol: {what}"),
+            LinkError::Silent => "stopped responding".to_owned(),
+            LinkError::Protocol(what) => format!("does not speak the Palisade protocol: {what}"),
             LinkError::Refused { reason: RefusedReason::Full, text } => {
                 self.note(Some(shard), format!("{endpoint}: {IS_FULL}: {text}"));
                 self.lock().is_full = true;
                 return;
             }
-            LinkError::Refused { text, .. } => format!("refuses us: {text}"),
+            LinkError::Refused { text, .. } => format!("rejected this client: {text}"),
             LinkError::OtherCluster => "belongs to another cluster".to_owned(),
             LinkError::OtherShard { meant, found } => format!(
-                "is the port of shard {found}, not of shard {meant}: name each node by its first port, that of shard 0"
+                "is the port of shard {found}, not of shard {meant}; \
+                 hint: list each node by its first port, which is the port of shard 0"
             ),
             LinkError::NotLeader { leader: Some(_) } if self.lock().is_full => return,
             LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads"),
             LinkError::NotLeader { leader: None } => "knows no leader".to_owned(),
-            LinkError::Compacted => "no longer keeps what a watch needs".to_owned(),
+            LinkError::Compacted => "no longer has the history that the watch needs".to_owned(),
             LinkError::Refusing(refusal) => refusal.to_string(),
         };
         self.note(Some(shard), format!("{endpoint}: {text}"));

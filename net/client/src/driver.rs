@@ -1,4 +1,5 @@
-//! The task behind a client. It hands the orders of the handles to the pure router, and the router's events back to them.
+//! The client's background task. It passes commands from the handles to the pure router, and passes the router's events
+//! back.
 
 mod claims;
 mod drain;

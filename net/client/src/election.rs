@@ -1,5 +1,5 @@
-//! Elections: an exclusive claim with a value. Whoever leads shows its value to observers, with the fence
-//! of its leadership, by which they can tell a stale announcement from the present one.
+//! Elections. A leadership is an exclusive lock with a value. Observers see the leader's value and fence, and can use
+//! the fence to tell a stale announcement from the current one.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::lock::{Guard, Queued, Request, waiting_methods};
 use crate::session::Session;
 use crate::values::value;
 
-/// Sets how long a candidate waits, then enters the election. Made by [`Session::campaign`].
+/// A request to become the leader of an election. Created by [`Session::campaign`].
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -27,20 +27,20 @@ use crate::values::value;
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "nothing is asked before `lead` is awaited"]
+#[must_use = "this does nothing until `lead` is awaited"]
 pub struct CampaignRequest(pub(crate) Request);
 
 impl Session {
-    /// Prepares a campaign in an election. Use it when one instance must lead and others need to find it.
+    /// Prepares a campaign in an election. Use it when one instance must lead and others need to find the leader.
     ///
-    /// Observers see the leader's `value` (at most 16 KiB), such as its address. Elections and locks share a
-    /// namespace: a key in use is one or the other.
+    /// Observers see the leader's `value`, such as its address. The value can be at most 16 KiB. Elections and locks
+    /// share one namespace, so a key cannot be both at the same time.
     pub fn campaign(&self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> CampaignRequest {
         CampaignRequest(Request::campaign(self.handle.clone(), election.into(), value.into()))
     }
 }
 
-waiting_methods!(CampaignRequest, "the candidate waits for ever");
+waiting_methods!(CampaignRequest, "the candidate waits indefinitely");
 
 impl CampaignRequest {
     /// Ends the leadership after this time. See [`crate::FencedRequest::max_hold`].
@@ -49,29 +49,30 @@ impl CampaignRequest {
         self
     }
 
-    /// Waits until this candidate is the leader. Dropping the future withdraws it, and resigns if it won
-    /// meanwhile.
+    /// Waits until this candidate is the leader. Dropping the future withdraws the candidate, or resigns if the
+    /// candidate has just won.
     ///
     /// # Errors
-    /// As an acquire; [`CallError::Refused`] when the value is too long.
+    /// Returns [`CallError::Refused`] if the value is too long. Also fails for the same reasons as
+    /// [`crate::FencedRequest::acquire`].
     pub async fn lead(self) -> Result<Leadership, AcquireError> {
         Ok(Leadership { guard: self.0.acquire().await? })
     }
 }
 
-/// A won election. Keep it for as long as you lead: dropping it resigns, on any thread.
+/// The leadership of an election. Dropping this value resigns, and is safe on any thread.
+///
+/// A leadership dereferences to a [`Guard`] and has the same limitations, so send its fence with every write.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
 /// let leadership = session.campaign("scheduler", "10.0.0.7:9000").lead().await?;
 /// println!("leading under {}", leadership.fence());
-/// let reason = leadership.lost().await;
-/// println!("no longer: {reason}; whoever wants to lead again campaigns in a new session");
+/// let reason = leadership.lost().await; // To lead again, campaign in a new session.
+/// println!("no longer the leader: {reason}");
 /// # Ok(())
 /// # }
 /// ```
-///
-/// It dereferences to a [`Guard`] and has the same limits, so send its fence with every write.
 #[must_use = "a leadership is resigned when it is dropped"]
 #[derive(Debug)]
 pub struct Leadership {
@@ -87,22 +88,23 @@ impl Deref for Leadership {
 }
 
 impl Leadership {
-    /// Changes the value that observers see, for example to announce readiness. Await each call before you
-    /// start the next. If the future is dropped, the change may or may not take effect.
+    /// Changes the value that observers see, for example to announce readiness.
+    ///
+    /// Await each call before you start the next. If the future is dropped, the change may or may not take effect.
     ///
     /// # Errors
-    /// [`CallError::SessionLost`] when the leadership is over; [`CallError::Refused`] when the value is
-    /// too long; [`CallError::Unavailable`].
+    /// Returns [`CallError::SessionLost`] if the leadership has ended, [`CallError::Refused`] if the value is too long,
+    /// and [`CallError::Unavailable`] during an outage.
     pub async fn proclaim(&self, said: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(said.as_ref()).map_err(CallError::Refused)?;
         self.guard.write_as_holder(HolderWrite::Proclaim(value)).await
     }
 
-    /// Resigns so that the next candidate can lead, and waits for the cluster to confirm it. A new campaign
-    /// joins the end of the queue.
+    /// Resigns so that the next candidate can lead, and waits for the cluster to confirm. If you campaign again, you
+    /// join the end of the queue.
     ///
     /// # Errors
-    /// As [`Guard::release`].
+    /// Fails for the same reasons as [`Guard::release`].
     pub async fn resign(self) -> Result<(), CallError> {
         self.guard.release().await
     }
@@ -110,7 +112,7 @@ impl Leadership {
     /// Writes the election's note and resigns in one step. Use it to hand state to the next leader.
     ///
     /// # Errors
-    /// As [`Guard::release_with_note`].
+    /// Fails for the same reasons as [`Guard::release_with_note`].
     pub async fn resign_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.guard.release_with_note(note).await
     }

@@ -1,4 +1,4 @@
-//! What can go wrong, told apart by what the caller can do about it.
+//! The client's errors, grouped by what the caller can do about them.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -11,47 +11,51 @@ use palisade_types::{
 
 use crate::rejections::AuthenticationError;
 
-/// Why a session or a lock was lost. Stop the work that depended on it. If an operator ended it,
-/// [`Client::taken_by`](crate::Client::taken_by) then says who and why.
+/// The reason why a session or a lock was lost. Stop the work that depended on it.
+///
+/// If an operator ended the session or the lock, [`Client::taken_by`](crate::Client::taken_by) returns who did it and
+/// why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LostReason {
-    /// The cluster says that the session has ended. Others may hold its locks by now.
+    /// The cluster reported that the session has ended. Other clients may already hold its locks.
     #[error("the session has ended: {0}")]
     Ended(Cause),
-    /// No renewal was acknowledged in time. The lease may run out any moment; this was noticed a
-    /// margin before it, or on waking after it.
+    /// No renewal was acknowledged in time. The client reports this shortly before the lease can expire. If the process
+    /// was paused, the lease may have expired already.
     #[error("no renewal was acknowledged before the deadline")]
     DeadlinePassed,
     /// This program closed the session.
-    #[error("the session was closed here")]
+    #[error("the session was closed by this program")]
     Closed,
-    /// This program is shutting the session down: stop the work and drop the guard. Nobody else is
-    /// granted the lock before that, or before the lease ends ([`crate::Guard::grace`]).
-    #[error("the session is being shut down here")]
+    /// This program is shutting the session down. Stop the work and drop the guard. No other client gets the lock until
+    /// the guard is dropped or the lease ends ([`crate::Guard::grace`]).
+    #[error("the session is being shut down by this program")]
     ShuttingDown,
-    /// The cluster was restored from a backup or replaced. Others may hold the locks by now, under fences
-    /// above all old ones. Open a new session; the same client works with the new cluster.
+    /// The cluster was restored from a backup or replaced. Other clients may already hold the locks, with fences higher
+    /// than all earlier ones. Open a new session; the same client works with the new cluster.
     #[error(
-        "the cluster was restored from a backup, or is another one: its sessions and locks are void; begin anew"
+        "the cluster was restored from a backup or replaced, so its earlier sessions and locks are gone; \
+         hint: open a new session"
     )]
     ClusterReset,
-    /// The cluster refuses the session for good.
+    /// The cluster has permanently rejected the session.
     #[error(transparent)]
     Refused(Refusal),
     /// The cluster ended this lock but not its session.
     #[error("the cluster ended the lock: {0}")]
     Finished(Outcome),
-    /// The client's task no longer runs, so nobody renews the session.
+    /// The client's background task has stopped, so the session is no longer renewed.
     #[error("the client has stopped")]
     Stopped,
-    /// The lock's [`max_hold`](crate::FencedRequest::max_hold) is over, and the client releases it. The session lives on.
-    #[error("the longest hold (max_hold) of the lock has passed")]
+    /// The lock was held for its [`max_hold`](crate::FencedRequest::max_hold) time, so the client releases it. The
+    /// session is not affected.
+    #[error("the lock reached its maximum hold time (max_hold)")]
     MaxHold,
 }
 
 impl LostReason {
-    /// Always true. To continue, you need a new session or a new grant, with a new fence.
+    /// Always returns `true`. To continue, you need a new session or a new grant, with a new fence.
     pub fn is_final(&self) -> bool {
         true
     }
@@ -70,21 +74,21 @@ impl LostReason {
     }
 }
 
-/// Why [`crate::Client::connect`] failed. An unreachable cluster shows only later, as a [`CallError`].
+/// The error returned by [`crate::Client::connect`]. An unreachable cluster is reported by later calls, as a
+/// [`CallError`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
     /// The configuration is invalid. The text says what to fix.
-    #[error("bad configuration: {0}")]
+    #[error("invalid configuration: {0}")]
     Config(String),
-    /// The kernel gives no timer on CLOCK_BOOTTIME, or no random number.
-    #[error("the system gives no timer: {0}")]
+    /// The operating system could not provide a resource, such as a `CLOCK_BOOTTIME` timer or random numbers.
+    #[error("cannot start the client: {0}")]
     System(#[from] io::Error),
 }
 
 impl ConnectError {
-    /// Whether a retry is pointless: true for a bad configuration, false for a system error. Ask this in a retry
-    /// loop.
+    /// Returns `true` if a retry cannot succeed. An invalid configuration is final, and a system error is not.
     pub fn is_final(&self) -> bool {
         match self {
             ConnectError::Config(_) => true,
@@ -93,66 +97,68 @@ impl ConnectError {
     }
 }
 
-/// Why a call failed. Check [`CallError::is_final`] before you retry.
+/// An error from a call to the cluster. Check [`CallError::is_final`] before you retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// No usable cluster within the time given: nobody answers, or there is no quorum. This says
-    /// nothing about the session. Worth trying again.
-    #[error("no usable cluster within {} ({last})", Span::from(*waited))]
+    /// The cluster was not usable within the timeout, because no node answered or there was no quorum. This does not
+    /// mean that the session is lost. A retry may succeed.
+    #[error("no usable cluster within {}: {last}", Span::from(*waited))]
     Unavailable {
-        /// How long it was tried.
+        /// How long the client waited.
         waited: Duration,
-        /// The last connection problem, for logs. Programs ask [`CallError::unavailable_cause`].
+        /// The last connection problem, as text for logs. To act on the cause, use [`CallError::unavailable_cause`].
         last: String,
     },
-    /// The session is gone. Final.
+    /// The session or the lock was lost. This error is final.
     #[error("the session is lost: {0}")]
     SessionLost(LostReason),
-    /// The cluster refuses. [`Refusal::is_final`] says whether the same call can succeed later.
+    /// The cluster rejected the request. [`Refusal::is_final`] says whether the same call can succeed later.
     #[error(transparent)]
     Refused(Refusal),
-    /// A key, resource or tag breaks the rules for names. Final.
-    #[error("{what}: {error}")]
+    /// A key, resource or tag is not a valid name. This error is final.
+    #[error("invalid {what}: {error}")]
     Name {
-        /// The argument that is invalid.
+        /// The name of the invalid argument.
         what: &'static str,
-        /// The rule that it breaks.
+        /// The naming rule that the argument violates.
         error: NameError,
     },
-    /// A revision was given that the log has not reached: it is a mistake, or another cluster's. Final.
+    /// The given revision is beyond the end of the log. The revision is wrong, or comes from another cluster. This
+    /// error is final.
     #[error("revision {asked} is beyond the end of the log, which is at {end}")]
     Beyond {
-        /// What was given.
+        /// The revision that was given.
         asked: LogIndex,
-        /// The newest revision there is.
+        /// The latest revision in the log.
         end: LogIndex,
     },
-    /// The client's task no longer runs: its runtime has shut down. Final.
+    /// The client's background task has stopped, because its runtime has shut down. This error is final.
     #[error("the client has stopped")]
     Stopped,
-    /// The nodes refuse this client's credentials, or it refuses theirs. This ends no session, and a request that was
-    /// sent before may have taken effect. Final.
+    /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates. This error is
+    /// final. It does not end any session, and a request that was sent earlier may have taken effect.
     #[error("authentication failed: {0}")]
     Authentication(AuthenticationError),
 }
 
-/// What a client met last before a call failed as [`CallError::Unavailable`].
+/// The kind of the last connection problem before a call failed with [`CallError::Unavailable`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnavailableCause {
-    /// A node has as many clients as it takes.
+    /// A node has reached its limit on the number of clients.
     Full,
-    /// An endpoint answers in HTTP: it is the wrong port.
+    /// An endpoint answered in HTTP, which means that the port is wrong.
     Http,
-    /// Anything else, such as a node that does not answer or knows no leader.
+    /// Any other problem, such as a node that does not answer or has no leader.
     Other,
 }
 
 // Programs match on the fields of `Unavailable`, so it cannot gain one for the cause. The client puts one of these behind
 // the endpoint in `last`, and only `unavailable_cause` reads them.
 pub(crate) const IS_FULL: &str = "is full";
-pub(crate) const ANSWERS_IN_HTTP: &str = "answers in HTTP, as the administration port of a node does";
+pub(crate) const ANSWERS_IN_HTTP: &str =
+    "answers in HTTP, so it is probably an admin port or an HTTP API port";
 
 /// A name of a caller's.
 pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
@@ -160,13 +166,13 @@ pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
 }
 
 impl CallError {
-    /// Whether the client lacks a right. Only another access document or another name helps. Credentials that were
-    /// not accepted at all are [`CallError::Authentication`].
+    /// Returns `true` if the client lacks a permission. To fix this, change the access policy or use another identity.
+    /// Credentials that are rejected outright cause [`CallError::Authentication`] instead.
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, CallError::Refused(refusal) | CallError::SessionLost(LostReason::Refused(refusal)) if refusal.is_not_allowed())
     }
 
-    /// Which limit the call has reached, if it was refused for one.
+    /// Returns the limit that the call reached, if the call was rejected because of a limit.
     pub fn limit_kind(&self) -> Option<LimitKind> {
         match self {
             CallError::Refused(refusal) | CallError::SessionLost(LostReason::Refused(refusal)) => {
@@ -176,7 +182,7 @@ impl CallError {
         }
     }
 
-    /// Why no cluster was usable, if that is the error.
+    /// Returns the kind of the last connection problem, if this error is [`CallError::Unavailable`].
     pub fn unavailable_cause(&self) -> Option<UnavailableCause> {
         let CallError::Unavailable { last, .. } = self else { return None };
         Some(match last.split_once(": ") {
@@ -186,7 +192,7 @@ impl CallError {
         })
     }
 
-    /// Whether the same call can never succeed. Ask this in a retry loop.
+    /// Returns `true` if the same call can never succeed. Check this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
             CallError::Unavailable { .. } => false,
@@ -200,32 +206,30 @@ impl CallError {
     }
 }
 
-/// Why [`crate::Session::shut_down`] did not close the session. Match on it to decide whether to wait longer or to
-/// exit.
+/// The error returned by [`crate::Session::shut_down`]. Match on it to decide whether to wait longer or exit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShutDownError {
-    /// Guards were still there when the time was over. The session is renewed no more; their locks are
-    /// free when they are dropped, or when the session has expired. Worth trying again: another
-    /// [`crate::Session::shut_down`] goes on waiting.
+    /// Some guards were not dropped in time. The session is no longer renewed. Each remaining lock is released when its
+    /// guard is dropped or the session expires. Call [`crate::Session::shut_down`] again to keep waiting.
     #[error(
-        "{left} guards are still in use: their locks are free when they are dropped, \
-         or {gone_within:?} after the last renewal at the latest"
+        "cannot close the session: {left} guards are still in use; hint: drop the guards, or wait for their \
+         locks to expire, at most {gone_within:?} after the last renewal"
     )]
     GuardsRemain {
         /// The number of guards not yet dropped.
         left: usize,
-        /// Once silent, the session is gone within this time.
+        /// The maximum time from the last renewal until the session expires.
         gone_within: Duration,
     },
-    /// Every guard is gone, but the close was not confirmed; the session expires. Or the session was
-    /// lost, meanwhile or before.
+    /// The session was lost before or during the shutdown, or the cluster did not confirm the close. A session whose
+    /// close was not confirmed expires.
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
 impl ShutDownError {
-    /// Whether calling `shut_down` again is pointless. Ask this in a retry loop.
+    /// Returns `true` if calling `shut_down` again cannot succeed.
     pub fn is_final(&self) -> bool {
         match self {
             ShutDownError::GuardsRemain { .. } => false,
@@ -234,48 +238,51 @@ impl ShutDownError {
     }
 }
 
-/// [`crate::Guard::protect`] did not start the work, because too little of the lease was left. Retry after a
-/// renewal, unless [`TooLate::is_final`].
+/// The error returned when [`crate::Guard::protect`] does not start the work, because too little of the lease is left.
+/// Retry after the next renewal, unless [`TooLate::is_final`] returns `true`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not begun: it may take {needs:?}, and {left:?} are left; {}", crate::protect::Why(lost))]
+#[error(
+    "cannot start work that needs {needs:?} with {left:?} of the lease left{}",
+    crate::protect::Why(lost)
+)]
 pub struct TooLate {
     /// The time that the work needs. If it is close to the TTL, split the work or raise the TTL.
     pub needs: Duration,
-    /// The time that was left. Compare it with `needs` to see how much was missing.
+    /// The time that was left for the work.
     pub left: Duration,
-    /// Why the lock is lost, if it is. Acquire the lock again in that case.
+    /// The reason why the lock was lost, if it was. In that case, acquire the lock again.
     pub lost: Option<LostReason>,
 }
 
 impl TooLate {
-    /// Whether the lock is lost, which makes a retry pointless. Ask this before you wait for a renewal.
+    /// Returns `true` if the lock is lost, so that a retry cannot succeed.
     pub fn is_final(&self) -> bool {
         self.lost.is_some()
     }
 }
 
-/// Why [`crate::Operator::report_owner_dead`] failed, with what you need to retry it.
+/// The error returned by [`crate::Operator::report_owner_dead`], with the information that you need to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{error}; the report, as of revision {as_of}, had ended {} sessions by then", ended.len())]
+#[error("the death report as of revision {as_of} failed after it ended {} sessions: {error}", ended.len())]
 pub struct ReportError {
-    /// Only sessions opened up to this revision were meant: give it again when repeating the report.
+    /// The cutoff: the report covers only sessions opened up to this revision. Pass the same value when you retry.
     pub as_of: LogIndex,
-    /// The sessions that the report is known to have ended. It may have ended more, whose answers got
-    /// lost; a repeat passes over them.
+    /// The sessions that the report is known to have ended. The report may have ended others for which the reply was
+    /// lost. A retry skips those sessions.
     pub ended: Vec<SessionId>,
-    /// What went wrong. Its [`CallError::is_final`] says whether to repeat the report.
+    /// The underlying error. [`CallError::is_final`] says whether to retry the report.
     #[source]
     pub error: CallError,
 }
 
 impl ReportError {
-    /// Whether the same report can never succeed. One that can is repeated with the same `as_of`.
+    /// Returns `true` if the same report can never succeed. Otherwise, retry with the same `as_of`.
     pub fn is_final(&self) -> bool {
         self.error.is_final()
     }
 }
 
-/// Why an acquire ended without a grant. Match on it to tell a busy lock from a failure.
+/// The error returned when a lock is not granted. Match on it to tell a busy lock from a failure.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -292,39 +299,40 @@ impl ReportError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcquireError {
-    /// Somebody holds the key and the acquire did not want to wait. Worth trying again.
+    /// The key is held, and the request was set not to wait. A retry may succeed.
     #[error("held{}", Holder(holder.as_deref()))]
     Held {
-        /// Who holds it; unknown when the answer got lost on the way and was asked for again.
+        /// The current holder. This is `None` if the first reply was lost and the request was retried.
         holder: Option<Box<HolderInfo>>,
-        /// How many wait for it.
+        /// The number of waiters for the key.
         waiting: u32,
     },
-    /// The time to wait ran out. Said only once the wait is withdrawn: no grant follows. Worth
-    /// trying again.
-    #[error("the time to wait ran out")]
+    /// The wait timed out. This is reported only after the request is withdrawn, so no grant can follow. A retry may
+    /// succeed.
+    #[error("timed out waiting for the lock")]
     TimedOut,
-    /// An operator revoked the grant before it reached this client. The grant used up an epoch, and nothing
-    /// is held. Worth trying again.
-    #[error("an operator took the lock away before its grant was heard of (`palisade acts` says why)")]
+    /// An operator revoked the grant before it reached this client. The grant used up an epoch, but nothing is held. A
+    /// retry may succeed.
+    #[error("an operator revoked the lock before the grant arrived; hint: run `palisade acts` to see why")]
     Taken,
-    /// The call itself failed.
+    /// The call to the cluster failed.
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
 impl AcquireError {
-    /// As [`CallError::is_not_allowed`].
+    /// Returns `true` if the client lacks a permission. See [`CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, AcquireError::Call(error) if error.is_not_allowed())
     }
 
-    /// Whether an operator has paused the job. Nothing ran, and no attempt was used. The error says who paused it, and why.
+    /// Returns `true` if an operator has paused the job. Nothing ran, and no attempt was used. The error message says
+    /// who paused the job and why.
     pub fn is_paused(&self) -> bool {
         matches!(self, AcquireError::Call(CallError::Refused(refusal)) if refusal.is_paused())
     }
 
-    /// As [`CallError::limit_kind`].
+    /// Returns the limit that the request reached, if the request was rejected because of a limit.
     pub fn limit_kind(&self) -> Option<LimitKind> {
         match self {
             AcquireError::Call(error) => error.limit_kind(),
@@ -332,7 +340,7 @@ impl AcquireError {
         }
     }
 
-    /// Whether the same acquire, on the same session, can never succeed. Ask this in a retry loop.
+    /// Returns `true` if the same request can never succeed in the same session. Check this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
             AcquireError::Held { .. } | AcquireError::TimedOut | AcquireError::Taken => false,
@@ -341,19 +349,19 @@ impl AcquireError {
     }
 }
 
-/// The error of [`crate::Guard::downgrade`]. Take the guard out of it to keep the lock.
+/// The error returned by [`crate::Guard::downgrade`]. Take the guard out of the error to keep the lock.
 #[derive(Debug, thiserror::Error)]
-#[error("not downgraded: {error}")]
+#[error("cannot downgrade the lock: {error}")]
 pub struct NotDowngraded {
-    /// The guard, if it still holds its lock as before. Keep it to go on under the exclusive lock.
+    /// The guard, if the lock is still held in its previous mode.
     pub guard: Option<Box<crate::Guard>>,
-    /// Why the downgrade failed. Log it, or match on it to tell a refusal from an outage.
+    /// The reason why the downgrade failed.
     #[source]
     pub error: CallError,
 }
 
 impl NotDowngraded {
-    /// Whether a retry is pointless: the guard is gone, or the error is final. Ask this in a retry loop.
+    /// Returns `true` if a retry cannot succeed, because the guard is gone or the error is final.
     pub fn is_final(&self) -> bool {
         self.guard.is_none() || self.error.is_final()
     }

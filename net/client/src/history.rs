@@ -1,4 +1,4 @@
-//! Who had a key, and who took it away.
+//! The past holders of a key, and the operators who revoked their grants.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -18,17 +18,17 @@ use crate::reads::Answer;
 /// Another node is asked for its history only if it completes the handshake within this time.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
 
-/// Who had a key. Made by [`Client::history`].
+/// The current and past holders of a key. Returned by [`Client::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct History {
-    /// The present holders first, and then the others, latest end first.
+    /// The grants. Current holders come first, followed by past holders, most recently ended first.
     pub tenures: Vec<Tenure>,
-    /// Whether earlier ones were left out because enough were found.
+    /// Whether older grants were omitted because the requested number was reached.
     pub more: bool,
-    /// The stretches for which the node has no record, oldest first. If there are none, the list is complete.
+    /// The periods for which the node has no record, oldest first. If this is empty, the record is complete.
     pub gaps: Vec<HistoryGap>,
-    /// How many present holders were left out, beyond 10,000.
+    /// The number of current holders that were omitted, because at most 10,000 are listed.
     pub unlisted: u32,
     /// The node that answered.
     pub node: NodeId,
@@ -44,11 +44,13 @@ impl History {
 }
 
 impl Client {
-    /// Lists at most `most` grants of a key that were held at some time `during` a period, which is in milliseconds since
-    /// 1970. The key of a pool gives all its places. It needs `read` for the key.
+    /// Lists up to `most` grants of a key that were held at some point in the period `during`.
     ///
-    /// Each node keeps its own record. If the first answer has gaps, the other nodes are asked, and the answer that covers
-    /// most is returned.
+    /// The period is in milliseconds since the Unix epoch. For a pool, the result covers all its places. The client
+    /// needs the `read` permission for the key.
+    ///
+    /// Each node keeps its own record. If the first node's record has gaps, the client asks the other nodes and returns
+    /// the most complete answer.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -61,7 +63,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Client::whoami`].
+    /// Fails for the same reasons as [`Client::whoami`].
     pub async fn history(
         &self,
         key: &str,
@@ -135,24 +137,27 @@ impl Client {
         }
     }
 
-    /// Reads the owners of the grants among the transitions of [`Client::describe`], and the operators who ended any of
-    /// them. An owner that the node no longer knows is `None`. For the mode and place of past grants, use
+    /// Reads the owners of the grants in the recent transitions of [`Client::describe`], and the operators who ended
+    /// any of those grants.
+    ///
+    /// An owner is `None` if the node no longer knows it. For the mode and place of past grants, use
     /// [`Client::history`].
     ///
     /// # Errors
-    /// As [`Client::whoami`].
+    /// Fails for the same reasons as [`Client::whoami`].
     pub async fn recent_holders(&self, key: &str) -> Result<Answer<Vec<Tenure>>, CallError> {
         let (read, page) = self.history_page(Query::RecentHolders { key: name("key", key)? }).await?;
         Ok(Answer { value: page.tenures, read })
     }
 
-    /// Reads which operator took a lock away or ended its session, and why. Call it after you have stopped the work, with
-    /// [`crate::Guard::fence`] and [`crate::Guard::session`]. The permission to lock the key is enough.
+    /// Reads which operator revoked a lock or ended its session, and why.
     ///
-    /// Returns `None` if no operator did, or if the cluster no longer knows it.
+    /// Stop the work first, then call this method with [`crate::Guard::fence`] and [`crate::Guard::session`]. The
+    /// permission to lock the key is sufficient. Returns `None` if no operator ended the grant, or if the cluster no
+    /// longer has the record.
     ///
     /// # Errors
-    /// As [`Client::whoami`].
+    /// Fails for the same reasons as [`Client::whoami`].
     pub async fn taken_by(&self, fence: &Fence, session: SessionId) -> Result<Option<TakenBy>, CallError> {
         match self.query(Query::TakenBy { key: fence.key().clone(), session, epoch: fence.epoch() }).await? {
             Reply::OperatorActs { mut rows, .. } => {

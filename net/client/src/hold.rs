@@ -1,4 +1,4 @@
-//! The longest hold: a grant that ends by itself, so that a hung holder does not block its key.
+//! The maximum hold time, which ends a grant automatically so that a hung holder does not block its key.
 
 use std::time::Duration;
 
@@ -11,7 +11,9 @@ use crate::scatter::bad;
 /// Refuses a longest hold under which no work could be done.
 pub(crate) fn check(max_hold: Option<Duration>) -> Result<(), CallError> {
     match max_hold {
-        Some(Duration::ZERO) => Err(bad("max_hold is zero; give a longer time, or leave it out".to_owned())),
+        Some(Duration::ZERO) => {
+            Err(bad("max_hold is zero; hint: give a longer time, or leave it out".to_owned()))
+        }
         _ => Ok(()),
     }
 }

@@ -1,5 +1,7 @@
-//! The Palisade client for applications on tokio: sessions that renew themselves, locks as guards,
-//! the fence that makes a protected write safe, and ephemeral keys that are there as long as a session.
+//! The Rust client for Palisade, a distributed lock service in which every grant carries a fencing token.
+//!
+//! The client runs on tokio. It finds the cluster's leader, retries requests safely, and renews sessions in the
+//! background. The [`blocking`] module has the same API for programs without an async runtime.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -8,33 +10,61 @@
 //! let client = Client::connect(ClientConfig::new(["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]))?;
 //! let session = client.session().owner("worker-3").open().await?;
 //! let guard = session.fenced("reports/daily", "reports-bucket").acquire().await?;
-//! println!("show this with every write: {}", guard.fence());
+//! println!("send this with every write: {}", guard.fence());
 //! guard.release().await?;
 //! session.close().await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # What a lock cannot do
-//! A holder that is paused past its lease wakes up believing that it still holds the lock. A guard
-//! notices as soon as it can run ([`Guard::lost`], [`Guard::is_valid`]), but a write that was on its
-//! way by then arrives all the same. Only the resource can refuse it: it stores the highest barrier
-//! it has seen and applies the rule of [`Floor`] to the [`Fence`] of each write.
-
-#![warn(missing_docs)]
-
+//! # Where to start
+//! - [`Client`] connects to a cluster. Create one client per cluster from a [`ClientConfig`], and clone it as needed.
+//! - [`Session`] is a lease that the client renews. A session owns locks, leaderships and ephemeral keys, and they all
+//!   end when the session ends.
+//! - [`Guard`] is a held lock. Dropping the guard releases the lock.
+//! - [`Fence`] is the fencing token of a grant. Send it with every write to the resource that the lock protects.
 //!
-//! # Runtimes
-//! A client's task runs on the tokio runtime it was started on, with I/O and time enabled, and renews as long
-//! as that runtime is driven. Its sessions, guards and requests may be used on others. When that runtime shuts
-//! down, nothing is closed or released: guards are lost ([`LostReason::Stopped`]), calls fail with
-//! [`CallError::Stopped`], everything may be dropped anywhere without harm, and the sessions expire. So
-//! await [`Session::close`] or [`Session::shut_down`] before the runtime ends. A child made by fork(2) has no part in
-//! its parent's client: it connects by itself ([`blocking`]).
+//! | To do this | Use |
+//! |---|---|
+//! | Take a lock | [`Session::fenced`], [`Session::advisory`] |
+//! | Take several locks without a deadlock | [`Session::lock_all`], [`Session::set`] |
+//! | Take a free place in a pool | [`FencedRequest::of`] |
+//! | Elect a leader | [`Session::campaign`], [`SessionBuilder::lead`], [`Client::observe`] |
+//! | Run a scheduled job on only one host | [`Session::once`], [`Schedule`] |
+//! | Store small values | [`Session::put`], [`Session::write`], [`Client::get`] |
+//! | Watch for changes | [`Client::watch`] |
+//! | Find out why a lock is busy | [`Client::describe`], [`Client::why`] |
+//! | Administer the cluster | [`Client::operator`] |
+//! | Use TLS or a token | [`Credentials`] |
+//! | Test your program against a real node | [`testing::TestCluster`] |
+//!
+//! # Why you need the fence
+//! A process can be paused for longer than its lease, and then continue as if it still held the lock. The guard reports
+//! the loss as soon as the process runs again ([`Guard::lost`], [`Guard::is_valid`]), but a write that was already in
+//! flight still arrives. Only the resource can reject that write. The resource stores the highest barrier that it has
+//! seen, and checks the [`Fence`] of each write against it, as [`Floor`] describes. The `palisade-fence` crate
+//! implements this check.
 //!
 //! # Errors
-//! Call `is_final()` on an error to learn whether a retry can succeed. An outage ([`CallError::Unavailable`])
-//! is never reported as the loss of a session ([`CallError::SessionLost`]).
+//! Most errors have an `is_final()` method. Call it before you retry: if it returns `true`, the same call can never
+//! succeed. An outage ([`CallError::Unavailable`]) is never reported as a lost session ([`CallError::SessionLost`]).
+//!
+//! # Runtimes
+//! The client's background task runs on the tokio runtime that called [`Client::connect`]. That runtime needs I/O and
+//! time enabled, and sessions are renewed only while it runs. You can use sessions, guards and requests on any runtime.
+//!
+//! Await [`Session::close`] or [`Session::shut_down`] before the client's runtime shuts down. Otherwise nothing is
+//! released until the sessions expire. After the runtime has shut down, guards report [`LostReason::Stopped`], calls
+//! fail with [`CallError::Stopped`], and every value can still be dropped safely on any thread.
+//!
+//! A child process created by `fork(2)` cannot use its parent's client, and must create its own. See [`blocking`].
+//!
+//! # Shards
+//! A cluster can divide its keys among several shards, each with its own log and leader. The client sends each request
+//! to the right shard. A session has one *part* in each shard that it has used, and each part has its own session ID.
+//! To address a single shard, use [`Client::shard`].
+
+#![warn(missing_docs)]
 
 mod access;
 mod audit;
@@ -143,6 +173,8 @@ pub use shutdown::Termination;
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};
 pub use write::{WriteError, WriteRequest};
 
-/// The environment variable with the fences of the `palisade` commands that run this process, one on each line. A client
-/// reports them with its long waits, so that deadlocks through nested commands are found.
+/// The name of the environment variable that lists the fences of the enclosing `palisade` commands, one per line.
+///
+/// The client reports these fences to the cluster during a long wait, so that the cluster can detect deadlocks that
+/// involve nested commands.
 pub const HOLDING_VARIABLE: &str = "PALISADE_HOLDING";

@@ -1,4 +1,4 @@
-//! The limits of the cluster.
+//! Updates to the cluster's limits.
 
 use palisade_client_core::CallRequest;
 use palisade_types::{LimitChanges, LogIndex};
@@ -8,14 +8,17 @@ use crate::error::CallError;
 use crate::scatter::bad;
 
 impl Client {
-    /// Changes limits, and returns their new revision. It needs the right `access`. A lower limit takes nothing away
-    /// that is in use.
+    /// Changes the cluster's limits, and returns their new revision.
     ///
-    /// `if_revision` is that of [`Client::limits`]. It keeps a delayed repetition from undoing a later change. If the
-    /// values are in force already, the call succeeds whatever the revision.
+    /// The client needs the `access` permission. Lowering a limit does not remove anything that is already in use.
     ///
-    /// With several shards, both revisions are those of shard 0. It decides, and the call succeeds when all others have its
-    /// limits. After a failure they may differ until the call is repeated. A client that names a shard changes only that.
+    /// `if_revision` must be the revision that [`Client::limits`] returns. This check prevents a delayed retry from
+    /// undoing a newer change. If the limits already have the requested values, the call succeeds regardless of the
+    /// revision.
+    ///
+    /// With several shards, both revisions refer to shard 0. The limits are applied to shard 0 first, and the call
+    /// succeeds once all other shards have a copy. After a failure, the shards may have different limits until you
+    /// retry. A client returned by [`Client::shard`] changes only its own shard.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -28,8 +31,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `BadRequest` when the revision is another, or with `NotYet` below version 6 of the
-    /// cluster; as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `BadRequest` if `if_revision` is not the current revision, or with `NotYet`
+    /// if the cluster version is below 6. Also fails for the same reasons as [`Client::describe`].
     pub async fn set_limits(
         &self,
         changes: LimitChanges,

@@ -1,4 +1,4 @@
-//! One connection: its socket, and a task that makes it and then looks after its credentials.
+//! One connection: its socket, and a task that opens the connection and then watches its credentials for changes.
 
 mod handshake;
 mod relay;
@@ -74,11 +74,11 @@ impl Dialer {
         let Some((refusal, doubt)) = refusal.and_then(|refusal| Some((refusal, doubt()?))) else {
             return end;
         };
-        let said = refusal.text.split(':').next().unwrap_or_default();
+        let said = refusal.text.split([':', ';']).next().unwrap_or_default();
         io::Error::other(AuthenticationError::new(
             AuthenticationCause::Refused,
             endpoint,
-            &format!("{said}: it {doubt}"),
+            &format!("{said}: the certificate {doubt}"),
         ))
     }
 
@@ -98,7 +98,7 @@ impl Dialer {
         stream.set_nodelay(true)?;
         if shown.exposes_token(stream.peer_addr()?.ip()) {
             let text =
-                "a token is sent only over TLS or loopback: give this client the authorities of the nodes";
+                "a token is sent only over TLS or loopback; hint: give this client the CA file of the nodes";
             return Err(io::Error::other(AuthenticationError::new(
                 AuthenticationCause::NoTls,
                 endpoint,
@@ -208,8 +208,7 @@ impl Http {
         let own = endpoint.rsplit_once(':').and_then(|(host, port)| {
             let port = port.parse::<u16>().ok()?.checked_sub(ADMIN_PORT_OFFSET).filter(|port| *port > 0)?;
             Some(format!(
-                ", and so does its HTTP API: use the port of `listen`. If this is the administration port, that is \
-                 {host}:{port}"
+                "; hint: use the node's `listen` port, which is {host}:{port} if this is the admin port"
             ))
         });
         Http { instead: own }

@@ -1,4 +1,4 @@
-//! The I/O of one pure client: its sockets and its alarm. Sessions, watches and proxies all run on this.
+//! The I/O driver of one pure client: its sockets and its alarm. Sessions, watches and proxies all use it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -24,15 +24,15 @@ const READ_BYTES: usize = 16 * 1024;
 /// Events of the links' tasks that may wait.
 const EVENTS_MAX: usize = 16;
 
-/// What a client, with all its watches, has done to reach its cluster. Returned by [`crate::Client::link_counts`].
+/// Connection statistics of a client and all its watches. Returned by [`crate::Client::link_counts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LinkCounts {
-    /// Attempts to connect, with those that nobody accepted.
+    /// The number of connection attempts, including failed attempts.
     pub dials: u64,
-    /// Connections on which a node has answered the hello, which with TLS takes a handshake.
+    /// The number of connections on which a node answered the client's hello. With TLS, each required a TLS handshake.
     pub handshakes: u64,
-    /// Standbys that stand at present.
+    /// The number of standby connections that are open now.
     pub standbys: u64,
 }
 

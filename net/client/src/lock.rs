@@ -1,4 +1,4 @@
-//! Acquiring, and the guard that a grant is.
+//! Lock requests, and the guard that represents a grant.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,14 +20,14 @@ use crate::renewals::Renewals;
 use crate::session::Handle;
 use crate::values::value;
 
-/// The position of a waiting acquire, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why nothing
-/// happens.
+/// The state of a waiting request, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why the program
+/// waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Queued {
-    /// How many wait ahead of it, the holder not counted. Use it to show progress.
+    /// The number of waiters ahead of this request, not counting the holder.
     pub place: u32,
-    /// Who holds the key. Name it in a "waiting for" message.
+    /// The current holder of the key.
     pub holder: HolderInfo,
 }
 
@@ -96,7 +96,7 @@ impl Request {
                 Ok(guard)
             }
             Claimed::SlotOver(_) => {
-                let reason = "the server answered a lock as if it were a job".to_owned();
+                let reason = "the node sent a job reply to a lock request".to_owned();
                 Err(CallError::Refused(Refusal::BadRequest { reason }).into())
             }
         }
@@ -184,16 +184,17 @@ pub(crate) fn wait_of(time: Duration) -> Wait {
 macro_rules! waiting_methods {
     ($name:ident, $default:literal) => {
         impl $name {
-            #[doc = concat!("Limits the wait. Without this or [`Self::no_wait`], ", $default, ".")]
+            #[doc = concat!("Limits how long the request waits. By default, ", $default, ".")]
             ///
-            /// If no leader answers by then, the request fails as [`CallError::Unavailable`](crate::CallError::Unavailable).
+            /// If no leader answers in this time, the request fails with
+            /// [`CallError::Unavailable`](crate::CallError::Unavailable).
             pub fn wait(mut self, time: Duration) -> $name {
                 self.0.wait = $crate::lock::wait_of(time);
                 self
             }
 
-            /// Fails at once with [`AcquireError::Held`](crate::AcquireError::Held) if the request would have
-            /// to wait. Use it to skip the work and report the holder.
+            /// Makes the request fail immediately with [`AcquireError::Held`](crate::AcquireError::Held) instead of
+            /// waiting. Use it to skip the work and report the holder.
             pub fn no_wait(mut self) -> $name {
                 self.0.wait = Wait::No;
                 self
@@ -212,22 +213,27 @@ pub(crate) use waiting_methods;
 
 macro_rules! request_methods {
     ($name:ident) => {
-        waiting_methods!($name, "it waits for ever");
+        waiting_methods!($name, "the request waits indefinitely");
 
         impl $name {
-            /// Requests shared mode, for readers: shared holders exclude only exclusive ones.
+            /// Requests shared mode, for readers. Any number of shared holders can hold the key together, but never
+            /// with an exclusive holder.
             ///
-            /// A waiting exclusive request is not overtaken, so readers do not starve writers. A shared lock
-            /// cannot be upgraded, because two upgrades would deadlock. Release it and acquire again.
+            /// A shared request does not overtake a waiting exclusive request, so readers do not starve writers. A
+            /// shared lock cannot be upgraded, because two upgrades would deadlock. Release the lock and acquire it
+            /// again instead.
             pub fn shared(mut self) -> $name {
                 self.0.mode = Mode::Shared;
                 self
             }
 
-            /// Asks for any free one of so many places, 1 to 10,000, such as one of eight GPUs. The key then names a pool,
-            /// and [`Guard::place`] says which place was granted. Each place has a fence of its own, and is never shared.
+            /// Requests any free place in a pool of `places` places, such as one of eight GPUs. A pool can have 1 to
+            /// 10,000 places.
             ///
-            /// A pool that exists keeps its size. If that is another, a warning is logged.
+            /// The key then names the pool, and [`Guard::place`] returns the place that was granted. Each place has its
+            /// own fence, and cannot be shared.
+            ///
+            /// An existing pool keeps its size. If that size differs from `places`, the client logs a warning.
             ///
             /// ```no_run
             /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -241,48 +247,56 @@ macro_rules! request_methods {
                 self
             }
 
-            /// Calls `tell` with the pool's size, in the place of that warning. It needs [`Self::of`].
+            /// Calls `tell` with the pool's actual size if it differs from the requested size, instead of logging a
+            /// warning. Requires [`Self::of`].
             pub fn on_other_size(mut self, tell: impl FnOnce(u16) + Send + 'static) -> $name {
                 self.0.place.get_or_insert_default().on_other_size = Some(Box::new(tell));
                 self
             }
 
-            /// Keeps the key blocked if this session expires, until its death is reported or the grant is
-            /// released by force. Use it for at-most-once work on a resource that cannot check a fence. The
-            /// price is that an operator must step in after a crash.
+            /// Keeps the key blocked if this session expires, until the session is reported dead or the lock is
+            /// released by force.
+            ///
+            /// Use it for at-most-once work on a resource that cannot check a fence. The drawback is that an operator
+            /// must step in after a crash.
             pub fn quarantine(mut self) -> $name {
                 self.0.on_death = OnDeath::Quarantine;
                 self
             }
 
-            /// Gives the lock up this long after its grant, so that a hung holder does not block the key. The guard is
-            /// first lost with [`LostReason::MaxHold`], and then the key is released. The session and its other locks
-            /// live on. A time of zero is refused.
+            /// Releases the lock automatically `time` after the grant, so that a hung holder does not block the key.
+            ///
+            /// The guard first reports [`LostReason::MaxHold`], and then the key is released. The session and its other
+            /// locks are not affected. A time of zero is rejected.
             pub fn max_hold(mut self, time: Duration) -> $name {
                 self.0.max_hold = Some(time);
                 self
             }
 
-            /// Sends the request and waits for the lock. Dropping the future cancels the wait, and releases a
-            /// grant that arrived meanwhile.
+            /// Sends the request and waits for the lock.
             ///
-            /// An outage of the cluster is waited out as long as the session lives.
+            /// Dropping the future cancels the wait, and releases the lock if it has just been granted. A request
+            /// without a wait limit keeps waiting through an outage for as long as the session is alive.
             ///
             /// # Errors
-            /// [`AcquireError::Held`] with `no_wait`, [`AcquireError::TimedOut`] with `wait`,
-            /// [`AcquireError::Taken`], or any [`CallError`]. A session may hold, await and put 1,000 keys in
-            /// all, unless the cluster's limit was lowered. The next is refused at once with
-            /// `SessionFull`, since only the session's owner can make room. A limit of the access document is refused at
-            /// once too, with `QuotaExceeded`.
+            /// - [`AcquireError::Held`] if the key is busy and `no_wait` is set.
+            /// - [`AcquireError::TimedOut`] if the time set by `wait` runs out.
+            /// - [`AcquireError::Taken`] if an operator revoked the grant before it arrived.
+            /// - [`AcquireError::Call`] with any [`CallError`].
+            ///
+            /// A session can hold, wait for and put at most 1,000 keys in total, unless the cluster's limit was
+            /// lowered. A request beyond this limit is rejected immediately with `SessionFull`, because only the
+            /// session's owner can free capacity. A request beyond a limit in the access policy is rejected immediately
+            /// with `QuotaExceeded`.
             pub async fn acquire(self) -> Result<Guard, AcquireError> {
                 self.0.acquire().await
             }
 
-            /// Acquires without waiting, for work that you can skip. Returns `None` if the lock is not
-            /// available, or if an operator revoked the grant before it arrived.
+            /// Acquires the lock without waiting. Returns `None` if the lock is not available, or if an operator
+            /// revoked the grant before it arrived.
             ///
             /// # Errors
-            /// Any [`CallError`].
+            /// Returns a [`CallError`] if the call to the cluster fails.
             pub async fn try_acquire(self) -> Result<Option<Guard>, CallError> {
                 match self.no_wait().acquire().await {
                     Ok(guard) => Ok(Some(guard)),
@@ -294,7 +308,7 @@ macro_rules! request_methods {
     };
 }
 
-/// Sets the mode and wait of a fenced lock, then acquires it. Made by [`crate::Session::fenced`].
+/// A request for a fenced lock. Set its options, then call `acquire`. Created by [`crate::Session::fenced`].
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -302,14 +316,14 @@ macro_rules! request_methods {
 /// let guard = session.fenced("invoices/run", "billing-db").acquire().await?;
 /// tokio::select! {
 ///     reason = guard.lost() => eprintln!("stop working: {reason}"),
-///     // The resource refuses the write if anybody newer has acted.
+///     // The resource rejects the write if it has seen a newer fence.
 ///     written = write(guard.fence(), "totals") => written?,
 /// }
 /// guard.release().await?;
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "nothing is asked before `acquire` is awaited"]
+#[must_use = "this does nothing until `acquire` is awaited"]
 pub struct FencedRequest(pub(crate) Request);
 
 impl FencedRequest {
@@ -320,18 +334,18 @@ impl FencedRequest {
 
 request_methods!(FencedRequest);
 
-/// Sets the mode and wait of an advisory lock, then acquires it. Made by [`crate::Session::advisory`].
+/// A request for an advisory lock. Set its options, then call `acquire`. Created by [`crate::Session::advisory`].
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
 /// match session.advisory("warm-cache").try_acquire().await? {
-///     Some(_guard) => { /* warm the cache; the guard releases when it is dropped */ }
-///     None => { /* somebody else is at it */ }
+///     Some(_guard) => { /* warm the cache; dropping the guard releases the lock */ }
+///     None => { /* another client is already warming the cache */ }
 /// }
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "nothing is asked before `acquire` is awaited"]
+#[must_use = "this does nothing until `acquire` is awaited"]
 pub struct AdvisoryRequest(pub(crate) Request);
 
 impl AdvisoryRequest {
@@ -348,7 +362,7 @@ impl AdvisoryRequest {
 
 request_methods!(AdvisoryRequest);
 
-/// A held lock. Keep it for as long as the work runs: dropping it releases the lock.
+/// A held lock. Keep the guard for as long as the work runs, because dropping it releases the lock.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -365,14 +379,14 @@ request_methods!(AdvisoryRequest);
 /// # }
 /// ```
 ///
-/// A guard may be used, released or dropped on any thread, task or runtime. Dropping it only notifies the
-/// client's task, so it never blocks or panics. If that task's runtime has shut down, the guard reports
-/// [`LostReason::Stopped`], dropping it does nothing, and the key is free once the session expires.
+/// You can use, release or drop a guard on any thread, task or runtime. Dropping a guard only notifies the client's
+/// background task, so it never blocks or panics. If that task's runtime has shut down, the guard reports
+/// [`LostReason::Stopped`], dropping the guard does nothing, and the key becomes free when the session expires.
 ///
-/// What a guard cannot do: a process that is stopped (SIGSTOP, a paused virtual machine) runs
-/// nothing, so it cannot notice that its lease runs out, and between a check and the write that
-/// follows it any amount of time may pass. The fence makes the late write harmless, if the resource
-/// checks it: show [`Guard::fence`] with every write.
+/// # Limitations
+/// A paused process (SIGSTOP, a suspended virtual machine) cannot notice that its lease is expiring. Any amount of time
+/// can therefore pass between a check of the guard and the write that follows. Send [`Guard::fence`] with every write.
+/// If the resource checks the fence, a late write is harmless.
 #[must_use = "a guard releases its lock when it is dropped"]
 pub struct Guard {
     claim: Claim,
@@ -388,8 +402,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// The fencing token of this grant. Send it with every write, so that the resource can refuse this holder
-    /// once a newer one has written.
+    /// Returns the fencing token of this grant. Send it with every write, so that the resource can reject this holder
+    /// once a newer holder has written.
     ///
     /// ```no_run
     /// # async fn example(guard: palisade_client::Guard) -> Result<(), Box<dyn std::error::Error>> {
@@ -401,53 +415,56 @@ impl Guard {
         &self.shown.0
     }
 
-    /// The cluster's signature of the fence. Send it with the fence to a resource that requires signatures.
+    /// Returns the cluster's signature of the fence. Send it with the fence to a resource that requires signatures.
     ///
-    /// It is `None` for an advisory lock, and if the cluster does not sign. Anyone with the fence and its
+    /// Returns `None` for an advisory lock, or if the cluster does not sign fences. Anyone who has the fence and its
     /// signature can use them, so treat them as a password for this epoch.
     pub fn signature(&self) -> Option<Signature> {
         self.shown.1
     }
 
-    /// The fence and its [signature](Guard::signature) in the form that a verifier takes; `None` if unsigned. Send
-    /// it to resources that check signatures.
+    /// Returns the fence and its [signature](Guard::signature) in the form that a verifier accepts, or `None` if the
+    /// fence is not signed.
     pub fn signed_fence(&self) -> Option<SignedFence> {
         let (fence, signature) = self.shown.clone();
         Some(SignedFence { fence, signature: signature? })
     }
 
-    /// Whether this is a fenced lock, an advisory lock or a leadership. Code that accepts any guard can use it to
-    /// insist on a fenced lock.
+    /// Returns whether this guard is a fenced lock, an advisory lock or a leadership. Code that accepts any guard can
+    /// use the class to require a fenced lock.
     pub fn class(&self) -> Class {
         self.class
     }
 
-    /// Whether it is held alone or with others. Check it before a write if the guard may be shared.
+    /// Returns whether the lock is exclusive or shared. If the lock may be shared, check the mode before you write.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// Which place of its pool this is, from 0; `None` if it was not asked for with [`FencedRequest::of`]. Use it to
-    /// choose the device, port or directory that is yours.
+    /// Returns the granted place in the pool, counted from 0, or `None` if the request did not use
+    /// [`FencedRequest::of`]. Use the number to choose your device, port or directory.
     pub fn place(&self) -> Option<u16> {
         self.is_place.then(|| place_of(self.fence().key())).flatten().map(|(_, place)| place)
     }
 
-    /// The session that holds it. Log it, so that an operator can find the holder in `palisade sessions`.
+    /// Returns the ID of the session that holds the lock. Log it, so that an operator can find the holder in `palisade
+    /// sessions`.
     ///
-    /// With several shards it is the session's part in the key's shard, as holders and events show it. So compare those
-    /// with this, and not with [`crate::Session::id`].
+    /// With several shards, this is the ID of the session's part in the key's shard. Holder listings and events show
+    /// the same ID, so compare them with this value instead of [`crate::Session::id`].
     pub fn session(&self) -> SessionId {
         self.claim.report.holder.get().copied().unwrap_or(self.claim.handle.opened().session)
     }
 
-    /// Whether the lock may still be relied upon. Check it between steps of long work. It reads the clock, so
-    /// it is right even after a pause of this process, but another pause can follow the check.
+    /// Returns `true` if you can still rely on the lock. Check it between steps of long-running work.
+    ///
+    /// This method reads the clock, so the result is correct even after the process was paused. However, the process
+    /// can be paused again right after the check.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
 
-    /// How long the lock may still be relied upon without another renewal; zero once it is lost. Use it as the
+    /// Returns how long you can rely on the lock without another renewal, or zero if the lock is lost. Use it as the
     /// timeout of a call made under the lock.
     pub fn remaining(&self) -> Duration {
         match self.lost_by_now() {
@@ -461,19 +478,20 @@ impl Guard {
         self.claim.report.lost_now().or_else(|| self.hold_left().is_zero().then_some(LostReason::MaxHold))
     }
 
-    /// The time left to clean up after [`Guard::lost`], before the session's lease can expire.
+    /// Returns the time left to clean up after [`Guard::lost`] completes, before the session's lease can expire.
     ///
-    /// It exceeds [`Guard::remaining`] by the safety margin, and is zero once the cluster has reported the
-    /// session's end. It does not apply to a lock that an operator has released by force. It ends with
-    /// the lock's [`max_hold`](FencedRequest::max_hold) at the latest.
+    /// This time exceeds [`Guard::remaining`] by the safety margin, and is zero once the cluster has reported the end
+    /// of the session. It never extends beyond the lock's [`max_hold`](FencedRequest::max_hold). It does not apply to a
+    /// lock that an operator has released by force.
     pub fn grace(&self) -> Duration {
         self.claim.handle.lease.until_end().min(self.hold_left())
     }
 
-    /// Completes with the reason when the lock is lost. Await it beside your work to know when to stop.
+    /// Returns a future that completes with the reason when the lock is lost. Await it concurrently with your work to
+    /// know when to stop.
     ///
-    /// If renewals fail, it completes a tenth of the TTL (at most 1 s) before the cluster can expire the
-    /// lease. It may be awaited any number of times.
+    /// If renewals fail, the future completes a tenth of the TTL (at most 1 s) before the cluster can expire the lease.
+    /// You can call this method any number of times.
     ///
     /// ```no_run
     /// # async fn example(guard: palisade_client::Guard) -> Result<(), Box<dyn std::error::Error>> {
@@ -489,24 +507,24 @@ impl Guard {
         self.report().lost()
     }
 
-    /// Reports another key that protects the same resource. Check it to catch a naming mistake: the two locks
-    /// do not exclude each other.
+    /// Returns a conflict if another key protects the same resource. A conflict indicates a naming mistake, because the
+    /// two locks do not exclude each other.
     ///
-    /// It is also `None` if the lock names no resource, and until the resource registry answers. That happens
-    /// at about the time of the grant, or later if the registry is unreachable.
+    /// Returns `None` if there is no conflict, if the lock names no resource, or if the resource registry has not
+    /// answered yet. The registry normally answers at about the time of the grant, or later if it is unreachable.
     pub fn conflict(&self) -> Option<Conflict> {
         self.claim.report.conflict_now()
     }
 
-    /// Waits for a [`Guard::conflict`], for example in a task that logs it. Returns `None` if the lock ends
-    /// without one. The future keeps neither the lock nor the session alive.
+    /// Waits for a [`Guard::conflict`], for example in a task that logs it. Returns `None` if the lock ends without a
+    /// conflict. The future does not keep the lock or the session alive.
     pub fn conflicted(&self) -> impl Future<Output = Option<Conflict>> + Send + use<> {
         let report = self.names_resource.then(|| self.report());
         async move { report?.conflicted().await }
     }
 
-    /// The renewals of its session, as [`crate::Session::renewals`]. Use them to keep a watchdog's deadline
-    /// current.
+    /// Returns a stream of the session's lease renewals, for updating a watchdog's deadline. See
+    /// [`crate::Session::renewals`].
     pub fn renewals(&self) -> Renewals {
         Renewals::of(self.claim.handle.lease.clone())
     }
@@ -524,17 +542,18 @@ impl Guard {
         self.lost_by_now().unwrap_or(reason)
     }
 
-    /// Atomically turns an exclusive lock into a shared one and admits waiting readers. Use it when you have
-    /// finished writing but still need to read.
+    /// Atomically turns an exclusive lock into a shared lock, and admits waiting readers. Use it when you have finished
+    /// writing but still need to read.
     ///
-    /// The returned guard has a new fence. Once the resource has seen that or a later fence, it refuses
-    /// exclusive writes that are still in flight. A downgrade cannot be undone.
+    /// The returned guard has a new fence. Once the resource has seen that fence or a later one, it rejects exclusive
+    /// writes that are still in flight. A downgrade cannot be undone.
     ///
-    /// An outage of the cluster is waited out as long as the session lives. Dropping the future releases
-    /// the lock.
+    /// The call keeps waiting through an outage for as long as the session is alive. Dropping the future releases the
+    /// lock.
     ///
     /// # Errors
-    /// [`NotDowngraded`]. It returns the guard if the lock is still held, as when it was shared already.
+    /// Returns [`NotDowngraded`]. The error contains the guard if the lock is still held, for example because the lock
+    /// was already shared.
     pub async fn downgrade(mut self) -> Result<Guard, NotDowngraded> {
         let (reply, answer) = oneshot::channel();
         let order = Command::Downgrade { claim: self.report(), reply };
@@ -556,13 +575,15 @@ impl Guard {
         }
     }
 
-    /// Releases the lock and waits for the cluster to confirm it. Use it instead of `drop` to learn whether
-    /// the lock was held to the end. Dropping the future releases without waiting.
+    /// Releases the lock and waits for the cluster to confirm.
+    ///
+    /// Use it instead of `drop` to learn whether the lock was held until the end. Dropping the future releases the lock
+    /// without waiting.
     ///
     /// # Errors
-    /// [`CallError::SessionLost`] when the lock was lost before: somebody else may have held it
-    /// meanwhile. [`CallError::Unavailable`] when no usable cluster confirmed it in time; it is still
-    /// tried, and at the latest the session's end frees the key.
+    /// - [`CallError::SessionLost`] if the lock was already lost. Another client may have held it in the meantime.
+    /// - [`CallError::Unavailable`] if the cluster did not confirm in time. The client keeps trying to release the
+    ///   lock, and the key becomes free when the session ends at the latest.
     pub async fn release(self) -> Result<(), CallError> {
         // It keeps its handle to the end: the last handle of a session closes it.
         let Guard { mut claim, .. } = self;

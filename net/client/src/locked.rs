@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::lock::{AdvisoryRequest, FencedRequest, Guard};
 
-/// Why [`FencedRequest::locked`] has no result. Match on it to learn whether the work ran.
+/// The error returned by [`FencedRequest::locked`]. Match on it to learn whether the work ran.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockedError<E> {
@@ -15,7 +15,7 @@ pub enum LockedError<E> {
     #[error("{0}")]
     Failed(E),
     /// The lock was lost before it was released. Some or all of the work may have run without it.
-    #[error("the work lost its lock: {0}")]
+    #[error("the lock was lost during the work: {0}")]
     Lost(LostReason),
 }
 
@@ -47,11 +47,13 @@ impl Guard {
 macro_rules! locked_methods {
     ($($name:ident),*) => {$(
         impl $name {
-            /// Acquires the lock, runs `work`, and releases the lock. `work` is dropped if the lock is lost. Dropping
-            /// the future drops `work` and releases the lock.
+            /// Acquires the lock, runs `work`, and releases the lock.
+            ///
+            /// If the lock is lost, the future of `work` is dropped. Dropping the future of this method drops `work`
+            /// and releases the lock.
             ///
             /// # Errors
-            /// [`LockedError`].
+            /// Returns a [`LockedError`], which says whether the work ran.
             pub async fn locked<T, E>(
                 self,
                 work: impl AsyncFnOnce(&Guard) -> Result<T, E>,
@@ -59,10 +61,11 @@ macro_rules! locked_methods {
                 self.acquire().await?.run(work).await
             }
 
-            /// As [`Self::locked`], but skips `work` and returns `None` if the lock is busy.
+            /// Runs `work` under the lock if the lock is available, and otherwise returns `None` without waiting. See
+            /// [`Self::locked`].
             ///
             /// # Errors
-            /// [`LockedError`].
+            /// Returns a [`LockedError`], which says whether the work ran.
             pub async fn try_locked<T, E>(
                 self,
                 work: impl AsyncFnOnce(&Guard) -> Result<T, E>,
@@ -77,11 +80,13 @@ macro_rules! locked_methods {
 locked_methods!(FencedRequest, AdvisoryRequest);
 
 impl Client {
-    /// Whether anybody holds the key, by one linearizable read. A key in quarantine counts as held. The answer can be
-    /// outdated when it arrives, so use it to show a state, and use a lock to decide who works.
+    /// Returns `true` if any session holds the key, or if the key is in quarantine. The read is linearizable.
+    ///
+    /// The result can be outdated by the time it arrives. Use it to display state, and take the lock to decide who does
+    /// the work.
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn is_locked(&self, key: &str) -> Result<bool, CallError> {
         Ok(self.describe(key).await?.value.holding > 0)
     }

@@ -1,4 +1,4 @@
-//! Notes, and the way of all writes that only a holder may make.
+//! Notes, and the common path of all writes that only a holder may make.
 
 use std::sync::PoisonError;
 
@@ -11,8 +11,8 @@ use crate::lock::Guard;
 use crate::values::value;
 
 impl Guard {
-    /// The key's note as it came with the grant, or as this guard last wrote it. Read it to continue where the
-    /// last holder stopped. It does not ask the cluster.
+    /// Returns the key's note, as received with the grant or as last written through this guard. Use it to continue
+    /// where the previous holder stopped. This method does not contact the cluster.
     ///
     /// ```no_run
     /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -33,16 +33,19 @@ impl Guard {
         self.note.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Writes the key's note, of at most 16 KiB. Use it to save progress for the next holder. An empty note removes it.
+    /// Writes the key's note, to save progress for the next holder. A note can be at most 16 KiB. An empty value
+    /// removes the note.
     ///
-    /// The note outlives this session. The cluster writes it only if this guard still holds the key exclusively.
-    /// Await each call before you start the next. A call that is dropped, or that fails other than by a refusal,
-    /// may have taken effect, and [`Guard::note`] does not show that.
+    /// The note outlives this session. The cluster writes the note only if this guard still holds the key exclusively.
+    ///
+    /// Await each call before you start the next. If the future is dropped, or the call fails with an error other than
+    /// [`CallError::Refused`], the note may still have been written. [`Guard::note`] does not reflect such a write.
     ///
     /// # Errors
-    /// [`CallError::SessionLost`] when the lock is lost. [`CallError::Refused`] with `BadRequest` when the lock is
-    /// shared or the note too long, with `QuotaExceeded`, or with `NotYet` while a node runs an older release.
-    /// [`CallError::Unavailable`].
+    /// - [`CallError::SessionLost`] if the lock is lost.
+    /// - [`CallError::Refused`] with `BadRequest` if the lock is shared or the note is too long, with `QuotaExceeded`
+    ///   if a limit is reached, or with `NotYet` while a node runs an older release.
+    /// - [`CallError::Unavailable`] during an outage.
     pub async fn set_note(&self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(note.as_ref()).map_err(CallError::Refused)?;
         self.write_as_holder(HolderWrite::Note { value: value.clone(), release: false }).await?;
@@ -51,10 +54,11 @@ impl Guard {
         Ok(())
     }
 
-    /// Writes the note and releases the lock in one step. Use it for the last note: it saves a round trip.
+    /// Writes the key's note and releases the lock in one step, which saves a round trip.
     ///
     /// # Errors
-    /// As [`Guard::set_note`]. The lock is released then too, as by `drop`.
+    /// Fails for the same reasons as [`Guard::set_note`]. After an error, the lock is still released, as if the guard
+    /// were dropped.
     pub async fn release_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
         let value = value(note.as_ref()).map_err(CallError::Refused)?;
         self.write_as_holder(HolderWrite::Note { value, release: true }).await

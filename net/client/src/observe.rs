@@ -1,4 +1,4 @@
-//! Observers of elections: a watch of one key, told as who leads and what the leader says.
+//! Election observers. An observer watches one key and reports its leader and the leader's value.
 
 use palisade_client_core as core;
 pub use palisade_client_core::{NotAnElection, Observed};
@@ -7,20 +7,20 @@ use palisade_types::{Cursor, NameError, Selector};
 use crate::client::Client;
 use crate::watch::{Watch, WatchError, WatchRequest};
 
-/// Why an observer's stream is over. Match on it to decide whether to observe again.
+/// The reason why an observer's stream has ended. Match on it to decide whether to observe again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ObserveError {
     /// The underlying watch has ended.
     #[error(transparent)]
     Watch(#[from] WatchError),
-    /// A lock is held under this name.
+    /// The key is held as a lock, so it is not an election.
     #[error(transparent)]
     NotAnElection(#[from] NotAnElection),
 }
 
 impl ObserveError {
-    /// As [`crate::CallError::is_not_allowed`].
+    /// Returns `true` if the client lacks a permission. See [`crate::CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, ObserveError::Watch(error) if error.is_not_allowed())
     }
@@ -30,14 +30,14 @@ impl Client {
     /// Prepares an [`Observer`]. Use it to follow an election's leader without campaigning.
     ///
     /// # Errors
-    /// [`NameError`] when no election can have this name.
+    /// Returns a [`NameError`] if `election` is not a valid name.
     pub fn observe(&self, election: &str) -> Result<ObserveRequest, NameError> {
         Ok(ObserveRequest { watch: self.watch(Selector::key(election)?) })
     }
 }
 
-/// Chooses where an observer starts. Made by [`Client::observe`].
-#[must_use = "nothing is observed before `start` is called"]
+/// A builder that chooses where an observer starts. Created by [`Client::observe`].
+#[must_use = "this does nothing until `start` is called"]
 pub struct ObserveRequest {
     watch: WatchRequest,
 }
@@ -49,23 +49,23 @@ impl ObserveRequest {
         ObserveRequest { watch: self.watch.after(cursor) }
     }
 
-    /// Starts the observer on the current tokio runtime. It does not wait for the cluster.
+    /// Starts the observer on the current tokio runtime. This returns without waiting for the cluster.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     pub fn start(self) -> Observer {
         Observer { watch: self.watch.start(), seen: core::Observer::new(), over: None }
     }
 }
 
-/// A stream of an election's leaders, for clients that must know where to send work.
+/// A stream of an election's leaders, for clients that need to know where to send work.
 ///
-/// It yields the current leader or vacancy, then every change in order, with the leader's fence and value. A
-/// direct handover yields no vacancy. Like a [`Watch`], it reconnects by itself and reports when changes were
-/// skipped or may have been missed. Dropping it ends it.
+/// The stream yields the current leader or vacancy, and then every change in order, with the leader's fence and value.
+/// If leadership passes directly to the next candidate, no vacancy is reported. Like a [`Watch`], an observer
+/// reconnects automatically, and reports when changes were skipped or may have been missed. Dropping the observer stops
+/// it.
 ///
-/// A leadership may be over by the time you read about it. Compare fences before you act on what a leader
-/// wrote.
+/// A leadership may have ended by the time you read about it. Compare fences before you act on what a leader wrote.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -85,10 +85,11 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Waits for the next item: first the current state, then each change. Dropping the future loses nothing.
+    /// Waits for the next item: first the current state, then each change. This method is cancel safe: dropping the
+    /// future loses no items.
     ///
     /// # Errors
-    /// [`ObserveError`]. Every later call returns the same error.
+    /// Returns an [`ObserveError`] when the stream has ended. Every later call returns the same error.
     pub async fn next(&mut self) -> Result<Observed, ObserveError> {
         loop {
             if let Some(told) = self.seen.poll() {
@@ -105,8 +106,8 @@ impl Observer {
         }
     }
 
-    /// The position after the last item. Save it to resume with [`ObserveRequest::after`]. It also advances
-    /// while [`Observer::next`] waits on an idle election.
+    /// Returns the position after the most recent item. Save it to resume with [`ObserveRequest::after`]. The position
+    /// also advances while [`Observer::next`] waits on an idle election.
     pub fn cursor(&self) -> Option<&Cursor> {
         self.seen.cursor()
     }

@@ -1,4 +1,4 @@
-//! Jobs that run once for each slot, however many hosts ask.
+//! Jobs that run once per slot, regardless of how many hosts start them.
 
 use std::num::NonZeroU16;
 use std::ops::Deref;
@@ -18,15 +18,18 @@ const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
 
 impl Session {
-    /// Runs `work` unless a success of this slot of the job is on record. Call it on every host that could run
-    /// the job, with a slot such as the date. [`Session::job`] sets the wait and the tries.
+    /// Runs `work` unless this slot of the job has already succeeded.
     ///
-    /// While the job runs elsewhere, this waits for up to an hour. If that run fails or its host dies, the next in
-    /// line runs the slot, twice in all. `work` is dropped when its lock is lost.
+    /// Call it on every host that can run the job. `key` names the job, and `slot` names one occurrence of the job,
+    /// such as a date. To set the wait or the number of attempts, use [`Session::job`].
     ///
-    /// Two runs overlap if a host is silent for longer than its TTL, or if an operator takes the lock. So send the
-    /// run's fence with every write. A slot runs again if its success could not be recorded, or came after the backup
-    /// from which the cluster was restored.
+    /// While the job runs on another host, this call waits for up to one hour. If that run fails or its host dies, the
+    /// next waiter runs the slot. A slot gets two attempts in total. If the lock is lost, the future of `work` is
+    /// dropped.
+    ///
+    /// Two runs can overlap if a host stops renewing for longer than its TTL, or if an operator revokes the lock. For
+    /// this reason, send the run's fence with every write. A slot runs again if its success could not be recorded, or
+    /// if the cluster was restored from a backup taken before that success.
     ///
     /// ```no_run
     /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -42,7 +45,7 @@ impl Session {
     /// ```
     ///
     /// # Errors
-    /// [`OnceError`].
+    /// Returns a [`OnceError`], which says whether the work ran.
     pub async fn once<T, E>(
         &self,
         key: impl Into<String>,
@@ -52,7 +55,8 @@ impl Session {
         self.job(key, slot).run(work).await
     }
 
-    /// Prepares what [`Session::once`] does. Use it to set the wait or the tries, or to report an exit status.
+    /// Prepares a request to run one slot of a job. Use it instead of [`Session::once`] to set the wait or the number
+    /// of attempts, or to report an exit status.
     pub fn job(&self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest {
         let request = Request::new(self.handle.clone(), key.into(), Class::Fenced);
         JobRequest(request, Slot { name: slot.into(), tries: TRIES, pause: Duration::ZERO, on_pause: None })
@@ -69,38 +73,43 @@ struct Slot {
 
 type OnPause = Box<dyn FnMut(&SlotRun, Duration) + Send>;
 
-/// Sets the wait and the tries of a slot, then runs it. Made by [`Session::job`].
-#[must_use = "nothing is asked before `run` or `begin` is awaited"]
+/// A request to run one slot of a job. Set its options, then call `run` or `begin`. Created by [`Session::job`].
+#[must_use = "this does nothing until `run` or `begin` is awaited"]
 pub struct JobRequest(Request, Slot);
 
-waiting_methods!(JobRequest, "it waits for an hour");
+waiting_methods!(JobRequest, "the request waits for one hour");
 
 impl JobRequest {
-    /// Runs the slot only if all hosts together began it fewer times than this. The default is 2. Use 1 for work that
-    /// must not be repeated after a crash, and a higher number to run a slot that was given up. 0 is refused.
+    /// Sets the maximum number of attempts for the slot, counted across all hosts. The default is 2, and 0 is rejected.
+    ///
+    /// Use 1 for work that must not be repeated after a crash. Use a higher number to rerun a slot that has used up its
+    /// attempts.
     pub fn tries(mut self, tries: u16) -> JobRequest {
         self.1.tries = tries;
         self
     }
 
-    /// Begins a try no sooner than this after the last one has ended. Use it if the cause of a failure needs time to
-    /// pass. If the wait would end first, the slot is over for this caller.
+    /// Sets the minimum pause between the end of one attempt and the start of the next. Use it for failures that need
+    /// time to clear.
+    ///
+    /// If the pause would outlast this request's wait, this caller gives up on the slot.
     pub fn retry_after(mut self, pause: Duration) -> JobRequest {
         self.1.pause = pause;
         self
     }
 
-    /// Calls `tell` with the run that has failed and the rest of the pause behind it. Use it to log why the program
-    /// waits.
+    /// Calls `tell` before each pause between attempts, with the failed run and the remaining pause. Use it to log why
+    /// the program waits.
     pub fn on_pause(mut self, tell: impl FnMut(&SlotRun, Duration) + Send + 'static) -> JobRequest {
         self.1.on_pause = Some(Box::new(tell));
         self
     }
 
-    /// Runs `work` as [`Session::once`] does. An error of `work` is recorded as status 1.
+    /// Runs `work` unless the slot has already succeeded. An error from `work` is recorded as exit status 1. See
+    /// [`Session::once`] for the guarantees.
     ///
     /// # Errors
-    /// [`OnceError`].
+    /// Returns a [`OnceError`], which says whether the work ran.
     pub async fn run<T, E>(
         self,
         work: impl AsyncFnOnce(&Run) -> Result<T, E>,
@@ -118,16 +127,17 @@ impl JobRequest {
         run.conclude(result).await
     }
 
-    /// Waits until this session is to run the slot, or the slot is over. Use it when the work is no closure.
+    /// Waits until this session may run the slot, or until the slot needs no further run. Use it when the work does not
+    /// fit in a closure.
     ///
     /// # Errors
-    /// As [`crate::FencedRequest::acquire`]. [`CallError::Refused`] with `ClassMismatch` when the key is a lock or an
-    /// election, with `NotYet` while a node runs an older release, and at once when the cluster is full or the job
-    /// [is paused](AcquireError::is_paused).
+    /// Returns [`CallError::Refused`] with `ClassMismatch` if the key is a lock or an election, or with `NotYet` while
+    /// a node runs an older release. The request is rejected immediately if the cluster is at capacity or the job [is
+    /// paused](AcquireError::is_paused). Also fails for the same reasons as [`crate::FencedRequest::acquire`].
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest(mut request, mut slot) = self;
         let no_tries =
-            || CallError::Refused(Refusal::BadRequest { reason: "a slot needs at least one try".into() });
+            || CallError::Refused(Refusal::BadRequest { reason: "`tries` must be at least 1".into() });
         let most = NonZeroU16::new(slot.tries).ok_or_else(no_tries)?;
         // The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
         let mut spec = OnceSpec {
@@ -160,18 +170,20 @@ impl JobRequest {
     }
 }
 
-/// What [`JobRequest::begin`] came to. Match on it to learn whether to do the work.
+/// The result of [`JobRequest::begin`]. Match on it to learn whether to do the work.
 #[derive(Debug)]
 pub enum Turn<R> {
-    /// Do the work, then call [`Run::finish`].
+    /// This session runs the slot. Do the work, then call [`Run::finish`].
     Run(R),
-    /// Do nothing: the slot is done, or has had the tries that this caller waits for. This was its last run.
+    /// This session does not run the slot, because the slot has succeeded or has no attempt left for this caller.
+    /// Contains the slot's last run.
     Over(SlotRun),
 }
 
-/// The right to run a slot. It dereferences to a [`Guard`], for the fence and the job's note.
+/// A run of a job's slot, in progress on this host. Dereferences to a [`Guard`], which has the fence and the job's
+/// note.
 ///
-/// Dropping it counts as a try that ended without a result.
+/// Dropping a run counts as an attempt that ended without a result.
 #[must_use = "a run that is dropped has no result, and the slot may run again"]
 #[derive(Debug)]
 pub struct Run {
@@ -189,21 +201,25 @@ impl Deref for Run {
 }
 
 impl Run {
-    /// Records the run's exit status, 0 for a success, and releases the job. Call it when the work has ended.
-    /// An outage of the cluster is waited out as long as the session lives.
+    /// Records the run's exit status (0 for success), and releases the job's lock. Call it when the work has ended.
+    ///
+    /// The call keeps waiting through an outage for as long as the session is alive.
     ///
     /// # Errors
-    /// [`CallError::SessionLost`] when the lock was lost before the cluster confirmed the result. The slot may run again.
+    /// Returns [`CallError::SessionLost`] if the lock was lost before the cluster confirmed the result. The slot may
+    /// then run again.
     pub async fn finish(self, status: u8) -> Result<(), CallError> {
         self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped: false }).await
     }
 
-    /// Records the status of a run that was told to stop from outside, as when its host shuts down, and releases the job.
-    /// The first ten such runs of a slot are no tries. With [`JobRequest::tries`] of 1 this is [`Run::finish`], because
-    /// such work must not begin twice.
+    /// Records the exit status of a run that was stopped from outside, for example by a host shutdown, and releases the
+    /// job's lock.
+    ///
+    /// The first ten stopped runs of a slot do not count as attempts. If [`JobRequest::tries`] is 1, this method
+    /// behaves like [`Run::finish`], because such work must never start twice.
     ///
     /// # Errors
-    /// As [`Run::finish`].
+    /// Fails for the same reasons as [`Run::finish`].
     pub async fn stopped(self, status: u8) -> Result<(), CallError> {
         self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped: self.may_repeat }).await
     }
@@ -224,43 +240,43 @@ pub(crate) fn skipped<T, E>(last: SlotRun) -> Result<Once<T>, OnceError<E>> {
     }
 }
 
-/// A slot whose success is on record. Match on it if it matters where the work ran.
+/// The result of a slot that has succeeded. Match on it to learn where the work ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Once<T> {
-    /// The work ran here, and returned this.
+    /// The work ran in this call, and returned this value.
     Ran(T),
-    /// This other run succeeded. Nothing ran here.
+    /// Another run has already succeeded, so the work did not run in this call. Contains the successful run.
     AlreadyDone(SlotRun),
 }
 
-/// Why [`Session::once`] cannot report a success. Match on it to learn whether the work ran.
+/// The error returned by [`Session::once`]. Match on it to learn whether the work ran.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OnceError<E> {
-    /// Nothing ran here: the wait ended, or the call failed.
+    /// The work did not run, because the wait ended or the call failed.
     #[error(transparent)]
     NotStarted(#[from] AcquireError),
-    /// Nothing ran here: the slot has had the tries that this caller waits for. This was the last.
-    #[error("slot {} is given up: try {} {}", .0.slot, .0.tries, .0.state)]
+    /// The work did not run, because the slot has no attempt left for this caller. Contains the slot's last run.
+    #[error("gave up on slot {}: attempt {} {}", .0.slot, .0.tries, .0.state)]
     GivenUp(SlotRun),
-    /// The work ran here, and returned this error.
+    /// The work ran, and returned this error.
     #[error("{0}")]
     Failed(E),
     /// The lock was lost while the work ran, so the work was dropped.
     #[error("the job lost its lock: {0}")]
     Lost(LostReason),
-    /// The work succeeded here, but the cluster did not confirm that. The slot may run again.
-    #[error("the job succeeded, but that could not be recorded, so the slot may run again: {0}")]
+    /// The work succeeded, but the cluster did not confirm the result. The slot may run again.
+    #[error("the job succeeded, but its result could not be recorded, so the slot may run again: {0}")]
     NotRecorded(CallError),
 }
 
 impl<E> OnceError<E> {
-    /// As [`CallError::is_not_allowed`].
+    /// Returns `true` if the client lacks a permission. See [`CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, OnceError::NotStarted(error) if error.is_not_allowed())
     }
 
-    /// As [`AcquireError::is_paused`].
+    /// Returns `true` if an operator has paused the job. See [`AcquireError::is_paused`].
     pub fn is_paused(&self) -> bool {
         matches!(self, OnceError::NotStarted(error) if error.is_paused())
     }

@@ -1,4 +1,4 @@
-//! What an operator, or an orchestrator, does to sessions and locks of others.
+//! Operator actions on other clients' sessions and locks, and on the cluster's members.
 
 mod owners;
 mod parts;
@@ -18,20 +18,20 @@ use crate::scatter::all_of;
 /// How many terms an order to hand over goes after.
 const TERMS_TRIED: u32 = 3;
 
-/// Administrative actions on sessions, locks and members, for orchestrators and operator tools. Made by
-/// [`Client::operator`].
+/// A handle for administrative actions on sessions, locks and members. Created by [`Client::operator`].
 ///
-/// Every action is recorded with its author and reason ([`Client::operator_acts`]). Actions name a session by
-/// id or a grant by epoch, so a retry never hits a successor.
+/// Every action is recorded with its author and reason (see [`Client::operator_acts`]). Actions identify a session by
+/// its ID and a grant by its epoch, so a retry never affects a successor.
 ///
-/// With several shards, an action on a session or a key reaches all shards that it concerns, unless [`Client::shard`] has
-/// named one. After a failure it may be done in some of them: repeat it. Actions on members and leaders need a named shard.
+/// With several shards, an action on a session or a key applies to every shard that is involved, unless
+/// [`Client::shard`] has selected one. After a failure, the action may have been applied in only some shards, so retry
+/// it. Actions on members and leaders require a selected shard.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let operator = client.operator("node-controller")?;
 /// let cutoff = operator.cutoff().await?;
-/// // Keep `cutoff` where a crash does not reach it, and the report can be repeated until it succeeds.
+/// // Store `cutoff` durably, so that you can retry the report after a crash.
 /// let report = operator.report_owner_dead_at("worker-3", Some("pod-7f"), &cutoff, "the pod is gone").await?;
 /// println!("{} sessions ended", report.ended.len());
 /// # Ok(())
@@ -46,72 +46,80 @@ pub struct Operator {
 /// The result of [`Operator::transfer`]. Check it before you stop the old leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandedOver {
-    /// The current leader; `None` if leadership has changed again and none is known. Compare it with the node that
-    /// you asked for.
+    /// The current leader, or `None` if leadership has changed again and no leader is known. Compare it with the node
+    /// that you requested.
     pub leader: Option<NodeId>,
     /// The current Raft term. Compare it with a later status to notice another election.
     pub term: Term,
-    /// The revision of the recorded action; `None` if no transfer was needed. Use it to find the transfer in
+    /// The revision of the recorded action, or `None` if no transfer was needed. Use it to find the transfer in
     /// `palisade acts`.
     pub action: Option<LogIndex>,
 }
 
 impl Client {
-    /// Returns an [`Operator`] for administrative actions. `by` is recorded as their author, unless the client
-    /// has proved a name.
+    /// Returns an [`Operator`] for administrative actions. `by` is recorded as the author of each action, unless the
+    /// client has an authenticated name.
     ///
     /// # Errors
-    /// [`CallError::Name`] when `by` is no name.
+    /// Returns [`CallError::Name`] if `by` is not a valid name.
     pub fn operator(&self, by: &str) -> Result<Operator, CallError> {
         Ok(Operator { client: self.clone(), by: name("by", by)? })
     }
 }
 
 impl Operator {
-    /// Ends a session at once instead of after its TTL. Use it when you are certain that its process is dead.
-    /// If the process is alive, only fences stop its writes. Returns the revision of the recorded action.
+    /// Ends a session immediately, without waiting for its TTL, and returns the revision of the recorded action.
     ///
-    /// With several shards, the id of any part ends all parts. The revision is of that part's shard, unless it had ended
-    /// otherwise. A caller that may only report the runner of its own job ends only that part.
+    /// Use it only if you are certain that the session's process is dead. If the process is alive, only fences stop its
+    /// writes.
+    ///
+    /// With several shards, the ID of any part ends all parts of the session. The returned revision belongs to the
+    /// shard of the given part, unless that part had already ended for another reason. A caller that is only permitted
+    /// to report the runner of its own job ends only the given part.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `SessionEnded` when it ended otherwise, with `QuotaExceeded` when the
-    /// log is full and no such session lives; as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `SessionEnded` if the session has already ended for another reason, or with
+    /// `QuotaExceeded` if the log is full and the session is not alive. Also fails for the same reasons as
+    /// [`Client::describe`].
     pub async fn report_dead(&self, session: SessionId, evidence: &str) -> Result<LogIndex, CallError> {
         self.end(session, |session| OperatorAct::ReportDead { session }, evidence).await
     }
 
-    /// Ends a session whose owner may be alive, for example a stuck one. The owner is told, and loses all it
-    /// holds. Returns the revision of the recorded action.
+    /// Ends a session whose owner may still be alive, such as a stuck process, and returns the revision of the recorded
+    /// action. The owner is notified, and loses everything that the session holds.
     ///
-    /// With several shards, the id of any part ends all parts. One that the owner opens just as it is told is left to expire.
+    /// With several shards, the ID of any part ends all parts of the session. A part that the owner opens at the moment
+    /// of the eviction is left to expire.
     ///
     /// # Errors
-    /// As [`Operator::report_dead`].
+    /// Fails for the same reasons as [`Operator::report_dead`].
     pub async fn evict(&self, session: SessionId, reason: &str) -> Result<LogIndex, CallError> {
         self.end(session, |session| OperatorAct::Evict { session }, reason).await
     }
 
-    /// Revokes the grant with this epoch. Use it to free one stuck lock without ending its session.
+    /// Revokes the grant with this epoch, and returns the revision of the recorded action. Use it to free one stuck
+    /// lock without ending its session.
     ///
-    /// This is safe only with fencing: the resource refuses the old holder once the next has written. An
-    /// advisory lock's work may run twice. Returns the revision of the recorded action.
+    /// This is safe only with fencing, where the resource rejects the old holder once the next holder has written. With
+    /// an advisory lock, the work may run twice.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `NotHeld` when that grant does not hold the key; as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `NotHeld` if that grant does not hold the key. Also fails for the same
+    /// reasons as [`Client::describe`].
     pub async fn force_release(&self, key: &str, epoch: Epoch, reason: &str) -> Result<LogIndex, CallError> {
         self.act(OperatorAct::ForceRelease { key: name("key", key)?, epoch }, reason).await
     }
 
-    /// Deletes the record of a key with no holders or waiters, for example to reuse the key with another
-    /// class. Its claims to resources go too, in all shards.
+    /// Deletes the record of a key that has no holders or waiters, and returns the revision of the recorded action. Use
+    /// it, for example, to reuse the key with another class.
     ///
-    /// `epoch` must be that of its last grant, which [`Client::describe`] shows. The next grant still gets a
-    /// higher epoch. Returns the revision of the recorded action.
+    /// `epoch` must be the epoch of the key's last grant, which [`Client::describe`] shows. The next grant of the key
+    /// still gets a higher epoch. The key's claims on resources are also deleted, in all shards.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `InUse`, or with `NotAtEpoch` when there is no record or a later one,
-    /// and it was not this action that forgot it; as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `InUse` if the key has holders or waiters. Returns it with `NotAtEpoch` if
+    /// the key has a newer record or no record, unless this same action deleted the record. Also fails for the same
+    /// reasons as [`Client::describe`].
     pub async fn retire(&self, key: &str, epoch: Epoch, reason: &str) -> Result<LogIndex, CallError> {
         let key = name("key", key)?;
         name("reason", reason)?;
@@ -146,15 +154,17 @@ impl Operator {
         at_home.or_else(|error| elsewhere.into_iter().flatten().next().ok_or(error))
     }
 
-    /// Moves the cluster's leadership to `to`, or to any able node. Use it before maintenance on the leader.
+    /// Transfers the cluster's leadership to the node `to`, or to any eligible node if `to` is `None`. Use it before
+    /// maintenance on the leader.
     ///
-    /// It returns once another node leads, or at once if `to` already does. Nothing acknowledged is lost, and
-    /// clients follow the new leader. The request names a term, so a resent request does not move leadership
-    /// twice.
+    /// The call returns once another node leads, or immediately if `to` already leads. No acknowledged change is lost,
+    /// and clients follow the new leader. The request includes the current term, so a retried request does not transfer
+    /// leadership twice.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `NotAVoter`, with `NotHandedOver` when nobody took it within one
-    /// election timeout, with `OtherTerm` when leadership went elsewhere; as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `NotAVoter` if `to` is not a voter, with `NotHandedOver` if no node took
+    /// over within one election timeout, or with `OtherTerm` if leadership went to a different node. Also fails for the
+    /// same reasons as [`Client::describe`].
     pub async fn transfer(&self, to: Option<NodeId>, reason: &str) -> Result<HandedOver, CallError> {
         self.client.must_mean_one_log().await?;
         let mut seen = self.client.status().await?;
@@ -188,16 +198,18 @@ impl Operator {
         }
     }
 
-    /// Adds a learner, which receives the log but does not vote. This is the first step in adding or
-    /// replacing a node.
+    /// Adds a node as a learner, which receives the log but does not vote, and returns the revision of the recorded
+    /// action. This is the first step in adding or replacing a node.
     ///
-    /// `node` must be higher than any id used before. `incarnation` is that of its data directory, which
-    /// `palisade member add` also creates. `address` is the `host:port` at which the other nodes reach it. An
-    /// existing member with this incarnation keeps its vote and moves to `address`. Returns the revision of
-    /// the recorded action.
+    /// - `node` must be higher than every node ID used before.
+    /// - `incarnation` identifies the node's data directory. `palisade member add` also creates that directory.
+    /// - `address` is the `HOST:PORT` at which the other nodes reach the node.
+    ///
+    /// If a member with this incarnation already exists, it keeps its vote and its address changes to `address`.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `Members`; as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `Members` if the membership change is not possible. Also fails for the same
+    /// reasons as [`Client::describe`].
     pub async fn add_member(
         &self,
         node: NodeId,
@@ -210,12 +222,15 @@ impl Operator {
         self.act(OperatorAct::AddMember { node, incarnation, address }, reason).await
     }
 
-    /// Promotes the learner `come`, permanently removes the member `go`, or does both in one step to replace
-    /// a node. Returns the revision of the recorded action once the change is complete. A retry is harmless.
+    /// Promotes the learner `come` to a voter, permanently removes the member `go`, or does both in one step to replace
+    /// a node.
+    ///
+    /// Returns the revision of the recorded action once the change is complete. The call is safe to retry.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `NotCaughtUp` while the learner lacks much of the log, with `Members` when there is
-    /// no such member, another change is under way, or nobody would be left; as [`Client::describe`].
+    /// Returns [`CallError::Refused`] with `NotCaughtUp` while the learner is far behind. Returns it with `Members` if
+    /// there is no such member, another change is in progress, or no member would be left. Also fails for the same
+    /// reasons as [`Client::describe`].
     pub async fn change_voters(
         &self,
         come: Option<NodeId>,

@@ -1,10 +1,10 @@
-//! A cluster ID as people write it.
+//! A cluster ID in the forms that users write.
 
 use std::fmt;
 
 use palisade_types::{ClusterId, ClusterIdentity};
 
-/// Names one cluster: by its ID, by the ID of its format, or by both.
+/// Identifies one cluster by its cluster ID, by the ID that it was formatted with, or by both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterPin {
     pub(crate) format: Option<ClusterId>,
@@ -12,7 +12,7 @@ pub struct ClusterPin {
 }
 
 impl ClusterPin {
-    /// Reads `IDENTITY`, `FORMAT` or `FORMAT-IDENTITY`.
+    /// Parses `IDENTITY`, `FORMAT` or `FORMAT-IDENTITY`. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<ClusterPin> {
         let digits = text.get(..32).filter(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
         let format = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok()).map(ClusterId);

@@ -1,4 +1,4 @@
-//! Pools: any free one of so many places.
+//! Pools, which grant any free place out of a fixed number.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl Place {
     ) -> Result<Claimed, AcquireError> {
         let size = size(self.size)?;
         if spec.mode == Mode::Shared {
-            return Err(bad("a place of a pool cannot be shared".to_owned()).into());
+            return Err(bad("a place in a pool cannot be shared".to_owned()).into());
         }
         let (reader, key) = (Client::of(request.handle.shared.clone()).read_stale(), spec.key.clone());
         let mut uncompared = Some(self);
@@ -62,7 +62,7 @@ impl Place {
         match self.on_other_size {
             _ if has == self.size => {}
             Some(tell) => tell(has),
-            None => tracing::warn!("the pool {key} has the size {has}, not {}", self.size),
+            None => tracing::warn!("the pool {key} has size {has}, not the requested size {}", self.size),
         }
     }
 }
@@ -72,19 +72,23 @@ async fn size_of_pool(reader: &StaleReader, key: &str) -> Option<u16> {
 }
 
 fn size(places: u16) -> Result<PoolSize, CallError> {
-    PoolSize::new(places)
-        .ok_or_else(|| bad(format!("a pool has 1 to {} places, not {places}", PoolSize::MAX.get())))
+    PoolSize::new(places).ok_or_else(|| {
+        bad(format!("invalid pool size {places}: a pool can have 1 to {} places", PoolSize::MAX.get()))
+    })
 }
 
 impl Client {
-    /// Changes the size of a pool, and returns the revision of the change. It needs the right `operate`. Holders of places
-    /// that the pool loses keep them to their end.
+    /// Changes the size of a pool, and returns the revision of the change.
     ///
-    /// `from` is the present size. It keeps a delayed repetition from undoing a later change. If the pool has the size
-    /// `to` already, the call succeeds.
+    /// The client needs the `operate` permission. If the pool shrinks, holders of the removed places keep them until
+    /// their grants end.
+    ///
+    /// `from` must be the current size. This check prevents a delayed retry from undoing a newer change. If the pool
+    /// already has the size `to`, the call succeeds.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `BadRequest` when the key is no pool or has another size; as [`Client::note`].
+    /// Returns [`CallError::Refused`] with `BadRequest` if the key is not a pool or its size is not `from`. Also fails
+    /// for the same reasons as [`Client::note`].
     pub async fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<LogIndex, CallError> {
         let request = CallRequest::ResizePool { key: name("key", key)?, from: size(from)?, to: size(to)? };
         self.operate(request).await

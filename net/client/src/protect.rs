@@ -9,17 +9,18 @@ use crate::error::{LostReason, TooLate};
 use crate::lock::Guard;
 
 impl Guard {
-    /// The timeout to give the resource for a write that starts now; zero once the lock is lost.
+    /// Returns the timeout to give the resource for a write that starts now, or zero if the lock is lost.
     ///
-    /// It is nine tenths of [`Guard::remaining`], which leaves time for the answer. A timeout narrows the
-    /// window for a late write; only the fence closes it.
+    /// The timeout is nine tenths of [`Guard::remaining`], which leaves time for the reply. A timeout makes a late
+    /// write less likely, but only the fence prevents one.
     pub fn write_deadline(&self) -> Duration {
         self.remaining() / 10 * 9
     }
 
-    /// Runs `work` with the fence if [`Guard::write_deadline`] is at least `needs`. Use it to avoid starting
-    /// work that could outlast the lease. Started work is not cancelled: watch [`Guard::lost`] in it if it
-    /// can stop.
+    /// Runs `work` with the fence if [`Guard::write_deadline`] is at least `needs`. Use it to avoid starting work that
+    /// could outlast the lease.
+    ///
+    /// Work that has started is not canceled. If the work can stop early, make it watch [`Guard::lost`].
     ///
     /// ```no_run
     /// # async fn example(guard: palisade_client::Guard) -> Result<(), palisade_client::TooLate> {
@@ -32,8 +33,8 @@ impl Guard {
     /// ```
     ///
     /// # Errors
-    /// [`TooLate`] when less is left; nothing has begun. Worth another try after the next renewal, unless the lock is
-    /// lost.
+    /// Returns [`TooLate`] without starting the work if too little time is left. A retry after the next renewal may
+    /// succeed, unless the lock is lost.
     pub async fn protect<T, F: Future<Output = T>>(
         &self,
         needs: Duration,
@@ -59,8 +60,8 @@ pub(crate) struct Why<'a>(pub(crate) &'a Option<LostReason>);
 impl std::fmt::Display for Why<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
-            Some(reason) => write!(f, "the lock is lost: {reason}"),
-            None => f.write_str("try again after the next renewal, or with a longer TTL"),
+            Some(reason) => write!(f, ", because the lock is lost: {reason}"),
+            None => f.write_str("; hint: retry after the next renewal, or use a longer TTL"),
         }
     }
 }

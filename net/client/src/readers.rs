@@ -1,4 +1,4 @@
-//! One type for each strength of reads, so that nobody reads the past because a flag was left on.
+//! One reader type per consistency level, so that a forgotten flag cannot cause a stale read.
 
 use palisade_client_core::{CallRequest, ReadFrom};
 
@@ -44,7 +44,7 @@ pub(crate) use with_reads;
 
 macro_rules! forward {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        #[doc = concat!("As [`Client::", stringify!($name), "`], with the strength of this reader.")]
+        #[doc = concat!("Calls [`Client::", stringify!($name), "`] with this reader's consistency level.")]
         pub async fn $name(&self, $($argument: $type),*) -> Result<$result, crate::CallError> {
             self.0.$name($($argument),*).await
         }
@@ -64,7 +64,7 @@ macro_rules! reader {
 }
 
 reader! {
-    /// Linearizable reads, for when you must see everything acknowledged before the call. Made by
+    /// A reader whose reads are linearizable: they see every change acknowledged before the call. Created by
     /// [`Client::read`] and [`Client::read_anywhere`].
     ///
     /// ```no_run
@@ -80,8 +80,10 @@ reader! {
 }
 
 reader! {
-    /// Faster reads that rely on the leader's clock. Made by [`Client::read_by_lease`]. Each answer says
-    /// whether the leader used its lease ([`crate::Consistency::Lease`]) or confirmed its leadership first.
+    /// A reader whose reads are faster, but rely on the leader's clock. Created by [`Client::read_by_lease`].
+    ///
+    /// Each answer says whether the leader used its lease ([`crate::Consistency::Lease`]) or confirmed its leadership
+    /// first.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -94,39 +96,41 @@ reader! {
 }
 
 reader! {
-    /// Possibly outdated reads that work without a quorum. Made by [`Client::read_stale`]. Each answer names
-    /// the revision that it shows.
+    /// A reader that works without a quorum, but may return outdated data. Created by [`Client::read_stale`].
+    ///
+    /// Each answer includes the revision that it reflects.
     StaleReader
 }
 
 impl Client {
-    /// Reads linearizably from the leader, as [`Client::describe`] does. Use it where code takes a
-    /// [`Reader`].
+    /// Returns a reader that makes linearizable reads from the leader, as the client's own read methods do. Use it for
+    /// code that takes a [`Reader`].
     pub fn read(&self) -> Reader {
         Reader(self.clone())
     }
 
-    /// Reads linearizably from the connected node. Use it to take load off the leader.
+    /// Returns a reader that makes linearizable reads from the connected node. Use it to take load off the leader.
     ///
-    /// A follower first asks the leader which revision it must reach, which adds a little latency. A client
-    /// with a session is connected to the leader, so its reads still go there.
+    /// A follower first asks the leader which revision it must reach, which adds a little latency. A client with a
+    /// session is connected to the leader, so its reads still go to the leader.
     pub fn read_anywhere(&self) -> Reader {
         Reader(Client { read: |query| CallRequest::Read { query, from: ReadFrom::Any }, ..self.clone() })
     }
 
-    /// Reads under the leader's lease. Use it to save a round trip between the nodes, if you trust their
-    /// clocks.
+    /// Returns a reader that uses the leader's lease, which saves a round trip between the nodes. Use it only if you
+    /// trust the nodes' clocks.
     ///
-    /// Without `lease_reads` in the leader's configuration, or without a current lease, the reads are
-    /// linearizable. A pause that a hypervisor hides from the leader's clock can make a lease read stale.
+    /// If `lease_reads` is off in the leader's configuration, or the leader has no current lease, the reads are
+    /// linearizable. A lease read can be stale if a hypervisor pauses the leader and hides the pause from the leader's
+    /// clock.
     pub fn read_by_lease(&self) -> LeaseReader {
         LeaseReader(Client { read: |query| CallRequest::ReadByLease { query }, ..self.clone() })
     }
 
-    /// Reads the connected node's local state, which may be outdated. Use it when there is no leader or
-    /// quorum.
+    /// Returns a reader of the connected node's local state, which may be outdated. Use it when there is no leader or
+    /// no quorum.
     ///
-    /// A node that has just started and found no leader answers with revision 0. To ask a particular node,
+    /// A node that has just started and has not found a leader answers with revision 0. To query a particular node,
     /// create a client with only that endpoint.
     ///
     /// ```no_run

@@ -1,4 +1,4 @@
-//! The reads of a client. How new their answers must be is a property of the client: see `readers`.
+//! The client's reads. Their consistency level is a property of the client: see `readers`.
 
 use palisade_client_core::{Leader, Query};
 use palisade_types::access::AccessReport;
@@ -13,33 +13,34 @@ use crate::client::{Client, unexpected};
 use crate::error::{CallError, name};
 use crate::scatter::all_of;
 
-/// The result of a read, with a mark that tells you how fresh it is.
+/// The result of a read, with its consistency level and revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer<T> {
-    /// What was asked for. Most callers need only this.
+    /// The data that was read.
     pub value: T,
-    /// The consistency it has, and the revision it describes. Use it to tell which of two answers is newer.
+    /// The consistency level and revision of the read. Use the revision to tell which of two answers is newer.
     pub read: ReadMark,
 }
 
-/// One page of a listing such as [`Client::locks`]. Read page after page to see everything.
+/// One page of a listing, such as [`Client::locks`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// The rows, in order. The last one tells you where the next page starts.
+    /// The rows, in order. The next page starts after the last row.
     pub rows: Vec<T>,
-    /// More rows follow. To get them, call again with `after` set from the last row.
+    /// Whether more rows follow. To get them, call again with `after` set from the last row.
     pub more: bool,
-    /// The consistency of this page, and the revision it describes. Pages of one listing are read
-    /// one after the other and may describe different revisions.
+    /// The consistency level and revision of this page. Each page is a separate read, so the pages of one listing may
+    /// have different revisions.
     pub read: ReadMark,
 }
 
 impl Client {
-    /// Reads a key's holders, waiters and recent history, for example to find out why an acquire waits. The
-    /// leader answers, and the read is linearizable.
+    /// Reads a key's holders, waiters and recent history, for example to find out why a request waits. The leader
+    /// answers, and the read is linearizable.
     ///
     /// # Errors
-    /// [`CallError::Unavailable`], [`CallError::Name`], [`CallError::Refused`].
+    /// Returns [`CallError::Unavailable`] during an outage, [`CallError::Name`] if an argument is not a valid name, and
+    /// [`CallError::Refused`] if the cluster rejects the request.
     pub async fn describe(&self, key: &str) -> Result<Answer<Description>, CallError> {
         let query = Query::Describe { key: name("key", key)? };
         match self.query(query).await? {
@@ -48,12 +49,14 @@ impl Client {
         }
     }
 
-    /// Lists the lock keys that have a record, for an overview of what is held. Returns the keys after
-    /// `after`, in order: at most `rows`, and at most 1,000. The leader answers, and the read is
+    /// Lists one page of the lock keys that have a record, in key order. The leader answers, and the read is
     /// linearizable.
     ///
-    /// With several shards, every listing asks all of them and fails if one does not answer. Only a prefix with a whole
-    /// `{tag}` needs one. The revision is the sum of theirs, and they are not read at one moment.
+    /// The page starts after the key `after`. It contains at most `rows` rows, and never more than 1,000.
+    ///
+    /// With several shards, every listing queries all shards, and fails if any shard does not answer. The exception is
+    /// a listing by a prefix that contains a complete `{tag}`, which queries only one shard. The shards are not read at
+    /// the same instant, and the page's revision is the sum of their revisions.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -72,7 +75,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn locks(&self, after: Option<&str>, rows: u32) -> Result<Page<LockRow>, CallError> {
         let after = after.map(|key| name("key", key)).transpose()?;
         match self.gather(Query::ListLocks { after, rows }).await? {
@@ -81,11 +84,12 @@ impl Client {
         }
     }
 
-    /// Reads this client's names and the revision of the access document. It needs no right, so use it to check
-    /// credentials.
+    /// Reads this client's authenticated names and the revision of the access policy. The call needs no permission, so
+    /// you can use it to check credentials.
     ///
     /// # Errors
-    /// As [`Client::describe`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
+    /// Returns [`CallError::Refused`] with `NotYet` if the node runs an older release. Also fails for the same reasons
+    /// as [`Client::describe`].
     pub async fn whoami(&self) -> Result<Answer<AccessReport>, CallError> {
         match self.query(Query::WhoAmI).await? {
             Reply::Access { read, report } => Ok(Answer { value: *report, read }),
@@ -93,11 +97,11 @@ impl Client {
         }
     }
 
-    /// Reads the limits in force, and how much of each is in use. They count in each shard by itself: this reads shard 0,
-    /// unless [`Client::shard`] names another.
+    /// Reads the current limits and their usage. Limits apply to each shard separately. This call reads shard 0, unless
+    /// [`Client::shard`] selects another shard.
     ///
     /// # Errors
-    /// As [`Client::whoami`].
+    /// Fails for the same reasons as [`Client::whoami`].
     pub async fn limits(&self) -> Result<Answer<LimitsReport>, CallError> {
         match self.query(Query::Limits).await? {
             Reply::Limits { read, report } => Ok(Answer { value: *report, read }),
@@ -105,11 +109,13 @@ impl Client {
         }
     }
 
-    /// Like [`Client::whoami`], but also reads the access document. It needs the right `access`. Both are about
-    /// shard 0, unless [`Client::shard`] names another.
+    /// Reads the access policy, its revision, and this client's authenticated names.
+    ///
+    /// The client needs the `access` permission. This call and [`Client::whoami`] read shard 0, unless
+    /// [`Client::shard`] selects another shard.
     ///
     /// # Errors
-    /// As [`Client::whoami`].
+    /// Fails for the same reasons as [`Client::whoami`].
     pub async fn access(&self) -> Result<Answer<AccessReport>, CallError> {
         match self.query(Query::Access).await? {
             Reply::Access { read, report } => Ok(Answer { value: *report, read }),
@@ -117,10 +123,11 @@ impl Client {
         }
     }
 
-    /// Reads the proved names of the holders and waiters that [`Client::describe`] shows. Anonymous sessions have no row.
+    /// Reads the authenticated names of the holders and waiters that [`Client::describe`] shows. Anonymous sessions are
+    /// omitted.
     ///
     /// # Errors
-    /// As [`Client::whoami`].
+    /// Fails for the same reasons as [`Client::whoami`].
     pub async fn key_actors(&self, key: &str) -> Result<Answer<Vec<(SessionId, Actor)>>, CallError> {
         match self.query(Query::KeyActors { key: name("key", key)? }).await? {
             Reply::Actors { read, rows } => Ok(Answer { value: rows, read }),
@@ -128,10 +135,10 @@ impl Client {
         }
     }
 
-    /// Reads the proved names of sessions, such as those of [`Client::sessions`]. Anonymous and unknown ones have no row.
+    /// Reads the authenticated names of the given sessions. Anonymous and unknown sessions are omitted.
     ///
     /// # Errors
-    /// As [`Client::whoami`].
+    /// Fails for the same reasons as [`Client::whoami`].
     pub async fn session_actors(&self, sessions: &[SessionId]) -> Result<Vec<(SessionId, Actor)>, CallError> {
         let mut all = Vec::new();
         for sessions in sessions.chunks(palisade_wire::RENEW_SESSIONS_MAX).map(Vec::from) {
@@ -143,11 +150,13 @@ impl Client {
         Ok(all)
     }
 
-    /// Lists the live sessions, for example to find one to evict. Paging works as in [`Client::locks`]. With several
-    /// shards each part of a session has a row, shard after shard.
+    /// Lists one page of the live sessions, for example to find a session to evict. Paging works as in
+    /// [`Client::locks`].
+    ///
+    /// With several shards, each part of a session has its own row, and the rows are ordered by shard.
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn sessions(&self, after: Option<SessionId>, rows: u32) -> Result<Page<SessionRow>, CallError> {
         match self.gather(Query::ListSessions { after, rows }).await? {
             Reply::Sessions { read, rows, more } => Ok(Page { rows, more, read }),
@@ -155,12 +164,13 @@ impl Client {
         }
     }
 
-    /// Lists the operator actions after a revision, oldest first, for an audit. The last 1,000 are kept, and
-    /// `LogIndex(0)` starts at the oldest. Paging works as in [`Client::locks`]. Each shard has its own: with several, name
-    /// one with [`Client::shard`].
+    /// Lists one page of the operator actions after a revision, oldest first. Paging works as in [`Client::locks`].
+    ///
+    /// The cluster keeps the last 1,000 actions. Pass `LogIndex(0)` to start at the oldest. Each shard has its own
+    /// list, so with several shards you must select one with [`Client::shard`].
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn operator_acts(&self, after: LogIndex, rows: u32) -> Result<Page<OperatorRow>, CallError> {
         match self.gather(Query::ListOperatorActs { after, rows }).await? {
             Reply::OperatorActs { read, rows, more } => Ok(Page { rows, more, read }),
@@ -168,13 +178,13 @@ impl Client {
         }
     }
 
-    /// Lists the resources that locks name, each with the keys that protect it.
+    /// Lists one page of the resources that locks name, each with the keys that protect it. Paging works as in
+    /// [`Client::locks`].
     ///
-    /// Set `conflicts` to list only resources with more than one key: those locks do not exclude each other.
-    /// Paging works as in [`Client::locks`].
+    /// Set `conflicts` to list only resources with more than one key. Locks on those keys do not exclude each other.
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn resources(
         &self,
         conflicts: bool,
@@ -188,11 +198,13 @@ impl Client {
         }
     }
 
-    /// Lists the cluster's members, whether they vote and how far they lag. Check it before you change the
-    /// membership. The leader answers, and the read is linearizable. It is about one shard, as [`Client::status`] is.
+    /// Lists the cluster's members, whether each one votes, and how far each one lags. Check the list before you change
+    /// the membership.
+    ///
+    /// The leader answers, and the read is linearizable. Like [`Client::status`], this queries one shard.
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn members(&self) -> Result<Answer<ClusterReport>, CallError> {
         match self.query(Query::Members).await? {
             Reply::Members { read, report } => Ok(Answer { value: *report, read }),
@@ -200,8 +212,9 @@ impl Client {
         }
     }
 
-    /// Looks up one key, such as a service's address. The read is linearizable. A key may briefly
-    /// outlive its session; its row then has `ending` set.
+    /// Reads the value of an ephemeral or lasting key, such as a service's address. The read is linearizable.
+    ///
+    /// An ephemeral key may briefly outlive its session. In that case, the row has `ending` set.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -213,7 +226,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn get(&self, key: &str) -> Result<Answer<Option<ValueRow>>, CallError> {
         match self.query(Query::Get { key: name("key", key)? }).await? {
             Reply::Value { read, row } => Ok(Answer { value: row.map(|row| *row), read }),
@@ -225,7 +238,7 @@ impl Client {
     /// would return too much. Paging works as in [`Client::locks`], but large values can shorten a page.
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn values(
         &self,
         prefix: &str,
@@ -242,7 +255,8 @@ impl Client {
     /// Reads the note of a key. Use it to see a holder's progress without taking the lock.
     ///
     /// # Errors
-    /// As [`Client::describe`]; [`CallError::Refused`] with `NotYet` from a node of an older release.
+    /// Returns [`CallError::Refused`] with `NotYet` if the node runs an older release. Also fails for the same reasons
+    /// as [`Client::describe`].
     pub async fn note(&self, key: &str) -> Result<Answer<Option<Note>>, CallError> {
         let query = Query::GetNote { key: name("key", key)? };
         match self.query(query).await? {
@@ -251,10 +265,10 @@ impl Client {
         }
     }
 
-    /// Reads one page of the notes under `prefix`, from behind the key `after`. Use it to find notes to remove.
+    /// Lists one page of the notes under `prefix`, starting after the key `after`. Use it to find notes to remove.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn notes(
         &self,
         prefix: &str,
@@ -269,11 +283,11 @@ impl Client {
         }
     }
 
-    /// Reads one page of a job's slots, newest run first, from below the epoch `before`. Use it to check that a slot
-    /// succeeded. A key that is no job has none.
+    /// Lists one page of a job's slots, newest run first, starting below the epoch `before`. Use it to check that a
+    /// slot succeeded. The page is empty if the key is not a job.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn runs(
         &self,
         key: &str,
@@ -287,10 +301,10 @@ impl Client {
         }
     }
 
-    /// Reads one page of the jobs under `prefix`, from behind the key `after`, each with its newest run.
+    /// Lists one page of the jobs under `prefix`, each with its newest run, starting after the key `after`.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn jobs(
         &self,
         prefix: &str,
@@ -305,11 +319,11 @@ impl Client {
         }
     }
 
-    /// As [`Client::jobs`], with the last success, the failure and the pause of each job. Use it to find jobs that need
-    /// attention.
+    /// Lists one page of the jobs under `prefix`, each with its last success, its failure and its pause, starting after
+    /// the key `after`. Use it to find jobs that need attention.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn job_results(
         &self,
         prefix: &str,
@@ -323,11 +337,13 @@ impl Client {
         }
     }
 
-    /// Reads what a session holds, awaits and has put, or why it has ended. It needs `read` for all keys.
-    /// With several shards that is one part of the session: [`Client::session_parts`] finds the others.
+    /// Reads the keys that a session holds, waits for and has put, or the reason why the session ended.
+    ///
+    /// The client needs the `read` permission for all keys. With several shards, the result covers one part of the
+    /// session. Use [`Client::session_parts`] to find the other parts.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn session_keys(&self, session: SessionId) -> Result<Answer<SessionKeys>, CallError> {
         match self.query(Query::DescribeSession { session }).await? {
             Reply::SessionKeys { read, keys } => Ok(Answer { value: *keys, read }),
@@ -335,11 +351,14 @@ impl Client {
         }
     }
 
-    /// Finds the parts of a session, which has one in each shard that it has used. The given one is the first. Parts
-    /// that have ended are among them while that is remembered. With several shards it needs `operate` on all keys.
+    /// Lists the IDs of all parts of a session, starting with the given ID. A session has one part in each shard that
+    /// it has used.
+    ///
+    /// Parts that have ended are included for as long as the cluster remembers them. With several shards, the client
+    /// needs the `operate` permission for all keys.
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn session_parts(&self, session: SessionId) -> Result<Vec<SessionId>, CallError> {
         let (shards, mut parts) = (self.reach().await?, vec![session]);
         if shards.len() > 1
@@ -355,11 +374,11 @@ impl Client {
         Ok(parts)
     }
 
-    /// Reads the size of a pool, and how much of it is in use; `None` if the key is no pool. The right to lock it is
-    /// enough.
+    /// Reads a pool's size and usage, or returns `None` if the key is not a pool. The permission to lock the key is
+    /// sufficient.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn pool(&self, key: &str) -> Result<Answer<Option<PoolRow>>, CallError> {
         match self.query(Query::Pool { key: name("key", key)? }).await? {
             Reply::Pools { read, mut rows, .. } => Ok(Answer { value: rows.pop(), read }),
@@ -367,10 +386,11 @@ impl Client {
         }
     }
 
-    /// Reads one page of the pools under `prefix`, from behind the key `after`. Use it to find pools that are too small.
+    /// Lists one page of the pools under `prefix`, starting after the key `after`. Use it to find pools that are too
+    /// small.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn pools(
         &self,
         prefix: &str,
@@ -387,7 +407,8 @@ impl Client {
     /// Looks up the current leader of an election, if any. To follow changes, use [`Client::observe`].
     ///
     /// # Errors
-    /// As any read; [`CallError::Refused`] with `ClassMismatch` when the key is a lock.
+    /// Returns [`CallError::Refused`] with `ClassMismatch` if the key is a lock. Also fails for the same reasons as
+    /// [`Client::describe`].
     pub async fn leader(&self, election: &str) -> Result<Answer<Option<Leader>>, CallError> {
         let Answer { read, value } = self.describe(election).await?;
         Ok(Answer { read, value: leader_of(value)? })

@@ -1,4 +1,5 @@
-//! Re-entrance. Async code has no current thread or task to ask, so a value stands for the caller.
+//! Reentrant locking. Async code cannot use the current thread or task as its identity, so a value represents the
+//! caller.
 
 use std::sync::{Arc, Weak};
 
@@ -8,7 +9,8 @@ use crate::error::{AcquireError, CallError};
 use crate::lock::{AdvisoryRequest, FencedRequest, Guard, Request};
 use crate::scatter::bad;
 
-/// One caller that may acquire a key again while it holds that key. Pass it down to the functions that lock.
+/// The identity of a caller for reentrant locking. A holder can acquire a key again while it already holds that key.
+/// Pass the holder to every function that takes the lock.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -25,12 +27,13 @@ use crate::scatter::bad;
 pub struct Holder(Grants<Guard>);
 
 impl Holder {
-    /// A caller that holds nothing.
+    /// Creates a holder that holds no locks.
     pub fn new() -> Holder {
         Holder::default()
     }
 
-    /// Whether this caller has a valid grant of the key from `acquire_reentrant`. It does not ask the cluster.
+    /// Returns `true` if this holder has a valid grant of the key from `acquire_reentrant`. This method does not
+    /// contact the cluster.
     pub fn holds(&self, key: &str) -> bool {
         self.0.holds(key)
     }
@@ -98,21 +101,22 @@ fn check_reentry(held: &Guard, request: &Request) -> Result<(), CallError> {
     } else {
         return Ok(());
     };
-    Err(bad(format!("this holder already has {} {how}; release it first", request.key)))
+    Err(bad(format!("this holder already holds {} {how}; hint: release that lock first", request.key)))
 }
 
 macro_rules! reentrant_methods {
     ($($name:ident),*) => {$(
         impl $name {
-            /// As [`Self::acquire`], but returns the same guard again if `holder` already has the key. The options of the
-            /// first request then stay in force.
+            /// Acquires the lock, or returns the existing guard if `holder` already holds the key. An existing guard
+            /// keeps the options of the first request.
             ///
-            /// The key is released when the last `Arc` is dropped. To wait for that release, pass the outermost one to
+            /// The key is released when the last `Arc` is dropped. To wait for the release, pass the outermost `Arc` to
             /// [`Arc::into_inner`] and call [`Guard::release`].
             ///
             /// # Errors
-            /// As [`Self::acquire`]. [`CallError::SessionLost`] if the holder's grant is lost. [`CallError::Refused`] if
-            /// that grant is of another session or kind, or is shared while this request is exclusive.
+            /// Returns [`CallError::SessionLost`] if the holder's existing grant is lost. Returns
+            /// [`CallError::Refused`] if that grant belongs to another session, is another kind of lock, or is shared
+            /// while this request is exclusive. Also fails for the same reasons as [`Self::acquire`].
             pub async fn acquire_reentrant(self, holder: &mut Holder) -> Result<Arc<Guard>, AcquireError> {
                 holder.0.acquire(self.0, |guard| guard).await
             }

@@ -1,4 +1,4 @@
-//! Decides when failed authentication is the cluster's answer, and not the fault of one node.
+//! Decides whether an authentication failure applies to the whole cluster or to only one node.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,28 +12,29 @@ use palisade_wire::RefusedReason;
 /// So many attempts must be rejected. One endpoint may be a load balancer, with a single bad node behind it.
 const ATTEMPTS: u32 = 4;
 
-/// Which side's credentials were not accepted.
+/// The kind of an authentication failure, which tells you which side to fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AuthenticationCause {
-    /// The nodes refuse this client's certificate or token, or that it has none.
+    /// The nodes rejected this client's certificate or token, or the client sent neither.
     Refused,
-    /// This client does not accept the nodes' certificates.
+    /// This client does not trust the nodes' certificates.
     Untrusted,
-    /// The credentials need TLS, and the connection has none.
+    /// The credentials require TLS, but the connection does not use TLS.
     NoTls,
 }
 
-/// Authentication has failed with every endpoint that answers. It fails again until files or settings change.
+/// An authentication failure at every endpoint that answers. A retry fails too, until the credential files or settings
+/// change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{endpoint}: {text}")]
 #[non_exhaustive]
 pub struct AuthenticationError {
-    /// Match on it to tell which side to fix.
+    /// The kind of failure.
     pub cause: AuthenticationCause,
-    /// The endpoint with which it failed last.
+    /// The endpoint of the most recent failure.
     pub endpoint: String,
-    /// The cause and the next step, for people.
+    /// A human-readable description of the cause and the remedy.
     pub text: String,
 }
 

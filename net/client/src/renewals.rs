@@ -1,5 +1,5 @@
-//! The renewals of a session as they are acknowledged, for a process beside this one that enforces the lease
-//! when this one cannot.
+//! Reports a session's acknowledged renewals, so that a watchdog process can enforce the lease when this process
+//! cannot.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use crate::command::Lease;
 
 /// The deadlines of a lease, in a form that you can pass to a watchdog process on this host.
 ///
-/// Both are nanoseconds of `CLOCK_BOOTTIME`, and mean nothing on another host or in another time namespace.
-/// That clock can be slewed, so sleep in several steps and call [`Renewals::now`] after each.
+/// Both times are nanoseconds of `CLOCK_BOOTTIME`, and are meaningless on another host or in another time namespace.
+/// That clock can be slewed, so sleep in several steps and call [`Renewals::now`] after each step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimes {
-    /// Until then the session and what it holds may be relied upon. Stop the work by this time.
+    /// The time until which you can rely on the session and its locks. Stop the work by this time.
     pub deadline: Time,
-    /// The earliest time at which the cluster can expire the session and grant its locks to others. It is a
-    /// tenth of the TTL, at most 1 s, after `deadline`.
+    /// The earliest time at which the cluster can expire the session and grant its locks to other clients. This is a
+    /// tenth of the TTL (at most 1 s) after `deadline`.
     pub end: Time,
 }
 
@@ -27,8 +27,8 @@ impl LeaseTimes {
     }
 }
 
-/// Reports a lease's deadlines after each renewal, for feeding a watchdog. Made by
-/// [`crate::Session::renewals`] and [`crate::Guard::renewals`]. It does not keep the session alive.
+/// A stream of a lease's deadlines, updated after each renewal, for use with a watchdog. Created by
+/// [`crate::Session::renewals`] and [`crate::Guard::renewals`]. This value does not keep the session alive.
 #[derive(Debug)]
 pub struct Renewals {
     lease: Arc<Lease>,
@@ -41,14 +41,15 @@ impl Renewals {
         Renewals { lease, told: None }
     }
 
-    /// The current deadlines; `None` once the lease is lost. Use it to arm a watchdog.
+    /// Returns the current deadlines, or `None` if the lease is lost. Use it to arm a watchdog.
     pub fn now(&self) -> Option<LeaseTimes> {
         self.lease.times().map(LeaseTimes::of)
     }
 
-    /// Waits until the deadlines change and returns the latest. The first call returns at once. It never
-    /// completes once the session is lost, so also await [`crate::Session::lost`]. Dropping the future loses
-    /// nothing.
+    /// Waits until the deadlines change, and returns the latest deadlines. The first call returns immediately.
+    ///
+    /// The future never completes once the session is lost, so also await [`crate::Session::lost`]. This method is
+    /// cancel safe: dropping the future loses no update.
     pub async fn next(&mut self) -> LeaseTimes {
         loop {
             // From here on no renewal is missed.

@@ -28,7 +28,9 @@ pub(crate) fn bad(reason: String) -> CallError {
 }
 
 fn means_one_log(shards: u32) -> CallError {
-    bad(format!("this call is about one shard, and the cluster has {shards}: name it with `Client::shard`"))
+    bad(format!(
+        "this call applies to one shard, but the cluster has {shards}; hint: select one with `Client::shard`"
+    ))
 }
 
 impl Client {
@@ -89,7 +91,7 @@ impl Client {
                 }
             }
             Err(bad(format!(
-                "shard {shard} may differ from shard 0, since others keep changing them: repeat it"
+                "shard {shard} may differ from shard 0, because of concurrent changes; hint: retry the change"
             )))
         };
         all_of(self.besides(ShardId(0)).await?.into_iter().map(mend).collect()).await.map(drop)

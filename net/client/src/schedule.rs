@@ -1,4 +1,4 @@
-//! Names of slots by the clock: the instants of a schedule, and the periods of the calendar (`docs/use/once.md`).
+//! Slot names derived from the clock: the times of a cron schedule, and calendar periods (`docs/use/once.md`).
 
 use std::time::SystemTime;
 
@@ -17,7 +17,7 @@ const SHIFT_MAX: SignedDuration = SignedDuration::from_hours(3);
 /// A schedule is never due if its zone skips so many of its times in a row. A date has every weekday sooner.
 const SKIPS_MAX: usize = 16;
 
-/// When a job is due, as a crontab says it. Use it to name slots on which hosts agree although they start early or late.
+/// A cron schedule. Use it to compute slot names on which all hosts agree, even if they start early or late.
 ///
 /// ```no_run
 /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -33,53 +33,58 @@ pub struct Schedule {
     zone: TimeZone,
 }
 
-/// Why a slot has no name. Show it to whoever has configured the job: asking again does not help.
+/// An error from computing a slot name. A retry does not help, so report it to the person who configured the job.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScheduleError {
-    /// The expression is wrong, for this reason.
-    #[error("{0}. Write minute, hour, day of the month, month and day of the week, such as '0 4 * * 1-5'")]
-    Expression(String),
-    /// This time zone cannot be loaded.
+    /// The cron expression is invalid. Contains the reason.
     #[error(
-        "the time zone {0:?} cannot be loaded: use a name such as Europe/Berlin or UTC, and install the package tzdata"
+        "{0}; hint: write minute, hour, day of the month, month and day of the week, such as '0 4 * * 1-5'"
+    )]
+    Expression(String),
+    /// The time zone cannot be loaded. Contains the zone's name.
+    #[error(
+        "the time zone {0:?} cannot be loaded; \
+         hint: use a name such as Europe/Berlin or UTC, and install the tzdata package"
     )]
     Zone(String),
-    /// The time is beyond the calendar.
-    #[error("the time is beyond the calendar: set the clock")]
+    /// The time is outside the supported range of dates.
+    #[error("the time is outside the supported range of dates; hint: check the system clock")]
     Clock,
 }
 
 impl Schedule {
-    /// A schedule in the zone of `TZ`, or else of the host. Use it if the host's cron starts the program.
+    /// Parses a cron expression in the local time zone: the zone in `TZ` if set, and otherwise the host's zone. Use it
+    /// if the host's cron starts the program.
     ///
     /// # Errors
-    /// [`ScheduleError`].
+    /// Returns a [`ScheduleError`] if the expression is invalid or the time zone cannot be loaded.
     pub fn local(expression: &str) -> Result<Schedule, ScheduleError> {
         Ok(Schedule { cron: parse(expression)?, zone: local_zone()? })
     }
 
-    /// A schedule in a zone such as `Europe/Berlin`. Use it if the scheduler has a zone of its own.
+    /// Parses a cron expression in a named time zone, such as `Europe/Berlin`. Use it if the scheduler has its own
+    /// zone.
     ///
     /// # Errors
-    /// [`ScheduleError`].
+    /// Returns a [`ScheduleError`] if the expression is invalid or the time zone cannot be loaded.
     pub fn in_zone(expression: &str, zone: &str) -> Result<Schedule, ScheduleError> {
         Ok(Schedule { cron: parse(expression)?, zone: named_zone(zone)? })
     }
 
-    /// Names the scheduled instant that is nearest to now, in UTC: `2026-10-25T22:59Z`. Pass it to
-    /// [`crate::Session::once`].
+    /// Returns the slot name for the scheduled time nearest to now, in UTC, such as `2026-10-25T22:59Z`. Pass the name
+    /// to [`crate::Session::once`].
     ///
     /// # Errors
-    /// [`ScheduleError::Expression`] if the schedule is never due, as on 30 February.
+    /// Returns [`ScheduleError::Expression`] if the schedule is never due, for example on February 30.
     pub fn slot(&self) -> Result<String, ScheduleError> {
         self.slot_at(clock::wall())
     }
 
-    /// The same for another time. Use it to catch up on a run that was missed.
+    /// Returns the slot name for the scheduled time nearest to `time`. Use it to catch up on a missed run.
     ///
     /// # Errors
-    /// As [`Schedule::slot`].
+    /// Fails for the same reasons as [`Schedule::slot`].
     pub fn slot_at(&self, time: SystemTime) -> Result<String, ScheduleError> {
         let now = timestamp(time)?;
         let never = || ScheduleError::Expression("the schedule is never due".into());
@@ -127,23 +132,27 @@ impl Schedule {
     }
 }
 
-/// A period of the local calendar. Use it as the slot of a job that may start at any time within it.
+/// A calendar period in the local time zone. Use it as the slot of a job that may start at any time within the period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Period {
-    /// `2026-10-25T02+0200`. It has the offset, because cron starts an hourly job twice in the hour that repeats.
+    /// An hour, such as `2026-10-25T02+0200`. The name includes the UTC offset, because cron starts an hourly job twice
+    /// in the hour that repeats when the clocks go back.
     Hour,
-    /// `2026-10-25`.
+    /// A day, such as `2026-10-25`.
     Day,
-    /// `2026-W43`: the ISO week.
+    /// An ISO week, such as `2026-W43`.
     Week,
 }
 
 impl Period {
-    /// Names the period around this time, in the zone of `TZ`, or else of the host. Pass it to [`crate::Session::once`].
+    /// Returns the slot name for the period that contains `time`. Pass the name to [`crate::Session::once`].
+    ///
+    /// The time zone is the zone in `TZ` if set, and otherwise the host's zone.
     ///
     /// # Errors
-    /// [`ScheduleError::Zone`].
+    /// Returns [`ScheduleError::Zone`] if the time zone cannot be loaded, and [`ScheduleError::Clock`] if `time` is out
+    /// of range.
     pub fn slot_at(self, time: SystemTime) -> Result<String, ScheduleError> {
         Ok(self.name(timestamp(time)?, local_zone()?))
     }
@@ -166,14 +175,16 @@ fn parse(expression: &str) -> Result<Cron, ScheduleError> {
     let wrong = |why: &str| Err(ScheduleError::Expression(why.to_owned()));
     match expression.split_whitespace().collect::<Vec<_>>()[..] {
         [first, ..] if first.contains("TZ=") => {
-            return wrong("give the zone apart from the schedule, as TZ or as its zone");
+            return wrong(
+                "the time zone must be set separately from the schedule, in TZ or as the zone argument",
+            );
         }
         ["@every", ..] => {
-            return wrong("@every counts from the start of a scheduler, on which hosts do not agree");
+            return wrong("@every is not supported, because each host would count from its own start time");
         }
         [word] if word.starts_with('@') => (),
         [_, _, _, _, _] => (),
-        ref fields => return wrong(&format!("a schedule has 5 fields, and this has {}", fields.len())),
+        ref fields => return wrong(&format!("a schedule needs 5 fields, but this one has {}", fields.len())),
     }
     // As in cron, `0 2,14 * * *` is due once in the hour that repeats. Kubernetes takes `0/10`.
     let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).sloppy_ranges(true).build();
@@ -184,7 +195,7 @@ fn parse(expression: &str) -> Result<Cron, ScheduleError> {
             | CronError::ComponentError(why) => why,
             other => other.to_string(),
         };
-        let why = why.replace("Range out of bounds", "a range runs backwards or leaves its field");
+        let why = why.replace("Range out of bounds", "a range runs backwards or is out of bounds");
         ScheduleError::Expression(why.trim_end_matches('.').to_owned())
     })
 }

@@ -1,4 +1,4 @@
-//! The search for locks by a part of a key or of an owner tag.
+//! Searches for locks by a substring of the key or of an owner tag.
 
 use palisade_client_core::Query;
 use palisade_types::reply::ReadMark;
@@ -9,27 +9,30 @@ use crate::client::{Client, unexpected};
 use crate::error::{CallError, name};
 use crate::reads::range;
 
-/// What one step of [`Client::search_locks`] has found.
+/// The result of one call to [`Client::search_locks`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SearchStep {
-    /// The locks that match, in the order of their keys.
+    /// The matching locks, in key order.
     pub rows: Vec<LockRow>,
-    /// Unless the search is complete, call again with this key as `after`. A step without rows can have it too.
+    /// The key to pass as `after` in the next call, or `None` if the search is complete. This can be set even if `rows`
+    /// is empty.
     pub next: Option<Key>,
-    /// Locks that may match too: they have more holders and waiters than one step examines.
+    /// Locks that may also match, but have more holders and waiters than one call examines.
     pub crowded: Vec<Key>,
-    /// The consistency of this step, and the revision it describes.
+    /// The consistency level and revision of this read.
     pub read: ReadMark,
 }
 
 impl Client {
-    /// Searches the locks under `prefix` for those with `text` in their key, or in the owner tag of a holder or waiter.
-    /// The case of ASCII letters is ignored. One call returns at most 250 rows, and examines about 10,000 keys and owner
-    /// tags in each shard, so continue until [`SearchStep::next`] is `None`.
+    /// Searches the locks under `prefix` for `text` in the key, or in the owner tag of a holder or waiter. The search
+    /// ignores ASCII case.
+    ///
+    /// One call returns at most 250 rows, and examines about 10,000 keys and owner tags per shard. Keep calling until
+    /// [`SearchStep::next`] is `None`.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn search_locks(
         &self,
         text: &str,

@@ -1,5 +1,4 @@
-//! Sessions: the unit of liveness. A session owns locks, waits and ephemeral keys; when it ends they end
-//! with it.
+//! Sessions. A session owns locks, waits and ephemeral keys, which all end when the session ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use crate::error::{CallError, LostReason, name};
 use crate::lock::{AdvisoryRequest, FencedRequest};
 use crate::renewals::Renewals;
 
-/// Sets a session's TTL and tags before it is opened. Made by [`crate::Client::session`].
+/// A builder that sets a session's TTL and tags. Created by [`crate::Client::session`].
 #[derive(Clone)]
 #[must_use = "a builder opens nothing until `open` is awaited"]
 pub struct SessionBuilder {
@@ -31,41 +30,46 @@ impl SessionBuilder {
         SessionBuilder { shared, ttl: None, owner: None, incarnation: None, near: None, shard }
     }
 
-    /// Sets how long the session lives without a renewal: 500 ms to 1 h, 30 s by default. A shorter TTL frees
-    /// the locks of a dead process sooner. Below three election timeouts (6 s), a change of leader may end
-    /// the session of a healthy process.
+    /// Sets how long the session lives without a renewal. The TTL can be 500 ms to 1 h, and the default is 30 s.
+    ///
+    /// A shorter TTL frees the locks of a dead process sooner. With a TTL below three election timeouts (6 s), a leader
+    /// change may end the session of a healthy process.
     pub fn ttl(mut self, ttl: Duration) -> SessionBuilder {
         self.ttl = Some(ttl);
         self
     }
 
-    /// Names the session's owner, such as a host. Clients that are denied a lock see the name, and
+    /// Sets the name of the session's owner, such as a host name. Clients that are denied a lock see this name, and
     /// [`crate::Operator::report_owner_dead`] selects sessions by it.
     pub fn owner(mut self, owner: impl Into<String>) -> SessionBuilder {
         self.owner = Some(owner.into());
         self
     }
 
-    /// Tags this run of the owner, for example with a pod's uid, so that a death report can tell it from
-    /// other runs.
+    /// Sets a tag that identifies this run of the owner, such as a pod's UID. A death report uses the tag to
+    /// distinguish this run from other runs.
     pub fn incarnation(mut self, incarnation: impl Into<String>) -> SessionBuilder {
         self.incarnation = Some(incarnation.into());
         self
     }
 
-    /// Opens the session in the shard of this key. Use it if the session's keys share a shard: it then needs one
-    /// connection, and no other shard's outage can end it. With one shard it changes nothing.
+    /// Opens the session in the shard of this key. This has no effect if the cluster has only one shard.
+    ///
+    /// Use it if all the session's keys are in the same shard. The session then needs only one connection, and an
+    /// outage of another shard cannot end it.
     pub fn near(mut self, key: impl Into<String>) -> SessionBuilder {
         self.near = Some(key.into());
         self
     }
 
-    /// Opens the session. It renews itself from now on, in the background, until it is closed, lost,
-    /// or the last handle and guard is dropped. Dropping the future gives the session up.
+    /// Opens the session.
+    ///
+    /// The client renews the session in the background until the session is closed or lost, or until its last handle
+    /// and guard are dropped. Dropping the future abandons the session.
     ///
     /// # Errors
-    /// [`CallError::Unavailable`] after the configured time without a usable cluster,
-    /// [`CallError::Name`] for a bad tag, [`CallError::Refused`].
+    /// Returns [`CallError::Unavailable`] if the cluster is not usable within the call timeout, [`CallError::Name`] if
+    /// a tag is invalid, and [`CallError::Refused`] if the cluster rejects the session.
     pub async fn open(self) -> Result<Session, CallError> {
         let spec = SessionSpec {
             ttl: self.ttl.unwrap_or_default(),
@@ -144,10 +148,11 @@ impl Drop for Handle {
     }
 }
 
-/// A lease that owns your locks, leaderships and ephemeral keys. They end when it ends.
+/// A lease that owns locks, leaderships and ephemeral keys. They all end when the session ends.
 ///
-/// It renews itself in the background every third of its TTL. It is cheap to clone, and closes when the last
-/// clone and the last guard are dropped, on any thread. To stop gracefully, call [`Session::shut_down`].
+/// The client renews the session in the background every third of its TTL. Cloning a session is cheap. The session
+/// closes when its last clone and last guard are dropped, on any thread. To stop gracefully, call
+/// [`Session::shut_down`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -167,51 +172,54 @@ pub struct Session {
 }
 
 impl Session {
-    /// The session's id. Log it to find the session in listings, or to ask later why it ended.
+    /// Returns the session's ID. Log it to find the session in listings, or to look up later why it ended.
     ///
-    /// With several shards it is that of the first part. A key's holder has the id that [`crate::Guard::session`] gives.
+    /// With several shards, this is the ID of the session's first part. The holder of a key is listed under the ID that
+    /// [`crate::Guard::session`] returns.
     pub fn id(&self) -> SessionId {
         self.handle.opened().session
     }
 
-    /// The TTL the cluster granted. Use it to size units of work.
+    /// Returns the TTL that the cluster granted.
     pub fn ttl(&self) -> Duration {
         self.handle.opened().ttl
     }
 
-    /// If this process dies, its locks are free again within this time, unless the leader changes. Use it to plan
-    /// how long a standby must wait.
+    /// Returns the maximum time until this session's locks become free after this process dies, assuming that the
+    /// leader does not change. Use it to plan how long a standby must wait.
     pub fn gone_within(&self) -> Duration {
         self.handle.opened().gone_within
     }
 
-    /// Whether the TTL is so short that a change of leader may outlast it. If so, warn or raise the TTL.
+    /// Returns `true` if the TTL is so short that the session may expire during a leader change. In that case, log a
+    /// warning or raise the TTL.
     pub fn is_short(&self) -> bool {
         self.handle.opened().short_ttl
     }
 
-    /// Whether the session may still be relied upon. Asks the clock, so the answer is right even if
-    /// this process was stopped a moment ago.
+    /// Returns `true` if you can still rely on the session. This method reads the clock, so the result is correct even
+    /// if the process was just paused.
     pub fn is_valid(&self) -> bool {
         self.handle.lost_now().is_none() && !self.handle.lease.remaining().is_zero()
     }
 
-    /// How long the session may still be relied upon without another renewal; zero once it is lost. Check it before
-    /// you start a step that you cannot interrupt.
+    /// Returns how long you can rely on the session without another renewal, or zero if the session is lost. Check it
+    /// before you start a step that you cannot interrupt.
     pub fn remaining(&self) -> Duration {
         if self.handle.lost_now().is_some() { Duration::ZERO } else { self.handle.lease.remaining() }
     }
 
-    /// Completes when the session is lost. Await it beside your work to know when to stop.
+    /// Returns a future that completes with the reason when the session is lost. Await it concurrently with your work
+    /// to know when to stop.
     ///
-    /// If renewals fail, it completes a tenth of the TTL (at most 1 s) before the cluster can expire the
-    /// lease. It may be awaited any number of times.
+    /// If renewals fail, the future completes a tenth of the TTL (at most 1 s) before the cluster can expire the lease.
+    /// You can call this method any number of times.
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
         self.handle.lost()
     }
 
-    /// Follows the acknowledged renewals. Use it to feed a watchdog process that must enforce the lease even
-    /// when this process is stopped, hung or dead.
+    /// Returns a stream of the acknowledged renewals. Use it to update a watchdog process that must enforce the lease
+    /// even when this process is paused, hung or dead.
     pub fn renewals(&self) -> Renewals {
         Renewals::of(self.handle.lease.clone())
     }
@@ -227,12 +235,15 @@ impl Session {
         AdvisoryRequest::new(self.handle.clone(), key.into())
     }
 
-    /// Ends the session with all its locks and waits. Remaining guards are lost. Await it before the program
-    /// exits, so that others need not wait for the TTL. Dropping the future does not cancel the close.
+    /// Closes the session, which releases all its locks and cancels all its waits. Any remaining guards are lost.
+    ///
+    /// Await this call before the program exits, so that other clients do not have to wait for the TTL. Dropping the
+    /// future does not cancel the close.
     ///
     /// # Errors
-    /// [`CallError::Unavailable`] when no usable cluster confirmed it in time: it is still tried, and
-    /// at the latest the session expires. [`CallError::SessionLost`] when it was lost before.
+    /// - [`CallError::Unavailable`] if the cluster did not confirm in time. The client keeps trying to close the
+    ///   session, and otherwise the session expires.
+    /// - [`CallError::SessionLost`] if the session was already lost.
     pub async fn close(self) -> Result<(), CallError> {
         let (reply, answer) = oneshot::channel();
         self.handle.shared.send(Command::Close { tag: self.handle.tag, reply: Some(reply) })?;

@@ -1,5 +1,5 @@
-//! Lock sets: several locks of one session, taken in one order by everybody, so that {a, b} against
-//! {b, a} never waits for itself.
+//! Lock sets: several locks in one session. Every client takes the keys in the same order, so requests for {a, b} and
+//! {b, a} cannot deadlock.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -19,51 +19,51 @@ use crate::{clock, hold};
 /// The most keys of [`Session::lock_all`], in every client.
 const LOCK_ALL_MAX: usize = 64;
 
-/// Why a set was not acquired. Whatever of it was granted is released.
+/// The error returned when a set of locks is not acquired. Any locks that were already granted are released.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SetError {
-    /// The set names no key. Final.
+    /// The set contains no keys. This error is final.
     #[error("a set needs at least one key")]
     Empty,
-    /// The set names a key twice, so it would wait for itself. Final.
-    #[error("the set names key {key} twice")]
+    /// The set contains the same key twice, so it would wait for itself. This error is final.
+    #[error("the set contains key {key} twice")]
     Duplicate {
         /// The repeated key.
         key: String,
     },
-    /// [`Session::lock_all`] was given more than 64 keys. Final.
-    #[error("lock_all takes at most {LOCK_ALL_MAX} keys, not {keys}; use one lock for a group of keys")]
+    /// [`Session::lock_all`] was given more than 64 keys. This error is final.
+    #[error("lock_all takes at most {LOCK_ALL_MAX} keys, not {keys}; hint: use one lock for a group of keys")]
     TooMany {
-        /// The number of different keys.
+        /// The number of distinct keys.
         keys: usize,
     },
     /// One of the keys could not be acquired.
-    #[error("key {key} of the set: {error}")]
+    #[error("cannot acquire key {key} of the set: {error}")]
     Acquire {
         /// The first key that failed, in byte order.
         key: String,
-        /// Why it failed.
+        /// The reason why the key was not acquired.
         #[source]
         error: AcquireError,
     },
-    /// A lock of the set was lost while others of it were being waited for.
-    #[error("key {key} of the set was lost while others were waited for: {reason}")]
+    /// One lock of the set was lost while the request waited for another.
+    #[error("lost key {key} of the set while waiting for the other keys: {reason}")]
     Lost {
         /// The key that was lost.
         key: String,
-        /// Why it was lost.
+        /// The reason why the key was lost.
         reason: LostReason,
     },
 }
 
 impl SetError {
-    /// As [`crate::CallError::is_not_allowed`].
+    /// Returns `true` if the client lacks a permission. See [`crate::CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, SetError::Acquire { error, .. } if error.is_not_allowed())
     }
 
-    /// Whether the same set, on the same session, can never be acquired. Ask this in a retry loop.
+    /// Returns `true` if the same set can never be acquired in the same session. Check this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
             SetError::Empty | SetError::Duplicate { .. } | SetError::TooMany { .. } => true,
@@ -73,15 +73,15 @@ impl SetError {
     }
 }
 
-/// Collects several locks and acquires all or none of them. Made by [`Session::set`] and [`Session::lock_all`].
+/// A request for several locks that acquires all of them or none. Created by [`Session::set`] and
+/// [`Session::lock_all`].
 ///
-/// The keys are acquired one after the other, in the order of their bytes, whatever the order in which
-/// they were named. So sets never wait for each other in a circle. For the caller it is all or nothing:
-/// there is a guard once every lock is held, and whenever that fails, or the future is dropped, what was
-/// granted so far is released.
+/// The keys are acquired one at a time in byte order, regardless of the order in which you added them. Sets therefore
+/// cannot deadlock with each other. You get a guard only when every lock is held. If the request fails or its future is
+/// dropped, the locks granted so far are released.
 ///
-/// A set is not a transaction. While it waits for one key, it visibly holds the earlier ones and blocks other
-/// clients. A caller that already holds a lock or a set and then asks for another can still deadlock. Request
+/// A set is not a transaction. While the request waits for one key, it holds the earlier keys and blocks other clients.
+/// A caller that already holds a lock or a set, and then requests another, can still deadlock. To avoid this, request
 /// all keys in one set, or limit the wait.
 ///
 /// ```no_run
@@ -90,14 +90,14 @@ impl SetError {
 /// let accounts = session.set().fenced("account/7", "ledger/7").fenced("account/3", "ledger/3").acquire().await?;
 /// tokio::select! {
 ///     (key, reason) = accounts.lost() => eprintln!("stop working: {key} is lost: {reason}"),
-///     // Each write shows the fence of its account: `accounts.fence("account/7")`.
+///     // Send each account's fence with its writes: `accounts.fence("account/7")`.
 ///     done = transfer(&accounts) => done?,
 /// }
 /// accounts.release().await?;
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "nothing is asked before `acquire` is awaited"]
+#[must_use = "this does nothing until `acquire` is awaited"]
 pub struct SetRequest {
     handle: Arc<Handle>,
     requests: Vec<Request>,
@@ -109,7 +109,7 @@ pub struct SetRequest {
 }
 
 impl Session {
-    /// Starts a [`SetRequest`]. Use it when work needs several locks: it orders them to avoid deadlock.
+    /// Starts a [`SetRequest`], which acquires several locks in a fixed order to avoid deadlocks.
     pub fn set(&self) -> SetRequest {
         let (handle, requests) = (self.handle.clone(), Vec::new());
         SetRequest {
@@ -122,15 +122,22 @@ impl Session {
         }
     }
 
-    /// Prepares advisory locks on all these keys, or none. It differs from [`Session::set`] in three ways, as `lock_all`
-    /// does in every client. It ignores repeated keys, and takes at most 64 keys. If one lock is lost while another is
-    /// awaited, it releases all and begins again, as long as the session and the wait last.
+    /// Prepares a request for advisory locks on all of `keys`. The request acquires all the locks or none.
+    ///
+    /// This method follows the same rules as `lock_all` in the other clients, and differs from [`Session::set`] in
+    /// three ways:
+    ///
+    /// - Duplicate keys are ignored.
+    /// - At most 64 keys are allowed.
+    /// - If one lock is lost while the request waits for another, the request releases all locks and starts again. It
+    ///   does so until the session ends or the wait times out.
     pub fn lock_all(&self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest {
         keys.into_iter().fold(SetRequest { is_lock_all: true, ..self.set() }, SetRequest::advisory)
     }
 
-    /// As [`Session::lock_all`], but prepares fenced locks from pairs of a key and its resource. Give each key a resource
-    /// of its own: two keys that protect one resource are a [conflict](Guard::conflict).
+    /// Prepares a request for fenced locks from `(key, resource)` pairs, with the rules of [`Session::lock_all`].
+    ///
+    /// Give each key its own resource. Two keys that protect the same resource are a [conflict](Guard::conflict).
     pub fn lock_all_fenced(
         &self,
         locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
@@ -161,7 +168,7 @@ impl SetRequest {
         self
     }
 
-    /// Limits the total wait for all locks. Without this or [`Self::no_wait`], the set waits for ever.
+    /// Limits the total wait for all locks. By default, the request waits indefinitely.
     pub fn wait(mut self, time: Duration) -> SetRequest {
         self.wait = wait_of(time);
         self
@@ -173,16 +180,17 @@ impl SetRequest {
         self
     }
 
-    /// Gives all locks up this long after the last of them was granted. See [`crate::FencedRequest::max_hold`].
+    /// Releases all locks automatically `time` after the last grant. See [`crate::FencedRequest::max_hold`].
     pub fn max_hold(mut self, time: Duration) -> SetRequest {
         self.max_hold = Some(time);
         self
     }
 
-    /// Acquires all of them. Dropping the future withdraws the wait and releases what was granted.
+    /// Acquires all the locks. Dropping the future cancels the wait and releases the locks granted so far.
     ///
     /// # Errors
-    /// [`SetError`]: nothing of the set is held any more, or will be.
+    /// Returns a [`SetError`] if any lock is not acquired. The locks granted so far are released, and no more are
+    /// granted.
     pub async fn acquire(mut self) -> Result<SetGuard, SetError> {
         self.requests.sort_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
         if self.is_lock_all {
@@ -257,44 +265,46 @@ impl SetRequest {
     }
 }
 
-/// A held set of locks. Keep it for as long as the work runs: dropping it releases them all.
+/// A set of held locks. Keep it for as long as the work runs, because dropping it releases all the locks.
 ///
-/// The locks are in the byte order of their keys. The set is lost when any one is lost. The limits of a
-/// [`Guard`] apply.
+/// The locks are in the byte order of their keys. The set is lost when any of its locks is lost. The limitations of a
+/// [`Guard`] also apply to a set.
 #[must_use = "a set releases its locks when it is dropped"]
 pub struct SetGuard {
     guards: Vec<Guard>,
 }
 
 impl SetGuard {
-    /// The guard of one key, for example for its signature or note; `None` if the set has no such key.
+    /// Returns the guard of one key, for example to get its signature or note. Returns `None` if the key is not in the
+    /// set.
     pub fn guard(&self, key: &str) -> Option<&Guard> {
         self.guards.iter().find(|guard| &**guard.fence().key() == key)
     }
 
-    /// The fence to send with every write under `key`; `None` if the set has no such key.
+    /// Returns the fence to send with every write under `key`, or `None` if the key is not in the set.
     pub fn fence(&self, key: &str) -> Option<&Fence> {
         self.guard(key).map(Guard::fence)
     }
 
-    /// The fences of all keys. Use it for a write that touches all of them.
+    /// Returns the fences of all keys, for a write that affects all of them.
     pub fn fences(&self) -> impl Iterator<Item = &Fence> {
         self.guards.iter().map(Guard::fence)
     }
 
-    /// Whether all of them may still be relied upon, as [`Guard::is_valid`] says. Check it between steps of the
-    /// work.
+    /// Returns `true` if you can still rely on every lock in the set. Check it between steps of the work. See
+    /// [`Guard::is_valid`].
     pub fn is_valid(&self) -> bool {
         self.guards.iter().all(Guard::is_valid)
     }
 
-    /// How long all of them may still be relied upon without another renewal; zero once one is lost. Use it as the
-    /// timeout of a call made under the locks.
+    /// Returns how long you can rely on all the locks without another renewal, or zero if any lock is lost. Use it as
+    /// the timeout of a call made under the locks.
     pub fn remaining(&self) -> Duration {
         self.guards.iter().map(Guard::remaining).min().unwrap_or_default()
     }
 
-    /// Completes when one of them is lost, with its key and the reason. May be awaited any number of times.
+    /// Returns a future that completes with the key and the reason when any lock is lost. You can call this method any
+    /// number of times.
     pub fn lost(&self) -> impl Future<Output = (String, LostReason)> + Send + use<> {
         type Loss = Pin<Box<dyn Future<Output = LostReason> + Send>>;
         let watched = |guard: &Guard| (guard.fence().key().to_string(), Box::pin(guard.lost()) as Loss);
@@ -314,11 +324,11 @@ impl SetGuard {
         self.guards
     }
 
-    /// Releases all and waits for the cluster to confirm each. Dropping the future, like dropping the set,
-    /// releases without waiting.
+    /// Releases all locks and waits for the cluster to confirm each release. Dropping the future releases the locks
+    /// without waiting.
     ///
     /// # Errors
-    /// The first error of [`Guard::release`]. The other locks are still released.
+    /// Returns the first error from [`Guard::release`]. The other locks are still released.
     pub async fn release(self) -> Result<(), CallError> {
         let mut first = Ok(());
         for guard in self.guards.into_iter().rev() {

@@ -1,4 +1,4 @@
-//! What a client knows of the shards of its cluster.
+//! The client's view of the cluster's shards.
 
 use std::collections::BTreeSet;
 
@@ -11,22 +11,26 @@ use crate::command::Work;
 use crate::error::CallError;
 
 impl Client {
-    /// How many shards the cluster has. [`crate::shard_of`] then says which of them has a key. Once a node has greeted
-    /// this client, nothing is sent.
+    /// Returns the number of shards in the cluster. Pass the number to [`crate::shard_of`] to find the shard of a key.
+    ///
+    /// Once the client has completed a handshake with a node, this call sends no request.
     ///
     /// # Errors
-    /// [`CallError::Unavailable`]; [`CallError::Refused`] if this client names a shard that there is not.
+    /// Returns [`CallError::Unavailable`] if no node answers in time, and [`CallError::Refused`] if this client has
+    /// selected a shard that does not exist.
     pub async fn shards(&self) -> Result<u32, CallError> {
         Ok(self.layout_for(CallRequest::Status).await?.shards)
     }
 
-    /// This client, with the same connections, but for one shard: all its calls go there, and its sessions begin there.
-    /// Use it for what means one log, such as [`Client::members`] or [`crate::Operator::transfer`].
+    /// Returns a client that sends all its calls to one shard, and opens its sessions there. The new client shares this
+    /// client's connections.
+    ///
+    /// Use it for calls that apply to a single shard, such as [`Client::members`] or [`crate::Operator::transfer`].
     pub fn shard(&self, shard: ShardId) -> Client {
         Client { shard: Some(shard), ..self.clone() }
     }
 
-    /// The shard that [`Client::shard`] has named.
+    /// Returns the shard that [`Client::shard`] selected, if any.
     pub fn named_shard(&self) -> Option<ShardId> {
         self.shard
     }

@@ -1,5 +1,5 @@
-//! Ending well: tell the guards, wait for the work under them to stop, then let go. A lock that is
-//! released while its work still runs protects nothing.
+//! Graceful shutdown: notify the guards, wait for their work to stop, then release the locks. A lock that is released
+//! while its work still runs protects nothing.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -15,11 +15,11 @@ use crate::session::{Handle, Session};
 /// How long the close may take when every guard is gone; what it does not reach expires.
 const CLOSE_WITHIN: Duration = Duration::from_secs(3);
 
-/// Listens for SIGTERM and SIGINT. Use it instead of [`Session::shut_down_at_signal`] in a program that opens
-/// one session after another.
+/// A listener for SIGTERM and SIGINT. Use it instead of [`Session::shut_down_at_signal`] in a program that opens one
+/// session after another.
 ///
-/// After [`Termination::listen`], these signals no longer end the process, even if this value is dropped. The
-/// program must exit by itself.
+/// After [`Termination::listen`], these signals no longer terminate the process, even if this value is dropped. The
+/// program is then responsible for exiting.
 #[derive(Debug)]
 pub struct Termination {
     terminate: Signal,
@@ -31,17 +31,17 @@ impl Termination {
     /// Installs the signal handlers. Call it at startup, before you take locks.
     ///
     /// # Errors
-    /// When the signal handlers cannot be installed.
+    /// Fails if the signal handlers cannot be installed.
     ///
     /// # Panics
-    /// Outside a tokio runtime with I/O enabled.
+    /// Panics if called outside a tokio runtime with I/O enabled.
     pub fn listen() -> io::Result<Termination> {
         let (terminate, interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         Ok(Termination { terminate, interrupt, came: false })
     }
 
-    /// Waits for either signal. Once one has arrived, every call returns at once. Dropping the future loses
-    /// nothing.
+    /// Waits for SIGTERM or SIGINT. Once a signal has arrived, every call returns immediately. This method is cancel
+    /// safe: dropping the future loses no signal.
     pub async fn received(&mut self) {
         if !self.came {
             tokio::select! {
@@ -54,17 +54,18 @@ impl Termination {
 }
 
 impl Session {
-    /// Asks the work under this session's locks to stop, then closes the session. Use it instead of
-    /// [`Session::close`] while other tasks hold guards.
+    /// Tells the work under this session's locks to stop, then closes the session. Use it instead of [`Session::close`]
+    /// while other tasks hold guards.
     ///
-    /// Every guard, leadership and waiting acquire gets [`LostReason::ShuttingDown`] at once, and nothing new
-    /// is granted. Renewals stop. Each lock stays held until its guard is dropped or the lease ends.
+    /// Every guard, leadership and waiting request immediately gets [`LostReason::ShuttingDown`]. Renewals stop, and
+    /// the session gets no new grants. Each lock stays held until its guard is dropped or the lease ends.
     ///
-    /// Waits for the guards for at most `within`, then closes the session under a short deadline of its own
-    /// (3 s, and no longer than calls may take). If guards remain, the session is left to expire.
+    /// The call waits up to `within` for the guards to be dropped. It then closes the session, and waits for
+    /// confirmation for up to 3 s or the call timeout, whichever is shorter. If any guards remain, the session is left
+    /// to expire.
     ///
-    /// May be called again, also by others: they wait for the same end. A session that was closed or shut
-    /// down before is no error.
+    /// You can call this method repeatedly and from several tasks. All calls wait for the same shutdown. Calling it on
+    /// a session that is already closed or shut down is not an error.
     ///
     /// ```no_run
     /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -74,7 +75,7 @@ impl Session {
     /// let work = tokio::spawn(async move {
     ///     let reason = guard.lost().await;
     ///     println!("stopping: {reason}");
-    ///     // Put things in order here, then drop the guard: that releases the lock.
+    ///     // Clean up here, then drop the guard to release the lock.
     ///     drop(guard);
     /// });
     /// session.shut_down(Duration::from_secs(10)).await?;
@@ -84,19 +85,20 @@ impl Session {
     /// ```
     ///
     /// # Errors
-    /// [`ShutDownError::GuardsRemain`] when `within` was too short; [`ShutDownError::Call`] with
-    /// [`CallError::SessionLost`] when the session was lost before its guards were dropped, with
-    /// [`CallError::Unavailable`] when no usable cluster confirmed the close in time.
+    /// - [`ShutDownError::GuardsRemain`] if some guards were not dropped in time.
+    /// - [`ShutDownError::Call`] with [`CallError::SessionLost`] if the session was lost before its guards were
+    ///   dropped.
+    /// - [`ShutDownError::Call`] with [`CallError::Unavailable`] if the cluster did not confirm the close in time.
     pub async fn shut_down(&self, within: Duration) -> Result<(), ShutDownError> {
         shut_down(&self.handle, within).await
     }
 
-    /// Returns a future that runs [`Session::shut_down`] on SIGTERM or SIGINT. Spawn it in a service that
-    /// must stop gracefully.
+    /// Returns a future that runs [`Session::shut_down`] on SIGTERM or SIGINT. Spawn it in a service that must stop
+    /// gracefully.
     ///
-    /// Listening starts with this call, as with [`Termination`]. The future does not keep the session open,
-    /// and shuts nothing down if it was closed or dropped. A program that opens one session after another
-    /// needs its own [`Termination`], so that it misses no signal between them.
+    /// This call installs the signal handlers, with the effects described in [`Termination`]. The future does not keep
+    /// the session open, and does nothing if the session is already closed or dropped. A program that opens one session
+    /// after another needs its own [`Termination`], so that it does not miss a signal between sessions.
     ///
     /// ```no_run
     /// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -116,10 +118,10 @@ impl Session {
     /// ```
     ///
     /// # Errors
-    /// When the signal handlers cannot be installed.
+    /// Fails if the signal handlers cannot be installed.
     ///
     /// # Panics
-    /// Outside a tokio runtime with I/O enabled.
+    /// Panics if called outside a tokio runtime with I/O enabled.
     pub fn shut_down_at_signal(
         &self,
         within: Duration,

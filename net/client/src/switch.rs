@@ -1,4 +1,5 @@
-//! Gives a running client other credentials. They are tried first, because a session cannot give a name back.
+//! Replaces the credentials of a running client. The new credentials are tested first, because a session cannot give up
+//! its authenticated name.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -14,11 +15,13 @@ use crate::error::CallError;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 
 impl Client {
-    /// Reconnects with these credentials, and keeps sessions, locks, waits and watches. Use it to move a running program
-    /// to TLS. It applies to all clones, and anonymous sessions get the new name.
+    /// Reconnects with new credentials, and keeps all sessions, locks, waits and watches. Use it to move a running
+    /// program to TLS.
     ///
-    /// The leader and every other node that answers must first accept the credentials on trial connections. Rights are
-    /// not compared, so give the new name its rules in the access document before.
+    /// The change applies to all clones of the client. Anonymous sessions get the new authenticated name.
+    ///
+    /// The leader and every other reachable node must first accept the credentials on test connections. Permissions are
+    /// not checked, so add rules for the new name to the access policy before you call this method.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -28,8 +31,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`CallError::Authentication`] when a trial fails, or when the client would lose TLS or one of its names; as
-    /// [`Client::whoami`]. After an error the client goes on as before.
+    /// Returns [`CallError::Authentication`] if a test connection is rejected, or if the client would lose TLS or one
+    /// of its authenticated names. Also fails for the same reasons as [`Client::whoami`]. After an error, the client
+    /// keeps its old credentials.
     pub async fn use_credentials(&self, credentials: Credentials) -> Result<(), CallError> {
         if self.gone().load(Ordering::Relaxed) {
             return Err(CallError::Stopped);
@@ -40,7 +44,8 @@ impl Client {
         if let Some(old) = config.credentials.replace(credentials.clone()) {
             let old = old.fresh().await;
             if old.tls.is_some() && credentials.fresh().await.tls.is_none() {
-                let text = "this client uses TLS, and never goes back to plain: give it the authorities too";
+                let text = "this client uses TLS and cannot switch to unencrypted connections; \
+                            hint: include the CA file in the new credentials";
                 return Err(rejected(AuthenticationCause::NoTls, &endpoints, text));
             }
             if !old.chain.is_empty() || old.token.is_some() {
@@ -93,7 +98,8 @@ fn names_of(caller: &Caller) -> Vec<Name> {
 fn must_hold(endpoint: &str, caller: &Caller, names: &[Name]) -> Result<(), CallError> {
     let Some(name) = names.iter().find(|name| !caller.holds(name)) else { return Ok(()) };
     let text = format!(
-        "the new credentials do not prove the name {name}, to which sessions may belong: keep that name, or make a new client"
+        "the new credentials do not include the name {name}, which may own open sessions; \
+         hint: keep that name, or create a new client"
     );
     Err(rejected(AuthenticationCause::Refused, endpoint, &text))
 }

@@ -1,4 +1,4 @@
-//! Help for your own tests: a real cluster of one node.
+//! Runs a real one-node cluster for your own tests.
 //!
 //! ```no_run
 //! use palisade_client::blocking::Client;
@@ -24,8 +24,10 @@ use crate::config::ClientConfig;
 /// Far longer than a start takes on a busy machine.
 const START_TIME: Duration = Duration::from_secs(60);
 
-/// One node on free ports, with its data in a temporary folder. The node stops and deletes its data when this is
-/// dropped, or when the test's process is killed. It writes its errors to the test's stderr.
+/// A one-node cluster that listens on free ports and keeps its data in a temporary directory.
+///
+/// The node stops and deletes its data when this value is dropped, or when the test process is killed. The node writes
+/// its errors to the test's stderr.
 #[derive(Debug)]
 pub struct TestCluster {
     node: Child,
@@ -34,25 +36,26 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Runs `palisade dev --temporary`, and blocks until the node is ready. The program is `PALISADE_BIN` if that
-    /// variable is set, or else `palisade` on the `PATH`.
+    /// Runs `palisade dev --temporary`, and blocks until the node is ready.
+    ///
+    /// The binary is taken from `PALISADE_BIN` if that variable is set. Otherwise, `palisade` must be on the `PATH`.
     ///
     /// # Errors
-    /// When the program is missing, or does not become ready.
+    /// Fails if the binary is missing, or if the node does not become ready.
     pub fn start() -> io::Result<TestCluster> {
         let named = std::env::var_os("PALISADE_BIN").filter(|path| !path.is_empty());
         TestCluster::start_program(named.unwrap_or_else(|| "palisade".into()))
     }
 
-    /// As [`TestCluster::start`], with this program.
+    /// Runs `dev --temporary` with the given `palisade` binary, and blocks until the node is ready.
     ///
     /// # Errors
-    /// As [`TestCluster::start`].
+    /// Fails for the same reasons as [`TestCluster::start`].
     pub fn start_program(program: impl AsRef<Path>) -> io::Result<TestCluster> {
         let program = program.as_ref();
         let failed = |error: io::Error| {
             let hint = "hint: install a current palisade, or set PALISADE_BIN to its path";
-            let text = format!("cannot start `{} dev --temporary`: {error}\n{hint}", program.display());
+            let text = format!("cannot start `{} dev --temporary`: {error}; {hint}", program.display());
             io::Error::new(error.kind(), text)
         };
         let mut command = Command::new(program);
@@ -72,27 +75,28 @@ impl TestCluster {
         thread::Builder::new()
             .spawn(move || send.send(stdout.and_then(|out| BufReader::new(out).lines().next())))?;
         let line = first_line.recv_timeout(START_TIME).map_err(|_| io::ErrorKind::TimedOut)?;
-        let line = line.ok_or_else(|| io::Error::other("it ended before it was ready"))??;
+        let line = line.ok_or_else(|| io::Error::other("the node exited before it was ready"))??;
         // The values are addresses, which JSON does not escape.
         let field = |name: &str| {
             let value = line.split('"').skip_while(|part| *part != name).nth(2);
-            value.map(str::to_owned).ok_or_else(|| io::Error::other(format!("it printed {line:?}")))
+            value.map(str::to_owned).ok_or_else(|| io::Error::other(format!("unexpected output {line:?}")))
         };
         (self.url, self.endpoints) = (field("url")?, field("endpoints")?);
         Ok(())
     }
 
-    /// The configuration for a client of this cluster, async or blocking. It ignores `PALISADE_CLUSTER_ID`.
+    /// Returns a configuration for an async or blocking client of this cluster. The configuration ignores
+    /// `PALISADE_CLUSTER_ID`.
     pub fn config(&self) -> ClientConfig {
         ClientConfig { reads_environment: false, ..ClientConfig::new([&self.endpoints]) }
     }
 
-    /// The node's `HOST:PORT`. Pass it to a program under test, for example as `PALISADE_ENDPOINTS`.
+    /// Returns the node's address as `HOST:PORT`. Pass it to a program under test, for example in `PALISADE_ENDPOINTS`.
     pub fn endpoints(&self) -> &str {
         &self.endpoints
     }
 
-    /// The URL of the node's HTTP API.
+    /// Returns the URL of the node's HTTP API.
     pub fn url(&self) -> &str {
         &self.url
     }

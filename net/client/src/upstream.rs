@@ -1,5 +1,5 @@
-//! What a proxy needs of a cluster: requests and watches of many callers over few connections. Applications use
-//! [`crate::Client`]. This module serves `palisade proxy`, and changes with it.
+//! The cluster connection of `palisade proxy`, which multiplexes the requests and watches of many callers over a few
+//! connections. This module is not a stable API. Applications use [`crate::Client`].
 
 mod failure;
 mod known;
@@ -30,8 +30,10 @@ pub use task::Counters;
 use task::{Order, Task, Work, connect};
 pub use watches::{News, WatchFrom, WatchId, Watches};
 
-/// The handle of a task that drives a [`core::Upstream`] for all callers of one identity. The task ends when the last clone
-/// is dropped. Dropping a call's future withdraws it from the proxy, but not from the cluster.
+/// A handle to a task that drives a [`core::Upstream`] for all callers with the same identity.
+///
+/// The task ends when the last clone is dropped. Dropping a call's future withdraws the call from the proxy, but not
+/// from the cluster.
 #[derive(Clone)]
 pub struct Upstream(Arc<Inner>);
 
@@ -57,11 +59,11 @@ impl Drop for Withdrawal<'_> {
 }
 
 impl Upstream {
-    /// Starts its task on the current tokio runtime.
+    /// Starts the upstream's task on the current tokio runtime.
     ///
     /// # Errors
-    /// [`ConnectError::Config`] when the configuration has a fault, and [`ConnectError::System`] when the kernel gives no
-    /// timer.
+    /// Returns [`ConnectError::Config`] if the configuration is invalid, and [`ConnectError::System`] if the operating
+    /// system cannot provide a timer.
     pub fn start(
         config: &ClientConfig,
         identity: Identity,
@@ -76,10 +78,10 @@ impl Upstream {
         Ok(Upstream(Arc::new(Inner { config, identity, known, diagnosis, orders, calls, counters })))
     }
 
-    /// How many shards the cluster has. Only before the proxy's first hello does this wait.
+    /// Returns the number of shards in the cluster. This call waits only until the proxy's first handshake with a node.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// Returns a [`Failure`] if the call gets no answer or is refused.
     pub async fn shards(&self) -> Result<u32, Failure> {
         match self.0.known.shards() {
             Some(shards) => Ok(shards),
@@ -87,10 +89,10 @@ impl Upstream {
         }
     }
 
-    /// Brings the [`KnownLayout`] up to date. It waits only if there is no connection.
+    /// Updates the [`KnownLayout`]. This call waits only if there is no connection.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// Returns a [`Failure`] if the call gets no answer or is refused.
     pub async fn identify(&self) -> Result<(), Failure> {
         let Inner { config, identity, known, .. } = &*self.0;
         self.greet().await?;
@@ -102,12 +104,13 @@ impl Upstream {
         Ok(())
     }
 
-    /// Asks a shard what needs no attached session, and asks again at its next leader. If the answer is `Queued` it waits
-    /// so long for the end of the claim. An end other than a grant or a slot that is over is the refusal that a retry
-    /// would get.
+    /// Sends a request that needs no attached session to a shard, and retries it after a leader change.
+    ///
+    /// If the answer is `Queued`, the call waits up to `wait` for the claim to stop waiting. If the claim ends without
+    /// a grant or a finished slot, the call returns the refusal that a retry would get.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// Returns a [`Failure`] if the call gets no answer or is refused.
     pub async fn call(&self, shard: ShardId, request: Request, wait: Duration) -> Result<Answer, Failure> {
         let Action::Answered { result, .. } = self.ask(shard, Work::Call(request, wait)).await? else {
             return Err(Failure::Unavailable("an await is not an ordinary call".to_owned()));
@@ -115,10 +118,11 @@ impl Upstream {
         result.map_err(|failure| self.explain(shard, failure))
     }
 
-    /// Waits so long until one of these queued claims stops waiting. A later such call for the session ends this one.
+    /// Waits up to `wait` until one of these queued claims stops waiting. A later `await_any` call for the same session
+    /// ends this call.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// Returns a [`Failure`] if the call gets no answer or is refused.
     pub async fn await_any(
         &self,
         shard: ShardId,
@@ -135,10 +139,11 @@ impl Upstream {
         result.map_err(|failure| self.explain(shard, failure))
     }
 
-    /// Has the leader of a shard renew these sessions.
+    /// Asks the leader of a shard to renew these sessions.
     ///
     /// # Errors
-    /// See [`Failure`]. None of the sessions may then be taken as renewed.
+    /// Returns a [`Failure`] if the call gets no answer or is refused. In that case, treat none of the sessions as
+    /// renewed.
     pub async fn renew(
         &self,
         shard: ShardId,
@@ -154,6 +159,7 @@ impl Upstream {
         })
     }
 
+    /// Returns the upstream's activity counters.
     pub fn counters(&self) -> Counters {
         *self.0.counters.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -186,7 +192,7 @@ impl Upstream {
         Failure::Unavailable(match failure {
             core::Failure::Overloaded => return Failure::Overloaded,
             core::Failure::Refused(Refusal::ClusterReset) if !config.names_cluster() => {
-                "the cluster has another number of shards now".to_owned()
+                "the number of shards in the cluster has changed".to_owned()
             }
             core::Failure::Refused(refusal) => return Failure::Refused(refusal),
             core::Failure::Unavailable if known.shards() > Some(1) => {

@@ -1,5 +1,5 @@
-//! Ephemeral keys: values that are there as long as the session that put them. For announcing oneself:
-//! addresses of instances, presence of members, configuration of a running process.
+//! Ephemeral keys, which exist for as long as the session that put them. Use them to announce the address, presence or
+//! configuration of a running process.
 
 use palisade_client_core::WriteSpec;
 use palisade_types::limits::{PAGE_ROWS_MAX, VALUE_BYTES_MAX};
@@ -11,14 +11,13 @@ use crate::error::{CallError, name};
 use crate::session::Session;
 
 impl Session {
-    /// Sets an ephemeral key to a value of at most 16 KiB. Use it to announce a service's address or
-    /// presence.
+    /// Sets an ephemeral key, for example to announce a service's address. A value can be at most 16 KiB.
     ///
-    /// The key exists until it is deleted or this session ends. It is independent of a lock with the same
-    /// name. Await each put of a key before you start the next.
+    /// The key exists until it is deleted or this session ends. The key is independent of any lock with the same name.
+    /// Await each put of a key before you start the next.
     ///
-    /// A put that fails as unavailable, or whose future is dropped, may have taken effect or not, and does
-    /// not take effect any more once a later one has.
+    /// If a put fails as unavailable or its future is dropped, it may or may not have taken effect. Such a put never
+    /// takes effect after a later put has.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -32,19 +31,22 @@ impl Session {
     /// ```
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `OwnedByOther` when another session has the key, `SessionFull` when
-    /// this one has as many keys as it may, `QuotaExceeded`, or `BadRequest` for a lasting key or too long a value;
-    /// [`CallError::SessionLost`], [`CallError::Unavailable`], [`CallError::Name`].
+    /// - [`CallError::Refused`] with `OwnedByOther` if another session owns the key, with `SessionFull` if this session
+    ///   has reached its key limit, with `QuotaExceeded` if another limit is reached, or with `BadRequest` if the key
+    ///   is a lasting key or the value is too long.
+    /// - [`CallError::SessionLost`] if the session is lost.
+    /// - [`CallError::Unavailable`] during an outage.
+    /// - [`CallError::Name`] if the key is not a valid name.
     pub async fn put(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), CallError> {
         let (key, value) = (name("key", key)?, self::value(value.as_ref()).map_err(CallError::Refused)?);
         self.write_ephemeral(WriteSpec::Put { key, value }).await
     }
 
-    /// Removes an ephemeral key of this session, to withdraw it before the session ends. A missing key is not
-    /// an error.
+    /// Deletes an ephemeral key of this session before the session ends. A missing key is not an error.
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `OwnedByOther`; otherwise as [`Session::put`].
+    /// Returns [`CallError::Refused`] with `OwnedByOther` if another session owns the key. Also fails for the same
+    /// reasons as [`Session::put`].
     pub async fn delete(&self, key: &str) -> Result<(), CallError> {
         self.write_ephemeral(WriteSpec::Delete { key: name("key", key)? }).await
     }
@@ -61,16 +63,17 @@ pub(crate) fn value(bytes: &[u8]) -> Result<Value, Refusal> {
     if bytes.len() <= VALUE_BYTES_MAX {
         return Ok(bytes.into());
     }
-    let reason = format!("a value has at most {VALUE_BYTES_MAX} bytes, this one has {}", bytes.len());
+    let reason =
+        format!("a value can be at most {VALUE_BYTES_MAX} bytes, but this value is {} bytes", bytes.len());
     Err(Refusal::BadRequest { reason })
 }
 
 impl Client {
-    /// Reads all ephemeral and lasting keys under `prefix`, in order, for example to discover a service's instances. A
-    /// result that needs several pages may miss changes made during the call.
+    /// Reads all ephemeral and lasting keys under `prefix` in key order, for example to discover a service's instances.
+    /// If the result spans several pages, it may miss changes made during the call.
     ///
     /// # Errors
-    /// As [`Client::describe`].
+    /// Fails for the same reasons as [`Client::describe`].
     pub async fn list(&self, prefix: &str) -> Result<Vec<ValueRow>, CallError> {
         let mut all: Vec<ValueRow> = Vec::new();
         loop {

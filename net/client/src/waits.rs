@@ -1,4 +1,4 @@
-//! Reads the waits of all shards, to say why a key is not free and to find deadlocks.
+//! Reads the waits of all shards, to explain why a key is busy and to find deadlocks.
 
 use std::time::Duration;
 
@@ -18,11 +18,12 @@ const SHARD_ROWS_MAX: usize = 250_000;
 /// A question about one key waits this long for the other shards, and then does without them.
 const OTHER_SHARDS_WITHIN: Duration = Duration::from_secs(4);
 
-/// Reads the waits of these shards, of so many in all, and the holders of the key `also`. The revision of the answer is
-/// the sum of theirs.
+/// Reads the waits in the shards `asked`, and the holders of the key `also`. `shards` is the total number of shards.
+/// The revision of the answer is the sum of the shards' revisions.
 ///
 /// # Errors
-/// The first error of `ask` in a shard that is needed, or what `unexpected` makes of an answer that is not a page of waits.
+/// Returns the first error from `ask` for a required shard, or the result of `unexpected` if a reply is not a page of
+/// waits.
 pub async fn read_waits<E, F: Future<Output = Result<Reply, E>>>(
     (asked, shards): (&[ShardId], u32),
     also: Option<&Key>,
@@ -60,29 +61,32 @@ pub async fn read_waits<E, F: Future<Output = Result<Reply, E>>>(
 }
 
 impl Client {
-    /// Finds out why a key is not free: who holds it, what that holder waits for, and so on. It follows waits across
-    /// shards and nested commands, but only through keys that you may read.
+    /// Explains why a key is busy: who holds the key, what that holder waits for, and so on.
+    ///
+    /// The search follows waits across shards and nested commands, but only through keys that this client may read. If
+    /// a shard other than the key's shard does not answer, the call succeeds and sets [`Why::more`].
     ///
     /// # Errors
-    /// As [`Client::note`]. If a shard other than the key's does not answer, [`Why::more`] is set.
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn why(&self, key: &str) -> Result<Answer<Why>, CallError> {
         let key = name("key", key)?;
         let Answer { value, read } = self.read_waits(&self.reach().await?, Some(&key)).await?;
         Ok(Answer { value: value.why(&key), read })
     }
 
-    /// Reads all waits for keys that you may read. [`WaitGraph::deadlocks`] finds the deadlocks among them.
+    /// Reads all waits for the keys that this client may read. Call [`WaitGraph::deadlocks`] on the result to find
+    /// deadlocks.
     ///
     /// # Errors
-    /// As [`Client::note`]. With several shards, all must answer.
+    /// Fails if any shard does not answer. Also fails for the same reasons as [`Client::note`].
     pub async fn waits(&self) -> Result<Answer<WaitGraph>, CallError> {
         self.read_waits(&self.reach().await?, None).await
     }
 
-    /// Like [`Client::waits`], but asks only these shards. Use it while other shards are down.
+    /// Reads the waits in the given shards only. Use it instead of [`Client::waits`] while other shards are down.
     ///
     /// # Errors
-    /// As [`Client::note`].
+    /// Fails for the same reasons as [`Client::note`].
     pub async fn waits_in(&self, shards: &[ShardId]) -> Result<Answer<WaitGraph>, CallError> {
         self.read_waits(shards, None).await
     }

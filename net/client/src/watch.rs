@@ -1,9 +1,11 @@
-//! Watches: streams of what changes.
+//! Watches, which stream changes.
 //!
-//! A watch has a task of its own, and a connection to any node of each of its shards. Between them and the application
-//! lies a short queue; while that is full no connection is read, and nothing else of the client is held up: sessions
-//! are renewed over other connections. The server then keeps its place in the history, leaves out all but the newest
-//! change of each key when it is far behind, and in the end begins anew; the stream says so.
+//! Each watch has its own task, and a connection to some node of each shard that it covers. A short queue separates
+//! these connections from the application. While the queue is full, the watch stops reading. The rest of the client is
+//! not affected, because sessions are renewed over other connections.
+//!
+//! The server keeps a slow watch's position in the history. If the watch falls far behind, the server sends only the
+//! newest change of each key, and eventually starts again with a new listing. The stream reports when this happens.
 
 use std::sync::Arc;
 
@@ -22,32 +24,34 @@ use crate::rejections::AuthenticationError;
 /// Items that may wait for the application.
 const QUEUE: usize = 256;
 
-/// Why a watch is over. Match on it to decide whether to watch again.
+/// The reason why a watch has ended. Match on it to decide whether to watch again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
-    /// The cursor belongs to another cluster, or to this one before it was restored from a backup. What
-    /// was known may not hold there: watch anew from the present state.
-    #[error("the cluster is another one, or was restored: watch anew from the present state")]
+    /// The cursor belongs to another cluster, or to this cluster before a restore. Your view of the state may no longer
+    /// be valid, so start a new watch from the current state.
+    #[error("the cluster was restored or replaced; hint: start a new watch without a cursor")]
     ClusterReset,
-    /// The cluster refuses for good.
+    /// The cluster has permanently rejected the watch.
     #[error(transparent)]
     Refused(Refusal),
-    /// The watch's task no longer runs: its runtime has shut down, or the system gives no timer.
+    /// The watch's task has stopped, because its runtime has shut down or the operating system could not provide a
+    /// timer.
     #[error("the watch has stopped")]
     Stopped,
-    /// The nodes refuse this client's credentials, or it refuses theirs.
+    /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates.
     #[error("authentication failed: {0}")]
     Authentication(AuthenticationError),
 }
 
 impl WatchError {
-    /// As [`crate::CallError::is_not_allowed`].
+    /// Returns `true` if the client lacks a permission. See [`crate::CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, WatchError::Refused(refusal) if refusal.is_not_allowed())
     }
 
-    /// Whether restarting the same watch is pointless. After a cluster reset, start one without a cursor.
+    /// Returns `true` if restarting the same watch cannot succeed. After a cluster reset, start a watch without a
+    /// cursor.
     pub fn is_final(&self) -> bool {
         match self {
             WatchError::Refused(refusal) => refusal.is_final(),
@@ -56,8 +60,8 @@ impl WatchError {
     }
 }
 
-/// Chooses where a watch starts. Made by [`crate::Client::watch`].
-#[must_use = "nothing is watched before `start` is called"]
+/// A builder that chooses where a watch starts. Created by [`crate::Client::watch`].
+#[must_use = "this does nothing until `start` is called"]
 pub struct WatchRequest {
     shared: Arc<Shared>,
     shard: Option<ShardId>,
@@ -81,10 +85,10 @@ impl WatchRequest {
         WatchRequest { from: WatchFrom::Cursor(cursor), ..self }
     }
 
-    /// Begins the watch, on the current tokio runtime. It does not wait for the cluster.
+    /// Starts the watch on the current tokio runtime. This returns without waiting for the cluster.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     pub fn start(self) -> Watch {
         let (items, queue) = mpsc::channel(QUEUE);
         let shared = Arc::clone(&self.shared);
@@ -93,12 +97,13 @@ impl WatchRequest {
     }
 }
 
-/// A stream of changes ([`WatchItem`]), for keeping a local view current without polling.
+/// A stream of changes ([`WatchItem`]), for keeping a local view up to date without polling.
 ///
-/// When its connection breaks, it resumes at another node with no gap or repetition. If it cannot, it lists
-/// the current state again and says why. Dropping it ends it.
+/// If a connection breaks, the watch resumes on another node without gaps or duplicates. If that is not possible, the
+/// watch lists the current state again and gives the reason. Dropping the watch stops it.
 ///
-/// Over several shards it is one stream with one cursor, but order and revisions hold only within a shard.
+/// A watch over several shards is one stream with one cursor, but order and revisions are meaningful only within a
+/// shard.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -108,8 +113,8 @@ impl WatchRequest {
 /// loop {
 ///     match watch.next().await? {
 ///         WatchItem::Row(event) | WatchItem::Change { event, .. } => println!("{event:?}"),
-///         WatchItem::Listing(why) => println!("from the beginning: {why:?}"),
-///         WatchItem::Listed { cursor } => println!("all is known, up to {cursor}"),
+///         WatchItem::Listing(why) => println!("a new listing starts: {why:?}"),
+///         WatchItem::Listed { cursor } => println!("the listing is complete at {cursor}"),
 ///         WatchItem::Progress { .. } => {}
 ///     }
 /// }
@@ -124,22 +129,23 @@ pub struct Watch {
     _shared: Arc<Shared>,
 }
 
-/// What [`Watch::next_with_notes`] yields. Match on it to keep a view of keys and their notes.
+/// An item from [`Watch::next_with_notes`]. Match on it to maintain a view of keys and their notes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Watched {
-    /// What [`Watch::next`] yields too. A [`WatchItem::Listing`] also voids the notes that were known.
+    /// An item that [`Watch::next`] also yields. On a [`WatchItem::Listing`], discard the notes that you have stored
+    /// too.
     Item(WatchItem),
     /// A note that exists, was written, or was removed.
     Note(NoteItem),
 }
 
 impl Watch {
-    /// Waits for the next item. An idle watch yields a progress mark about every five seconds. Dropping the
-    /// future loses nothing.
+    /// Waits for the next item. An idle watch yields a progress item about every five seconds. This method is cancel
+    /// safe: dropping the future loses no items.
     ///
     /// # Errors
-    /// [`WatchError`]. Every later call returns the same error.
+    /// Returns a [`WatchError`] when the watch has ended. Every later call returns the same error.
     pub async fn next(&mut self) -> Result<WatchItem, WatchError> {
         loop {
             match self.next_with_notes().await? {
@@ -154,10 +160,11 @@ impl Watch {
         }
     }
 
-    /// Like [`Watch::next`], but also yields the notes of the selected keys. Use it to follow a holder's progress.
+    /// Waits for the next item, or for the next note of a selected key. Use it instead of [`Watch::next`] to follow a
+    /// holder's progress.
     ///
     /// # Errors
-    /// As [`Watch::next`].
+    /// Fails for the same reasons as [`Watch::next`].
     pub async fn next_with_notes(&mut self) -> Result<Watched, WatchError> {
         if let Some(error) = &self.over {
             return Err(error.clone());
@@ -171,8 +178,8 @@ impl Watch {
         Ok(watched)
     }
 
-    /// The proved name of the session in the row, change or note that was returned last. An anonymous session has none,
-    /// and a node of an older release sends none.
+    /// Returns the authenticated name of the session in the most recent row, change or note. Returns `None` if the
+    /// session is anonymous, or if the node runs an older release.
     pub fn actor(&self) -> Option<&Actor> {
         self.actor.as_ref()
     }

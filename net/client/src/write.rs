@@ -16,28 +16,29 @@ use crate::session::{Handle, Session};
 /// The pause of [`WriteRequest::update`] after a conflict grows to at most this.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Why a write has failed. Ask [`WriteError::is_in_doubt`] before you make the same write again.
+/// The error returned by a guarded write. Check [`WriteError::is_in_doubt`] before you retry the write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// A key does not have the revision that was named. Nothing was changed.
-    #[error("nothing was written, because {key} {}: read the key again", has_revision(*modified))]
+    /// A key does not have the expected revision. Nothing was changed.
+    #[error("nothing was written, because {key} {}; hint: read the key again", has_revision(*modified))]
     Conflict {
-        /// The key of the guard.
+        /// The key whose revision did not match.
         key: String,
-        /// Its present revision, or 0 if it is absent.
+        /// The key's current revision, or 0 if the key does not exist.
         modified: LogIndex,
     },
-    /// The grant with this fence is over. Nothing was changed.
+    /// The grant with this fence has ended. Nothing was changed.
     #[error("nothing was written, because the lock {0} is no longer held")]
     NotHeld(Fence),
-    /// The write breaks a rule, and was not sent.
+    /// The write is invalid, and was not sent.
     #[error(transparent)]
     Invalid(#[from] InvalidWrite),
-    /// Its answer was lost, and the session has made too many writes since to find out what the answer was.
-    #[error("the write may have been applied, but its answer was lost: read the keys to find out")]
+    /// The reply was lost, and the cluster no longer remembers the result because the session has made too many writes
+    /// since. The write may have been applied.
+    #[error("the write may have been applied, but its answer was lost; hint: read the keys to find out")]
     Forgotten,
-    /// The cluster has refused the write, or has not answered.
+    /// The cluster rejected the write, or did not answer.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -47,7 +48,7 @@ fn has_revision(modified: LogIndex) -> String {
 }
 
 impl WriteError {
-    /// Whether the write may have been applied in spite of this error.
+    /// Returns `true` if the write may have been applied despite this error.
     pub fn is_in_doubt(&self) -> bool {
         match self {
             WriteError::Call(error) => !matches!(error, CallError::Refused(_) | CallError::Name { .. }),
@@ -69,10 +70,10 @@ enum Edit {
     Delete,
 }
 
-/// Changes of up to 8 keys of one shard, which are made together or not at all. Made by [`Session::write`] and
-/// [`Guard::write`].
+/// An atomic write that changes up to 8 keys in one shard. Either all changes are applied or none. Created by
+/// [`Session::write`] and [`Guard::write`].
 #[derive(Clone)]
-#[must_use = "nothing is written before `commit`"]
+#[must_use = "nothing is written until `commit` is called"]
 pub struct WriteRequest {
     handle: Arc<Handle>,
     /// Those on locks come first, so that a lost lock is not reported as a conflict.
@@ -92,40 +93,46 @@ impl WriteRequest {
         self
     }
 
-    /// Sets a lasting key to a value of at most 16 KiB. The key exists until it is deleted.
+    /// Sets a lasting key, which persists until it is deleted. A value can be at most 16 KiB.
     pub fn set(self, key: impl Into<String>, value: impl AsRef<[u8]>) -> WriteRequest {
         self.edit(key, Edit::Lasting(value.as_ref().into()))
     }
 
-    /// Sets a key that vanishes with this session, like [`Session::put`].
+    /// Sets an ephemeral key, which is deleted when this session ends. See [`Session::put`].
     pub fn ephemeral(self, key: impl Into<String>, value: impl AsRef<[u8]>) -> WriteRequest {
         self.edit(key, Edit::Ephemeral(value.as_ref().into()))
     }
 
-    /// Deletes a key, if it exists. Another session's ephemeral key also needs [`WriteRequest::if_revision`].
+    /// Deletes a key, if it exists. To delete another session's ephemeral key, also use [`WriteRequest::if_revision`].
     pub fn delete(self, key: impl Into<String>) -> WriteRequest {
         self.edit(key, Edit::Delete)
     }
 
-    /// Writes only if this key was last modified at this revision. `LogIndex(0)` requires that the key is absent.
+    /// Adds the condition that `key` was last modified at the revision `modified`. `LogIndex(0)` requires that the key
+    /// does not exist.
     pub fn if_revision(mut self, key: impl Into<String>, modified: LogIndex) -> WriteRequest {
         self.conditions.push(Condition::Revision(key.into(), modified));
         self
     }
 
-    /// Writes only if the grant with this fence is still held. The fence may be that of another session.
+    /// Adds the condition that the grant with this fence is still held. The fence may belong to another session.
     pub fn if_held(mut self, fence: &Fence) -> WriteRequest {
         self.conditions.insert(0, Condition::Held(fence.clone()));
         self
     }
 
-    /// Makes the changes, and returns their revision. Each key that was set has that revision as its `modified`.
+    /// Applies the changes, and returns their revision. That revision becomes the `modified` revision of each key that
+    /// was set.
     ///
-    /// A write whose future is dropped may have been applied.
+    /// If the future is dropped, the write may still be applied.
     ///
     /// # Errors
-    /// [`WriteError`]. [`CallError::Refused`] has `OwnedByOther` for a key of another session, `QuotaExceeded` for a
-    /// limit, `BadRequest` for a key of the other kind or keys of different shards, and `NotYet` during an upgrade.
+    /// Returns a [`WriteError`]. If the cluster rejects the write, the error contains [`CallError::Refused`] with:
+    ///
+    /// - `OwnedByOther` if a key belongs to another session.
+    /// - `QuotaExceeded` if a limit is reached.
+    /// - `BadRequest` if a key exists as the other kind (lasting or ephemeral), or if the keys are in different shards.
+    /// - `NotYet` during an upgrade.
     pub async fn commit(self) -> Result<LogIndex, WriteError> {
         let write = self.encode()?;
         if let Some(fence) = self.lost {
@@ -144,12 +151,15 @@ impl WriteRequest {
         }
     }
 
-    /// Reads a lasting key, and sets it to what `change` makes of its value, together with the other changes of this
-    /// write. If the key has changed meanwhile, it starts again, so `change` may be called several times. Returns the new
-    /// value.
+    /// Updates a lasting key by compare-and-set, and returns the new value.
+    ///
+    /// This method reads the key, passes its value to `change`, and writes the result together with the other changes
+    /// of this request. If the key was modified in the meantime, the method starts again, so `change` may be called
+    /// several times.
     ///
     /// # Errors
-    /// As [`WriteRequest::commit`]. A conflict is returned only for another key, or for your own guard on this key.
+    /// Fails for the same reasons as [`WriteRequest::commit`]. A conflict is returned only for another key, or for a
+    /// condition that you added on this key.
     pub async fn update<V: AsRef<[u8]>>(
         self,
         key: &str,
@@ -189,7 +199,8 @@ impl WriteRequest {
 }
 
 impl Session {
-    /// Begins a write of lasting keys. Use it for state that must outlive the session, such as a checkpoint.
+    /// Starts a write of lasting (persistent) keys. Use it for state that must outlive the session, such as a
+    /// checkpoint.
     ///
     /// ```no_run
     /// # async fn example(session: palisade_client::Session) -> Result<(), palisade_client::WriteError> {
@@ -205,7 +216,8 @@ impl Session {
 }
 
 impl Guard {
-    /// Begins a write that the cluster makes only while this lock is held. A holder that was replaced changes nothing.
+    /// Starts a write that the cluster applies only if this lock is still held. A holder that has been replaced cannot
+    /// change anything.
     pub fn write(&self) -> WriteRequest {
         // A holder whose session shuts down may still save its progress.
         let is_lost = self.lost_by_now().is_some_and(|reason| reason != LostReason::ShuttingDown);

@@ -1,4 +1,4 @@
-//! The clocks, which decide nothing here but how old a finished operation is, and when a file that failed is tried again.
+//! The clocks. They determine only the age of a recorded operation, and when to retry a file after a failure.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 

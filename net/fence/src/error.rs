@@ -1,4 +1,4 @@
-//! What can go wrong at a resource.
+//! The errors of fenced writes.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,56 +7,57 @@ use palisade_types::{Key, Refused};
 
 use crate::record::RecordError;
 
-/// Why a fenced write failed. Check [`Failed::is_final`] before you retry.
+/// The error returned by a fenced write. Check [`Failed::is_final`] before you retry.
 #[derive(Debug, thiserror::Error)]
 pub enum Failed<E: std::error::Error + 'static> {
-    /// A newer holder has used this key. Final: a new attempt needs a new grant.
+    /// A newer holder has used this key. This error is final: a new attempt needs a new grant.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// The fence belongs to another key than the one this resource is protected by. Final: two locks do not protect one
-    /// resource.
-    #[error("this resource is protected by the lock {wanted}, not by {shown}: acquire that one")]
+    /// The fence belongs to a different key than the key that protects this resource. This error is final, because two
+    /// locks cannot protect the same resource.
+    #[error("this resource is protected by the lock {wanted}, not by {shown}; hint: acquire {wanted}")]
     WrongKey {
         /// The key that protects the resource.
         wanted: Key,
-        /// The key of the fence that was shown.
+        /// The key of the fence that the writer sent.
         shown: Key,
     },
-    /// The storage of the floor failed, so no write is admitted. Retry once the cause is fixed.
-    #[error("the ledger of fences failed, and without it nobody is admitted: {0}")]
+    /// The storage for the floor failed, so no write is admitted. Retry after you have fixed the cause.
+    #[error("cannot admit writes, because the fence ledger failed: {0}")]
     Ledger(#[source] E),
 }
 
 impl<E: std::error::Error + 'static> Failed<E> {
-    /// Whether no retry under the same fence can ever succeed. Ask this in a retry loop.
+    /// Returns `true` if a retry with the same fence can never succeed. Check this in a retry loop.
     pub fn is_final(&self) -> bool {
         !matches!(self, Failed::Ledger(_))
     }
 }
 
-/// Why a fenced file could not be read or written. Match on it to tell a refused fence from an I/O error.
+/// An error from reading or writing a [`FencedFile`](crate::FencedFile) or its fence record.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// A call of the operating system failed. The file is as before or as after the write, never between; the next call finds
-    /// out which.
-    #[error("{what} {path}: {source}")]
+    /// A system call failed. The file has either its old content or its new content, never a mix. The next call
+    /// determines which.
+    #[error("cannot {what} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The file involved.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
     },
-    /// The state of the fence beside the file is damaged. Nothing is written until it is restored: without the floor a zombie
-    /// could not be told from a holder.
+    /// The fence record next to the file is corrupt. All writes fail until the record is restored, because without the
+    /// floor a replaced holder cannot be told from the current holder.
     #[error(
-        "{path} is damaged ({why}); restore it from a copy, or after making sure that no old holder is left, remove it"
+        "{path} is damaged: {why}; hint: restore the file from a copy, or remove it once you are sure that no \
+         earlier holder is still running"
     )]
     Damaged {
         /// The damaged file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The problem with the record.
         why: RecordError,
     },
 }

@@ -1,9 +1,11 @@
-//! A file whose writers show a fence.
+//! A file whose writers must present a fence.
 //!
-//! Beside the file `data` lie `data.lock`, which writers lock in turn and nobody removes, and `data.fence`, the floor
-//! and the operations done ([`Record`]). A write makes its content durable under another name, then replaces
-//! `data.fence` by one rename, which is the moment at which the write counts, and then renames the content into place. Whoever
-//! comes next after a crash finishes the last step first. So floor, operation and content change together.
+//! The file `data` has two companion files. Writers take turns by locking `data.lock`, which is never removed.
+//! `data.fence` stores the floor and the completed operations ([`Record`]).
+//!
+//! A write has three steps. It syncs the content under a temporary name, replaces `data.fence` with one rename, and
+//! then renames the content into place. The second step commits the write. After a crash, the next reader or writer
+//! first completes the third step. The floor, the operations and the content therefore change atomically.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -21,30 +23,28 @@ use crate::shown::Shown;
 /// How many operations a file remembers, unless [`FencedFile::keep_operations`] says otherwise.
 const OPERATIONS_KEPT: usize = 10_000;
 
-/// The result of [`FencedFile::write_once`]: whether this call wrote the content. Use it to tell a first attempt
-/// from a repetition.
+/// The result of [`FencedFile::write_once`], which says whether this call wrote the content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Written {
-    /// It was done now.
+    /// This call wrote the content.
     Now,
-    /// It was done before, under the grant with this epoch, and not again.
+    /// The operation was already done, so this call did not write the content.
     Before {
-        /// The epoch it was done under.
+        /// The epoch of the grant under which the operation was done.
         epoch: Epoch,
     },
 }
 
-/// A file that is replaced atomically and refuses superseded fences. Use it when a lock protects a local
-/// file.
+/// A file that is replaced atomically and rejects superseded fences. Use it when a lock protects a local file.
 ///
-/// All writers must use this type. It protects nothing on a network file system whose file locks do not work
-/// across hosts.
+/// All writers must use this type. It gives no protection on a network file system whose file locks do not work across
+/// hosts.
 ///
-/// Symbolic links are followed and preserved. The file keeps its mode, and its owner and group if the writer
-/// may set them. The floor is stored in `<path>.fence`, accessible to the users that may write the file.
+/// Symbolic links are followed and preserved. The file keeps its mode, and also its owner and group if the writer may
+/// set them. The floor is stored in `<path>.fence`, which is accessible to the users who may write the file.
 ///
-/// A writer that is stopped in the middle of a write holds the others up until it goes on or ends; it cannot write after
-/// a newer one has.
+/// A writer that is paused in the middle of a write blocks other writers until it continues or exits. It can never
+/// write after a newer holder has written.
 ///
 /// ```
 /// use palisade_fence::{Failed, FencedFile, Key};
@@ -65,13 +65,14 @@ pub struct FencedFile<F = Fence> {
 }
 
 impl FencedFile {
-    /// The file at this path, protected by this key. Nothing is opened or made yet; its directory must exist.
+    /// Creates a handle for the file at `path`, protected by the lock `key`. This does not open or create the file. The
+    /// file's directory must exist.
     pub fn new(path: impl Into<PathBuf>, key: Key) -> FencedFile {
         FencedFile { path: path.into(), key, keep: OPERATIONS_KEPT, shown: PhantomData }
     }
 
-    /// Accepts only verified fences. Use it when an epoch could be forged. The setting is not stored, so
-    /// every writer must call this.
+    /// Makes the file accept only verified fences. Use it when a writer could forge an epoch. The setting is not stored
+    /// with the file, so every writer must call this method.
     #[cfg(feature = "signed")]
     #[must_use]
     pub fn require_signed(self) -> FencedFile<crate::VerifiedFence> {
@@ -80,28 +81,31 @@ impl FencedFile {
 }
 
 impl<F: Shown> FencedFile<F> {
-    /// Sets how many operation ids are kept: the latest 10,000 by default. Raise it if retries come later
-    /// than that, since a forgotten operation runs again. Each id adds about its length to every write.
+    /// Sets how many of the latest operation IDs are kept. The default is 10,000.
+    ///
+    /// A forgotten operation runs again when it is retried, so raise the number if more operations can happen before a
+    /// retry. Each stored ID adds about its own length to every write.
     #[must_use]
     pub fn keep_operations(mut self, most: usize) -> FencedFile<F> {
         self.keep = most;
         self
     }
 
-    /// Replaces the content, if the fence is not superseded. It is on stable storage when this returns.
+    /// Replaces the file's content, unless the fence is superseded. The content is on stable storage when this call
+    /// returns.
     ///
     /// # Errors
-    /// [`Failed::Refused`] and [`Failed::WrongKey`] are final and nothing has changed. After [`Failed::Ledger`] the
-    /// write may or may not have taken place, as a whole.
+    /// [`Failed::Refused`] and [`Failed::WrongKey`] are final, and mean that nothing has changed. After
+    /// [`Failed::Ledger`], the write was applied either completely or not at all.
     pub fn write(&self, fence: &F, content: &[u8]) -> Result<(), Failed<FileError>> {
         self.replace(fence.as_fence(), None, content).map(|_| ())
     }
 
-    /// Like [`FencedFile::write`], but skips an operation that was already done, under any epoch. Use it when
-    /// a retry must not write again.
+    /// Replaces the file's content, unless the fence is superseded or `operation` was already done under any epoch. Use
+    /// it when a retry must not write again.
     ///
     /// # Errors
-    /// As for [`FencedFile::write`]. A retry finds out whether it was done.
+    /// Fails for the same reasons as [`FencedFile::write`]. A retry reports whether the operation was done.
     pub fn write_once(
         &self,
         fence: &F,
@@ -111,11 +115,11 @@ impl<F: Shown> FencedFile<F> {
         self.replace(fence.as_fence(), Some(operation), content)
     }
 
-    /// Reads the content; `None` if the file does not exist. Prefer it to a plain read, because it first
-    /// completes a committed write that a crash interrupted.
+    /// Reads the file's content, or returns `None` if the file does not exist. Prefer this method to a plain read,
+    /// because it first completes any committed write that a crash interrupted.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Returns a [`FileError`] if the file or its fence record cannot be read.
     pub fn read(&self) -> Result<Option<Vec<u8>>, FileError> {
         let paths = self.paths()?;
         let _lock = paths.lock()?;
@@ -171,9 +175,9 @@ impl Paths {
     /// The write itself, under the lock.
     fn commit(&self, key: &Key, record: &Record, content: &[u8]) -> Result<(), FileError> {
         let next = self.next(record.number());
-        let keeps = Keeps::of(&self.path).map_err(|e| io_error("look at", &self.path, e))?;
+        let keeps = Keeps::of(&self.path).map_err(|e| io_error("stat", &self.path, e))?;
         write_durably(&next, content, keeps).map_err(|e| io_error("write", &next, e))?;
-        let beside = Keeps::beside(&next).map_err(|e| io_error("look at", &next, e))?;
+        let beside = Keeps::beside(&next).map_err(|e| io_error("stat", &next, e))?;
         let (fence, fence_next) = (self.beside("fence"), self.beside("fence-next"));
         let text = record.to_text(key);
         write_durably(&fence_next, text.as_bytes(), beside).map_err(|e| io_error("write", &fence_next, e))?;

@@ -1,4 +1,4 @@
-//! The gate of a resource that only one process writes to: the rule, kept durably, around each write.
+//! An in-process gate that checks the fence of each write, for a resource that only one process writes to.
 
 use std::collections::HashMap;
 use std::marker::PhantomData;
@@ -11,7 +11,7 @@ use crate::ledger::Ledger;
 use crate::operation::{Begun, OperationId, Past};
 use crate::shown::Shown;
 
-/// The error that your closure returns to [`FenceGate::once`]. It decides whether a retry may run.
+/// The error that your closure returns to [`FenceGate::once`]. The variant determines whether a retry may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Undone<E> {
     /// The operation certainly had no effect, so a retry may run it.
@@ -24,21 +24,21 @@ pub enum Undone<E> {
 /// The result of [`FenceGate::once`]. Match on it to learn whether the operation ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Once<T, E> {
-    /// It was done now.
+    /// The operation ran in this call, and returned this value.
     Done(T),
-    /// It was attempted before, and not again.
+    /// The operation was attempted earlier, so it did not run in this call.
     Before(Past),
-    /// It was attempted now and failed.
+    /// The operation ran in this call, and failed.
     Failed(Undone<E>),
 }
 
-/// Checks the fence of each write and runs one write at a time per key. Use it when all writes to a resource
-/// pass through one process.
+/// A gate that checks the fence of each write, and runs one write at a time per key. Use it when all writes to a
+/// resource pass through one process.
 ///
-/// Writers in other processes need a check at the resource itself, or `palisade gate`.
+/// If other processes also write, check fences at the resource itself, or use `palisade gate`.
 ///
-/// The floor is raised durably *before* the write begins, and no other write of its key runs between: a crash in the middle
-/// leaves a floor that refuses more than it would have to, never less.
+/// The floor is raised durably *before* the write starts, and no other write for the same key runs in between. A crash
+/// during a write can therefore leave a floor that rejects more than necessary, but never less.
 ///
 /// ```
 /// use palisade_fence::{Failed, FenceGate, Key, RedbLedger};
@@ -61,13 +61,13 @@ pub struct FenceGate<L, F = Fence> {
 }
 
 impl<L: Ledger> FenceGate<L> {
-    /// A gate for a resource that is protected by one key: fences of any other are refused.
+    /// Creates a gate for a resource that is protected by one key. The gate rejects fences of any other key.
     pub fn of(key: Key, ledger: L) -> FenceGate<L> {
         FenceGate { ledger, only: Some(key), turns: Turns::default(), shown: PhantomData }
     }
 
-    /// A gate for many resources, each protected by a key of its own. The caller makes sure that a fence's key is the one
-    /// that protects what is written.
+    /// Creates a gate for many resources, each protected by its own key. The caller must check that a fence's key is
+    /// the key that protects the resource being written.
     pub fn of_many(ledger: L) -> FenceGate<L> {
         FenceGate { ledger, only: None, turns: Turns::default(), shown: PhantomData }
     }
@@ -80,7 +80,7 @@ impl<L: Ledger> FenceGate<L> {
     /// # fn example(key: Key, ledger: RedbLedger, pem: &str, shown: &str) -> Result<(), Box<dyn std::error::Error>> {
     /// let gate = FenceGate::of(key, ledger).require_signed();
     /// let verifier = Verifier::new("77b1c0de00c0ffee".parse()?, [PublicKey::from_pem(pem)?])?;
-    /// // A writer shows both as one text: the signature, a space, the fence.
+    /// // The writer sends one string: the signature, a space, and the fence.
     /// let fence = verifier.verify(shown.parse()?)?;
     /// gate.protect(&fence, || { /* write */ })?;
     /// # Ok(())
@@ -102,18 +102,19 @@ impl<L: Ledger> FenceGate<L> {
 }
 
 impl<L: Ledger, F: Shown> FenceGate<L, F> {
-    /// The gate's ledger, for reading floors or removing old operations.
+    /// Returns the gate's ledger, for reading floors or removing old operations.
     pub fn ledger(&self) -> &L {
         &self.ledger
     }
 
-    /// Runs `write` unless the fence is superseded. Wrap every write to the resource in it.
+    /// Runs `write` unless the fence is superseded. Wrap every write to the resource in this method.
     ///
-    /// It blocks while another write of this key runs. Work that `write` leaves running in the background is
+    /// The call blocks while another write for the same key runs. Work that `write` leaves running in the background is
     /// not protected.
     ///
     /// # Errors
-    /// [`Failed::Refused`] and [`Failed::WrongKey`] are final. The write has not begun.
+    /// Returns [`Failed::Refused`] or [`Failed::WrongKey`], which are final, or [`Failed::Ledger`] if the storage
+    /// fails. In all cases, `write` has not run.
     pub fn protect<T>(&self, fence: &F, write: impl FnOnce() -> T) -> Result<T, Failed<L::Error>> {
         let fence = fence.as_fence();
         self.check_key(fence)?;
@@ -123,9 +124,10 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         Ok(write())
     }
 
-    /// Like [`FenceGate::protect`], but skips an operation that is already recorded, under any epoch. Use it
-    /// for writes that are unsafe to repeat. If `write` panics or the process dies, the outcome is recorded
-    /// as unknown.
+    /// Runs `write` unless the fence is superseded or `operation` is already recorded under any epoch. Use it for
+    /// writes that are unsafe to repeat.
+    ///
+    /// If `write` panics or the process dies, the outcome is recorded as unknown.
     ///
     /// ```
     /// # use palisade_fence::{Epoch, FenceGate, Key, Name, Once, OperationId, Past, RedbLedger, Undone};
@@ -141,8 +143,8 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
     /// ```
     ///
     /// # Errors
-    /// As for [`FenceGate::protect`]; and [`Failed::Ledger`] when the operation was done and that could not be recorded, so that
-    /// its outcome counts as unknown.
+    /// Fails for the same reasons as [`FenceGate::protect`]. Also returns [`Failed::Ledger`] if `write` ran but its
+    /// outcome could not be recorded. The outcome then counts as unknown.
     pub fn once<T, E>(
         &self,
         fence: &F,
@@ -171,14 +173,14 @@ impl<L: Ledger, F: Shown> FenceGate<L, F> {
         }
     }
 
-    /// Records the outcome of a [`Past::Unknown`] operation. Call it after you have checked the resource
-    /// itself.
+    /// Records the outcome of a [`Past::Unknown`] operation. Call it after you have checked the resource itself.
     ///
-    /// The fence is checked as for a write. An operation recorded as done stays done under its original
-    /// epoch. Returns that epoch, or `None` if a retry may now run.
+    /// The fence is checked in the same way as for a write. An operation that is already recorded as done keeps its
+    /// original epoch. Returns the epoch under which the operation is recorded as done, or `None` if a retry may now
+    /// run.
     ///
     /// # Errors
-    /// As for [`FenceGate::protect`].
+    /// Fails for the same reasons as [`FenceGate::protect`].
     pub fn settle(
         &self,
         fence: &F,

@@ -1,42 +1,46 @@
-//! The keys that fences are signed and verified with, as `openssl` writes them.
+//! The keys for signing and verifying fences, in the formats that `openssl` writes.
 
 use ed25519_dalek::pkcs8::{DecodePrivateKey, DecodePublicKey};
 
-/// Why `from_pem` rejected a key. Show it to the person who configured the key.
+/// The error returned when `from_pem` rejects a key. Show it to the person who configured the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The text is not an Ed25519 private key.
     #[error(
-        "it holds no private Ed25519 key in PEM (PKCS#8, one block BEGIN PRIVATE KEY, not encrypted): make one with \
-         `openssl genpkey -algorithm ed25519`"
+        "not an Ed25519 private key in PEM format (one unencrypted PKCS#8 block, BEGIN PRIVATE KEY); \
+         hint: create a key with `openssl genpkey -algorithm ed25519`"
     )]
     Private,
     /// The text is not an Ed25519 public key.
     #[error(
-        "it holds no public Ed25519 key in PEM (one block BEGIN PUBLIC KEY): make it from the cluster's with `openssl \
-         pkey -in PRIVATE -pubout`"
+        "not an Ed25519 public key in PEM format (one block, BEGIN PUBLIC KEY); \
+         hint: derive it from the cluster's signing key with `openssl pkey -in PRIVATE -pubout`"
     )]
     Public,
-    /// It is one of the few keys under which one signature fits many messages.
-    #[error("it is a weak key, which proves nothing")]
+    /// The key is one of the few weak Ed25519 keys, for which one signature is valid for many messages.
+    #[error(
+        "the public key is a weak Ed25519 key, whose signatures can be forged; hint: create a new key pair"
+    )]
     Weak,
 }
 
-/// The key that a cluster signs its fences with. All its nodes hold the same one, and nobody else. It is wiped from memory when
-/// dropped, and never printed.
+/// The private key with which a cluster signs its fences.
+///
+/// All nodes of the cluster have the same key, and nobody else should have it. The key is wiped from memory when it is
+/// dropped, and is never printed.
 #[derive(Clone)]
 pub struct SigningKey(pub(crate) ed25519_dalek::SigningKey);
 
 impl SigningKey {
-    /// Reads a private key as `openssl genpkey -algorithm ed25519` makes it.
+    /// Parses a PEM private key, as written by `openssl genpkey -algorithm ed25519`.
     ///
     /// # Errors
-    /// [`KeyError::Private`] when it is none.
+    /// Returns [`KeyError::Private`] if the text is not an Ed25519 private key.
     pub fn from_pem(pem: &str) -> Result<SigningKey, KeyError> {
         ed25519_dalek::SigningKey::from_pkcs8_pem(pem.trim()).map(SigningKey).map_err(|_| KeyError::Private)
     }
 
-    /// The public key to give to a [`crate::Verifier`].
+    /// Returns the public key to give to a [`crate::Verifier`].
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.verifying_key())
     }
@@ -48,16 +52,17 @@ impl std::fmt::Debug for SigningKey {
     }
 }
 
-/// The public half of a [`SigningKey`], needed to make a [`crate::Verifier`]. Prints as 64 hexadecimal
-/// digits.
+/// The public half of a [`SigningKey`], which you need to create a [`crate::Verifier`]. It is displayed as 64
+/// hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct PublicKey(pub(crate) ed25519_dalek::VerifyingKey);
 
 impl PublicKey {
-    /// Reads a public key as `openssl pkey -pubout` makes it.
+    /// Parses a PEM public key, as written by `openssl pkey -pubout`.
     ///
     /// # Errors
-    /// [`KeyError::Public`] when it is none, [`KeyError::Weak`] when it proves nothing.
+    /// Returns [`KeyError::Public`] if the text is not an Ed25519 public key, and [`KeyError::Weak`] if the key is
+    /// weak.
     pub fn from_pem(pem: &str) -> Result<PublicKey, KeyError> {
         let key = ed25519_dalek::VerifyingKey::from_public_key_pem(pem.trim());
         let key = key.map_err(|_| KeyError::Public)?;

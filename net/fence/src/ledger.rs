@@ -1,33 +1,33 @@
-//! What a gate must remember, durably.
+//! The durable state of a gate.
 
 use palisade_types::{Epoch, Fence, Key, Name};
 
 use crate::error::Failed;
 use crate::operation::{Begun, OperationId};
 
-/// A gate's durable storage: a floor per key and the operations of each resource. Implement it to use your
-/// own store instead of `RedbLedger`.
+/// A gate's durable storage, which holds a floor per key and the operations of each resource. Implement this trait to
+/// use your own store instead of `RedbLedger`.
 ///
-/// Changes must be on stable storage when a call returns, because a lost floor lets a replaced holder write
-/// again.
+/// Changes must be on stable storage when a call returns, because a lost floor lets a replaced holder write again.
 ///
-/// Calls may come from several threads; each must be atomic against the others.
+/// Calls may come from several threads, and each call must be atomic.
 pub trait Ledger {
-    /// Why the storage failed.
+    /// The error returned when the storage fails.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// Applies the rule of [`palisade_types::Floor::admit`] to the key's floor, and returns once the floor it gave is durable.
+    /// Checks the fence against the key's floor with [`palisade_types::Floor::admit`], and returns once the new floor
+    /// is durable.
     ///
     /// # Errors
-    /// [`Failed::Refused`] when the epoch is below the floor; [`Failed::Ledger`] when the storage failed, and then nothing is
-    /// admitted.
+    /// Returns [`Failed::Refused`] if the epoch is below the floor, and [`Failed::Ledger`] if the storage fails. The
+    /// fence is not admitted in either case.
     fn admit(&self, fence: &Fence) -> Result<(), Failed<Self::Error>>;
 
-    /// Does [`Ledger::admit`] and atomically records the operation as begun. An existing record of the
-    /// operation stays unchanged. The gate calls this before it runs an operation.
+    /// Admits the fence as [`Ledger::admit`] does, and atomically records the operation as started. An existing record
+    /// of the operation is not changed. The gate calls this method before it runs an operation.
     ///
     /// # Errors
-    /// As for [`Ledger::admit`].
+    /// Fails for the same reasons as [`Ledger::admit`].
     fn begin(
         &self,
         fence: &Fence,
@@ -38,19 +38,19 @@ pub trait Ledger {
     /// Records that the operation succeeded under `epoch`, unless it is already recorded as done.
     ///
     /// # Errors
-    /// When the storage failed: the operation counts as begun, and its outcome as unknown.
+    /// Returns an error if the storage fails. The operation then counts as started, with an unknown outcome.
     fn done(&self, resource: &Name, operation: &OperationId, epoch: Epoch) -> Result<(), Self::Error>;
 
-    /// Removes the record of an operation that had no effect, so that a retry may run. If it is recorded as
-    /// done, this keeps the record and returns its epoch.
+    /// Removes the record of an operation that had no effect, so that a retry may run. If the operation is recorded as
+    /// done, this method keeps the record and returns its epoch.
     ///
     /// # Errors
-    /// When the storage failed.
+    /// Returns an error if the storage fails.
     fn not_done(&self, resource: &Name, operation: &OperationId) -> Result<Option<Epoch>, Self::Error>;
 
-    /// The floor of a key, 0 if nobody has been admitted for it.
+    /// Returns the floor of a key, or 0 if no fence has been admitted for the key.
     ///
     /// # Errors
-    /// When the storage failed.
+    /// Returns an error if the storage fails.
     fn floor(&self, key: &Key) -> Result<u64, Self::Error>;
 }

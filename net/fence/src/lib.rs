@@ -1,22 +1,15 @@
-//! Fence checks for a resource that a Palisade lock protects. Use this crate where writes are applied, to
-//! refuse a holder that has been replaced. It needs no async runtime and no network.
+//! Fencing token checks for a resource that is protected by a Palisade lock.
 //!
-//! A lock service cannot stop a process that is paused past its lease, wakes up and writes. Every
-//! grant of Palisade therefore carries a [`Fence`] `key@epoch/barrier`, and the resource keeps one
-//! number for each key, its *floor*: it accepts a write iff `epoch >= floor`, and then raises the
-//! floor to the barrier if that is higher. The number must be read, compared and raised in the same
-//! atomic and durable step as the write, or so that no other write comes between.
+//! Use this crate in the code that applies writes, to reject writes from a lock holder that has been replaced. The
+//! crate needs no async runtime and no network. To take locks, use the `palisade-client` crate.
 //!
-//! - A resource that is a database does it in one statement: see `docs/fencing/overview.md`.
-//! - A resource that is a file: [`FencedFile`].
-//! - Anything that only one process writes to: a [`FenceGate`] in that process.
-//! - A resource that cannot take part: `palisade gate`, a process that is its only writer.
+//! # How fencing works
+//! A lock service cannot stop a process that is paused for longer than its lease, wakes up, and then writes. Every
+//! Palisade grant therefore carries a fencing token, a [`Fence`] of the form `key@epoch/barrier`.
 //!
-//! If the cluster signs its fences, a [`Verifier`] detects forged ones, and [`FenceGate::require_signed`]
-//! makes verification mandatory.
-//!
-//! [`OperationId`]s make a retried operation happen once, also when a successor under a newer fence
-//! retries it. `docs/fencing/overview.md` tells the whole story, and what a fence does not promise.
+//! The resource stores one number per key, called the *floor*. The resource accepts a write only if `epoch >= floor`,
+//! and then raises the floor to the barrier if the barrier is higher. The floor must be read, compared and raised in
+//! the same atomic and durable step as the write, or in some other way that lets no other write come in between.
 //!
 //! ```
 //! use palisade_fence::{Fence, Floor};
@@ -29,7 +22,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Two fences of different keys cannot be compared, and there is no `<` that would try:
+//! Fences of different keys cannot be compared, so [`Fence`] does not support `<` or `>`:
 //!
 //! ```compile_fail
 //! # use palisade_fence::Fence;
@@ -37,6 +30,29 @@
 //!     a > b
 //! }
 //! ```
+//!
+//! # Where to start
+//! | Your resource | Use |
+//! |---|---|
+//! | A PostgreSQL or SQLite database | The statements in [`sql`] |
+//! | A local file | [`FencedFile`] |
+//! | A store with compare-and-swap, such as an object store | [`Record`] |
+//! | Anything that only one process writes to | A [`FenceGate`] in that process |
+//! | A service that cannot check fences | `palisade gate`, as the service's only writer |
+//!
+//! If the cluster signs its fences, a [`Verifier`] detects forged fences, and [`FenceGate::require_signed`] makes
+//! verification mandatory.
+//!
+//! An [`OperationId`] makes a retried operation take effect only once, even if a successor retries it with a newer
+//! fence.
+//!
+//! The manual's page `docs/fencing/overview.md` explains fencing in full, including what a fence does not guarantee.
+//!
+//! # Cargo features
+//! Both features are enabled by default.
+//!
+//! - `redb` provides [`RedbLedger`], a durable ledger in one file.
+//! - `signed` provides [`Verifier`] and the other types for signed fences.
 
 #![warn(missing_docs)]
 

@@ -1,32 +1,31 @@
-//! Operation ids make a retried operation happen once.
+//! Operation IDs, which make a retried operation take effect only once.
 //!
-//! A fence says who may write, and accepts equal epochs, for a holder writes many times. Whether *this* write was done
-//! before is another question: a holder that got no answer, or the successor that takes over its job, asks again under
-//! the same id. Ids belong to a resource and hold across epochs.
+//! A fence determines who may write. Equal epochs are accepted, because a holder writes many times, so a fence cannot
+//! detect a repeated write. A holder that got no reply, or a successor that takes over the job, retries with the same
+//! operation ID. IDs are scoped to a resource, and stay valid across epochs.
 
 use std::fmt;
 
 use palisade_types::Epoch;
 use palisade_types::name::{Name, NameError};
 
-/// An idempotency key of 1 to 512 bytes, for [`crate::FenceGate::once`] and
-/// [`crate::FencedFile::write_once`].
+/// An idempotency key of 1 to 512 bytes, for [`crate::FenceGate::once`] and [`crate::FencedFile::write_once`].
 ///
-/// Derive it from the work, such as an order number or a report's date. Do not choose it at random: a
-/// successor that retries the work must compute the same id.
+/// Derive the ID from the work, such as an order number or a report's date. Do not choose it at random, because a
+/// successor that retries the work must compute the same ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OperationId(Name);
 
 impl OperationId {
-    /// Makes an id from `text`, which must be a valid name.
+    /// Creates an ID from `text`.
     ///
     /// # Errors
-    /// See [`palisade_types::name::check`].
+    /// Returns a [`NameError`] if `text` is not a valid name. See [`palisade_types::name::check`] for the rules.
     pub fn new(text: &str) -> Result<OperationId, NameError> {
         Name::new(text).map(OperationId)
     }
 
-    /// The id as text, for example to bind in an SQL statement.
+    /// Returns the ID as a string, for example to bind it in an SQL statement.
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
@@ -38,27 +37,27 @@ impl fmt::Display for OperationId {
     }
 }
 
-/// What is known of an operation that was attempted before. Use it to decide whether to run the operation again.
+/// The recorded state of an operation that was attempted earlier. Use it to decide whether to run the operation again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Past {
-    /// It was done, under the grant with this epoch. It must not be done again.
+    /// The operation succeeded, and must not run again.
     Done {
-        /// The epoch it was done under.
+        /// The epoch of the grant under which the operation was done.
         epoch: Epoch,
     },
-    /// It was begun, but its process died or got no answer. Check the resource, then pass the outcome to
+    /// The operation was started, but its process died or got no reply. Check the resource, then pass the outcome to
     /// [`crate::FenceGate::settle`].
     Unknown {
-        /// The epoch it was begun under.
+        /// The epoch of the grant under which the operation was started.
         epoch: Epoch,
     },
 }
 
-/// The result of [`crate::Ledger::begin`]. You need it when you implement a ledger.
+/// The result of [`crate::Ledger::begin`]. You need this type only to implement a ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {
-    /// The operation was not on record. It is now, and the caller should run it.
+    /// The operation was not recorded before. It is now recorded as started, and the caller should run it.
     New,
-    /// It was attempted before.
+    /// The operation was attempted earlier.
     Before(Past),
 }

@@ -1,4 +1,4 @@
-//! Files that take the place of others: durably, and without opening up what was private.
+//! Replaces files durably, without making a private file accessible to more users.
 
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Write};

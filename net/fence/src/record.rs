@@ -1,5 +1,5 @@
-//! What a resource stores about its fence, as lines of text that an operator can read: beside the content
-//! ([`crate::FencedFile`]) or before it in the same object ([`Record::seal`]).
+//! The fence state that a resource stores, as human-readable text. The record is stored either next to the content
+//! ([`crate::FencedFile`]) or before the content in the same object ([`Record::seal`]).
 //!
 //! ```text
 //! palisade-fence 1
@@ -18,25 +18,25 @@ use crate::operation::OperationId;
 
 const MAGIC: &str = "palisade-fence 1";
 
-/// Why a stored [`Record`] could not be read. Do not write: the floor is unknown.
+/// The error returned when a stored [`Record`] cannot be parsed. Do not write after this error, because the floor is
+/// unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The record is truncated or corrupt.
-    #[error("the record of its fence is cut off or its checksum does not fit")]
+    #[error("the fence record is truncated or has an invalid checksum")]
     Damaged,
-    /// The record has another format version.
-    #[error("the record of its fence is of another version")]
+    /// The record has an unsupported format version.
+    #[error("the fence record has an unsupported format version")]
     Version,
     /// The record belongs to another key. Two locks cannot protect one resource.
-    #[error("the record of its fence belongs to another key")]
+    #[error("the fence record belongs to another key")]
     OtherKey,
 }
 
-/// Fence state to store together with the content. Use it for a store with compare-and-swap, such as an
-/// object store.
+/// Fence state to store together with the content. Use it for a store with compare-and-swap, such as an object store.
 ///
-/// It holds the floor, the completed operations and a write count. The count makes every version differ, so a
-/// comparison by hash notices even a write of identical content.
+/// A record holds the floor, the completed operations and a write count. The count makes every version different, so a
+/// comparison by hash detects even a write of identical content.
 ///
 /// ```
 /// use palisade_fence::{Fence, Record, Step};
@@ -59,37 +59,39 @@ pub struct Record {
     operations: Vec<(u64, String)>,
 }
 
-/// What you must store after [`Record::admit`] has accepted a fence.
+/// The result of [`Record::admit`] for an accepted fence, which says what you must store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Store this record together with the content, in one atomic step that fails if the record read is no longer there.
+    /// Store this record together with the content. Use one atomic step that fails if the stored record has changed
+    /// since you read it.
     Write(Record),
-    /// The operation was done before, under the grant with this epoch: the content stays as it is.
+    /// The operation was already done. Leave the content unchanged.
     Before {
-        /// The epoch it was done under.
+        /// The epoch of the grant under which the operation was done.
         epoch: Epoch,
-        /// A record with a higher floor. Store it atomically with the unchanged content before you answer, so
-        /// that older holders are refused. `None` if the floor is high enough already.
+        /// A record with a higher floor, or `None` if the floor is already high enough. Store the record atomically
+        /// with the unchanged content before you reply, so that older holders are rejected.
         raised: Option<Record>,
     },
 }
 
 impl Record {
-    /// The floor of the key; 0 if nobody has written. Log it to explain why a fence was refused.
+    /// Returns the floor of the key, or 0 if nothing has been written. Log it to explain why a fence was rejected.
     pub fn floor(&self) -> u64 {
         self.floor
     }
 
-    /// How often the resource was written under a fence. Compare two readings to notice a write in between.
+    /// Returns the number of fenced writes to the resource. Compare two readings to detect a write in between.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Checks the fence ([`Floor::admit`]) and returns what to store. Call it before each write. If
-    /// `operation` is given, the new record includes it and keeps the latest `keep` operations.
+    /// Checks the fence ([`Floor::admit`]) and returns what to store. Call it before each write.
+    ///
+    /// If `operation` is given, the new record includes that operation and keeps the latest `keep` operations.
     ///
     /// # Errors
-    /// [`Refused`] when the epoch is below the floor.
+    /// Returns [`Refused`] if the epoch is below the floor.
     pub fn admit(
         &self,
         fence: &Fence,
@@ -110,7 +112,7 @@ impl Record {
         Ok(Step::Write(next))
     }
 
-    /// Encodes the record as text, for storing it apart from the content.
+    /// Encodes the record as text, for storing it separately from the content.
     pub fn to_text(&self, key: &Key) -> String {
         let mut text = format!("{MAGIC}\nkey {key}\nfloor {}\nwrite {}\n", self.floor, self.number);
         for (epoch, id) in &self.operations {
@@ -129,10 +131,10 @@ impl Record {
         bytes
     }
 
-    /// Splits an object made by [`Record::seal`] into its record and content.
+    /// Splits an object created by [`Record::seal`] into its record and its content.
     ///
     /// # Errors
-    /// When it is no record of this key.
+    /// Returns a [`RecordError`] if the bytes are not a valid record for `key`.
     pub fn open<'a>(bytes: &'a [u8], key: &Key) -> Result<(Record, &'a [u8]), RecordError> {
         // No line of a record before its last begins so.
         let crc = bytes.windows(5).position(|w| w == b"\ncrc ").ok_or(RecordError::Damaged)? + 1;
@@ -148,10 +150,10 @@ impl Record {
         Ok((Record::from_lines(body, key)?, &bytes[end..]))
     }
 
-    /// Reads what [`Record::to_text`] wrote.
+    /// Parses a record that was encoded by [`Record::to_text`].
     ///
     /// # Errors
-    /// When it is no record of this key.
+    /// Returns a [`RecordError`] if the bytes are not a valid record for `key`.
     pub fn parse(bytes: &[u8], key: &Key) -> Result<Record, RecordError> {
         match Record::open(bytes, key)? {
             (record, []) => Ok(record),

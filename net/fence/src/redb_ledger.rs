@@ -1,4 +1,5 @@
-//! A ledger in one file, kept by redb: each call that changes something is one transaction, synced before it returns.
+//! A ledger stored in one redb file. Each call that changes the ledger is one transaction, and is synced before the
+//! call returns.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,8 +20,8 @@ const OPERATIONS: TableDefinition<'_, (&str, &str), (bool, u64, u64)> = TableDef
 /// Key to the epoch under which a write is on its way to a resource behind a gateway.
 const IN_FLIGHT: TableDefinition<'_, &str, u64> = TableDefinition::new("in_flight");
 
-/// Why the ledger's file could not be read or written. Report it as a fault of the resource, not of the caller's
-/// fence.
+/// An error from reading or writing the ledger's file. Report it as a failure of the resource, not as a problem with
+/// the caller's fence.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct LedgerError(Box<redb::Error>);
@@ -31,10 +32,10 @@ impl<E: Into<redb::Error>> From<E> for LedgerError {
     }
 }
 
-/// The ready-made [`Ledger`] for a [`crate::FenceGate`], stored in one file.
+/// The built-in [`Ledger`] for a [`crate::FenceGate`], stored in one file.
 ///
-/// Only one process can have it open. After an I/O error, such as a full disk, it recovers by itself once the
-/// disk works again.
+/// Only one process can open the file at a time. After an I/O error, such as a full disk, the ledger recovers
+/// automatically once the disk works again.
 pub struct RedbLedger(Store);
 
 impl std::fmt::Debug for RedbLedger {
@@ -44,10 +45,10 @@ impl std::fmt::Debug for RedbLedger {
 }
 
 impl RedbLedger {
-    /// Opens the ledger in this file, or makes it.
+    /// Opens the ledger at `path`, and creates the file if it does not exist.
     ///
     /// # Errors
-    /// When the file cannot be made or read, is no ledger, or is open elsewhere.
+    /// Fails if the file cannot be created or read, is not a ledger, or is already open.
     pub fn open(path: &Path) -> Result<RedbLedger, LedgerError> {
         let store = Store::open(path)?;
         let made = store.begin_write()?;
@@ -68,7 +69,7 @@ impl RedbLedger {
     /// Commits a write that changes nothing. Use it as a health check of the ledger's disk.
     ///
     /// # Errors
-    /// When the file could not be read or written.
+    /// Fails if the file cannot be read or written.
     pub fn check(&self) -> Result<(), LedgerError> {
         let write = self.0.begin_write()?;
         {
@@ -80,12 +81,13 @@ impl RedbLedger {
         Ok(write.commit()?)
     }
 
-    /// Removes a resource's operations that began more than `older_than` ago by the wall clock, and returns
-    /// their number. Call it periodically to limit the ledger's size. A retry of a removed operation runs
-    /// again.
+    /// Removes a resource's operations that started more than `older_than` ago by the wall clock, and returns how many
+    /// were removed.
+    ///
+    /// Call it periodically to limit the ledger's size. A removed operation runs again if it is retried.
     ///
     /// # Errors
-    /// When the file could not be read or written.
+    /// Fails if the file cannot be read or written.
     pub fn forget_operations(&self, resource: &Name, older_than: Duration) -> Result<usize, LedgerError> {
         let limit = unix_seconds().saturating_sub(older_than.as_secs());
         let write = self.0.begin_write()?;
@@ -111,12 +113,13 @@ impl RedbLedger {
         Ok(forgotten)
     }
 
-    /// Does [`Ledger::admit`] and, in the same durable step, marks a write of this key as in flight. A proxy
-    /// calls it before it forwards a write to a resource that cannot check fences. See
+    /// Admits the fence as [`Ledger::admit`] does, and marks a write for its key as in flight in the same durable step.
+    ///
+    /// A gate calls this method before it forwards a write to a resource that cannot check fences. See
     /// [`RedbLedger::in_flight`].
     ///
     /// # Errors
-    /// As for [`Ledger::admit`].
+    /// Fails for the same reasons as [`Ledger::admit`].
     pub fn depart(&self, fence: &Fence) -> Result<(), Failed<LedgerError>> {
         let write = self.0.begin_write().map_err(failed)?;
         raise(&write, fence)?;
@@ -128,11 +131,11 @@ impl RedbLedger {
         write.commit().map_err(failed)
     }
 
-    /// Clears the mark of [`RedbLedger::depart`]. Call it once the write's outcome is known. It does not
-    /// sync, because a mark that reappears after a crash is safe.
+    /// Clears the in-flight mark set by [`RedbLedger::depart`]. Call it once the outcome of the write is known. The
+    /// change is not synced, because a mark that reappears after a crash is safe.
     ///
     /// # Errors
-    /// When the file could not be read or written.
+    /// Fails if the file cannot be read or written.
     pub fn arrive(&self, key: &Key) -> Result<(), LedgerError> {
         let mut write = self.0.begin_write()?;
         write.set_durability(Durability::None)?;
@@ -140,35 +143,36 @@ impl RedbLedger {
         Ok(write.commit()?)
     }
 
-    /// Lists the keys and epochs of writes marked as in flight. Call it after a restart: those writes may
-    /// still take effect.
+    /// Lists the keys and epochs of the writes that are marked as in flight. Call it after a restart, because those
+    /// writes may still take effect.
     ///
     /// # Errors
-    /// When the file could not be read.
+    /// Fails if the file cannot be read.
     pub fn in_flight(&self) -> Result<Vec<(Key, Epoch)>, LedgerError> {
         let read = self.0.begin_write()?;
         let table = read.open_table(IN_FLIGHT)?;
         let mut keys = Vec::new();
         for row in table.iter()? {
             let (key, epoch) = row?;
-            let key = Key::new(key.value()).map_err(|_| redb::Error::Corrupted("a key is no name".into()))?;
+            let key = Key::new(key.value())
+                .map_err(|_| redb::Error::Corrupted("the ledger contains an invalid key".into()))?;
             keys.push((key, Epoch(epoch.value())));
         }
         Ok(keys)
     }
 }
 
-/// Why [`RedbLedger::lower_floor`] changed nothing. Show it to the operator who asked.
+/// The error returned by [`RedbLedger::lower_floor`]. The floor is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum NotLowered {
     /// The floor is already at or below the requested value.
-    #[error("the floor of {key} is {floor}, which is not above {to}: there is nothing to lower")]
+    #[error("cannot lower the floor of {key} to {to}: the floor is {floor}, so there is nothing to lower")]
     NotAbove {
         /// The key of the floor.
         key: Key,
         /// The current floor.
         floor: u64,
-        /// What was asked for.
+        /// The requested floor.
         to: u64,
     },
     /// The file could not be read or written.
@@ -177,14 +181,15 @@ pub enum NotLowered {
 }
 
 impl RedbLedger {
-    /// Lowers a key's floor and returns the old value. Use it as a manual repair when a forged epoch has
-    /// locked out all real holders.
+    /// Lowers a key's floor, and returns the old floor. Use it as a manual repair when a forged epoch has locked out
+    /// all legitimate holders.
     ///
-    /// Stop all writers first. Every epoch from `to` upwards is admitted again, so `to` must be at least the
-    /// last epoch that the cluster granted (`palisade describe KEY`).
+    /// Stop all writers first. Every epoch from `to` upward is admitted again, so `to` must be at least the last epoch
+    /// that the cluster granted (see `palisade describe KEY`).
     ///
     /// # Errors
-    /// [`NotLowered`]; nothing has changed.
+    /// Returns [`NotLowered`] if the floor is not above `to`, or if the file cannot be read or written. Nothing has
+    /// changed in either case.
     pub fn lower_floor(&self, key: &Key, to: Epoch) -> Result<u64, NotLowered> {
         let write = self.0.begin_write().map_err(LedgerError::from)?;
         let before = {

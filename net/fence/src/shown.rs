@@ -1,11 +1,11 @@
-//! What a writer shows: a fence as it came, or one whose signature was verified.
+//! The fence that a writer presents, either unverified or with a verified signature.
 
 use palisade_types::Fence;
 
-/// A [`Fence`] or a [`VerifiedFence`](crate::VerifiedFence). Use this sealed trait as a bound in code that
-/// takes either kind of [`FenceGate`](crate::FenceGate) or [`FencedFile`](crate::FencedFile).
+/// A [`Fence`] or a [`VerifiedFence`](crate::VerifiedFence). Use this sealed trait as a bound in code that takes either
+/// kind of [`FenceGate`](crate::FenceGate) or [`FencedFile`](crate::FencedFile).
 pub trait Shown: sealed::Sealed {
-    /// The fence itself.
+    /// Returns the underlying fence.
     fn as_fence(&self) -> &Fence;
 }
 

@@ -1,23 +1,28 @@
-//! Signed fences: whoever holds the cluster's public key can tell, offline, a grant from an epoch that somebody invented.
+//! Signed fences. With the cluster's public key, a resource can tell a real grant from a forged epoch offline.
 //!
-//! What is signed ([`message`]) names the cluster, the key, the epoch and the barrier. A signature proves that the cluster
-//! once made this grant, and no more: whoever has got hold of a signed fence can show it, so it is a bearer's token for its
-//! epoch, and whether that epoch is over is still told by the floor.
+//! The signed [`message`] contains the cluster ID, the key, the epoch and the barrier. A signature proves only that the
+//! cluster made this grant at some time. Anyone who obtains a signed fence can use it, so it is a bearer token for its
+//! epoch. The floor still determines whether that epoch is superseded.
 
 use ed25519_dalek::Signer as _;
 use palisade_types::{ClusterIdentity, Fence, Signature, SignedFence};
 
 use crate::keys::{PublicKey, SigningKey};
 
-/// The prefix of every signed [`message`], needed only to build one yourself. It separates fences from other
-/// uses of the key and from other versions of the format.
+/// The prefix of every signed [`message`]. You need it only to build a message yourself. The prefix separates fence
+/// signatures from other uses of the key, and from other versions of the format.
 pub const DOMAIN: &[u8; 16] = b"palisade-fence/1";
 
-/// Builds the signed message, for use with another Ed25519 implementation.
+/// Builds the bytes that are signed for a fence, for use with another Ed25519 implementation.
 ///
-/// The bytes that are signed: [`DOMAIN`], then the cluster's identity, the epoch and the barrier, 8 bytes
-/// each, the length of the key, 2 bytes, and the key in UTF-8. All numbers are little-endian. What has a
-/// fixed length comes first and the length of the rest before it, so no two fences have the same bytes.
+/// The message consists of these fields, in order, with all numbers in little-endian byte order:
+///
+/// - [`DOMAIN`]
+/// - the cluster ID, the epoch and the barrier, 8 bytes each
+/// - the length of the key in bytes, 2 bytes
+/// - the key in UTF-8
+///
+/// Every field has a fixed length or a length prefix, so two different fences never have the same message.
 pub fn message(cluster: ClusterIdentity, fence: &Fence) -> Vec<u8> {
     let key = fence.key().as_bytes();
     let mut bytes = Vec::with_capacity(DOMAIN.len() + 3 * 8 + 2 + key.len());
@@ -31,8 +36,9 @@ pub fn message(cluster: ClusterIdentity, fence: &Fence) -> Vec<u8> {
     bytes
 }
 
-/// Signs the fences of one cluster. The same fence gets the same signature, whichever node signs it and
-/// however often. Applications need it only to make signed fences in tests.
+/// A signer for the fences of one cluster. Applications need it only to create signed fences in tests.
+///
+/// Signatures are deterministic: a fence gets the same signature from every node, every time.
 #[derive(Clone, Debug)]
 pub struct Signer {
     cluster: ClusterIdentity,
@@ -40,37 +46,39 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Signs for this cluster with this key. Use it to test a resource that verifies fences.
+    /// Creates a signer for this cluster and key. Use it to test a resource that verifies fences.
     pub fn new(cluster: ClusterIdentity, key: SigningKey) -> Signer {
         Signer { cluster, key }
     }
 
-    /// The signature of a fence. Use it in tests to make a fence that a [`Verifier`] accepts.
+    /// Signs a fence. Use it in tests to create a fence that a [`Verifier`] accepts.
     pub fn sign(&self, fence: &Fence) -> Signature {
         Signature(self.key.0.sign(&message(self.cluster, fence)).to_bytes())
     }
 }
 
-/// [`Verifier::verify`] rejected the signature. Refuse the write; a retry cannot succeed.
+/// The error returned when [`Verifier::verify`] rejects a signature. Reject the write. A retry cannot succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no key that is accepted has signed {fence} for the cluster {cluster}: it is invented, of another cluster (or of this one \
-     before it was restored), or was signed with a key that is no longer accepted"
+    "invalid signature on fence {fence} for cluster {cluster}: the fence is forged, comes from another cluster or \
+     from before a restore, or was signed with a key that is no longer accepted"
 )]
 pub struct Unverified {
     /// The rejected fence. Log it to trace the sender.
     pub fence: Fence,
-    /// The cluster whose fences are accepted. Compare it with the sender's cluster, which changes with a restore.
+    /// The ID of the cluster whose fences are accepted. Compare it with the sender's cluster ID, which changes after a
+    /// restore.
     pub cluster: ClusterIdentity,
 }
 
-/// [`Verifier::new`] was given no public key. Such a verifier would reject every fence.
+/// The error returned when [`Verifier::new`] is given no public key. Such a verifier would reject every fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("signatures are to be verified, and no public key is given")]
+#[error("cannot verify signatures without a public key; hint: give the cluster's public key")]
 pub struct NoKeys;
 
-/// Checks offline that the cluster signed a fence. Use it when a writer could forge an epoch. During a key
-/// rotation, give it both public keys: see `docs/security/threat-model.md`.
+/// A verifier that checks offline whether the cluster signed a fence. Use it when a writer could forge an epoch.
+///
+/// During a key rotation, give the verifier both public keys. See "Signed fences" in the manual.
 ///
 /// ```
 /// # use palisade_fence::{Fence, PublicKey, SignedFence, Signer, SigningKey, Verifier};
@@ -92,10 +100,11 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Accepts what one of these keys has signed for the cluster of this identity, which `palisade status` shows.
+    /// Creates a verifier that accepts fences signed for `cluster` with any of `keys`. `palisade status` shows the
+    /// cluster ID.
     ///
     /// # Errors
-    /// [`NoKeys`].
+    /// Returns [`NoKeys`] if `keys` is empty.
     pub fn new(
         cluster: ClusterIdentity,
         keys: impl IntoIterator<Item = PublicKey>,
@@ -104,16 +113,17 @@ impl Verifier {
         if keys.is_empty() { Err(NoKeys) } else { Ok(Verifier { cluster, keys }) }
     }
 
-    /// The cluster whose fences it accepts. Log it at the start, so that a wrong configuration shows.
+    /// Returns the ID of the cluster whose fences are accepted. Log it at startup to make a wrong configuration
+    /// visible.
     pub fn cluster(&self) -> ClusterIdentity {
         self.cluster
     }
 
-    /// Checks the signature with strict Ed25519 verification. Call it before you pass a fence to a gate or
-    /// file. It does not check whether the fence is superseded.
+    /// Checks the signature with strict Ed25519 verification. Call it before you pass a fence to a gate or file. This
+    /// method does not check whether the fence is superseded.
     ///
     /// # Errors
-    /// [`Unverified`] when no key of the list has signed exactly this fence for this cluster.
+    /// Returns [`Unverified`] if none of the verifier's keys signed this exact fence for this cluster.
     pub fn verify(&self, signed: SignedFence) -> Result<VerifiedFence, Unverified> {
         let SignedFence { fence, signature } = signed;
         let message = message(self.cluster, &fence);
@@ -125,10 +135,11 @@ impl Verifier {
     }
 }
 
-/// A fence that passed a [`Verifier`]. Gates and files take it after `require_signed`.
+/// A fence whose signature a [`Verifier`] has accepted. Gates and files require this type after `require_signed`.
 ///
-/// The type does not record the cluster. With several clusters, give each gate only fences from its own
-/// verifier.
+/// The type does not record the cluster. If you use several clusters, give each gate only fences from its own verifier.
+///
+/// Only a verifier can create this type:
 ///
 /// ```compile_fail
 /// # use palisade_fence::{Fence, VerifiedFence};
@@ -140,7 +151,7 @@ impl Verifier {
 pub struct VerifiedFence(Fence);
 
 impl VerifiedFence {
-    /// The plain fence, for a check of your own such as an SQL statement.
+    /// Returns the underlying fence, for your own check such as an SQL statement.
     pub fn fence(&self) -> &Fence {
         &self.0
     }

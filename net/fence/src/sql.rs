@@ -1,11 +1,13 @@
-//! SQL statements that check fences, for data in PostgreSQL or SQLite. They are tested against both databases
-//! (`docs/fencing/overview.md`).
+//! SQL statements that check fences for data in PostgreSQL or SQLite. The statements are tested against both databases.
+//! See also `docs/fencing/overview.md` in the manual.
 //!
-//! [`POSTGRES_ADMIT`] and [`SQLITE_ADMIT`] belong into the transaction of the write: one row affected means admitted; none,
-//! that the fence is superseded, and the transaction is rolled back. They take the key, the barrier and the epoch, in
-//! this order. The row stays locked until the transaction ends, so no other write under this key comes between.
-//! [`POSTGRES_BEGIN`] and [`SQLITE_BEGIN`] take the resource, the operation id and the epoch: no row affected means that the
-//! operation was done before.
+//! Run [`POSTGRES_ADMIT`] or [`SQLITE_ADMIT`] in the same transaction as the write. The parameters are the key, the
+//! barrier and the epoch, in that order. If the statement affects one row, the fence is admitted. If it affects no row,
+//! the fence is superseded, and you must roll back. The row stays locked until the transaction ends, so no other write
+//! for the same key can come in between.
+//!
+//! Run [`POSTGRES_BEGIN`] or [`SQLITE_BEGIN`] to make an operation take effect only once. The parameters are the
+//! resource, the operation ID and the epoch. If the statement affects no row, the operation was already done.
 //!
 //! ```
 //! use palisade_fence::{Fence, sql};
@@ -31,27 +33,27 @@ pub fn numbers(fence: &Fence) -> (i64, i64) {
     (fence.epoch().0.cast_signed(), fence.barrier().0.cast_signed())
 }
 
-/// Creates the floor and operation tables. Run it when you set up the database.
+/// The PostgreSQL statements that create the floor and operation tables. Run them when you set up the database.
 pub const POSTGRES_TABLES: &str = "
 CREATE TABLE IF NOT EXISTS palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL);
 CREATE TABLE IF NOT EXISTS palisade_operation (
     resource text, id text, epoch bigint NOT NULL, done_at timestamptz NOT NULL DEFAULT now(),
     PRIMARY KEY (resource, id));";
 
-/// Checks the fence and raises the floor. Run it in each write's transaction with the key, barrier and epoch.
-/// Roll back if it affects no row.
+/// The PostgreSQL statement that checks a fence and raises the floor. Run it in each write's transaction, with the key,
+/// barrier and epoch as parameters. Roll back if it affects no row.
 pub const POSTGRES_ADMIT: &str = "
 INSERT INTO palisade_floor AS f (key, floor) VALUES ($1, $2)
 ON CONFLICT (key) DO UPDATE SET floor = greatest(f.floor, excluded.floor) WHERE f.floor <= $3";
 
-/// Records an operation that must not repeat. Run it in the write's transaction with the resource, operation
-/// id and epoch. Skip the write if it affects no row.
+/// The PostgreSQL statement that records an operation that must not repeat. Run it in the write's transaction, with the
+/// resource, operation ID and epoch as parameters. Skip the write if it affects no row.
 pub const POSTGRES_BEGIN: &str = "
 INSERT INTO palisade_operation (resource, id, epoch) VALUES ($1, $2, $3)
 ON CONFLICT (resource, id) DO NOTHING";
 
-/// Creates the floor and operation tables. Run it when you set up the database. They are not `STRICT`,
-/// because SQLite before 3.37 cannot read a database with such a table.
+/// The SQLite statements that create the floor and operation tables. Run them when you set up the database. The tables
+/// are not `STRICT`, because SQLite before 3.37 cannot read a database that has a strict table.
 pub const SQLITE_TABLES: &str = "
 CREATE TABLE IF NOT EXISTS palisade_floor (
     key TEXT PRIMARY KEY NOT NULL, floor INTEGER NOT NULL CHECK (typeof(floor) = 'integer'));
@@ -59,14 +61,14 @@ CREATE TABLE IF NOT EXISTS palisade_operation (
     resource TEXT NOT NULL, id TEXT NOT NULL, epoch INTEGER NOT NULL CHECK (typeof(epoch) = 'integer'),
     done_at TEXT NOT NULL DEFAULT current_timestamp, PRIMARY KEY (resource, id));";
 
-/// Checks the fence and raises the floor. Run it in each write's transaction with the key, barrier and epoch.
-/// Roll back if it affects no row.
+/// The SQLite statement that checks a fence and raises the floor. Run it in each write's transaction, with the key,
+/// barrier and epoch as parameters. Roll back if it affects no row.
 pub const SQLITE_ADMIT: &str = "
 INSERT INTO palisade_floor (key, floor) VALUES (?1, ?2)
 ON CONFLICT (key) DO UPDATE SET floor = max(floor, excluded.floor) WHERE floor <= ?3";
 
-/// Records an operation that must not repeat. Run it in the write's transaction with the resource, operation
-/// id and epoch. Skip the write if it affects no row.
+/// The SQLite statement that records an operation that must not repeat. Run it in the write's transaction, with the
+/// resource, operation ID and epoch as parameters. Skip the write if it affects no row.
 pub const SQLITE_BEGIN: &str = "
 INSERT INTO palisade_operation (resource, id, epoch) VALUES (?1, ?2, ?3)
 ON CONFLICT (resource, id) DO NOTHING";

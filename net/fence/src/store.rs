@@ -1,5 +1,5 @@
-//! The file of a ledger, which goes on after a failure. redb refuses everything after one error of its file until that is opened
-//! anew, also when a full disk has room again.
+//! The ledger's file, which recovers after a failure. After one I/O error, redb rejects all operations until the file
+//! is reopened, even if a full disk has free space again.
 
 use std::fs::{File, TryLockError};
 use std::io;

@@ -1,4 +1,4 @@
-//! Places in the audit, and their text: the cluster, then two numbers for each shard, with dashes between.
+//! Positions in the audit log. The text form is the cluster ID and two numbers per shard, separated by dashes.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -41,7 +41,7 @@ impl Mark {
     }
 }
 
-/// A place in the audit, in each shard. Save its text to resume after a restart.
+/// A position in the audit log of every shard. Save its text form to resume after a restart.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct AuditCursor {
     pub(super) cluster: ClusterIdentity,
@@ -76,9 +76,9 @@ impl fmt::Debug for AuditCursor {
     }
 }
 
-/// A text is no [`AuditCursor`]. The cursor of a watch is none.
+/// The error returned when a string is not a valid [`AuditCursor`]. A watch cursor is not an audit cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no cursor of the audit, which prints one with every row")]
+#[error("invalid audit cursor; hint: use a cursor that was printed with a row of the audit log")]
 pub struct AuditCursorError;
 
 impl FromStr for AuditCursor {

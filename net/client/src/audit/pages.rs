@@ -1,4 +1,4 @@
-//! Gets a page of one shard's audit from whichever of its nodes still has it.
+//! Fetches a page of one shard's audit log from any node that still has the page.
 
 use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::limits::PAGE_ROWS_MAX;

@@ -1,9 +1,11 @@
-//! The blocking front of the audit.
+//! The blocking API for the audit log.
 
 use super::{Client, Thread};
 use crate::{AuditCursor, AuditError, AuditRow, CallError};
 
-/// A stream of who changed what: see [`crate::Audit`]. The iteration ends at the present, or after the first error.
+/// An iterator over audit log rows, which record who changed what. See [`crate::Audit`].
+///
+/// The iteration ends when it reaches the current end of the log, or after the first error.
 pub struct Audit {
     inner: crate::Audit,
     thread: Thread,
@@ -11,10 +13,10 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// Waits for the next row. Use it instead of iterating to go on beyond the present.
+    /// Waits for the next row. Use it instead of iterating to keep following the log as it grows.
     ///
     /// # Errors
-    /// As [`crate::Audit::follow`].
+    /// Fails for the same reasons as [`crate::Audit::follow`].
     #[allow(clippy::result_large_err, reason = "`AuditError` is released without a box")]
     pub fn follow(&mut self) -> Result<(AuditRow, AuditCursor), AuditError> {
         if self.thread.is_missing() {
@@ -23,7 +25,7 @@ impl Audit {
         self.thread.block_on(self.inner.follow())
     }
 
-    /// As [`crate::Audit::shards_with_gap`].
+    /// Returns the shards that have missing rows. See [`crate::Audit::shards_with_gap`].
     pub fn shards_with_gap(&self) -> Vec<crate::ShardId> {
         self.inner.shards_with_gap()
     }
@@ -43,7 +45,7 @@ impl Iterator for Audit {
 }
 
 impl Client {
-    /// Prepares an [`Audit`]. See [`crate::Client::audit`].
+    /// Creates an [`Audit`] iterator that starts after the cursor `from`. See [`crate::Client::audit`].
     pub fn audit(&self, from: Option<AuditCursor>) -> Audit {
         Audit { inner: self.inner.audit(from), thread: self.thread.clone(), has_failed: false }
     }

@@ -1,4 +1,4 @@
-//! The client's calls and its readers, each of which waits for its answer.
+//! Blocking versions of the client's calls and readers.
 
 use super::{Client, Thread};
 use crate::readers::with_reads;
@@ -6,7 +6,7 @@ use crate::{Credentials, Document, LimitChanges, LogIndex, NodeStatus, ValueRow}
 
 macro_rules! forward {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        #[doc = concat!("As [`crate::Client::", stringify!($name), "`], and waits for the answer.")]
+        #[doc = concat!("Blocking version of [`crate::Client::", stringify!($name), "`].")]
         pub fn $name(&self, $($argument: $type),*) -> Result<$result, crate::CallError> {
             self.thread.block_on(self.inner.$name($($argument),*))
         }
@@ -29,19 +29,19 @@ macro_rules! reader {
 }
 
 reader! {
-    /// Linearizable reads, for when you must see every acknowledged change. Made by [`Client::read`] and
-    /// [`Client::read_anywhere`]. See [`crate::Reader`].
+    /// A reader whose reads are linearizable: they see every change acknowledged before the call. Created by
+    /// [`Client::read`] and [`Client::read_anywhere`]. See [`crate::Reader`].
     Reader
 }
 
 reader! {
-    /// Faster reads that rely on the leader's clock. Made by [`Client::read_by_lease`]. See
+    /// A reader whose reads are faster, but rely on the leader's clock. Created by [`Client::read_by_lease`]. See
     /// [`crate::LeaseReader`].
     LeaseReader
 }
 
 reader! {
-    /// Possibly outdated reads that work without a quorum. Made by [`Client::read_stale`]. See
+    /// A reader that works without a quorum, but may return outdated data. Created by [`Client::read_stale`]. See
     /// [`crate::StaleReader`].
     StaleReader
 }
@@ -59,22 +59,22 @@ impl Client {
         fn resize_pool(key: &str, from: u16, to: u16) -> LogIndex;
     }
 
-    /// Reads linearizably from the leader, as [`Client::describe`] does. See [`crate::Client::read`].
+    /// Returns a reader that makes linearizable reads from the leader. See [`crate::Client::read`].
     pub fn read(&self) -> Reader {
         Reader { inner: self.inner.read(), thread: self.thread.clone() }
     }
 
-    /// Reads linearizably from any node, to take load off the leader. See [`crate::Client::read_anywhere`].
+    /// Returns a reader that makes linearizable reads from any node. See [`crate::Client::read_anywhere`].
     pub fn read_anywhere(&self) -> Reader {
         Reader { inner: self.inner.read_anywhere(), thread: self.thread.clone() }
     }
 
-    /// Reads under the leader's lease, to save a round trip. See [`crate::Client::read_by_lease`].
+    /// Returns a reader that uses the leader's lease to save a round trip. See [`crate::Client::read_by_lease`].
     pub fn read_by_lease(&self) -> LeaseReader {
         LeaseReader { inner: self.inner.read_by_lease(), thread: self.thread.clone() }
     }
 
-    /// Reads a node's local state, for when there is no quorum. See [`crate::Client::read_stale`].
+    /// Returns a reader of a node's local state, which works without a quorum. See [`crate::Client::read_stale`].
     ///
     /// ```no_run
     /// # fn example(client: palisade_client::blocking::Client) -> Result<(), palisade_client::CallError> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{Leadership, SessionBuilder, Thread, Watchers};
 use crate::{CallError, Canceller, LeadError, Leader, LostReason};
 
-/// Leads an election whenever it can. Made by [`SessionBuilder::lead`]; see [`crate::Candidate`].
-#[must_use = "nothing is asked before `run` is called"]
+/// A candidate that campaigns in an election repeatedly. Created by [`SessionBuilder::lead`]. See [`crate::Candidate`].
+#[must_use = "this does nothing until `run` is called"]
 pub struct Candidate {
     inner: crate::Candidate,
     thread: Thread,
@@ -26,29 +26,29 @@ impl Candidate {
         Candidate { inner: self.inner.max_hold(time), ..self }
     }
 
-    /// Calls `tell` on the caller's thread when a leadership was lost, after the work has returned.
+    /// Calls `tell` on the caller's thread when a leadership is lost, after the work has returned.
     pub fn on_lost(self, tell: impl FnMut(LostReason) + Send + 'static) -> Candidate {
         Candidate { inner: self.inner.on_lost(tell), ..self }
     }
 
-    /// Calls `tell` with the present leader or `None`, and then with each change. It runs on the thread that renews the
-    /// sessions, so it must not block.
+    /// Calls `tell` with the current leader or `None`, and again on every change. The callback runs on the thread that
+    /// renews the sessions, so it must not block.
     pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
         Candidate { inner: self.inner.on_leader(tell), ..self }
     }
 
-    /// Returns a handle that ends [`Candidate::run`], from another thread or from the work.
+    /// Returns a handle that stops [`Candidate::run`]. Use the handle from another thread, or from the work itself.
     pub fn canceller(&self) -> Canceller {
         self.inner.canceller()
     }
 
-    /// Campaigns, and runs `on_elected` each time this candidate wins, as [`crate::Candidate::run`] does.
+    /// Campaigns repeatedly, and runs `on_elected` each time this candidate wins. See [`crate::Candidate::run`].
     ///
-    /// Nothing can interrupt `on_elected`, so it must return once [`Leadership::lost_within`] or `is_valid` shows a loss.
-    /// It sees a cancellation as [`LostReason::ShuttingDown`].
+    /// The client cannot interrupt `on_elected`, so the closure must return once [`Leadership::lost_within`] or
+    /// `is_valid` reports a loss. The closure sees a cancellation as [`LostReason::ShuttingDown`].
     ///
     /// # Errors
-    /// [`LeadError`]. The candidate has resigned.
+    /// Returns a [`LeadError`] if the work fails or the candidate cannot continue. The candidate has resigned by then.
     pub fn run<E>(
         self,
         mut on_elected: impl FnMut(&Leadership) -> Result<(), E>,

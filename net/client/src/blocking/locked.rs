@@ -1,4 +1,4 @@
-//! Closures under a lock, and re-entrance, on the caller's thread.
+//! Blocking versions of `locked` and of reentrant locking.
 
 use std::sync::Arc;
 
@@ -6,17 +6,17 @@ use super::{AdvisoryRequest, FencedRequest, Guard, Watchers};
 use crate::reentrant::{AnyGuard, Grants};
 use crate::{AcquireError, LockedError};
 
-/// One caller that may acquire a key again while it holds that key. See [`crate::Holder`].
+/// The identity of a caller for reentrant locking. See [`crate::Holder`].
 #[derive(Debug, Default)]
 pub struct Holder(Grants<Guard>);
 
 impl Holder {
-    /// A caller that holds nothing.
+    /// Creates a holder that holds no locks.
     pub fn new() -> Holder {
         Holder::default()
     }
 
-    /// Whether this caller has a valid grant of the key. See [`crate::Holder::holds`].
+    /// Returns `true` if this holder has a valid grant of the key. See [`crate::Holder::holds`].
     pub fn holds(&self, key: &str) -> bool {
         self.0.holds(key)
     }
@@ -39,19 +39,22 @@ impl Guard {
 macro_rules! locked_methods {
     ($($name:ident),*) => {$(
         impl $name {
-            /// Acquires the lock, runs `work`, and releases the lock. Nothing can interrupt `work` when the lock is lost,
-            /// so long work checks `is_valid`, or uses [`Guard::on_lost`].
+            /// Acquires the lock, runs `work`, and releases the lock.
+            ///
+            /// The client cannot interrupt `work` when the lock is lost. Long-running work must check `is_valid` or use
+            /// [`Guard::on_lost`].
             ///
             /// # Errors
-            /// [`LockedError`].
+            /// Returns a [`LockedError`], which says whether the work ran.
             pub fn locked<T, E>(self, work: impl FnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
                 self.acquire()?.run(work)
             }
 
-            /// As [`Self::locked`], but skips `work` and returns `None` if the lock is busy.
+            /// Runs `work` under the lock if the lock is available, and otherwise returns `None` without waiting. See
+            /// [`Self::locked`].
             ///
             /// # Errors
-            /// [`LockedError`].
+            /// Returns a [`LockedError`], which says whether the work ran.
             pub fn try_locked<T, E>(
                 self,
                 work: impl FnOnce(&Guard) -> Result<T, E>,
@@ -59,10 +62,10 @@ macro_rules! locked_methods {
                 self.try_acquire()?.map(|guard| guard.run(work)).transpose()
             }
 
-            /// As [`Self::acquire`], but returns the same guard again if `holder` already has the key.
+            /// Acquires the lock, or returns the existing guard if `holder` already holds the key.
             ///
             /// # Errors
-            /// As [`crate::FencedRequest::acquire_reentrant`].
+            /// Fails for the same reasons as [`crate::FencedRequest::acquire_reentrant`].
             pub fn acquire_reentrant(self, holder: &mut Holder) -> Result<Arc<Guard>, AcquireError> {
                 let wrap = |inner| Guard { watchers: Watchers::default(), inner, thread: self.thread.clone() };
                 self.thread.block_on(holder.0.acquire(self.inner.0, wrap))

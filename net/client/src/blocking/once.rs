@@ -1,4 +1,4 @@
-//! Jobs that run once, on the caller's thread.
+//! Blocking versions of the calls that run a job once per slot.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -8,10 +8,11 @@ use crate::once::skipped;
 use crate::{AcquireError, CallError, Once, OnceError, SlotRun, Turn};
 
 impl Session {
-    /// Runs `work` unless a success of this slot of the job is on record. Call it on every host that could run
-    /// the job. [`crate::Session::once`] says what is promised.
+    /// Runs `work` unless this slot of the job has already succeeded. Call it on every host that can run the job. See
+    /// [`crate::Session::once`] for the guarantees.
     ///
-    /// Nothing can interrupt `work` when its lock is lost. Long work checks `is_valid`, or uses [`Guard::on_lost`].
+    /// The client cannot interrupt `work` when the lock is lost. Long-running work must check `is_valid` or use
+    /// [`Guard::on_lost`].
     ///
     /// ```no_run
     /// # fn example(session: palisade_client::blocking::Session) -> Result<(), Box<dyn std::error::Error>> {
@@ -22,7 +23,7 @@ impl Session {
     /// ```
     ///
     /// # Errors
-    /// [`OnceError`].
+    /// Returns a [`OnceError`], which says whether the work ran.
     pub fn once<T, E>(
         &self,
         key: impl Into<String>,
@@ -32,33 +33,35 @@ impl Session {
         self.job(key, slot).run(work)
     }
 
-    /// Prepares what [`Session::once`] does. Use it to set the wait or the tries, or to report an exit status.
+    /// Prepares a request to run one slot of a job. Use it instead of [`Session::once`] to set the wait or the number
+    /// of attempts, or to report an exit status.
     pub fn job(&self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest {
         JobRequest { inner: self.inner.job(key, slot), thread: self.thread.clone() }
     }
 }
 
 impl JobRequest {
-    /// Sets how often the slot may begin. Use 1 for work that must not be repeated. See [`crate::JobRequest::tries`].
+    /// Sets the maximum number of attempts for the slot. Use 1 for work that must not be repeated. See
+    /// [`crate::JobRequest::tries`].
     pub fn tries(self, tries: u16) -> JobRequest {
         JobRequest { inner: self.inner.tries(tries), ..self }
     }
 
-    /// Puts a pause between tries, for a cause of failure that needs time to pass. See
-    /// [`crate::JobRequest::retry_after`].
+    /// Sets the minimum pause between attempts. See [`crate::JobRequest::retry_after`].
     pub fn retry_after(self, pause: Duration) -> JobRequest {
         JobRequest { inner: self.inner.retry_after(pause), ..self }
     }
 
-    /// Calls `tell` before such a pause, to log why the program waits. See [`crate::JobRequest::on_pause`].
+    /// Calls `tell` before each pause between attempts. See [`crate::JobRequest::on_pause`].
     pub fn on_pause(self, tell: impl FnMut(&SlotRun, Duration) + Send + 'static) -> JobRequest {
         JobRequest { inner: self.inner.on_pause(tell), ..self }
     }
 
-    /// Runs `work` as [`Session::once`] does. An error of `work` is recorded as status 1.
+    /// Runs `work` unless the slot has already succeeded. An error from `work` is recorded as exit status 1. See
+    /// [`Session::once`].
     ///
     /// # Errors
-    /// [`OnceError`].
+    /// Returns a [`OnceError`], which says whether the work ran.
     pub fn run<T, E>(self, work: impl FnOnce(&Run) -> Result<T, E>) -> Result<Once<T>, OnceError<E>> {
         match self.begin()? {
             Turn::Over(last) => skipped(last),
@@ -70,10 +73,11 @@ impl JobRequest {
         }
     }
 
-    /// Blocks until this session is to run the slot, or the slot is over. Use it when the work is no closure.
+    /// Blocks until this session may run the slot, or until the slot needs no further run. Use it when the work does
+    /// not fit in a closure.
     ///
     /// # Errors
-    /// As [`crate::JobRequest::begin`].
+    /// Fails for the same reasons as [`crate::JobRequest::begin`].
     pub fn begin(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest { inner, thread } = self;
         Ok(match thread.block_on(inner.begin())? {
@@ -86,7 +90,8 @@ impl JobRequest {
     }
 }
 
-/// The right to run a slot. It dereferences to a [`Guard`], for the fence and the job's note. See [`crate::Run`].
+/// A run of a job's slot, in progress on this host. Dereferences to a [`Guard`], which has the fence and the job's
+/// note. See [`crate::Run`].
 #[must_use = "a run that is dropped has no result, and the slot may run again"]
 #[derive(Debug)]
 pub struct Run {
@@ -103,19 +108,20 @@ impl Deref for Run {
 }
 
 impl Run {
-    /// Records the run's exit status, 0 for a success, and releases the job. Call it when the work has ended.
+    /// Records the run's exit status (0 for success), and releases the job's lock. Call it when the work has ended.
     ///
     /// # Errors
-    /// As [`crate::Run::finish`].
+    /// Fails for the same reasons as [`crate::Run::finish`].
     pub fn finish(self, status: u8) -> Result<(), CallError> {
         let (thread, run) = self.into_async();
         thread.block_on(run.finish(status))
     }
 
-    /// Records the status of a run that was told to stop from outside, which is no try. See [`crate::Run::stopped`].
+    /// Records the exit status of a run that was stopped from outside. Such a run usually does not count as an attempt.
+    /// See [`crate::Run::stopped`].
     ///
     /// # Errors
-    /// As [`crate::Run::finish`].
+    /// Fails for the same reasons as [`crate::Run::finish`].
     pub fn stopped(self, status: u8) -> Result<(), CallError> {
         let (thread, run) = self.into_async();
         thread.block_on(run.stopped(status))

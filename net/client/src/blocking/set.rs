@@ -1,4 +1,4 @@
-//! Lock sets for programs without an executor.
+//! Blocking versions of lock sets.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -7,25 +7,26 @@ use super::{Session, Thread};
 use crate::error::{CallError, LostReason};
 use crate::set::SetError;
 
-/// Collects several locks and acquires all or none. Made by [`Session::set`]; see [`crate::SetRequest`].
-#[must_use = "nothing is asked before `acquire` is called"]
+/// A request for several locks that acquires all of them or none. Created by [`Session::set`]. See
+/// [`crate::SetRequest`].
+#[must_use = "this does nothing until `acquire` is called"]
 pub struct SetRequest {
     inner: crate::SetRequest,
     thread: Thread,
 }
 
 impl Session {
-    /// Starts a [`SetRequest`]. Use it when work needs several locks: it orders them to avoid deadlock.
+    /// Starts a [`SetRequest`], which acquires several locks in a fixed order to avoid deadlocks.
     pub fn set(&self) -> SetRequest {
         SetRequest { inner: self.inner.set(), thread: self.thread.clone() }
     }
 
-    /// Prepares advisory locks on all these keys, or none. See [`crate::Session::lock_all`].
+    /// Prepares a request for advisory locks on all of `keys`. See [`crate::Session::lock_all`].
     pub fn lock_all(&self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest {
         SetRequest { inner: self.inner.lock_all(keys), thread: self.thread.clone() }
     }
 
-    /// Prepares fenced locks from pairs of a key and its resource. See [`crate::Session::lock_all_fenced`].
+    /// Prepares a request for fenced locks from `(key, resource)` pairs. See [`crate::Session::lock_all_fenced`].
     pub fn lock_all_fenced(
         &self,
         locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
@@ -60,7 +61,7 @@ impl SetRequest {
         SetRequest { inner: self.inner.no_wait(), ..self }
     }
 
-    /// Gives all locks up this long after the last grant. See [`crate::SetRequest::max_hold`].
+    /// Releases all locks automatically `time` after the last grant. See [`crate::SetRequest::max_hold`].
     pub fn max_hold(self, time: Duration) -> SetRequest {
         SetRequest { inner: self.inner.max_hold(time), ..self }
     }
@@ -68,14 +69,14 @@ impl SetRequest {
     /// Blocks until every lock of the set is held.
     ///
     /// # Errors
-    /// As [`crate::SetRequest::acquire`].
+    /// Fails for the same reasons as [`crate::SetRequest::acquire`].
     pub fn acquire(self) -> Result<SetGuard, SetError> {
         let inner = self.thread.block_on(self.inner.acquire())?;
         Ok(SetGuard { inner, thread: self.thread })
     }
 }
 
-/// A held set of locks, released when it is dropped: see [`crate::SetGuard`], whose methods it also has.
+/// A set of held locks. Dropping this value releases all of them. Dereferences to [`crate::SetGuard`].
 #[must_use = "a set releases its locks when it is dropped"]
 #[derive(Debug)]
 pub struct SetGuard {
@@ -92,7 +93,8 @@ impl Deref for SetGuard {
 }
 
 impl SetGuard {
-    /// Waits up to `time` for a lock to be lost; `None` if all are still held. Use it in place of a sleep.
+    /// Waits up to `time` for any lock to be lost, and returns its key and the reason. Returns `None` if all locks are
+    /// still held. Use it instead of sleeping between rounds of work.
     pub fn lost_within(&self, time: Duration) -> Option<(String, LostReason)> {
         if self.thread.is_missing() {
             let first = self.inner.fences().next().map(|fence| fence.key().to_string());
@@ -101,10 +103,10 @@ impl SetGuard {
         self.thread.block_on(async { tokio::time::timeout(time, self.inner.lost()).await.ok() })
     }
 
-    /// Releases all and waits until the cluster has confirmed each.
+    /// Releases all locks and waits for the cluster to confirm each release.
     ///
     /// # Errors
-    /// As [`crate::SetGuard::release`].
+    /// Fails for the same reasons as [`crate::SetGuard::release`].
     pub fn release(self) -> Result<(), CallError> {
         self.thread.block_on(self.inner.release())
     }

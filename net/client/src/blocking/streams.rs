@@ -1,4 +1,4 @@
-//! The blocking front of what goes on by itself, watches and observers: to be iterated over.
+//! Watches and election observers as blocking iterators.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ macro_rules! stream {
                 $request { inner: self.inner.after(cursor), ..self }
             }
 
-            /// Starts the stream on the client's thread. It does not wait for the cluster.
+            /// Starts the stream on the client's background thread. This returns without waiting for the cluster.
             pub fn start(self) -> $stream {
                 let inside = self.thread.enter();
                 let inner = self.inner.start();
@@ -40,11 +40,11 @@ macro_rules! stream {
         }
 
         impl $stream {
-            /// Waits up to `time` for the next item; `None` on timeout. Use it instead of iterating when the
-            /// thread has other work.
+            /// Waits up to `time` for the next item, and returns `None` on timeout. Use it instead of iterating when
+            /// the thread has other work.
             ///
             /// # Errors
-            /// When the stream has ended. Every later call fails too.
+            /// Returns an error when the stream has ended. Every later call fails too.
             pub fn next_within(&mut self, time: Duration) -> Result<Option<$item>, $error> {
                 if self.thread.is_missing() {
                     return Err(WatchError::Stopped.into());
@@ -73,20 +73,19 @@ macro_rules! stream {
 }
 
 stream! {
-    /// Chooses where a watch starts. Made by [`Client::watch`]; see [`crate::WatchRequest`].
-    #[must_use = "nothing is watched before `start` is called"]
+    /// A builder that chooses where a watch starts. Created by [`Client::watch`]. See [`crate::WatchRequest`].
+    #[must_use = "this does nothing until `start` is called"]
     WatchRequest,
-    /// A stream of what changes: see [`crate::Watch`]. The iteration waits for each item, and ends after the first
-    /// error.
+    /// An iterator over changes. It blocks for each item, and ends after the first error. See [`crate::Watch`].
     Watch, WatchItem, WatchError
 }
 
 stream! {
-    /// Chooses where an observer starts. Made by [`Client::observe`]; see [`crate::ObserveRequest`].
-    #[must_use = "nothing is observed before `start` is called"]
+    /// A builder that chooses where an observer starts. Created by [`Client::observe`]. See [`crate::ObserveRequest`].
+    #[must_use = "this does nothing until `start` is called"]
     ObserveRequest,
-    /// A stream of who leads an election: see [`crate::Observer`]. The iteration waits for each change, and ends
-    /// after the first error.
+    /// An iterator over the leaders of an election. It blocks for each change, and ends after the first error. See
+    /// [`crate::Observer`].
     Observer, Observed, ObserveError
 }
 
@@ -98,7 +97,7 @@ impl WatchRequest {
 }
 
 impl Watch {
-    /// The proved name of the session in the item that was returned last. See [`crate::Watch::actor`].
+    /// Returns the authenticated name of the session in the most recent item. See [`crate::Watch::actor`].
     pub fn actor(&self) -> Option<&Actor> {
         self.inner.actor()
     }
@@ -106,7 +105,7 @@ impl Watch {
     /// Waits for the next item or note. Use it instead of iterating to follow a holder's progress.
     ///
     /// # Errors
-    /// As [`crate::Watch::next_with_notes`].
+    /// Fails for the same reasons as [`crate::Watch::next_with_notes`].
     pub fn next_with_notes(&mut self) -> Result<Watched, WatchError> {
         if self.thread.is_missing() {
             return Err(WatchError::Stopped);
@@ -116,7 +115,7 @@ impl Watch {
 }
 
 impl Observer {
-    /// The position to save for [`ObserveRequest::after`]. See [`crate::Observer::cursor`].
+    /// Returns the position to save for [`ObserveRequest::after`]. See [`crate::Observer::cursor`].
     pub fn cursor(&self) -> Option<&Cursor> {
         self.inner.cursor()
     }
@@ -131,7 +130,7 @@ impl Client {
     /// Prepares an [`Observer`]. Use it to follow an election's leader without campaigning.
     ///
     /// # Errors
-    /// As [`crate::Client::observe`].
+    /// Fails for the same reasons as [`crate::Client::observe`].
     pub fn observe(&self, election: &str) -> Result<ObserveRequest, NameError> {
         Ok(ObserveRequest { inner: self.inner.observe(election)?, thread: self.thread.clone() })
     }

@@ -1,11 +1,11 @@
-//! Guarded writes that wait for their answers.
+//! Blocking versions of guarded writes.
 
 use super::{Guard, Leadership, Session, Thread};
 use crate::{Fence, LogIndex, WriteError};
 
-/// Changes of up to 8 keys, which are made together or not at all. See [`crate::WriteRequest`].
+/// An atomic write that changes up to 8 keys. See [`crate::WriteRequest`].
 #[derive(Clone)]
-#[must_use = "nothing is written before `commit`"]
+#[must_use = "nothing is written until `commit` is called"]
 pub struct WriteRequest {
     inner: crate::WriteRequest,
     thread: Thread,
@@ -13,7 +13,7 @@ pub struct WriteRequest {
 
 macro_rules! forward {
     ($(fn $name:ident($($argument:ident: $type:ty),*);)*) => {$(
-        #[doc = concat!("As [`crate::WriteRequest::", stringify!($name), "`].")]
+        #[doc = concat!("Adds to the write. See [`crate::WriteRequest::", stringify!($name), "`].")]
         pub fn $name(self, $($argument: $type),*) -> WriteRequest {
             WriteRequest { inner: self.inner.$name($($argument),*), ..self }
         }
@@ -29,18 +29,18 @@ impl WriteRequest {
         fn if_held(fence: &Fence);
     }
 
-    /// Makes the changes, and returns their revision.
+    /// Applies the changes, and returns their revision.
     ///
     /// # Errors
-    /// As [`crate::WriteRequest::commit`].
+    /// Fails for the same reasons as [`crate::WriteRequest::commit`].
     pub fn commit(self) -> Result<LogIndex, WriteError> {
         self.thread.block_on(self.inner.commit())
     }
 
-    /// Changes a lasting key by compare-and-set, until that succeeds.
+    /// Updates a lasting key by compare-and-set, and retries on conflict. See [`crate::WriteRequest::update`].
     ///
     /// # Errors
-    /// As [`crate::WriteRequest::update`].
+    /// Fails for the same reasons as [`crate::WriteRequest::update`].
     pub fn update<V: AsRef<[u8]>>(
         self,
         key: &str,
@@ -51,21 +51,21 @@ impl WriteRequest {
 }
 
 impl Session {
-    /// Begins a write of lasting keys. See [`crate::Session::write`].
+    /// Starts a write of lasting (persistent) keys. See [`crate::Session::write`].
     pub fn write(&self) -> WriteRequest {
         WriteRequest { inner: self.inner.write(), thread: self.thread.clone() }
     }
 }
 
 impl Guard {
-    /// Begins a write that is made only while this lock is held. See [`crate::Guard::write`].
+    /// Starts a write that is applied only if this lock is still held. See [`crate::Guard::write`].
     pub fn write(&self) -> WriteRequest {
         WriteRequest { inner: self.inner.write(), thread: self.thread.clone() }
     }
 }
 
 impl Leadership {
-    /// Begins a write that is made only while this leadership lasts. See [`crate::Guard::write`].
+    /// Starts a write that is applied only if this leadership is still held. See [`crate::Guard::write`].
     pub fn write(&self) -> WriteRequest {
         WriteRequest { inner: self.inner.write(), thread: self.thread.clone() }
     }

@@ -1,4 +1,4 @@
-//! Claims: from their handles to the router, and what it says of them back.
+//! Passes claims from their handles to the router, and reports their progress back.
 
 use std::time::Duration;
 
@@ -209,7 +209,7 @@ impl Driver {
             let session = entry.reporter.holder.get().copied();
             self.end_claim(claim, End::failed(CallError::SessionLost(reason.clone())));
             if let (Some(session), true) = (session, is_alone) {
-                tracing::warn!(%session, %reason, "a lock is lost");
+                tracing::warn!(%session, %reason, "lost a lock");
             }
         }
     }

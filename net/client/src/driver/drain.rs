@@ -1,5 +1,5 @@
-//! Shutting a session down: it is renewed no more, its guards hear that they are lost, and each releases
-//! its lock when the work under it has ended.
+//! Shuts a session down. Renewals stop, the guards report that they are lost, and each guard releases its lock when its
+//! work has ended.
 
 use palisade_client_core::SessionHandle;
 use palisade_types::Time;

@@ -1,4 +1,4 @@
-//! What the client finds out about its cluster only in order to log it.
+//! Facts about the cluster that the client tracks only for logging.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Sessions: from their handles to the router, and what it says of them and their leases back.
+//! Passes sessions from their handles to the router, and reports their state and leases back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,7 +85,7 @@ impl Driver {
         self.session_over(handle, reason.clone());
         if let Some(session) = id {
             let last_problem = (reason == LostReason::DeadlinePassed).then(|| self.links.diagnosis.text());
-            tracing::warn!(%session, %reason, last_problem, "a session is lost, with all its locks");
+            tracing::warn!(%session, %reason, last_problem, "lost a session and all its locks");
         }
     }
 

@@ -1,4 +1,4 @@
-//! The TLS handshake of a link, and the hello of a connection that no core drives.
+//! The TLS handshake of a link, and the protocol handshake of a connection that the core does not drive.
 
 use std::io;
 use std::pin::Pin;
@@ -26,7 +26,7 @@ pub(super) fn secure<S: Stream>(
     tls: &Arc<rustls::ClientConfig>,
 ) -> io::Result<Connect<S>> {
     let name = server_name(endpoint).ok_or_else(|| {
-        let text = "no certificate can name this host: connect by a DNS name or an IP address";
+        let text = "this host name is not valid for TLS; hint: connect by a DNS name or an IP address";
         io::Error::other(AuthenticationError::new(AuthenticationCause::Untrusted, endpoint, text))
     })?;
     Ok(TlsConnector::from(Arc::clone(tls)).connect(name, stream))

@@ -17,10 +17,10 @@ pub(super) async fn open(stream: TcpStream, relay: &Relay, shown: &Loaded) -> io
         let mut stream = protect(stream, &relay.follower, shown).await?;
         match greet(&mut stream, shown, Some(Errand::Relay { leader: relay.leader })).await?.version {
             VERSION_RELAYS.. => Ok(stream),
-            _ => Err(io::Error::other("a node of an earlier release relays nothing")),
+            _ => Err(io::Error::other("the node runs an earlier release that cannot relay connections")),
         }
     };
-    opened
-        .await
-        .map_err(|error| io::Error::other(format!("no relay through {}", describe(&relay.follower, &error))))
+    opened.await.map_err(|error| {
+        io::Error::other(format!("cannot relay through {}", describe(&relay.follower, &error)))
+    })
 }

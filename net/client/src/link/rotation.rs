@@ -1,6 +1,6 @@
-//! Notices that the certificate of a link has been renewed. A node closes a connection when its certificate ends, so
-//! the link is replaced before that. It is kept until the node has accepted the new certificate on a trial connection.
-//! Credentials that the program hands over replace a link in the same way.
+//! Detects that a link's certificate has been renewed. A node closes a connection when its certificate expires, so the
+//! link is replaced before then. The old link stays open until the node has accepted the new certificate on a test
+//! connection. Credentials that the program supplies replace a link in the same way.
 
 use std::io;
 use std::net::SocketAddr;
@@ -93,7 +93,8 @@ async fn trial(endpoint: &str, address: SocketAddr, old: &Loaded, new: &Loaded) 
         && !new.chain.first().is_some_and(|own| own.names().contains(name))
     {
         return Err(io::Error::other(format!(
-            "it lacks the name {name}, to which open sessions belong: issue it with that name, or restart this client"
+            "the new certificate lacks the name {name}, which owns the open sessions; \
+             hint: issue the certificate with that name, or restart this client"
         )));
     }
     let tls = new.tls.as_ref().ok_or(io::ErrorKind::InvalidInput)?;

@@ -1,5 +1,5 @@
-//! The socket of a link that stands. The task that owns the link reads and writes it itself, so what has arrived is seen
-//! before any timer that rang later, however busy the runtime is.
+//! The socket of an established link. The task that owns the link reads and writes the socket directly. Data that has
+//! arrived is therefore handled before any timer that fired later, however busy the runtime is.
 
 use std::io;
 use std::pin::Pin;

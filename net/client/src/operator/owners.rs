@@ -1,4 +1,4 @@
-//! Reports of the death of an owner, and the cutoff that spares its successor.
+//! Death reports for all sessions of an owner, and the cutoff that protects the owner's successor.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,11 +22,11 @@ const CUTOFFS_KEPT: usize = 1_024;
 /// The result of [`Operator::report_owner_dead`]. Log it as the record of what the report did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerReport {
-    /// Only sessions opened up to this revision were meant. Pass it to a repeated report, so that a restarted owner
-    /// is spared. With several shards it is the sum of their revisions.
+    /// The cutoff: the report covered only sessions opened up to this revision. Pass it when you retry the report, so
+    /// that a restarted owner is not affected. With several shards, this is the sum of the shards' revisions.
     pub as_of: LogIndex,
-    /// The sessions that the report ended. Those that ended otherwise meanwhile are not among them. With several
-    /// shards, each part of a session counts.
+    /// The sessions that the report ended. Sessions that ended for another reason in the meantime are not included.
+    /// With several shards, each part of a session is listed.
     pub ended: Vec<SessionId>,
 }
 
@@ -72,21 +72,25 @@ enum Cutoff<'a> {
 }
 
 impl Operator {
-    /// Reads the current revision of each shard, the cutoff for [`Operator::report_owner_dead_at`]. Call it once when you
-    /// learn of the death. Reuse it in every retry, so that sessions opened later are spared. It prints and parses as text.
+    /// Reads the current revision of each shard, as the cutoff for [`Operator::report_owner_dead_at`].
+    ///
+    /// Call it once, when you learn that the owner has died. Reuse the cutoff in every retry, so that sessions opened
+    /// later are not affected. You can format the cutoff as text and parse it again.
     ///
     /// # Errors
-    /// As [`crate::Client::describe`].
+    /// Fails for the same reasons as [`crate::Client::describe`].
     pub async fn cutoff(&self) -> Result<Cursor, CallError> {
         let revisions = self.revisions().await?;
         Ok(Cursor { cluster: self.identity().await?, revisions })
     }
 
-    /// Like [`Operator::cutoff`], as one number for [`Operator::report_owner_dead`]. With several shards that is the sum of
-    /// their revisions, which only this client and its clones can take back, and only the last 1,024.
+    /// Reads the cutoff for [`Operator::report_owner_dead`], as a single number. See also [`Operator::cutoff`].
+    ///
+    /// With several shards, the number is the sum of the shards' revisions. Only this client and its clones accept that
+    /// number, and they remember only the last 1,024 cutoffs.
     ///
     /// # Errors
-    /// As [`crate::Client::describe`].
+    /// Fails for the same reasons as [`crate::Client::describe`].
     pub async fn as_of(&self) -> Result<LogIndex, CallError> {
         let revisions = self.revisions().await?;
         let as_of = sum(&revisions);
@@ -96,11 +100,14 @@ impl Operator {
         Ok(as_of)
     }
 
-    /// Ends every session of `owner` opened up to `cutoff` (see [`Operator::cutoff`]). Use it when a host or pod has died.
-    /// If `incarnation` is given, only sessions with that tag end.
+    /// Ends every session of `owner` that was opened up to `cutoff` (see [`Operator::cutoff`]). Use it when a host or
+    /// pod has died.
+    ///
+    /// If `incarnation` is given, only sessions with that tag are ended.
     ///
     /// # Errors
-    /// As [`Operator::report_owner_dead`]; with `BadRequest` when the cutoff is of another cluster, or lacks a shard.
+    /// Fails with `BadRequest` if the cutoff belongs to another cluster or lacks a shard. Also fails for the same
+    /// reasons as [`Operator::report_owner_dead`].
     pub async fn report_owner_dead_at(
         &self,
         owner: &str,
@@ -111,12 +118,15 @@ impl Operator {
         self.report_owner(owner, incarnation, Cutoff::Cursor(cutoff), evidence).await
     }
 
-    /// Like [`Operator::report_owner_dead_at`], with the number of [`Operator::as_of`].
+    /// Ends every session of `owner` that was opened up to the revision `as_of` (see [`Operator::as_of`]). In other
+    /// respects, this method behaves like [`Operator::report_owner_dead_at`].
     ///
     /// # Errors
-    /// [`ReportError`]: what went wrong, and which sessions were ended before; with
-    /// [`CallError::Beyond`] when `as_of` is beyond the end of the log, and none were. Repeating the
-    /// report with its `as_of` is harmless. With several shards, a number that this client has not given is a `BadRequest`.
+    /// Returns a [`ReportError`] with the cause and the sessions that were ended before the failure. Retrying with the
+    /// same `as_of` is safe.
+    ///
+    /// The cause is [`CallError::Beyond`] if `as_of` is beyond the end of the log. No session is ended in that case.
+    /// With several shards, the cause is `BadRequest` if `as_of` did not come from this client.
     pub async fn report_owner_dead(
         &self,
         owner: &str,
@@ -127,11 +137,11 @@ impl Operator {
         self.report_owner(owner, incarnation, Cutoff::Sum(as_of), evidence).await
     }
 
-    /// Previews the sessions that [`Operator::report_owner_dead_at`] would end. Check it before a report without
+    /// Lists the sessions that [`Operator::report_owner_dead_at`] would end. Check the list before a report without
     /// `incarnation`, which may cover several runs of the owner.
     ///
     /// # Errors
-    /// As the error within that of [`Operator::report_owner_dead_at`].
+    /// Fails for the same reasons as [`Operator::report_owner_dead_at`].
     pub async fn sessions_at(
         &self,
         owner: &str,
@@ -141,10 +151,10 @@ impl Operator {
         self.sessions_meant(owner, incarnation, Cutoff::Cursor(cutoff)).await
     }
 
-    /// Like [`Operator::sessions_at`], with the number of [`Operator::as_of`].
+    /// Lists the sessions that [`Operator::report_owner_dead`] would end, for a cutoff from [`Operator::as_of`].
     ///
     /// # Errors
-    /// As the error within that of [`Operator::report_owner_dead`].
+    /// Fails for the same reasons as [`Operator::report_owner_dead`].
     pub async fn sessions_of(
         &self,
         owner: &str,
@@ -175,8 +185,8 @@ impl Operator {
                 let found = shards.map(|shard| Some((shard, self.client.shared.cutoffs.find(as_of, shard)?)));
                 found.collect::<Option<_>>().ok_or_else(|| {
                     bad(format!(
-                        "the cluster has several shards, and this client does not know which of their revisions add up \
-                         to {as_of}: use `Operator::cutoff` and `Operator::report_owner_dead_at`"
+                        "the cluster has several shards, and this client does not know the revision of each shard \
+                         for the cutoff {as_of}; hint: use `Operator::cutoff` and `Operator::report_owner_dead_at`"
                     ))
                 })
             }
@@ -184,11 +194,11 @@ impl Operator {
                 let identity = self.identity().await?;
                 if cursor.cluster != identity {
                     return Err(bad(format!(
-                        "the cutoff is of the cluster {}, and this is {identity}",
+                        "the cutoff belongs to cluster {}, but this is cluster {identity}",
                         cursor.cluster
                     )));
                 }
-                let lacks = |shard| bad(format!("the cutoff has no revision of shard {shard}"));
+                let lacks = |shard| bad(format!("the cutoff has no revision for shard {shard}"));
                 shards.map(|shard| Ok((shard, cursor.revision(shard).ok_or_else(|| lacks(shard))?))).collect()
             }
         }

@@ -1,4 +1,5 @@
-//! Ends a session in all shards. Its parts know nothing of each other, and are found by their token.
+//! Ends a session in all shards. The parts of a session do not refer to each other, so they are found by their shared
+//! token.
 
 use palisade_client_core::Query;
 use palisade_types::{Cause, LogIndex, OperatorAct, Refusal, SessionId, SessionToken, ShardId};
@@ -32,7 +33,7 @@ impl Operator {
         }
         if !others.contains(&session.shard) {
             return Err(bad(format!(
-                "there is no session {session}: the cluster has the shards 0 to {}",
+                "there is no session {session}: the cluster has only shards 0 to {}",
                 others.len() - 1
             )));
         }

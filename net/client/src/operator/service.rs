@@ -1,4 +1,4 @@
-//! Takes places of pools and jobs out of service, and returns them.
+//! Takes pool places and jobs out of service, and returns them to service.
 
 use palisade_client_core::CallRequest;
 use palisade_types::{LogIndex, PoolSize, ServiceOrder, shard_of};
@@ -11,40 +11,47 @@ use crate::scatter::bad;
 const ATTEMPTS: u32 = 20;
 
 impl Operator {
-    /// Takes a place of a pool out of service, for example a broken GPU. The place is granted to nobody until
-    /// [`Operator::undrain`]. Its present holder keeps it until it finishes. Returns the revision at which it was drained.
+    /// Takes a place in a pool out of service, such as a broken GPU, and returns the revision at which the place was
+    /// drained.
     ///
-    /// A place that is drained already keeps its first reason. The order shows in the audit and in
+    /// The place is not granted again until [`Operator::undrain`] is called. The current holder keeps the place until
+    /// it finishes.
+    ///
+    /// A place that is already drained keeps its original reason. The action appears in the audit log and in
     /// [`crate::PoolRow::drained`], but not in [`crate::Client::operator_acts`].
     ///
     /// # Errors
-    /// [`CallError::Refused`] with `BadRequest` when there is no such pool or place, with `QuotaExceeded` when 1,000
-    /// places are drained, and with `NotYet` while a node runs an older release; as [`crate::Client::describe`].
+    /// Returns [`CallError::Refused`] with `BadRequest` if there is no such pool or place, with `QuotaExceeded` if
+    /// 1,000 places are already drained, or with `NotYet` while a node runs an older release. Also fails for the same
+    /// reasons as [`crate::Client::describe`].
     pub async fn drain(&self, pool: &str, place: u16, reason: &str) -> Result<LogIndex, CallError> {
         self.set_service(pool, Some(place), false, reason).await
     }
 
-    /// Returns a drained place to service. The first waiter gets it, if it is free.
+    /// Returns a drained place to service. If the place is free, the first waiter gets it.
     ///
     /// # Errors
-    /// As [`Operator::drain`]; with `BadRequest` also when the place was drained again during this call.
+    /// Fails with `BadRequest` if the place was drained again during this call. Also fails for the same reasons as
+    /// [`Operator::drain`].
     pub async fn undrain(&self, pool: &str, place: u16, reason: &str) -> Result<LogIndex, CallError> {
         self.set_service(pool, Some(place), true, reason).await
     }
 
-    /// Pauses a job: no new run starts until [`Operator::resume`], and a run in progress finishes. Callers that wait, and
-    /// later ones, get an error for which [`crate::OnceError::is_paused`] is true. Returns the revision of the pause.
+    /// Pauses a job, and returns the revision of the pause.
+    ///
+    /// No new run starts until [`Operator::resume`] is called, but a run in progress can finish. Waiting callers and
+    /// later callers get an error for which [`crate::OnceError::is_paused`] returns `true`.
     ///
     /// # Errors
-    /// As [`Operator::drain`], when the key is not a job.
+    /// Fails with `BadRequest` if the key is not a job. Also fails for the same reasons as [`Operator::drain`].
     pub async fn pause(&self, job: &str, reason: &str) -> Result<LogIndex, CallError> {
         self.set_service(job, None, false, reason).await
     }
 
-    /// Ends the pause of a job. This starts nothing: a slot that was missed runs when a caller asks for it.
+    /// Resumes a paused job. This does not start a run: a missed slot runs only when a caller requests it.
     ///
     /// # Errors
-    /// As [`Operator::undrain`].
+    /// Fails for the same reasons as [`Operator::undrain`].
     pub async fn resume(&self, job: &str, reason: &str) -> Result<LogIndex, CallError> {
         self.set_service(job, None, true, reason).await
     }
@@ -59,7 +66,7 @@ impl Operator {
         let (key, reason) = (name("key", key)?, name("reason", reason)?);
         if let Some(place) = place.filter(|place| *place >= PoolSize::MAX.get()) {
             return Err(bad(format!(
-                "no pool has a place {place}: the highest is {}",
+                "invalid place {place}: the highest possible place in a pool is {}",
                 PoolSize::MAX.get() - 1
             )));
         }

@@ -1,26 +1,27 @@
-//! Why a proxy's call has failed.
+//! The errors of a proxy's calls to the cluster.
 
 use palisade_types::Refusal;
 
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 
-/// Begins [`Failure::Unavailable`] if the nodes refuse a connection because it has no TLS.
-pub const NEEDS_TLS: &str = "the nodes require TLS, and the proxy connects without it: give the proxy --authorities. If it \
-                             has them, call it with https:// and a token";
+/// The text of [`Failure::Unavailable`] when the nodes reject a connection because it does not use TLS.
+pub const NEEDS_TLS: &str = "the nodes require TLS, but the proxy connects without TLS; hint: start the proxy \
+    with --ca-file, or if it already has a CA file, call the proxy with https:// and a token";
 
-/// Why a call has no answer.
+/// The reason why a call has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
+    /// The cluster rejected the request.
     Refused(Refusal),
-    /// No leader has answered in time, and this is the last problem. The request may have taken effect.
+    /// No leader answered in time. Contains the last connection problem. The request may have taken effect.
     Unavailable(String),
-    /// The nodes refuse the identity.
+    /// The nodes rejected the caller's identity.
     Unauthenticated(String),
-    /// Too many calls wait to be sent.
+    /// Too many calls are waiting to be sent.
     Overloaded,
 }
 
-/// Only a refusal of the identity is the callers' fault.
+/// Only a rejected identity is the caller's fault. Other authentication failures count as an outage.
 impl From<AuthenticationError> for Failure {
     fn from(error: AuthenticationError) -> Failure {
         match error.cause {

@@ -1,4 +1,4 @@
-//! What all upstreams of a proxy know of its cluster.
+//! The cluster information that all upstreams of a proxy share.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,8 @@ use palisade_types::ClusterIdentity;
 
 use crate::pin::ClusterPin;
 
-/// What the last hello has said of the cluster. The upstreams of a proxy share it, so that all lead to one cluster.
+/// The cluster's layout, as reported in the last handshake. The upstreams of a proxy share this value, so that they all
+/// use the same cluster.
 #[derive(Clone, Default)]
 pub struct KnownLayout(Arc<(AtomicU32, Mutex<Option<Hello>>)>);
 
@@ -28,17 +29,17 @@ impl KnownLayout {
         *known = Some(Hello { layout, identity });
     }
 
-    /// The cluster ID, if the last hello has shown one.
+    /// Returns the cluster ID, if the last handshake included one.
     pub fn identity(&self) -> Option<ClusterIdentity> {
         self.hello().as_ref()?.identity
     }
 
-    /// Whether the pin names this cluster. `None` if that is not known.
+    /// Returns whether `pin` identifies this cluster, or `None` if that is not known.
     pub fn fits(&self, pin: ClusterPin) -> Option<bool> {
         self.hello().as_ref().and_then(|hello| pin.fits(hello.layout.cluster, hello.identity))
     }
 
-    /// How many there are, unless no node has greeted yet.
+    /// Returns the number of shards, or `None` before the first handshake.
     pub fn shards(&self) -> Option<u32> {
         Some(self.0.0.load(Ordering::Relaxed)).filter(|shards| *shards > 0)
     }

@@ -28,15 +28,16 @@ pub(super) const ORDERS_PER_TURN: usize = 1_024;
 /// To the nodes a proxy is one client, however many identities it has. Alone it must not make a leader step down.
 static CLIENT: LazyLock<u64> = LazyLock::new(|| random().map_or(0, u64::from_le_bytes));
 
-/// What an [`super::Upstream`] has done so far.
+/// The activity counters of an [`super::Upstream`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Calls other than renewals.
+    /// The number of calls other than renewals.
     pub requests: u64,
+    /// The number of renewal frames sent to the cluster.
     pub renewal_frames: u64,
-    /// Sessions in calls that renew.
+    /// The total number of sessions in renewal calls.
     pub renewals: u64,
-    /// Connections that a node has accepted.
+    /// The number of connections that a node has accepted.
     pub links: u64,
 }
 

@@ -14,16 +14,16 @@ use crate::error::ConnectError;
 use crate::links::{Links, Notice};
 use crate::watch::{NoteItem, WatchItem};
 
-/// What a watch tells.
+/// An event from a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// As from [`crate::Watch`].
+    /// An item of the kind that [`crate::Watch`] yields.
     Item(WatchItem),
     /// A note that exists, was written, or was removed.
     Note(NoteItem),
-    /// No node serves the watch at present. Its next item says that one does again.
+    /// No node is serving the watch. The next item indicates that the watch has resumed.
     Broken,
-    /// The watch is over.
+    /// The watch has ended with this error.
     Failed(Failure),
 }
 
@@ -32,17 +32,17 @@ enum Order {
     Remove(WatchId),
 }
 
-/// Any number of watches, on a connection for each thousand in each shard. Each resumes by itself when its node is lost. Dropping
-/// this ends them all.
+/// Any number of watches, with one connection per thousand watches in each shard. A watch resumes automatically when
+/// its node fails. Dropping this value ends all the watches.
 pub struct Watches(mpsc::UnboundedSender<Order>);
 
 impl Watches {
-    /// Starts the task on the current tokio runtime. It gives `tell` the news of all watches, and reads on when that
-    /// returns.
+    /// Starts the task on the current tokio runtime. The task passes the events of all watches to `tell`, and reads
+    /// more only after `tell` returns.
     ///
     /// # Errors
-    /// [`ConnectError::Config`] when the configuration has a fault, and [`ConnectError::System`] when the kernel gives no
-    /// timer.
+    /// Returns [`ConnectError::Config`] if the configuration is invalid, and [`ConnectError::System`] if the operating
+    /// system cannot provide a timer.
     pub fn start(
         config: &ClientConfig,
         identity: Identity,
@@ -54,13 +54,13 @@ impl Watches {
         Ok(Watches(orders))
     }
 
-    /// Begins a watch, under a number that was never used here.
+    /// Starts a watch. `id` must not have been used with this value before.
     pub fn add(&self, id: WatchId, selector: Selector, from: WatchFrom) {
         // The task ends only with its runtime.
         let _ = self.0.send(Order::Add(id, selector, from));
     }
 
-    /// Ends a watch. News of it that are under way still come.
+    /// Ends a watch. Events that are already in flight are still delivered.
     pub fn remove(&self, id: WatchId) {
         let _ = self.0.send(Order::Remove(id));
     }

@@ -42,13 +42,13 @@ handle! {
     WriteId
 }
 
-/// Another key protects the same resource: two locks that do not exclude each other.
+/// A conflict: another key protects the same resource. The two locks do not exclude each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     pub resource: Name,
-    /// The other key; of several the first in order.
+    /// The other key. If there are several, this is the first in sort order.
     pub other: Key,
-    /// How many keys claim the resource, one's own included.
+    /// The number of keys that claim the resource, including your key.
     pub keys: u32,
 }
 

@@ -109,7 +109,7 @@ pub enum LinkError {
 
 impl LinkError {
     pub(crate) fn wrong_answer() -> LinkError {
-        LinkError::Protocol("an answer to another question".into())
+        LinkError::Protocol("a reply that does not match the request".into())
     }
 
     /// Whether the server belongs to another cluster than the one meant.

@@ -12,38 +12,39 @@ use crate::watch::{Listing, WatchItem};
 /// The leader of an election. Its value tells you, for example, where to send work.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// What it says.
+    /// The leader's value.
     pub value: Value,
-    /// The session that leads.
+    /// The leader's session.
     pub session: SessionId,
     /// The owner tag of that session.
     pub owner: Option<Name>,
-    /// The fence of its leadership: an announcement with a lower epoch is stale.
+    /// The fencing token of this leadership. An announcement with a lower epoch is out of date.
     pub fence: Fence,
 }
 
-/// An item from an observer: the leader from now on, or a vacancy.
+/// An update from an election observer: a new leader, a new value, or a vacancy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Since when: the revision of the change, or the one that the present state is told for.
+    /// The revision of the change, or the revision of the current state.
     pub revision: LogIndex,
-    /// Who leads; none where the election is vacant.
+    /// The leader, or `None` if the election has no leader.
     pub leader: Option<Leader>,
-    /// The last epoch granted: that of the leader, or of the last one that led. Where no election of this
-    /// name is known, the next leader's epoch is above it.
+    /// The last epoch granted, to the current leader or to the previous leader. If the election is unknown, the next
+    /// leader will have a higher epoch than this.
     pub epoch: Epoch,
-    /// This is the present state, and why it is told. For any reason but [`Listing::Asked`] changes before it may
-    /// have been missed.
+    /// Set if this update is the current state rather than a change, and gives the reason. For any reason other than
+    /// [`Listing::Asked`], earlier changes may have been missed.
     pub present: Option<Listing>,
-    /// Changes before this one were left out, because the stream is read so slowly.
+    /// Whether earlier changes were skipped because the stream was read too slowly.
     pub coalesced: bool,
-    /// Where to go on, once this is dealt with. What is told behind it may begin with this once more.
+    /// The position from which to resume after you have handled this update. A resumed observer may report this update
+    /// again.
     pub cursor: Option<Cursor>,
 }
 
 /// The observed key is held as a lock. Check the name of the election.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{key} is a lock, and no election")]
+#[error("{key} is a lock, not an election")]
 pub struct NotAnElection {
     pub key: Key,
 }

@@ -17,7 +17,7 @@ pub use why::{Why, WhyHolder, WhyStep};
 /// Shards are read at different moments, so the ages of their claims can differ by about this much.
 const SKEW_MS: u64 = 1_000;
 
-/// A grant that others wait for.
+/// A grant of a key that other sessions are waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Grant {
@@ -27,24 +27,25 @@ pub struct Grant {
     pub mode: Mode,
     pub session: SessionId,
     pub owner: Option<Name>,
-    /// How long the key has been held.
+    /// How long the key has been held, in milliseconds.
     pub held_ms: u64,
     /// Whether the holder's session is alive.
     pub standing: Standing,
 }
 
-/// A wait of a holder.
+/// A holder's wait for another lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Wait {
-    /// The lock or the pool that is awaited.
+    /// The lock or pool that the holder is waiting for.
     pub key: Key,
-    /// It differs from the holder's session in another shard, and in a nested command.
+    /// The waiting session. This differs from the holder's session if the wait is in another shard or in a nested
+    /// command.
     pub session: SessionId,
     pub owner: Option<Name>,
-    /// How long the wait has lasted.
+    /// How long the wait has lasted, in milliseconds.
     pub waited_ms: u64,
-    /// Whether the holder cannot go on until this wait ends. If not, the wait may be another thread's.
+    /// Whether the holder is blocked until this wait ends. If `false`, the wait may belong to another thread.
     pub blocks: bool,
 }
 
@@ -78,7 +79,7 @@ struct Node {
     waiting: u32,
 }
 
-/// The waits of a cluster, and the holders of the keys that are awaited.
+/// All waits in a cluster, and the holders of the keys that are being waited for.
 #[derive(Debug, Default)]
 pub struct WaitGraph {
     keys: BTreeMap<Key, Node>,
@@ -92,7 +93,7 @@ pub struct WaitGraph {
 }
 
 impl WaitGraph {
-    /// The graph of these rows. `is_partial` says that some rows were not read.
+    /// Builds the graph from rows. Set `is_partial` if some rows could not be read.
     pub fn new(rows: Vec<WaitRow>, is_partial: bool) -> WaitGraph {
         let mut graph = WaitGraph { is_partial, ..WaitGraph::default() };
         for row in rows {
@@ -122,12 +123,13 @@ impl WaitGraph {
         graph
     }
 
-    /// Whether some waits may be missing, because there are too many, a shard was left out, or the reader may not read all keys.
+    /// Whether some waits may be missing. This happens if there are too many waits, if a shard was skipped, or if the
+    /// caller lacks permission to read all keys.
     pub fn is_partial(&self) -> bool {
         self.is_partial
     }
 
-    /// The waits of other owners that run under the locks of a session, such as nested commands.
+    /// The waits of other owners that run under the locks of `session`, such as nested commands.
     pub fn nested_waits(&self, session: &SessionKeys) -> Vec<Wait> {
         let grants = session.claims.iter().filter_map(|claim| Some(GrantId::new(&claim.key, claim.epoch?)));
         let waits: BTreeSet<usize> =

@@ -25,7 +25,7 @@ const HEAD_START: Duration = Duration::from_millis(50);
 /// # Errors
 /// When the name cannot be resolved, or as the last attempt.
 pub async fn connect(endpoint: &str, within: Duration, attempt: usize) -> io::Result<TcpStream> {
-    let in_dns = |error| io::Error::other(format!("DNS gives no address for {endpoint}: {error}"));
+    let in_dns = |error| io::Error::other(format!("DNS lookup of {endpoint} failed: {error}"));
     connect_in_turn(lookup_host(endpoint).await.map_err(in_dns)?.collect(), within, attempt).await
 }
 
@@ -101,7 +101,7 @@ async fn connect_in_turn(
 
 async fn connect_to_any(mut left: VecDeque<SocketAddr>, within: Duration) -> io::Result<TcpStream> {
     let stagger = STAGGER.min(within / (left.len() as u32 + 1));
-    let mut failed = io::Error::new(io::ErrorKind::NotFound, "its name has no address");
+    let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     // Those that are still under way when one has succeeded end with this.
     let mut attempts = JoinSet::new();
     loop {
@@ -181,7 +181,7 @@ mod tests {
         let [old_at, new_at] = [&old, &new].map(|listener| listener.local_addr().unwrap());
 
         assert!(tokio::time::timeout(Duration::ZERO, reach()).await.is_err());
-        assert_eq!(NAMES.trouble("node:1").unwrap(), "DNS has not answered for its name yet");
+        assert_eq!(NAMES.trouble("node:1").unwrap(), "the DNS lookup of the host name has not finished yet");
         answer(Ok(vec![old_at])).await;
         assert_eq!(reach().await.unwrap(), old_at, "while the next look-up hangs");
         answer(Err(io::Error::other("no server"))).await;

@@ -84,16 +84,19 @@ impl Names {
     pub(crate) fn trouble(&self, endpoint: &str) -> Option<String> {
         let all = self.lock();
         let name = all.get(endpoint)?;
-        let waited = name.under_way.as_ref().map(|_| "DNS has not answered for its name yet".to_owned());
+        let waited = name
+            .under_way
+            .as_ref()
+            .map(|_| "the DNS lookup of the host name has not finished yet".to_owned());
         let trouble = name
             .failure
             .as_ref()
-            .map(|why| format!("DNS gives no address for its name: {why}"))
+            .map(|why| format!("the DNS lookup of the host name failed: {why}"))
             .or(waited)?;
         Some(if name.addresses.is_empty() {
             trouble
         } else {
-            format!("not at its last known address, and {trouble}")
+            format!("unreachable at its last known address, and {trouble}")
         })
     }
 }
@@ -102,7 +105,9 @@ impl Name {
     fn take(&mut self, answer: io::Result<Vec<SocketAddr>>) {
         (self.under_way, self.failure) = (None, None);
         match answer {
-            Ok(addresses) if addresses.is_empty() => self.failure = Some("the answer is empty".to_owned()),
+            Ok(addresses) if addresses.is_empty() => {
+                self.failure = Some("the answer has no addresses".to_owned())
+            }
             Ok(addresses) => self.addresses = addresses,
             Err(error) => self.failure = Some(error.to_string()),
         }

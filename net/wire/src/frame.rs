@@ -21,13 +21,13 @@ const PREFIX_BYTES: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The length is below that of a header.
-    #[error("a frame has at least 20 bytes, this one claims {length}")]
+    #[error("a frame must be at least 20 bytes, but this frame declares {length}")]
     TooShort {
         /// The length claimed.
         length: u32,
     },
     /// The length is above what frames of this kind may have.
-    #[error("a {kind:?} frame has at most {max} bytes, this one claims {length}")]
+    #[error("a {kind:?} frame can be at most {max} bytes, but this frame declares {length}")]
     TooLong {
         /// The frame's kind.
         kind: Kind,
@@ -43,7 +43,7 @@ pub enum FrameError {
     #[error("frame flags {0:#06x} are unknown")]
     UnknownFlags(u16),
     /// The checksum does not fit: the bytes were damaged on the way.
-    #[error("the checksum of a frame does not fit")]
+    #[error("the frame's checksum does not match")]
     Crc,
 }
 

@@ -54,7 +54,7 @@ fn rows<T>(
 ) -> Result<Vec<T>, DecodeError> {
     match usize::from(r.u8()?) {
         count @ ..=LISTED_NODES_MAX => (0..count).map(|_| row(r)).collect(),
-        _ => Err(DecodeError::TooLong { what: "a list of a host", max: LISTED_NODES_MAX }),
+        _ => Err(DecodeError::TooLong { what: "a list in a host status", max: LISTED_NODES_MAX }),
     }
 }
 

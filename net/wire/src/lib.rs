@@ -87,7 +87,7 @@ pub const UNREACHED_HOLDS: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The kind is another one, or of another group.
-    #[error("a {found:?} frame has no place here")]
+    #[error("unexpected {found:?} frame")]
     Unexpected { found: Kind },
     /// The body does not decode.
     #[error("the body of a {kind:?} frame is malformed: {error}")]

@@ -30,7 +30,10 @@ pub(crate) fn members_error(r: &mut Reader<'_>) -> Result<MembersError, DecodeEr
     Ok(match code {
         // These concern no node.
         5 | 7 if node.0 > 0 => {
-            return Err(DecodeError::Unknown { what: "node of a change of members", value: node.0.into() });
+            return Err(DecodeError::Unknown {
+                what: "the node of a membership change",
+                value: node.0.into(),
+            });
         }
         1 => MembersError::Used(node),
         2 => MembersError::Twin(node),
@@ -40,7 +43,12 @@ pub(crate) fn members_error(r: &mut Reader<'_>) -> Result<MembersError, DecodeEr
         6 => MembersError::LastVoter(node),
         7 => MembersError::TooMany,
         8 => MembersError::NoMajority(node),
-        _ => return Err(DecodeError::Unknown { what: "why members stay", value: u64::from(code) }),
+        _ => {
+            return Err(DecodeError::Unknown {
+                what: "the reason for refusing a membership change",
+                value: u64::from(code),
+            });
+        }
     })
 }
 

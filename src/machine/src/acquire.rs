@@ -104,7 +104,7 @@ impl Machine {
                 return Some(answer);
             }
         } else if wish.class == Class::Fenced && wish.resource.is_none() {
-            return refuse(Refusal::BadRequest { reason: "a fenced claim names its resource".into() });
+            return refuse(Refusal::BadRequest { reason: "a fenced lock must name its resource".into() });
         }
         let slot = match &wish.key {
             Wanted::Known(slot) => *slot,
@@ -248,7 +248,7 @@ impl Machine {
 }
 
 pub(crate) fn bad_ticket() -> Reply {
-    Reply::Refused(Refusal::BadRequest { reason: "tickets count 1, 2, 3 … and stay below 2^60".into() })
+    Reply::Refused(Refusal::BadRequest { reason: "a ticket must be at least 1 and below 2^60".into() })
 }
 
 pub(crate) fn tickets_full() -> Reply {

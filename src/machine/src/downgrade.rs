@@ -89,16 +89,24 @@ impl Machine {
         let claim = self.held_claim(owner, holds)?;
         let record = &self.claims.records[claim];
         if record.is_shared() {
-            return Err(Refusal::BadRequest { reason: "the claim is shared already".into() });
+            return Err(Refusal::BadRequest {
+                reason: "cannot downgrade the lock, because it is already shared".into(),
+            });
         }
         if self.locks.records[record.lock].class == Class::Election {
-            return Err(Refusal::BadRequest { reason: "an election has one leader".into() });
+            return Err(Refusal::BadRequest {
+                reason: "cannot downgrade an election, because it can have only one leader".into(),
+            });
         }
         if self.locks.records[record.lock].is_job() {
-            return Err(Refusal::BadRequest { reason: "a job has one run at a time".into() });
+            return Err(Refusal::BadRequest {
+                reason: "cannot downgrade a job, because it can have only one run at a time".into(),
+            });
         }
         if record.flags & flag::PLACE != 0 {
-            return Err(Refusal::BadRequest { reason: "a place has one holder".into() });
+            return Err(Refusal::BadRequest {
+                reason: "cannot downgrade a place in a pool, because it can have only one holder".into(),
+            });
         }
         Ok(claim)
     }

@@ -190,12 +190,16 @@ impl Machine {
         let record = &self.sessions.records[owner];
         let Some(claim) = record.open.find(ticket) else {
             if ticket.0 == 0 || !record.tickets.is_finished(ticket) {
-                return Err(Refusal::BadRequest { reason: "no claim has that ticket".into() });
+                return Err(Refusal::BadRequest {
+                    reason: "the session holds no lock with this ticket".into(),
+                });
             }
             return Err(Refusal::TicketFinished { ticket, outcome: record.tickets.outcome(ticket) });
         };
         if self.claims.records[claim].state == State::Queued {
-            return Err(Refusal::BadRequest { reason: "the claim of that ticket still waits".into() });
+            return Err(Refusal::BadRequest {
+                reason: "the request with this ticket is still waiting for the lock".into(),
+            });
         }
         Ok(claim)
     }

@@ -47,7 +47,7 @@ impl Machine {
         }
         let ttl_ms = if ttl_ms == 0 { TTL_DEFAULT.as_millis() as u32 } else { ttl_ms };
         if !(TTL_MIN.as_millis()..=TTL_MAX.as_millis()).contains(&u128::from(ttl_ms)) {
-            let reason = String::from("a TTL is between 500 ms and 1 h");
+            let reason = String::from("the TTL must be between 500 ms and 1 h");
             return effects.push(Effect::Reply(Reply::Refused(Refusal::BadRequest { reason })));
         }
         if self.sessions.live() >= self.limits.sessions as usize {

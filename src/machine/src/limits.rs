@@ -73,7 +73,8 @@ impl Machine {
         }
         if if_revision != present {
             let reason = format!(
-                "the limits have revision {present}, not {if_revision}: look at them with `palisade limits`"
+                "the limits have revision {present}, not {if_revision}; hint: check the current limits with \
+                 `palisade limits`"
             );
             return Err(Refusal::BadRequest { reason });
         }

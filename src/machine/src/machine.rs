@@ -89,14 +89,16 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// Its bytes are no command.
-    #[error("the command at {index} does not decode: {error}")]
+    #[error("cannot decode the command at log index {index}: {error}")]
     Malformed {
         index: LogIndex,
         /// What is wrong.
         error: DecodeError,
     },
     /// It raises the cluster to a version that this build does not know.
-    #[error("the command at {index} raises the cluster version to {version}")]
+    #[error(
+        "the command at log index {index} raises the cluster version to {version}, which this build does not support"
+    )]
     Newer { index: LogIndex, version: ClusterVersion },
 }
 

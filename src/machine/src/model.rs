@@ -392,7 +392,7 @@ fn keep(lock: &mut Lock, tenure: Tenure) {
 }
 
 fn bad_ticket() -> Reply {
-    let reason = "tickets count 1, 2, 3 … and stay below 2^60".to_string();
+    let reason = "a ticket must be at least 1 and below 2^60".to_string();
     Reply::Refused(Refusal::BadRequest { reason })
 }
 

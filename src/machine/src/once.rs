@@ -38,7 +38,7 @@ pub(crate) struct SlotWish {
 /// What a lock or a campaign gets for the key of a job.
 pub(crate) fn key_is_a_job() -> Refusal {
     Refusal::BadRequest {
-        reason: "the key is a job that runs once: use `once` or another key, or retire it".into(),
+        reason: "the key is a job; hint: run it with `once`, use another key, or retire the key".into(),
     }
 }
 

@@ -36,14 +36,22 @@ pub(crate) enum Misfit<'a> {
 impl Misfit<'_> {
     pub(crate) fn refusal(self) -> Refusal {
         let reason: String = match self {
-            Misfit::IsPlace => "the key is a place of a pool: ask the pool for any free one".into(),
-            Misfit::IsPool => {
-                "the key is a pool: ask for one of its places, use another key, or retire it".into()
+            Misfit::IsPlace => {
+                "the key is a place in a pool, and cannot be requested directly; hint: request a free place \
+                 from the pool"
+                    .into()
             }
-            Misfit::IsNoPool => "the key is no pool: use another key, or retire it".into(),
-            Misfit::TooLong => "the key of a pool has at most 507 bytes".into(),
+            Misfit::IsPool => {
+                "the key is a pool; hint: request a place from the pool, use another key, or retire the key"
+                    .into()
+            }
+            Misfit::IsNoPool => "the key is not a pool; hint: use another key, or retire the key".into(),
+            Misfit::TooLong => "the key of a pool can be at most 507 bytes".into(),
             Misfit::InTheWay(key) => {
-                format!("the key {key} is named like a place of this pool: use another key, or retire that")
+                format!(
+                    "the existing key {key} has the name of a place in this pool; hint: choose another name \
+                     for the pool, or retire {key}"
+                )
             }
         };
         Refusal::BadRequest { reason }
@@ -53,7 +61,7 @@ impl Misfit<'_> {
 /// What a change from a size gets that the pool does not have.
 pub(crate) fn other_size(has: PoolSize, expected: PoolSize) -> Refusal {
     let reason = format!(
-        "the pool has {} places, not {}: look at it with `palisade pool list`",
+        "the pool has {} places, not {}; hint: check its size with `palisade pool list`",
         has.get(),
         expected.get()
     );

@@ -23,7 +23,10 @@ use crate::slab::{NONE, Slot};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FloorError {
     /// So high a floor leaves too few epochs.
-    #[error("the epochs would start above {0}, which leaves too few below 2^63: is this host's clock right?")]
+    #[error(
+        "the epochs would start above {0}, which leaves too few epochs below 2^63; hint: check this host's \
+         clock and the epoch floor"
+    )]
     TooHigh(Epoch),
 }
 

@@ -82,8 +82,8 @@ pub struct ServiceCounts {
 
 pub(crate) fn no_target(place: Option<u16>) -> Refusal {
     let reason = match place {
-        Some(_) => "the key is not a pool: `palisade pool list` shows the pools",
-        None => "the key is not a job: `palisade jobs` shows the jobs",
+        Some(_) => "the key is not a pool; hint: list the pools with `palisade pool list`",
+        None => "the key is not a job; hint: list the jobs with `palisade jobs`",
     };
     Refusal::BadRequest { reason: reason.into() }
 }

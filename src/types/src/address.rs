@@ -12,22 +12,22 @@ pub const ADMIN_PORT_OFFSET: u16 = 100;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// There is no port.
-    #[error("it must be host:port")]
+    #[error("the address must have the form host:port")]
     NoPort,
     /// The host is empty, or no name can look so.
     #[error("the host is missing or malformed")]
     Host,
     /// The port is none.
-    #[error("the port must lie in 1 to 65535")]
+    #[error("the port must be a number from 1 to 65535")]
     Port,
     /// An IPv6 address without a port, or with one that cannot be told from it.
-    #[error("an IPv6 address stands in brackets before its port: [{0}]:7401")]
+    #[error("an IPv6 address needs brackets and a port; hint: write [{0}]:7401")]
     Bare(String),
     /// It is a URL with host and port in it.
-    #[error("nodes do not speak HTTP to clients or to each other: write {0}")]
+    #[error("a node address is not a URL; hint: write {0}")]
     Url(String),
     /// It is a URL without a port.
-    #[error("nodes do not speak HTTP to clients or to each other: write {0} and the port, as in {0}:7401")]
+    #[error("a node address is not a URL; hint: write the host and the port, such as {0}:7401")]
     UrlWithoutPort(String),
 }
 
@@ -113,7 +113,7 @@ mod tests {
             assert_eq!(check(url), Err(AddressError::Url("a:7401".to_string())), "{url}");
         }
         let without = check("http://a/").unwrap_err();
-        assert!(without.to_string().contains("write a and the port, as in a:7401"), "{without}");
+        assert!(without.to_string().contains("write the host and the port, such as a:7401"), "{without}");
         let bare = check("::1").unwrap_err().to_string();
         assert!(bare.contains("[::1]:7401"), "{bare}");
     }

@@ -17,18 +17,18 @@ const AUDIT_ONLY: u8 = 0xfe;
 /// The longest text of a row: an operator's reason, with what was done.
 const TEXT_BYTES_MAX: usize = 4 * NAME_BYTES_MAX;
 
-/// A client, as it is put on record.
+/// A client's identity, as recorded in events and in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Actor {
-    /// Its name, with the kind.
+    /// The client's authenticated name, including its kind, such as `cn:reports`.
     pub name: Name,
-    /// Its address. For a session, the one from which it was opened or last taken over.
+    /// The client's address. For a session, this is the address from which the session was opened or last taken over.
     pub from: Option<Name>,
 }
 
 impl Actor {
-    /// How a caller is put on record.
+    /// Returns the identity that is recorded for `caller`.
     pub fn of(caller: &Caller) -> Actor {
         Actor { name: caller.name().clone(), from: caller.address().cloned() }
     }
@@ -42,12 +42,12 @@ impl Actor {
     /// Reads an actor.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Actor, DecodeError> {
         Ok(Actor { name: r.name()?, from: r.opt_name()? })
     }
 
-    /// The bytes that follow the events of its session.
+    /// The encoded actor, in the form that follows each event of the actor's session.
     pub fn trailer(&self) -> Vec<u8> {
         let mut bytes = Vec::from([ACTOR_FOLLOWS]);
         self.encode(&mut Writer(&mut bytes));
@@ -60,32 +60,33 @@ impl Actor {
     }
 }
 
-/// One change, as the audit shows it. It holds no values and no notes.
+/// One entry in the audit log. Entries never contain values or notes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditRow {
-    /// When. Several rows may share a revision.
+    /// The revision of the change. Several entries can share a revision.
     pub revision: LogIndex,
-    /// One word, such as `granted` or `access-applied`.
+    /// The kind of change in one word, such as `granted` or `access-applied`.
     pub what: String,
-    /// The name that the operator or the session has proved. `None` where the log has no name.
+    /// The authenticated name of the operator or session. `None` if the log records no name.
     pub by: Option<Actor>,
-    /// The owner tag of the session, or of the session that an operator acted on. Nodes of older releases send none.
+    /// The owner tag of the session. For an operator action, this is the session that the operator acted on. Nodes of
+    /// older releases send no owner.
     pub owner: Option<Name>,
     pub key: Option<Key>,
     pub session: Option<SessionId>,
     /// The epoch of the grant.
     pub epoch: Option<Epoch>,
-    /// More about it, for people. It may be empty.
+    /// Human-readable details. May be empty.
     pub detail: String,
-    /// The leader's wall clock, in seconds since 1970. `None` below version 6 of the cluster.
+    /// The leader's wall-clock time, in seconds since 1970. `None` before cluster version 6.
     pub time: Option<u64>,
-    /// Whose log the revision is of. The client fills it in where there are several shards.
+    /// The shard that `revision` refers to. The client sets this field if the cluster has several shards.
     pub shard: Option<ShardId>,
 }
 
 impl AuditRow {
-    /// A row about something that a caller did.
+    /// Creates an entry for an action of `caller`.
     pub fn new(revision: LogIndex, what: &str, caller: &Caller) -> AuditRow {
         AuditRow { revision, what: what.into(), by: Some(Actor::of(caller)), ..AuditRow::default() }
     }
@@ -139,7 +140,7 @@ impl AuditRow {
     /// Reads a row.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<AuditRow, DecodeError> {
         Ok(AuditRow {
             revision: LogIndex(r.u64()?),
@@ -157,7 +158,8 @@ impl AuditRow {
         })
     }
 
-    /// The row as a record of a history of events. Like an event it begins with a kind and its revision.
+    /// Encodes the entry as a record for a node's event history. Like an event, the record starts with a kind and a
+    /// revision.
     pub fn to_record(&self) -> Vec<u8> {
         let mut bytes = Vec::from([AUDIT_ONLY]);
         self.encode(&mut Writer(&mut bytes));
@@ -170,10 +172,10 @@ impl AuditRow {
         record.first() == Some(&AUDIT_ONLY)
     }
 
-    /// The row for any record of a history.
+    /// Decodes any record of a node's event history as an audit entry.
     ///
     /// # Errors
-    /// When the bytes are neither an event nor a row.
+    /// Fails if the bytes are neither an event nor an audit entry.
     pub fn of_record(record: &[u8]) -> Result<AuditRow, DecodeError> {
         if AuditRow::begins(record) {
             return AuditRow::decode(&mut Reader::new(&record[1..]));

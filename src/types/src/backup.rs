@@ -10,30 +10,31 @@ use crate::snapshot::{Edge, SnapshotId};
 /// The most bytes of blocks in one answer, unless a single block is longer.
 pub const BACKUP_BLOCKS_BYTES: usize = 256 << 10;
 
-/// A shard's state up to an index, as the newest snapshot of the node that answers and the blocks behind it.
+/// The parts of a backup of one shard: the newest snapshot of the answering node, and the log blocks after that
+/// snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupPlan {
-    /// Who answers.
+    /// The node that made the plan.
     pub node: NodeId,
     pub cluster: ClusterId,
     /// The cluster's name.
     pub name: Name,
-    /// How many shards it has.
+    /// The number of shards in the cluster.
     pub shards: u32,
-    /// The shard whose state this is.
+    /// The shard that this plan covers.
     pub shard: ShardId,
-    /// The limits under which the state was made.
+    /// The cluster limits under which the state was built.
     pub limits: ClusterLimits,
-    /// Where it ends: all up to here is committed.
+    /// The end of the backup. Everything up to this point is committed.
     pub end: Edge,
-    /// Where it begins; without one, with the first block of the log.
+    /// The snapshot that the backup starts with. If `None`, the backup starts with the first block of the log.
     pub snapshot: Option<SnapshotId>,
-    /// How many blocks lie between the two.
+    /// The number of log blocks between the snapshot and `end`.
     pub blocks: u64,
 }
 
 impl BackupPlan {
-    /// The last index that the blocks come behind.
+    /// The log index after which the blocks start.
     pub fn start(&self) -> LogIndex {
         self.snapshot.map_or(LogIndex(0), |id| id.last)
     }
@@ -57,7 +58,7 @@ impl BackupPlan {
     /// Reads what [`BackupPlan::encode`] wrote.
     ///
     /// # Errors
-    /// [`DecodeError`].
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<BackupPlan, DecodeError> {
         Ok(BackupPlan {
             node: NodeId(r.u32()?),

@@ -42,7 +42,7 @@ const KIND_MEMBERS: u16 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BlockError {
     /// Fewer bytes than the header, or not as many as it says.
-    #[error("the length does not fit the header")]
+    #[error("the block's length does not match its header")]
     Length,
     /// Not a block at all.
     #[error("no block starts here")]
@@ -56,10 +56,10 @@ pub enum BlockError {
         kind: u16,
     },
     /// The checksum does not fit.
-    #[error("the checksum does not fit")]
+    #[error("the block's checksum does not match")]
     Crc,
     /// The commands inside do not fill the body exactly, or none are there.
-    #[error("the commands do not fill the body")]
+    #[error("the commands do not fill the block's body exactly")]
     Body,
     /// An index, term or count is out of range.
     #[error("an index, term or count is out of range")]

@@ -20,11 +20,12 @@ pub const NAMES_BYTES_MAX: usize = 2_048;
 /// A caller has more names than a log entry carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a client has at most {NAMES_MAX} names of {NAMES_BYTES_MAX} bytes together: issue a certificate with fewer"
+    "a client can have at most {NAMES_MAX} names, with {NAMES_BYTES_MAX} bytes in total; hint: issue a \
+     certificate with fewer names"
 )]
 pub struct TooManyNames;
 
-/// A client with the names that it has proved.
+/// A client and its authenticated names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// Never empty.
@@ -35,14 +36,14 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// No encoded caller has more bytes.
+    /// The maximum size of an encoded caller, in bytes.
     pub const BYTES_MAX: usize = 2 + 2 * NAMES_MAX + NAMES_BYTES_MAX + 2 * (2 + NAME_BYTES_MAX);
 
-    /// A caller with these names, each with its kind, at this address. Its sessions belong to the first name. Without
-    /// a name it is [`ANONYMOUS`].
+    /// Creates a caller with these names and this address. Each name includes its kind. The caller's sessions belong to
+    /// the first name. A caller without names is [`ANONYMOUS`].
     ///
     /// # Errors
-    /// When the names exceed [`NAMES_MAX`] or [`NAMES_BYTES_MAX`].
+    /// Fails if the names exceed [`NAMES_MAX`] or [`NAMES_BYTES_MAX`].
     pub fn new(names: Vec<Name>, from: Option<Name>) -> Result<Caller, TooManyNames> {
         if names.is_empty() {
             return Ok(Caller { from, ..Caller::anonymous() });
@@ -59,12 +60,13 @@ impl Caller {
         Caller { names: vec![name], via: None, from: None, is_admin: false }
     }
 
-    /// The same caller, marked as an administrator if one of its names is among these.
+    /// Marks the caller as an administrator if one of its names is in `admins`.
     pub fn with_admins(self, admins: &[Name]) -> Caller {
         Caller { is_admin: admins.iter().any(|admin| self.holds(admin)), ..self }
     }
 
-    /// The caller for whom this one opens a session. `None` unless the name is one of its own, a slash, and more.
+    /// Returns the caller on whose behalf this caller opens a session. Returns `None` unless `name` consists of one of
+    /// this caller's names, a slash and a non-empty suffix.
     pub fn delegate(&self, name: &Name) -> Option<Caller> {
         let is_parent =
             |own: &&Name| name.strip_prefix(&format!("{own}/")).is_some_and(|rest| !rest.is_empty());
@@ -77,44 +79,44 @@ impl Caller {
         })
     }
 
-    /// The same caller with this name first, if it holds the name.
+    /// Returns a copy of the caller in which `name` comes first, if the caller has that name.
     pub fn known_as(&self, name: &Name) -> Caller {
         let mut caller = self.clone();
         caller.names.sort_by_key(|own| own != name);
         caller
     }
 
-    /// The name under which its actions are recorded.
+    /// The name under which the caller's actions are recorded.
     pub fn name(&self) -> &Name {
         &self.names[0]
     }
 
-    /// All its names.
+    /// All of the caller's names.
     pub fn names(&self) -> &[Name] {
         &self.names
     }
 
-    /// Whether this is one of them.
+    /// Whether `name` is one of the caller's names.
     pub fn holds(&self, name: &Name) -> bool {
         self.names.contains(name)
     }
 
-    /// The name that vouches for it, if it was made by [`Caller::delegate`].
+    /// The name that delegated to this caller, if the caller was created by [`Caller::delegate`].
     pub fn via(&self) -> Option<&Name> {
         self.via.as_ref()
     }
 
-    /// Its address, as `IP:PORT`.
+    /// The caller's address, as `IP:PORT`.
     pub fn address(&self) -> Option<&Name> {
         self.from.as_ref()
     }
 
-    /// Whether it has proved no name.
+    /// Whether the caller has no authenticated name.
     pub fn is_anonymous(&self) -> bool {
         self.name().as_str() == ANONYMOUS
     }
 
-    /// Whether it may read and replace the access document, whatever that says.
+    /// Whether the caller may read and replace the access policy, regardless of the policy's rules.
     pub fn is_admin(&self) -> bool {
         self.is_admin
     }
@@ -131,7 +133,7 @@ impl Caller {
     /// Reads a caller.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Caller, DecodeError> {
         let is_admin = r.bool("administrator")?;
         let names = match r.u8()? {

@@ -6,27 +6,27 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::ids::LogIndex;
 use crate::time::Span;
 
-/// Why a session ended. Log it to explain a lost lock.
+/// The reason why a session ended. Log it to explain a lost lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// Its owner closed it.
+    /// The session's owner closed it.
     Closed,
-    /// The leader heard nothing for so many milliseconds.
+    /// The session expired because the leader received no renewal in time.
     Expired {
-        /// Silence as the leader measured it.
+        /// How long the leader heard nothing from the session, in milliseconds.
         silent_ms: u64,
     },
-    /// An operator reported its owner dead.
+    /// An operator reported the session's owner dead.
     ReportedDead {
-        /// The revision of the action: the record under it says who and why.
+        /// The revision of the operator action. The record at that revision names the operator and the reason.
         action: LogIndex,
     },
-    /// An operator evicted it.
+    /// An operator evicted the session.
     Evicted {
-        /// The revision of the action: the record under it says who and why.
+        /// The revision of the operator action. The record at that revision names the operator and the reason.
         action: LogIndex,
     },
-    /// The id is not, or no longer, remembered.
+    /// The cluster does not know the session ID. The session never existed, or ended too long ago.
     Forgotten,
 }
 
@@ -61,7 +61,7 @@ impl Cause {
     /// Reads a cause.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Cause, DecodeError> {
         Ok(match r.u8()? {
             1 => Cause::Closed,
@@ -74,18 +74,18 @@ impl Cause {
     }
 }
 
-/// The kind of an entry in a key's history, which a description of the key includes.
+/// The kind of an entry in a key's recent history. A description of the key includes that history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransitionKind {
-    /// It was granted.
+    /// The key was granted.
     Granted,
-    /// The holder released it.
+    /// The holder released the key.
     Released,
     /// The holder's session ended, with this cause.
     SessionEnded(Cause),
-    /// An operator took it from the holder; the action has this transition's revision.
+    /// An operator force-released the key. The operator action has the same revision as this transition.
     Forced,
-    /// The holder turned its exclusive grant into a shared one, which is the next grant.
+    /// The holder downgraded its exclusive lock to a shared lock. The shared lock is the next grant.
     Downgraded,
 }
 
@@ -107,7 +107,7 @@ impl TransitionKind {
     /// Reads a kind.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<TransitionKind, DecodeError> {
         Ok(match r.u8()? {
             1 => TransitionKind::Granted,

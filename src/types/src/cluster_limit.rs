@@ -32,12 +32,13 @@ pub enum ClusterLimit {
     StateBytes,
     /// [`ClusterLimits::resource_claims`].
     ResourceClaims,
-    /// The number of lasting keys. It is not among the [`ClusterLimits`], whose fields are part of a cluster's identity.
+    /// The number of lasting keys. This limit is not in [`ClusterLimits`], because those fields are part of a cluster's
+    /// identity.
     LastingKeys,
 }
 
 impl ClusterLimit {
-    /// All limits. The place of each is its number in the encoding.
+    /// All limits. A limit's position in this list is its number in the encoding.
     pub const ALL: &'static [ClusterLimit] = &[
         ClusterLimit::Sessions,
         ClusterLimit::KeysPerSession,
@@ -50,7 +51,7 @@ impl ClusterLimit {
         ClusterLimit::LastingKeys,
     ];
 
-    /// Its name on the command line.
+    /// The limit's name on the command line.
     pub fn word(self) -> &'static str {
         match self {
             ClusterLimit::Sessions => "sessions",
@@ -65,13 +66,13 @@ impl ClusterLimit {
         }
     }
 
-    /// The first version of a cluster in which it can change.
+    /// The lowest cluster version in which the limit can be changed.
     pub fn min_version(self) -> ClusterVersion {
         if self == ClusterLimit::LastingKeys { ClusterVersion::WRITES } else { ClusterVersion::LIMITS }
     }
 
-    /// What it may be changed to. Every member checks this as it reads the log, so wider bounds need a new version of
-    /// the cluster.
+    /// The range of values that the limit accepts. Every member checks this range when it reads the log, so a wider
+    /// range needs a new cluster version.
     pub fn bounds(self) -> RangeInclusive<u64> {
         match self {
             // The end of a session withdraws all its waits in one step.
@@ -130,22 +131,22 @@ impl ClusterLimits {
 
 /// A value outside the [bounds](ClusterLimit::bounds) of its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{limit} cannot be {value}: choose a value from {} to {}", limit.bounds().start(), limit.bounds().end())]
+#[error("{limit} cannot be {value}; hint: choose a value from {} to {}", limit.bounds().start(), limit.bounds().end())]
 #[non_exhaustive]
 pub struct OutOfBounds {
     pub limit: ClusterLimit,
     pub value: u64,
 }
 
-/// New values for some limits, each within its bounds.
+/// New values for some cluster limits. Each value is within the bounds of its limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LimitChanges(Vec<(ClusterLimit, u64)>);
 
 impl LimitChanges {
-    /// Of two values for one limit, the last counts.
+    /// Validates new values for limits. If a limit appears twice, the last value is used.
     ///
     /// # Errors
-    /// The first value that is out of bounds.
+    /// Returns the first value that is out of bounds.
     pub fn new(values: impl IntoIterator<Item = (ClusterLimit, u64)>) -> Result<LimitChanges, OutOfBounds> {
         let mut changes: Vec<(ClusterLimit, u64)> = Vec::new();
         for (limit, value) in values {
@@ -159,12 +160,12 @@ impl LimitChanges {
         Ok(LimitChanges(changes))
     }
 
-    /// In the order of [`ClusterLimit::ALL`].
+    /// Iterates over the changes in the order of [`ClusterLimit::ALL`].
     pub fn iter(&self) -> impl Iterator<Item = (ClusterLimit, u64)> {
         self.0.iter().copied()
     }
 
-    /// The first version of a cluster that has all these limits.
+    /// The lowest cluster version that supports all of these changes.
     pub fn min_version(&self) -> ClusterVersion {
         self.iter().map(|(limit, _)| limit.min_version()).fold(ClusterVersion::LIMITS, ClusterVersion::max)
     }
@@ -178,10 +179,10 @@ impl LimitChanges {
         }
     }
 
-    /// Reads that.
+    /// Reads what [`LimitChanges::encode`] wrote.
     ///
     /// # Errors
-    /// When the bytes end early, a limit is unknown or out of order, or a value is out of bounds.
+    /// Fails if the bytes end early, a limit is unknown or out of order, or a value is out of bounds.
     pub fn decode(r: &mut Reader<'_>) -> Result<LimitChanges, DecodeError> {
         let mut changes: Vec<(ClusterLimit, u64)> = Vec::new();
         for _ in 0..r.u8()? {
@@ -198,28 +199,29 @@ impl LimitChanges {
     }
 }
 
-/// A limit in force.
+/// The current value of one cluster limit, and its usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitRow {
     pub limit: ClusterLimit,
     pub value: u64,
-    /// How much is in use; more than `value` after that was lowered. None for a limit of each session or key.
+    /// The current usage, which can exceed `value` after the limit was lowered. `None` for a limit that applies per
+    /// session or per key.
     pub used: Option<u64>,
 }
 
-/// The limits in force, and how much of each is in use.
+/// The cluster's current limits and their usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitsReport {
-    /// Of their last change; 0 while they are those that the cluster was formatted with.
+    /// The revision of the last change to the limits, or 0 if they have not changed since the cluster was formatted.
     pub revision: LogIndex,
-    /// In the order of [`ClusterLimit::ALL`].
+    /// One row for each limit, in the order of [`ClusterLimit::ALL`].
     pub rows: Vec<LimitRow>,
 }
 
 impl LimitsReport {
-    /// Of these limits, last changed at this revision.
+    /// Creates a report for `limits`, which were last changed at `revision`.
     pub fn new(
         revision: LogIndex,
         limits: &ClusterLimits,
@@ -229,7 +231,7 @@ impl LimitsReport {
         LimitsReport { revision, rows: ClusterLimit::ALL.iter().map(row).collect() }
     }
 
-    /// The same without the limits that a later version of the cluster has brought.
+    /// Removes the limits that were introduced after this cluster version.
     #[must_use]
     pub fn in_version(mut self, version: ClusterVersion) -> LimitsReport {
         self.rows.retain(|row| row.limit.min_version() <= version.max(ClusterVersion::LIMITS));
@@ -246,10 +248,10 @@ impl LimitsReport {
         }
     }
 
-    /// Reads that.
+    /// Reads what [`LimitsReport::encode`] wrote.
     ///
     /// # Errors
-    /// When the bytes end early, or there are more limits than this build knows.
+    /// Fails if the bytes end early, or contain more limits than this build knows.
     pub fn decode(r: &mut Reader<'_>) -> Result<LimitsReport, DecodeError> {
         let (revision, count) = (LogIndex(r.u64()?), r.u8()?);
         let too_many = DecodeError::TooLong { what: "the list of limits", max: ClusterLimit::ALL.len() };

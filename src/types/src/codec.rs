@@ -16,14 +16,14 @@ pub enum DecodeError {
     #[error("{0} bytes are left over")]
     Trailing(usize),
     /// A number stands for nothing.
-    #[error("{what} has no meaning {value}")]
+    #[error("invalid value {value} for {what}")]
     Unknown {
         /// The field.
         what: &'static str,
         value: u64,
     },
     /// A list or value is longer than it may be.
-    #[error("{what} is longer than {max}")]
+    #[error("{what} exceeds the maximum length of {max}")]
     TooLong {
         /// The field.
         what: &'static str,

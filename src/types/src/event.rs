@@ -18,14 +18,14 @@ const KEY_AT: usize = 1 + 8 + 12;
 /// What an encoded event has at most beside its names and its value.
 pub(crate) const FIXED_MAX: usize = 64;
 
-/// One change that a watch reports, or one row of the state that it begins with.
+/// One change that a watch reports, or one row of the current state that a watch starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When: the revision of the change; of a row of the present state, that of the state.
+    /// The revision of the change. For a row of the current state, this is the revision of that state.
     pub revision: LogIndex,
-    /// Which key; none for what happens to a session itself.
+    /// The affected key. `None` for an event about a session.
     pub key: Option<Key>,
-    /// Whose doing or holding it is.
+    /// The session that made the change or holds the key.
     pub session: SessionId,
     /// The owner tag of that session.
     pub owner: Option<Name>,
@@ -36,12 +36,13 @@ pub struct Event {
 const _: () = assert!(size_of::<Event>() <= 96);
 
 impl Event {
-    /// Whether it is about a lasting key. Such an event has the session 0-0, and the owner tag of the writer.
+    /// Whether the event is about a lasting (persistent) key. Such an event has the session ID 0-0 and the writer's
+    /// owner tag.
     pub fn is_lasting(&self) -> bool {
         self.what.is_of_value() && self.session == SessionId::default()
     }
 
-    /// What its key names, in one word: `lock`, `ephemeral` or `lasting`.
+    /// The kind of the event's key: `lock`, `ephemeral` or `lasting`.
     pub fn space(&self) -> &'static str {
         match (self.is_lasting(), self.what.is_of_value()) {
             (true, _) => "lasting",
@@ -68,7 +69,7 @@ impl Event {
     /// Reads an event.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Event, DecodeError> {
         let kind = r.u8()?;
         let (revision, session) = (LogIndex(r.u64()?), r.session()?);
@@ -77,8 +78,8 @@ impl Event {
         Ok(Event { revision, key, session, owner, what })
     }
 
-    /// The key in an encoded event, without decoding the rest; empty when it has none, or when these
-    /// bytes are no event.
+    /// Returns the key of an encoded event without decoding the rest. The result is empty if the event has no key, or
+    /// if the bytes are not an event.
     pub fn key_in(encoded: &[u8]) -> &[u8] {
         let rest = encoded.get(KEY_AT..).unwrap_or_default();
         let Some((len, rest)) = rest.split_first_chunk::<2>() else { return &[] };
@@ -90,13 +91,13 @@ impl Event {
         encoded.first().is_some_and(|kind| happened::is_of_value(*kind))
     }
 
-    /// [`Event::is_lasting`] of an encoded event.
+    /// Like [`Event::is_lasting`], for an encoded event.
     pub fn is_of_lasting(encoded: &[u8]) -> bool {
         Event::is_of_value(encoded) && encoded.get(9..KEY_AT) == Some(&[0; 12])
     }
 
-    /// [`Happened::grant`] of an encoded event, without decoding the rest; nothing also when these bytes
-    /// are no event.
+    /// Like [`Happened::grant`], for an encoded event. Does not decode the rest of the event. Also returns `None` if
+    /// the bytes are not an event.
     pub fn grant_in(encoded: &[u8]) -> Option<(Epoch, Epoch)> {
         let owner_at = KEY_AT + 2 + Event::key_in(encoded).len();
         let owner = encoded.get(owner_at..)?.first_chunk::<2>()?;
@@ -104,7 +105,7 @@ impl Event {
         happened::grant_in(*encoded.first()?, encoded.get(fields..)?)
     }
 
-    /// Bytes that it has at most when it is encoded.
+    /// An upper bound for the size of the encoded event, in bytes.
     pub fn size_max(&self) -> usize {
         let name = |name: Option<&Name>| name.map_or(0, |name| name.len());
         let value = self.what.value().map_or(0, |value| value.len());
@@ -113,7 +114,7 @@ impl Event {
 }
 
 impl Selector {
-    /// Whether an encoded event is about something selected.
+    /// Whether the selector matches an encoded event.
     pub fn selects(&self, encoded: &[u8]) -> bool {
         if AuditRow::begins(encoded) {
             return false;

@@ -29,10 +29,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use crate::ids::{Epoch, digits};
 use crate::name::{Key, NameError};
 
-/// What a grant hands to its holder, to be shown to the protected resource with every write.
+/// A fencing token. The holder of a lock sends its fence to the protected resource with every write.
 ///
-/// `Fence` has no `Ord`: epochs of different keys are not comparable. Prints and parses as
-/// `key@epoch/barrier`, where the last `@` splits. What [`Fence::to_ascii`] makes parses as well.
+/// `Fence` does not implement `Ord`, because the epochs of different keys are not comparable. A fence prints and parses
+/// as `key@epoch/barrier`, where the last `@` ends the key. The output of [`Fence::to_ascii`] also parses.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Fence {
     key: Key,
@@ -40,24 +40,26 @@ pub struct Fence {
     barrier: Epoch,
 }
 
-/// Why something is no fence, or two fences cannot be compared.
+/// The reason why a fence is invalid, or why two fences cannot be compared.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FenceError {
     /// The barrier is above the epoch, or the epoch is 0 or too large.
-    #[error("a fence has 1 <= barrier <= epoch < 2^63, not epoch {epoch}, barrier {barrier}")]
+    #[error(
+        "a fence must satisfy 1 <= barrier <= epoch < 2^63, but this fence has epoch {epoch} and barrier {barrier}"
+    )]
     OutOfRange {
         /// The epoch given.
         epoch: u64,
         /// The barrier given.
         barrier: u64,
     },
-    /// The text does not read `key@epoch/barrier`.
-    #[error("a fence reads key@epoch/barrier")]
+    /// The text does not have the form `key@epoch/barrier`.
+    #[error("a fence must have the form key@epoch/barrier")]
     Syntax,
-    /// The key is no name.
-    #[error("the key of the fence is no name: {0}")]
+    /// The key is not a valid name.
+    #[error("the key of the fence is invalid: {0}")]
     Key(#[from] NameError),
-    /// The two fences belong to different keys; their epochs say nothing about each other.
+    /// The two fences belong to different keys, so their epochs are not comparable.
     #[error("fences of different keys cannot be compared")]
     DifferentKeys,
 }
@@ -66,7 +68,7 @@ pub enum FenceError {
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 impl Fence {
-    /// A fence, checked.
+    /// Validates an epoch and a barrier, and creates a fence from them.
     ///
     /// # Errors
     /// [`FenceError::OutOfRange`] unless `1 <= barrier <= epoch < 2^63`.
@@ -77,29 +79,31 @@ impl Fence {
         Ok(Fence { key, epoch, barrier })
     }
 
-    /// The key this grant is of.
+    /// The key that was granted.
     pub fn key(&self) -> &Key {
         &self.key
     }
 
-    /// The number of this grant among the grants of its key.
+    /// The number of this grant. Epochs increase with every grant of the key.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// The epoch below which everybody is out.
+    /// The lowest epoch that held the key at the time of this grant. All grants with a lower epoch have ended.
     pub fn barrier(&self) -> Epoch {
         self.barrier
     }
 
-    /// The fence for headers and whatever else takes only ASCII: as it prints, or, where its key is not ASCII,
-    /// percent-encoded as a whole. Then the `@` is encoded too, and so one is never taken for the other.
+    /// Formats the fence for HTTP headers and other places that accept only ASCII.
+    ///
+    /// If the key is ASCII, the result is the normal text form. Otherwise the whole fence is percent-encoded, including
+    /// the `@`, so the two forms cannot be confused.
     pub fn to_ascii(&self) -> String {
         let text = self.to_string();
         if text.is_ascii() { text } else { utf8_percent_encode(&text, ESCAPED).to_string() }
     }
 
-    /// Which of two fences of one key is the newer grant.
+    /// Compares two fences of the same key. The newer grant is greater.
     ///
     /// # Errors
     /// [`FenceError::DifferentKeys`] when the keys differ.
@@ -132,24 +136,27 @@ impl FromStr for Fence {
     }
 }
 
-/// The number a protected resource stores for each key. It starts at 0 and must be read, checked
-/// and raised in the same atomic, durable step as the write that it protects.
+/// The lowest epoch that a protected resource still accepts for a key.
+///
+/// The resource stores one floor for each key, starting at 0. The resource must read, check and raise the floor in the
+/// same atomic, durable step as the protected write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Floor(pub u64);
 
-/// The resource refuses: somebody newer has acted. Do not retry without a new grant.
+/// The resource refused a fence, because a newer holder has already used the resource. Do not retry without a new
+/// grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("superseded: this grant has epoch {epoch}, the resource wants at least {floor}; do not retry")]
+#[error("superseded: this grant has epoch {epoch}, but the resource requires at least {floor}; do not retry")]
 pub struct Refused {
-    /// The epoch shown.
+    /// The epoch of the refused fence.
     pub epoch: Epoch,
-    /// The floor stored.
+    /// The floor that the resource has stored.
     pub floor: u64,
 }
 
 impl Floor {
-    /// The rule: accept iff `epoch >= floor`, then `floor = max(floor, barrier)`. Returns the floor
-    /// to store with the write.
+    /// Applies the fencing rule: accepts the fence only if `epoch >= floor`. Returns the new floor, `max(floor,
+    /// barrier)`, which you must store together with the write.
     ///
     /// # Errors
     /// [`Refused`] when the epoch is below the floor.

@@ -39,27 +39,27 @@ pub struct FoundLock {
     pub waited_ms: Option<u64>,
 }
 
-/// The state of a job. Read it to learn whether the job needs attention.
+/// The state of a job. Use it to find out whether the job needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobResult {
-    /// The run that began last.
+    /// The most recently started run.
     pub newest: SlotRun,
     /// The newest run that succeeded.
     pub success: Option<SlotRun>,
-    /// How many hosts wait for it.
+    /// The number of hosts that are waiting to run the job.
     pub waiting: u32,
-    /// The last failure that no success of the same slot, or of a newer one, has followed. It is a running attempt if
-    /// its slot has failed twice before.
+    /// The last failure, unless the same slot or a newer slot has succeeded since. If a slot has already failed twice,
+    /// this can be an attempt that is still running.
     pub failure: Option<SlotRun>,
-    /// Set while no new run starts.
+    /// Set while the job is paused, which prevents new runs.
     pub paused: Option<OutOfService>,
-    /// Of a job that has never succeeded: the milliseconds since its first run began.
+    /// For a job that has never succeeded, the milliseconds since its first run started.
     pub first_run_ago_ms: Option<u64>,
 }
 
 impl JobResult {
-    /// What follows from these values alone, which are all that a node of an older release tells.
+    /// Derives a result from these three values. Nodes of older releases report nothing else.
     pub fn new(newest: SlotRun, success: Option<SlotRun>, waiting: u32) -> JobResult {
         let failure = matches!(newest.state, RunState::Failed(_) | RunState::Lost).then(|| newest.clone());
         JobResult { newest, success, waiting, failure, paused: None, first_run_ago_ms: None }
@@ -71,30 +71,31 @@ impl JobResult {
     }
 }
 
-/// What is known of a session.
+/// A session and its keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SessionKeys {
     pub session: SessionId,
-    /// While it lives, or has keys in quarantine.
+    /// The session's details. Present while the session is alive or has keys in quarantine.
     pub row: Option<SessionRow>,
-    /// Its owner tag. Of one that is gone, only while the node keeps the event of its opening.
+    /// The session's owner tag. For a session that has ended, the tag is known only while the node still has the event
+    /// that opened the session.
     pub owner: Option<Name>,
-    /// Why it has ended, while that is remembered.
+    /// The reason why the session ended, for as long as the cluster remembers it.
     pub cause: Option<Cause>,
-    /// What it holds and awaits, by key.
+    /// The keys that the session holds or waits for, sorted by key.
     pub claims: Vec<SessionClaim>,
-    /// Its ephemeral keys, in order.
+    /// The session's ephemeral keys, sorted.
     pub values: Vec<Key>,
 }
 
-/// A key that a session holds or awaits.
+/// A key that a session holds or waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionClaim {
     pub key: Key,
-    /// That of the grant; `None` while it waits.
+    /// The epoch of the grant, or `None` while the session is waiting.
     pub epoch: Option<Epoch>,
-    /// Since it was granted, or began to wait.
+    /// The milliseconds since the key was granted, or since the wait started.
     pub for_ms: u64,
 }
 

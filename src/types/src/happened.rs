@@ -46,94 +46,94 @@ pub(crate) fn grant_in(kind: u8, fields: &[u8]) -> Option<(Epoch, Epoch)> {
     }
 }
 
-/// The kind of an event: a change to a key or a session, or a part of the present state that a watch
-/// begins with.
+/// The kind of an event: a change to a key or a session, or a part of the current state that a watch starts with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[doc(alias = "EventKind")]
 pub enum Happened {
-    /// Present state: the session holds the key.
+    /// Current state: the session holds the key.
     Held {
-        /// The epoch of its grant.
+        /// The epoch of the grant.
         epoch: Epoch,
-        /// The barrier of its fence.
+        /// The barrier of the grant's fence.
         barrier: Epoch,
-        /// The session has ended: a sweep is about to release the key, or it is in quarantine.
+        /// The session has ended. The key is about to be released, or is in quarantine.
         ending: bool,
     },
-    /// Present state: nobody holds the key. Its session is 0-0.
+    /// Current state: nobody holds the key. The event's session ID is 0-0.
     Free {
-        /// The last epoch granted; without a record, the floor the next grant starts above.
+        /// The last epoch granted. If the key has no record, the next grant will have a higher epoch than this.
         epoch: Epoch,
     },
     /// The key was granted to the session.
     Granted {
         /// The epoch of the grant.
         epoch: Epoch,
-        /// The barrier of its fence.
+        /// The barrier of the grant's fence.
         barrier: Epoch,
     },
     /// The session no longer holds the key.
     Released {
-        /// The epoch of the grant that is over.
+        /// The epoch of the grant that ended.
         epoch: Epoch,
-        /// The barrier of its fence.
+        /// The barrier of the grant's fence.
         barrier: Epoch,
-        /// Why. Never [`TransitionKind::Granted`].
+        /// How the grant ended. Never [`TransitionKind::Granted`].
         how: TransitionKind,
     },
-    /// Present state: the session is the election's leader. Its barrier is its epoch: there is one leader.
+    /// Current state: the session is the leader of the election. An election has one leader, so the barrier equals the
+    /// epoch.
     Leads {
-        /// The epoch of its grant.
+        /// The epoch of the grant.
         epoch: Epoch,
-        /// The session has ended: a sweep is about to end the leadership.
+        /// The session has ended, and its leadership is about to end.
         ending: bool,
-        /// What the leader says.
+        /// The leader's value.
         value: Value,
     },
-    /// The session leads the election from now on.
+    /// The session became the leader of the election.
     Elected {
         /// The epoch of the grant.
         epoch: Epoch,
-        /// What its campaign said.
+        /// The value that the session campaigned with.
         value: Value,
     },
-    /// The leader says something else.
+    /// The leader changed its value.
     Proclaimed {
-        /// The epoch of its grant.
+        /// The epoch of the grant.
         epoch: Epoch,
-        /// What it says now.
+        /// The leader's new value.
         value: Value,
     },
-    /// An operator had the key's idle record forgotten. Its session is 0-0.
+    /// An operator deleted the record of an idle key. The event's session ID is 0-0.
     Retired {
         /// The last epoch granted.
         epoch: Epoch,
     },
-    /// Present state: the session lives.
+    /// Current state: the session is alive.
     SessionLives {
-        /// Its TTL in milliseconds.
+        /// The session's TTL in milliseconds.
         ttl_ms: u32,
     },
     /// The session was opened.
     SessionOpened {
-        /// Its TTL in milliseconds.
+        /// The session's TTL in milliseconds.
         ttl_ms: u32,
     },
-    /// The session has ended. Its keys are released by events of their own.
+    /// The session ended. Separate events report the release of its keys.
     SessionEnded { cause: Cause },
-    /// Present state: the key exists. [`crate::Event::is_lasting`] tells its kind.
+    /// Current state: the ephemeral or lasting key exists. [`crate::Event::is_lasting`] tells you which kind it is.
     Stands {
-        /// The revision of its first put.
+        /// The revision at which the key was created.
         created: LogIndex,
-        /// The revision of its last put.
+        /// The revision at which the key was last written.
         modified: LogIndex,
-        /// The session has ended: a sweep is about to remove the key.
+        /// The session has ended, and the key is about to be removed.
         ending: bool,
         value: Value,
     },
     /// The key was given a value.
     Put {
-        /// The revision of its first put: that of the event if the key is new.
+        /// The revision at which the key was created. For a new key, this equals the event's revision.
         created: LogIndex,
         value: Value,
     },
@@ -147,7 +147,7 @@ pub enum Happened {
 }
 
 impl Happened {
-    /// Its name in JSON.
+    /// The name of this kind in JSON.
     pub fn word(&self) -> &'static str {
         match self {
             Happened::Held { .. } => "held",
@@ -168,7 +168,8 @@ impl Happened {
         }
     }
 
-    /// Why it happened, in one word, if it has a reason. `of_session` names the end of a session.
+    /// The cause of the event in one word, if the event has a cause. `of_session` supplies the word for the end of a
+    /// session.
     pub fn cause_word(&self, of_session: impl Fn(Cause) -> &'static str) -> Option<&'static str> {
         match *self {
             Happened::Released { how: TransitionKind::SessionEnded(cause), .. }
@@ -181,8 +182,10 @@ impl Happened {
         }
     }
 
-    /// The grant it is about, and the epoch below which nobody holds the key any more: who keeps account of
-    /// the holders of keys forgets those first, also where changes were coalesced.
+    /// Returns the epoch of the event's grant, and the epoch below which nobody holds the key any more.
+    ///
+    /// If you track the holders of a key, first drop all holders below the second epoch. Your view then stays correct
+    /// even if changes were coalesced.
     pub fn grant(&self) -> Option<(Epoch, Epoch)> {
         match *self {
             Happened::Held { epoch, barrier, .. }
@@ -198,7 +201,7 @@ impl Happened {
         }
     }
 
-    /// Whether it describes the present state, and not a change.
+    /// Whether the event describes the current state rather than a change.
     pub fn is_present(&self) -> bool {
         matches!(
             self,
@@ -210,12 +213,12 @@ impl Happened {
         )
     }
 
-    /// Whether it is about an ephemeral or lasting key, and not about a lock, an election or a session.
+    /// Whether the event is about an ephemeral or lasting key, rather than a lock, an election or a session.
     pub fn is_of_value(&self) -> bool {
         is_of_value(self.kind())
     }
 
-    /// What a leader says, or the value of a key.
+    /// The value of the election's leader, or the value of the key.
     pub fn value(&self) -> Option<&Value> {
         match self {
             Happened::Leads { value, .. }

@@ -4,25 +4,25 @@ use alloc::format;
 use alloc::string::String;
 use core::fmt;
 
-/// The verdict of one node. Of the cluster its leader knows most.
+/// The health status that one node reports. The leader has the most complete view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
-    /// Why clients should go to another node.
+    /// The reason why clients should use another node.
     pub node: Option<Trouble>,
-    /// Why no lock can be taken at any node. Sessions may still be renewed.
+    /// The reason why no node can grant a lock. Session renewals may still work.
     pub cluster: Option<Trouble>,
-    /// What an operator should mend, although clients are served.
+    /// A problem that an operator should fix, although clients are still served.
     pub warning: Option<Trouble>,
 }
 
 impl Health {
-    /// What keeps a client of this node from taking a lock, if anything does.
+    /// The problem that prevents a client of this node from taking a lock, if there is one.
     pub fn trouble(&self) -> Option<&Trouble> {
         self.node.as_ref().or(self.cluster.as_ref())
     }
 
-    /// Adds a warning. If there is one already, it keeps its reason, and its text names both.
+    /// Adds a warning. If there is a warning already, its reason is kept and the new text is appended to its text.
     pub fn warn(&mut self, trouble: Trouble) {
         self.warning = Some(match self.warning.take() {
             Some(first) => first.reason.because(format!("{first}; {trouble}")),
@@ -30,7 +30,8 @@ impl Health {
         });
     }
 
-    /// The reasons without their texts, which may name members and their addresses.
+    /// Replaces each text with a generic description of its reason. The original texts can contain members and their
+    /// addresses.
     #[must_use]
     pub fn without_details(self) -> Health {
         let plain = |trouble: Option<Trouble>| trouble.map(|it| it.reason.because(it.reason.meaning()));
@@ -38,13 +39,13 @@ impl Health {
     }
 }
 
-/// Something that is wrong.
+/// A health problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Trouble {
-    /// For programs.
+    /// The kind of problem, for programs.
     pub reason: Reason,
-    /// For people: the cause and the next step.
+    /// A human-readable description of the cause and the next step.
     pub text: String,
 }
 
@@ -64,10 +65,10 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// All of them.
+            /// All reasons.
             pub const ALL: &[Reason] = &[$(Reason::$name),*];
 
-            /// Its name in JSON, in metrics and in the log.
+            /// The reason's name in JSON, metrics and logs.
             pub fn word(self) -> &'static str {
                 match self {
                     $(Reason::$name => $word,)*
@@ -85,26 +86,26 @@ macro_rules! reasons {
 
 // The numbers are those of the protocol.
 reasons! {
-    Starting = 1, "starting", "the node starts or joins, and has not caught up yet";
-    Forming = 2, "forming", "the founders of the cluster have not all met";
-    Repair = 3, "repair", "the node is in repair";
+    Starting = 1, "starting", "the node is starting or joining, and has not caught up yet";
+    Forming = 2, "forming", "the initial members of the cluster have not all connected yet";
+    Repair = 3, "repair", "the node is repairing its data";
     NoLeader = 4, "no_leader", "no leader is known";
-    NoQuorum = 5, "no_quorum", "no quorum makes entries durable";
+    NoQuorum = 5, "no_quorum", "no quorum is available to commit log entries";
     Behind = 6, "behind", "the node is behind its leader";
-    DiskStalled = 7, "disk_stalled", "a disk does not finish its writes";
+    DiskStalled = 7, "disk_stalled", "writes to a disk have stalled";
     DiskSlow = 8, "disk_slow", "a disk is slow";
     DiskFull = 9, "disk_full", "a disk is full";
     LogFull = 10, "log_full", "the log has reached its limit";
     Certificate = 11, "certificate", "clients cannot accept the node's certificate";
-    Clock = 12, "clock", "the node's clock is wrong";
+    Clock = 12, "clock", "the node is not getting enough CPU time";
     Starved = 13, "starved", "the node gets too little CPU";
     Degraded = 14, "degraded", "a voter is missing or behind";
-    Settings = 15, "settings", "a setting differs among the members";
-    Tokens = 17, "tokens", "the changed token file is refused";
+    Settings = 15, "settings", "a setting differs between members";
+    Tokens = 17, "tokens", "the changed token file was rejected";
 }
 
 impl Reason {
-    /// A trouble of this kind.
+    /// Creates a [`Trouble`] with this reason and text.
     pub fn because(self, text: impl Into<String>) -> Trouble {
         Trouble { reason: self, text: text.into() }
     }

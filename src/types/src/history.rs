@@ -18,24 +18,24 @@ pub const HISTORY_ROWS_MAX: u32 = 250;
 /// The most present holders of a key that its history lists.
 pub const HISTORY_HOLDERS_MAX: usize = 10_000;
 
-/// One grant, from its beginning to its end. Times are milliseconds since 1970, by the leaders' clocks.
+/// One grant of a key, from start to end. Times are milliseconds since 1970, measured by the leader's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tenure {
-    /// In a pool, this is the key of the place.
+    /// The key that was granted. In a pool, this is the key of the place.
     pub key: Key,
     /// Whether the key is a place of a pool.
     pub is_place: bool,
     pub session: SessionId,
     /// The owner tag of the session.
     pub owner: Option<Name>,
-    /// The name that the session has proved, with its address.
+    /// The session's authenticated name and address.
     pub actor: Option<Actor>,
     pub epoch: Epoch,
     pub mode: Mode,
     /// When the key was granted.
     pub from_ms: u64,
-    /// `None` while the key is held.
+    /// How the grant ended, or `None` while the key is still held.
     pub end: Option<TenureEnd>,
     /// The operator who ended the grant or its session.
     pub taken_by: Option<TakenBy>,
@@ -45,13 +45,13 @@ pub struct Tenure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenureEnd {
     pub revision: LogIndex,
-    /// Milliseconds since 1970.
+    /// The time at which the grant ended, in milliseconds since 1970.
     pub at_ms: u64,
-    /// Never [`TransitionKind::Granted`].
+    /// How the grant ended. Never [`TransitionKind::Granted`].
     pub how: TransitionKind,
 }
 
-/// Who took a lock or a session away, and why, in that operator's own words.
+/// The operator who ended a grant or a session, and the reason that the operator gave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TakenBy {
     pub by: Name,
@@ -145,7 +145,7 @@ impl TenureRef<'_> {
 }
 
 impl Tenure {
-    /// Where it stands among the tenures of its key.
+    /// The position of this tenure in the history of its key.
     pub fn position(&self) -> HistoryPosition {
         HistoryPosition {
             revision: self.end.map_or(HistoryPosition::HELD, |end| end.revision),
@@ -153,12 +153,13 @@ impl Tenure {
         }
     }
 
-    /// The tenure that begins or ends with a transition.
+    /// Finds the tenure that starts or ends with `transition`.
     pub fn of_transition<'a>(among: &'a [Tenure], transition: &Transition) -> Option<&'a Tenure> {
         among.iter().find(|it| (it.session, it.epoch) == (transition.session, transition.epoch))
     }
 
-    /// The operator to name with one of its transitions: with its end, or with its grant while it has no end.
+    /// The operator to show next to one of this tenure's transitions. The operator belongs to the tenure's end, or to
+    /// its grant while the tenure has no end.
     pub fn taken_at(&self, transition: &Transition) -> Option<&TakenBy> {
         self.taken_by.as_ref().filter(|_| self.end.is_none() || transition.kind != TransitionKind::Granted)
     }
@@ -174,7 +175,7 @@ impl Tenure {
     /// Reads a tenure.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Tenure, DecodeError> {
         let TenureHead { position, from_ms, until_ms, is_place, key } = TenureHead::decode(r)?;
         let HistoryPosition { revision, epoch } = position;
@@ -232,7 +233,7 @@ impl FromStr for HistoryPosition {
         let read = |(revision, epoch)| {
             Some(HistoryPosition { revision: LogIndex(digits(revision)?), epoch: Epoch(digits(epoch)?) })
         };
-        text.split_once('-').and_then(read).ok_or("give the `next` of the page before")
+        text.split_once('-').and_then(read).ok_or("expected the `next` value from the previous page")
     }
 }
 
@@ -248,26 +249,26 @@ pub struct HistoryQuery {
     pub rows: u32,
 }
 
-/// A stretch of time for which a node has no record. The grants that ended in it are missing.
+/// A period for which a node has no history. Grants that ended in this period are missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryGap {
-    /// Milliseconds since 1970. 0 if the node has nothing earlier.
+    /// The start of the period, in milliseconds since 1970. 0 if the node has no earlier history.
     pub from_ms: u64,
     pub until_ms: u64,
     pub why: GapCause,
 }
 
-/// Why a node has no record of a stretch of time.
+/// The reason why a node has no history for a period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GapCause {
-    /// The node's record begins later: older files were deleted, or the node or cluster is new.
+    /// The node's history starts later, because older files were deleted or because the node or cluster is new.
     Forgotten = 1,
-    /// The node caught up by a snapshot, or its disk was too slow, nearly full or failing.
+    /// The node caught up from a snapshot, or its disk was too slow, nearly full or failing.
     Missed = 2,
-    /// A file cannot be read.
+    /// A history file cannot be read.
     Damaged = 3,
-    /// The node keeps no record.
+    /// History is turned off on the node.
     Off = 4,
 }
 
@@ -275,7 +276,7 @@ impl GapCause {
     /// All causes.
     pub const ALL: [GapCause; 4] = [GapCause::Forgotten, GapCause::Missed, GapCause::Damaged, GapCause::Off];
 
-    /// Its name in JSON.
+    /// The name of this cause in JSON.
     pub fn word(self) -> &'static str {
         match self {
             GapCause::Forgotten => "forgotten",

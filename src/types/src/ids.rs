@@ -25,20 +25,21 @@ macro_rules! number {
 }
 
 number! {
-    /// A server process with a permanent number, from 1, never reused within a cluster.
+    /// The permanent number of a node. Node IDs start at 1 and are never reused within a cluster.
     NodeId(u32)
 }
 number! {
-    /// One Raft group with its own log; keys hash to shards. From 0.
+    /// The number of a shard, starting at 0. Each shard is a Raft group with its own log. Keys are assigned to shards
+    /// by hash.
     ShardId(u32)
 }
 number! {
-    /// Raft's election epoch: at most one leader each (Raft paper, section 5.1).
+    /// A Raft term. Each term has at most one leader (Raft paper, section 5.1).
     Term(u64)
 }
 number! {
-    /// The position of a command in its shard's log, from 1 and without gaps. 0 means "before the log".
-    /// Seen from outside it is the *revision*.
+    /// The position of a command in its shard's log. The API calls this number the *revision*. Indexes start at 1 and
+    /// have no gaps, and 0 means "before the log".
     LogIndex(u64)
 }
 number! {
@@ -46,7 +47,7 @@ number! {
     Ticket(u64)
 }
 number! {
-    /// The number of a grant of one key: rises with each grant of that key, stays below 2^63.
+    /// The number of a grant. The epoch increases with every grant of a key, and stays below 2^63.
     Epoch(u64)
 }
 number! {
@@ -59,26 +60,26 @@ number! {
 }
 
 impl LogIndex {
-    /// The index after this one.
+    /// The next index.
     pub fn next(self) -> LogIndex {
         LogIndex(self.0 + 1)
     }
 
-    /// The index before this one; 0 stays 0.
+    /// The previous index. Returns 0 for 0.
     pub fn prev(self) -> LogIndex {
         LogIndex(self.0.saturating_sub(1))
     }
 }
 
 impl Term {
-    /// The term after this one.
+    /// The next term.
     pub fn next(self) -> Term {
         Term(self.0 + 1)
     }
 }
 
 impl Epoch {
-    /// Epochs stay below this.
+    /// The highest possible epoch.
     pub const MAX: Epoch = Epoch((1 << 63) - 1);
 }
 
@@ -104,13 +105,13 @@ macro_rules! wide {
 }
 
 wide! {
-    /// The identity of a cluster: a hash of its name, members, shards and limits, so that separate
-    /// `format` calls agree.
+    /// A hash of a cluster's name, initial members, shard count and limits. Separate runs of `palisade format` with the
+    /// same settings produce the same value.
     ClusterId
 }
 wide! {
-    /// A random number drawn when a node's directory is formatted; a node wiped and formatted anew
-    /// is a stranger.
+    /// A random number that is generated when a node's data directory is formatted. A node that is wiped and formatted
+    /// again has a new incarnation, so the cluster does not recognize it.
     Incarnation
 }
 wide! {
@@ -123,13 +124,13 @@ wide! {
     SessionToken
 }
 
-/// A session: the shard it lives in and the revision at which it was opened. Never reused.
-/// Prints and parses as `shard-revision`.
+/// The ID of a session: its shard, and the revision at which it was opened. IDs are never reused. An ID prints and
+/// parses as `shard-revision`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SessionId {
-    /// The shard the session lives in.
+    /// The session's shard.
     pub shard: ShardId,
-    /// The revision of the `OpenSession` entry.
+    /// The revision at which the session was opened.
     pub opened: LogIndex,
 }
 
@@ -147,7 +148,7 @@ impl fmt::Debug for SessionId {
 
 /// The text is not `shard-revision`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a session id looks like 0-17: shard, dash, revision")]
+#[error("a session ID must have the form SHARD-REVISION, such as 0-17")]
 pub struct SessionIdError;
 
 /// A number of digits alone. The standard parsers also take a sign.

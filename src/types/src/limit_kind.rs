@@ -15,8 +15,8 @@ const SEPARATOR: &str = ", ";
 
 macro_rules! limit_kinds {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $label:expr;)*) => {
-        /// The limit that `QuotaExceeded` or `SessionFull` is about: see [`Refusal::limit_kind`]. The numbers are part of
-        /// the protocol and never change their meaning.
+        /// The limit that caused a `QuotaExceeded` or `SessionFull` refusal. See [`Refusal::limit_kind`]. The numbers
+        /// are part of the protocol, and their meanings never change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         #[repr(u16)]
@@ -40,48 +40,48 @@ macro_rules! limit_kinds {
 limit_kinds! {
     /// A limit that this build does not know.
     Other = 0, "another limit";
-    /// The bytes of the leader's log. A snapshot soon makes room.
+    /// The size of the leader's log. The next snapshot frees space.
     Log = 1, THE_LOG;
-    /// A limit that the access document sets for a name or a prefix. The client does not repeat the request.
+    /// A quota that the access policy sets for a name or a prefix. The client does not retry the request.
     AccessDocument = 2, "by the access document";
-    /// The bytes of the cluster's state.
+    /// The size of the cluster's state.
     StateBytes = 3, "the state in bytes";
-    /// The live sessions of the cluster.
+    /// The number of live sessions in the cluster.
     Sessions = 4, "the number of live sessions";
-    /// The keys held or awaited in the cluster.
+    /// The number of keys that are held or awaited in the cluster.
     Claims = 5, "the number of keys held or awaited";
-    /// The waiters for one key.
+    /// The number of waiters for one key.
     WaitersPerKey = 6, "the queue of this key";
-    /// The resources that one key protects.
+    /// The number of resources that one key protects.
     ResourcesPerKey = 7, "the resources of one key";
     /// The number of notes.
     Notes = 8, "the number of notes";
-    /// The notes' share of the state.
+    /// The total size of all notes.
     NoteBytes = 9, "the size of all notes in bytes";
     /// The number of jobs.
     Jobs = 10, "the number of jobs";
-    /// The jobs' share of the state.
+    /// The total size of all jobs.
     JobBytes = 11, "the size of all jobs in bytes";
-    /// The watches of one connection.
+    /// The number of watches on one connection.
     WatchesPerConnection = 12, "watches of one connection";
-    /// The watches of one node.
+    /// The number of watches on one node.
     WatchesPerNode = 13, "watches of this node";
-    /// The keys that one session holds, awaits or has put.
+    /// The number of keys that one session holds, waits for or has put.
     KeysPerSession = 14, "keys held, awaited or put";
-    /// The open tickets of one session, and its ranges of finished ones.
+    /// The number of open tickets of one session, plus its ranges of finished tickets.
     TicketsPerSession = 15, "open tickets and ranges of finished ones";
     /// The number of pools.
     Pools = 16, "the number of pools";
     /// The number of lasting keys.
     LastingKeys = 17, "the number of lasting keys";
-    /// The lasting keys' share of the state.
+    /// The total size of all lasting keys.
     LastingBytes = 18, "the size of all lasting keys in bytes";
     /// The number of drained places.
     DrainedPlaces = 19, "the number of drained places";
 }
 
 impl LimitKind {
-    /// Its number on the wire.
+    /// The number of this kind in the protocol.
     pub fn number(self) -> u16 {
         self as u16
     }
@@ -91,7 +91,7 @@ impl LimitKind {
         Self::ALL.iter().copied().find(|kind| kind.number() == number).unwrap_or(LimitKind::Other)
     }
 
-    /// The refusal of a request that would exceed this limit.
+    /// Creates the refusal for a request that would exceed this limit.
     pub fn exceeded(self, limit: impl Into<u64>) -> Refusal {
         let (what, limit) = (self.label().into(), limit.into());
         match self {
@@ -100,12 +100,13 @@ impl LimitKind {
         }
     }
 
-    /// The `what` of a refusal of this kind that says `text`: the label is put in front unless it is there.
+    /// Builds the `what` field for a refusal of this kind. Prepends the kind's label to `text`, unless `text` already
+    /// starts with the label.
     pub fn labelled(self, text: String) -> String {
         if LimitKind::of_label(&text) == self { text } else { format!("{}{SEPARATOR}{text}", self.label()) }
     }
 
-    fn of_label(what: &str) -> LimitKind {
+    pub(crate) fn of_label(what: &str) -> LimitKind {
         let begins = |kind: &LimitKind| {
             what.strip_prefix(kind.label()).is_some_and(|rest| rest.is_empty() || rest.starts_with(SEPARATOR))
         };
@@ -114,7 +115,8 @@ impl LimitKind {
 }
 
 impl Refusal {
-    /// Which limit is reached, if this is `QuotaExceeded` or `SessionFull`. Decide by this, not by their `what`.
+    /// The limit that was reached, if this refusal is `QuotaExceeded` or `SessionFull`. Use this method instead of
+    /// matching on the `what` text.
     pub fn limit_kind(&self) -> Option<LimitKind> {
         match self {
             Refusal::QuotaExceeded { what, .. } | Refusal::SessionFull { what, .. } => {

@@ -17,30 +17,30 @@ pub const VOTERS_MAX: usize = 15;
 /// The first byte of the command that a block of members holds; those of all other commands differ.
 pub const MEMBERS_COMMAND: u8 = 15;
 
-/// How a member counts in elections and commits.
+/// A member's role in leader elections and commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Suffrage {
-    /// Does not count: it receives the log, and neither votes nor stands.
+    /// Receives the log, but does not vote and cannot become the leader.
     Learner = 1,
-    /// Counts always; during a change, among both the old and the new voters.
+    /// Votes. During a membership change, the member counts as both an old and a new voter.
     Voter = 2,
-    /// Counts only among the new voters of the change that is under way.
+    /// Counts only as a new voter of the membership change in progress.
     Incoming = 3,
-    /// Counts only among the old voters, and leaves when the change ends.
+    /// Counts only as an old voter, and leaves the cluster when the change is complete.
     Outgoing = 4,
 }
 
-/// A member's number, address and vote, as a listing of members shows it.
+/// A member's ID, address and voting role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRecord {
-    /// Its number: never another's, also after it has left.
+    /// The member's node ID. The ID is never reused, even after the member has left.
     pub node: NodeId,
-    /// The incarnation of its directory.
+    /// The incarnation of the member's data directory.
     pub incarnation: Incarnation,
-    /// Where it is reached: `host:port`.
+    /// The member's address, as `host:port`.
     pub address: Name,
-    /// What it counts for.
+    /// The member's voting role.
     pub suffrage: Suffrage,
 }
 
@@ -56,7 +56,7 @@ impl MemberRecord {
     /// Reads the fields.
     ///
     /// # Errors
-    /// When the bytes do not begin with a member.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<MemberRecord, DecodeError> {
         let (node, incarnation) = (NodeId(r.u32()?), Incarnation(r.u128()?));
         let suffrage = match r.u8()? {
@@ -99,34 +99,34 @@ pub struct Members {
     highest: NodeId,
 }
 
-/// Why a change of members was refused. Match on it in a tool that adds or removes nodes.
+/// The reason why a membership change was refused. Match on it in a tool that adds or removes nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
-    /// Numbers rise and are given once.
-    #[error("node ids rise and are never given twice: the next is {} or higher", .0.0.saturating_add(1))]
+    /// The node ID is too low, because IDs must increase and are never reused. The field is the highest ID used so far.
+    #[error("node IDs must increase and cannot be reused, so the next ID must be {} or higher", .0.0.saturating_add(1))]
     Used(NodeId),
-    /// The one that is added shares an address or an incarnation with a member.
-    #[error("node {0} has the same address or the same directory")]
+    /// The new node has the same address or incarnation as this existing member.
+    #[error("node {0} already has the same address or the same data directory")]
     Twin(NodeId),
-    /// It is no member.
-    #[error("node {0} is no member")]
+    /// The node is not a member.
+    #[error("node {0} is not a member")]
     Unknown(NodeId),
-    /// It votes already.
-    #[error("node {0} votes already")]
+    /// The node is already a voter.
+    #[error("node {0} is already a voter")]
     Votes(NodeId),
-    /// Another change has not come to its end.
-    #[error("another change of members is under way")]
+    /// Another membership change is still in progress.
+    #[error("another membership change is in progress")]
     UnderWay,
-    /// Nobody would be left to vote.
+    /// The change would leave the cluster without voters.
     #[error("node {0} is the last voter")]
     LastVoter(NodeId),
-    /// The voters that are left could decide nothing.
+    /// The remaining voters would have no working majority, because this node is unreachable or far behind.
     #[error(
-        "without node {0}, which does not answer or lacks much of the log, those that are left have no majority"
+        "the remaining voters would have no majority, because node {0} does not respond or is far behind"
     )]
     NoMajority(NodeId),
-    /// There would be too many.
-    #[error("more than {MEMBERS_MAX} members or {VOTERS_MAX} voters")]
+    /// The cluster would have too many members or voters.
+    #[error("a cluster can have at most {MEMBERS_MAX} members and {VOTERS_MAX} voters")]
     TooMany,
 }
 

@@ -9,24 +9,24 @@ use core::ops::Deref;
 /// The longest name, in bytes.
 pub const NAME_BYTES_MAX: usize = 512;
 
-/// The naming rule that a key, resource or tag breaks.
+/// The reason why a key, resource name or tag is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// It is empty.
-    #[error("a name has at least one byte")]
+    /// The name is empty.
+    #[error("a name cannot be empty")]
     Empty,
-    /// It is longer than [`NAME_BYTES_MAX`].
-    #[error("a name has at most 512 bytes, this one has {0}")]
+    /// The name is longer than [`NAME_BYTES_MAX`].
+    #[error("a name can be at most 512 bytes, but this name has {0}")]
     TooLong(usize),
-    /// It holds a control character.
-    #[error("a name holds no control characters")]
+    /// The name contains a control character.
+    #[error("a name cannot contain control characters")]
     Control,
-    /// It holds a separator of lines or paragraphs, or a mark that turns the direction of text: what is
-    /// shown would not be what is there.
-    #[error("a name holds no line separators and no marks of direction (U+2028, U+202E and the like)")]
+    /// The name contains a line separator, a paragraph separator or a text direction mark. Such a name could be
+    /// displayed misleadingly.
+    #[error("a name cannot contain line separators or text direction marks (such as U+2028 or U+202E)")]
     Disguise,
-    /// It is not UTF-8.
-    #[error("a name is UTF-8")]
+    /// The name is not valid UTF-8.
+    #[error("a name must be valid UTF-8")]
     NotUtf8,
 }
 
@@ -74,7 +74,7 @@ pub struct Name(Arc<str>);
 pub type Key = Name;
 
 impl Name {
-    /// Checks a text and makes a name of it.
+    /// Validates `text` and creates a name from it.
     ///
     /// # Errors
     /// See [`check`].
@@ -83,7 +83,7 @@ impl Name {
         Ok(Name(Arc::from(text)))
     }
 
-    /// The same from bytes that may be anything.
+    /// Like [`Name::new`], for bytes that may not be UTF-8.
     ///
     /// # Errors
     /// See [`check`].

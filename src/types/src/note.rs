@@ -7,12 +7,13 @@ use crate::limits::VALUE_BYTES_MAX;
 use crate::name::{Key, Name};
 use crate::value::Value;
 
-/// What a holder of a key wrote for later holders. Read it to continue where the last one stopped.
+/// Data that the holder of a key stored for later holders. Read the note to continue where the previous holder stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// At most [`VALUE_BYTES_MAX`] bytes. Only the event of a removal has none.
+    /// The note's contents, at most [`VALUE_BYTES_MAX`] bytes. The value is empty only in an event that reports a
+    /// removal.
     pub value: Value,
-    /// The epoch of the grant under which it was written.
+    /// The epoch of the grant under which the note was written.
     pub epoch: Epoch,
 }
 
@@ -26,13 +27,13 @@ impl Note {
     /// Reads a note.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Note, DecodeError> {
         Ok(Note { epoch: Epoch(r.u64()?), value: Value::from(r.bytes("note", VALUE_BYTES_MAX)?) })
     }
 }
 
-/// A key in a listing of notes. List them to find notes that nobody needs any more.
+/// A key and its note, in a listing of notes. Use the listing to find notes that are no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoteRow {
     pub key: Key,
@@ -50,19 +51,20 @@ pub struct NotedGrant {
     pub note: Note,
 }
 
-/// A note as a watch reports it. Follow these to show the progress of a holder.
+/// A note, as reported by a watch. Use these events to show a holder's progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoteEvent {
-    /// The revision of the change, or that of the present state.
+    /// The revision of the change, or of the current state.
     pub revision: LogIndex,
     pub key: Key,
-    /// The writer. It is 0-0 in the present state, and when an operator retired the key.
+    /// The session that wrote the note. The ID is 0-0 in a row of the current state, and when an operator retired the
+    /// key.
     pub session: SessionId,
     /// The owner tag of that session.
     pub owner: Option<Name>,
-    /// The note. An empty value says that it was removed.
+    /// The note. An empty value means that the note was removed.
     pub note: Note,
-    /// This is a row of the present state, and not a change.
+    /// Whether this is a row of the current state rather than a change.
     pub is_present: bool,
 }
 
@@ -71,7 +73,7 @@ const NOTE_STANDS: u8 = 16;
 const NOTED: u8 = 17;
 
 impl NoteEvent {
-    /// What happened, by its name in JSON.
+    /// The name of the event's kind in JSON.
     pub fn word(&self) -> &'static str {
         match (self.is_present, self.note.value.is_empty()) {
             (true, _) => "note",
@@ -85,7 +87,8 @@ impl NoteEvent {
         matches!(encoded.first(), Some(&(NOTE_STANDS | NOTED)))
     }
 
-    /// Appends the event. It begins like an [`crate::Event`], so selectors and histories treat both alike.
+    /// Appends the event. The encoding starts like that of an [`crate::Event`], so selectors and histories handle both
+    /// alike.
     pub fn encode(&self, w: &mut Writer<'_>) {
         w.u8(if self.is_present { NOTE_STANDS } else { NOTED });
         w.u64(self.revision.0);
@@ -107,7 +110,7 @@ impl NoteEvent {
         })
     }
 
-    /// Bytes that it has at most when it is encoded.
+    /// An upper bound for the size of the encoded event, in bytes.
     pub fn size_max(&self) -> usize {
         let owner = self.owner.as_ref().map_or(0, |owner| owner.len());
         crate::event::FIXED_MAX + self.key.len() + owner + self.note.value.len()

@@ -6,16 +6,17 @@ use core::num::NonZeroU8;
 use crate::ids::Epoch;
 use crate::name::{Key, Name};
 
-/// How the last run of a slot went. Match on it to tell a skipped slot that is done from one that was given up.
+/// The state of a slot's last run. If a slot was skipped, match on the state to learn whether the slot succeeded or was
+/// given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunState {
-    /// It holds the job's key.
+    /// The run is in progress and holds the job's key.
     Running,
-    /// It succeeded: the slot does not run again.
+    /// The run succeeded. The slot will not run again.
     Done,
-    /// It failed with this status.
+    /// The run failed with this exit status.
     Failed(NonZeroU8),
-    /// It lost or released the key without a result, as when its host died.
+    /// The run lost or released the key without reporting a result, for example because its host crashed.
     Lost,
 }
 
@@ -25,7 +26,7 @@ impl RunState {
         NonZeroU8::new(status).map_or(RunState::Done, RunState::Failed)
     }
 
-    /// Its number on the wire and in snapshots: an exit status, 256 for running, 257 for lost.
+    /// The state's number in the protocol and in snapshots: an exit status, 256 for running, or 257 for lost.
     pub fn number(self) -> u16 {
         match self {
             RunState::Done => 0,
@@ -56,20 +57,22 @@ impl fmt::Display for RunState {
     }
 }
 
-/// The last run of a slot. Read it to learn whether, where and when a job ran.
+/// The last run of a slot. Use it to find out whether, where and when a job ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotRun {
-    /// The job.
+    /// The job's key.
     pub key: Key,
     pub slot: Name,
-    /// How the run went.
+    /// The state of the run.
     pub state: RunState,
-    /// How many starts of the slot count as tries, this run included. One that was stopped from outside may not count.
+    /// The number of attempts used for the slot, including this run. A run that was stopped from outside may not count
+    /// as an attempt.
     pub tries: u16,
     /// The epoch of the run's grant.
     pub epoch: Epoch,
-    /// The owner tag of the session that ran it.
+    /// The owner tag of the session that ran the slot.
     pub owner: Option<Name>,
-    /// Milliseconds since it ended, or since it began if it still runs. The nodes' wall clocks say so.
+    /// The milliseconds since the run ended, or since it started if it is still running. Measured by the nodes' wall
+    /// clocks.
     pub ago_ms: u64,
 }

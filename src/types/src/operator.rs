@@ -15,59 +15,59 @@ const RESTORE: u8 = 6;
 const ADD_MEMBER: u8 = 7;
 const CHANGE_VOTERS: u8 = 8;
 
-/// An operator's action. Each names a session, or a grant by its epoch, or a leadership by its term, and so
-/// never meets a successor when it is repeated.
+/// An operator action. Each action identifies its target exactly: a session by ID, a grant by epoch, or a leadership by
+/// term. A retry therefore never affects a successor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OperatorAct {
-    /// Positive knowledge that the session's owner is dead: no need to wait for its TTL.
+    /// Reports that the session's owner is known to be dead, so the cluster does not wait for the TTL.
     ReportDead { session: SessionId },
-    /// Ends a session whose owner may well be alive.
+    /// Ends a session whose owner may still be alive.
     Evict { session: SessionId },
-    /// Takes a key from its holder, whose session lives on. Safe *because of fencing*: an unfenced
-    /// resource is open to the old holder until that one notices.
+    /// Takes a key away from its holder. The holder's session stays alive. This action is safe *only with fencing*: the
+    /// old holder can use an unfenced resource until it notices the loss.
     ForceRelease {
         key: Key,
-        /// Only if this grant still holds it.
+        /// The key is released only if the grant with this epoch still holds it.
         epoch: Epoch,
     },
-    /// Forgets the record of a key that nobody holds or awaits, and with it the key's class.
+    /// Deletes the record of a key that nobody holds or waits for, including the key's class.
     Retire {
         key: Key,
-        /// Only if this was its last grant.
+        /// The record is deleted only if its last grant had this epoch.
         epoch: Epoch,
     },
-    /// Hands the leadership of a term to another voter. On record is that it was begun.
+    /// Transfers leadership to another voter. The audit log records only that the transfer was started.
     Transfer {
-        /// Whose leader is to hand over.
+        /// The term whose leader should step down.
         term: Term,
-        /// To whom; without a name to a voter that has everything.
+        /// The new leader. If `None`, a voter that is up to date is chosen.
         to: Option<NodeId>,
     },
-    /// Made this cluster of another's backup. Nobody can order it: it stands in the first state of a restored
-    /// cluster.
+    /// Records that this cluster was restored from another cluster's backup. You cannot request this action. It appears
+    /// only in the initial state of a restored cluster.
     Restore {
-        /// No epoch granted before exceeds it, and every one granted since does.
+        /// All epochs granted before the restore are at most this value, and all later epochs are higher.
         floor: Epoch,
     },
-    /// Adds a member that learns: it is sent the log, and does not vote.
+    /// Adds a learner, which is a member that receives the log but does not vote.
     AddMember {
-        /// Its number, which nobody had before.
+        /// The new member's node ID, which must never have been used before.
         node: NodeId,
-        /// The incarnation of its directory.
+        /// The incarnation of the new member's data directory.
         incarnation: Incarnation,
-        /// Where it is reached: `host:port`.
+        /// The new member's address, as `host:port`.
         address: Name,
     },
-    /// Changes who votes: a learner comes in, a member goes for ever, or one takes the place of the other.
+    /// Changes the voters: promotes a learner, permanently removes a member, or does both in one step.
     ChangeVoters {
         come: Option<NodeId>,
-        /// Who goes.
+        /// The member to remove.
         go: Option<NodeId>,
     },
 }
 
 impl OperatorAct {
-    /// The same with borrowed names.
+    /// Returns a borrowed view of the action.
     pub fn as_ref(&self) -> ActRef<'_> {
         match self {
             OperatorAct::ReportDead { session } => ActRef::ReportDead(*session),
@@ -83,7 +83,7 @@ impl OperatorAct {
         }
     }
 
-    /// The key it is about, if it is about one.
+    /// The key that the action affects, if any.
     pub fn key(&self) -> Option<&Key> {
         match self {
             OperatorAct::ForceRelease { key, .. } | OperatorAct::Retire { key, .. } => Some(key),
@@ -96,25 +96,25 @@ impl OperatorAct {
         }
     }
 
-    /// The session it ends, if that is what it does.
+    /// The session that the action ends, if any.
     pub fn ends(&self) -> Option<SessionId> {
         self.as_ref().ends()
     }
 
-    /// Whether it changes who belongs to the cluster.
+    /// Whether the action changes the cluster's members.
     pub fn is_of_members(&self) -> bool {
         matches!(self, OperatorAct::AddMember { .. } | OperatorAct::ChangeVoters { .. })
     }
 
-    /// Reads an action with names of its own.
+    /// Reads an action.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<OperatorAct, DecodeError> {
         Ok(ActRef::decode(r)?.to_act()?)
     }
 
-    /// The action in one word, as in the command line.
+    /// The action's name in one word, as the command line shows it.
     pub fn verb(&self) -> &'static str {
         match self {
             OperatorAct::ReportDead { .. } => "report-dead",
@@ -295,17 +295,17 @@ impl<'a> ActRef<'a> {
     }
 }
 
-/// A recorded operator action with its author and reason, for an audit.
+/// A recorded operator action, with its author and reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorRow {
-    /// Where in the log: what causes and transitions refer to.
+    /// The revision of the action. Causes and transitions refer to the action by this revision.
     pub revision: LogIndex,
-    /// What was done.
+    /// The action.
     pub act: OperatorAct,
-    /// Who did it, as they said.
+    /// The operator's name, as the operator gave it.
     pub by: Name,
-    /// Why, as they said.
+    /// The reason that the operator gave.
     pub reason: Name,
-    /// How long ago, in milliseconds, by the clock the leaders carry on.
+    /// The milliseconds since the action, measured by the cluster clock.
     pub ago_ms: u64,
 }

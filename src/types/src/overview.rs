@@ -7,69 +7,70 @@ use alloc::vec::Vec;
 use crate::ids::{LogIndex, NodeId};
 use crate::name::Name;
 
-/// The members of a cluster and its load. Only the leader sees all members, so every node passes on its word, and gives
-/// its own only while it has none.
+/// A cluster's members and load. Only the leader sees all members, so each node relays the leader's overview. A node
+/// reports its own view only while it has no overview from the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Overview {
     /// The name of the cluster.
     pub name: Name,
-    /// Whose word this is.
+    /// The node that produced this overview.
     pub node: NodeId,
     pub leader: Option<NodeId>,
-    /// Why nothing can be locked.
+    /// The reason why the cluster cannot grant locks, if it cannot.
     pub trouble: Option<String>,
-    /// By rising number.
+    /// The members, sorted by node ID.
     pub members: Vec<MemberState>,
     pub load: Load,
 }
 
-/// How a member is.
+/// The state of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberState {
     pub node: NodeId,
     pub address: Name,
-    /// Whether it is a voter.
+    /// Whether the member is a voter.
     pub votes: bool,
-    /// Why it would not help to commit now.
+    /// The reason why the member cannot help to commit entries at the moment, if it cannot.
     pub trouble: Option<String>,
 }
 
-/// What a cluster holds and does.
+/// Counters that describe a cluster's load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Load {
-    /// The cluster clock. Rates are differences by it.
+    /// The cluster clock, in milliseconds. To compute a rate, divide the change in a counter by the change in this
+    /// clock.
     pub clock_ms: u64,
-    /// The last command applied.
+    /// The index of the last applied command.
     pub applied: LogIndex,
     pub sessions: u64,
-    /// Grants that hold a lock, a leadership, a job or a place.
+    /// The number of grants that hold a lock, a leadership, a job or a place in a pool.
     pub held: u64,
-    /// Claims that wait for one, without the candidates of elections.
+    /// The number of waiters, not counting election candidates.
     pub waiters: u64,
-    /// For how long the oldest of them has waited.
+    /// How long the oldest waiter has waited, in milliseconds.
     pub longest_wait_ms: u64,
-    /// Grants in quarantine.
+    /// The number of grants in quarantine.
     pub quarantined: u64,
-    /// Jobs that count as failed: see [`crate::findings::JobResult::has_failed`].
+    /// The number of jobs that count as failed. See [`crate::findings::JobResult::has_failed`].
     pub failed_jobs: u64,
-    /// Commands that this node has timed as the leader.
+    /// The number of commands that this node has timed while it was the leader.
     pub timed: u64,
-    /// Their times from arrival to answer, summed.
+    /// The total time from arrival to answer for the timed commands, in microseconds.
     pub timed_us: u64,
 }
 
-/// The state of a cluster in one word.
+/// The health status of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HealthStatus {
-    /// It serves, and all voters are up.
+    /// The cluster serves requests, and all voters are up.
     Healthy,
-    /// It serves, and survives fewer failures than it should.
+    /// The cluster serves requests, but tolerates fewer failures than it should.
     Degraded,
-    /// Nothing can be locked.
+    /// The cluster cannot grant locks.
     Down,
 }
 
@@ -77,7 +78,7 @@ pub enum HealthStatus {
 pub use HealthStatus as Verdict;
 
 impl HealthStatus {
-    /// Its name for people and in JSON.
+    /// The name of the status in text output and in JSON.
     pub fn word(self) -> &'static str {
         match self {
             HealthStatus::Healthy => "healthy",
@@ -88,25 +89,25 @@ impl HealthStatus {
 }
 
 impl MemberState {
-    /// Of these fields.
+    /// Creates a member state from its fields.
     pub fn new(node: NodeId, address: Name, votes: bool, trouble: Option<String>) -> MemberState {
         MemberState { node, address, votes, trouble }
     }
 }
 
 impl Overview {
-    /// One without trouble or load.
+    /// Creates an overview with no problem and zero load.
     pub fn new(name: Name, node: NodeId, leader: Option<NodeId>, members: Vec<MemberState>) -> Overview {
         Overview { name, node, leader, trouble: None, members, load: Load::default() }
     }
 
-    /// How many voters are up, and of how many.
+    /// Returns the number of voters that are up, and the total number of voters.
     pub fn voters(&self) -> (usize, usize) {
         let voters = || self.members.iter().filter(|member| member.votes);
         (voters().filter(|member| member.trouble.is_none()).count(), voters().count())
     }
 
-    /// The health status of the cluster. JSON has it in the field `verdict`.
+    /// The health status of the cluster. In JSON, the field is called `verdict`.
     pub fn verdict(&self) -> HealthStatus {
         match self.voters() {
             (up, all) if self.trouble.is_some() || self.leader.is_none() || up <= all / 2 => {
@@ -117,7 +118,7 @@ impl Overview {
         }
     }
 
-    /// The health status in a line, such as `degraded: 2 of 3 voters are up`.
+    /// The health status in one line, such as `degraded: 2 of 3 voters are up`.
     pub fn summary(&self) -> String {
         let (up, all) = self.voters();
         let are = if up == 1 { "is" } else { "are" };
@@ -125,7 +126,8 @@ impl Overview {
         format!("{}: {up} of {all} voters {are} up{leader}", self.verdict().word())
     }
 
-    /// Whether the cluster loses nothing if this member stops now: it does not help, or a majority is up without it.
+    /// Whether this member can be stopped now without harm. This is true if the member does not currently help to
+    /// commit, or if a majority is up without it.
     pub fn can_spare(&self, member: &MemberState) -> bool {
         let (up, all) = self.voters();
         !member.votes

@@ -54,23 +54,24 @@ pub fn place_of(key: &str) -> Option<(&str, u16)> {
     digits::<u16>(number).filter(|place| is_plain && *place < PoolSize::MAX.0).map(|place| (pool, place))
 }
 
-/// A pool, and how much of it is in use.
+/// A pool and its usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PoolRow {
     pub key: Key,
-    /// How many places it has.
+    /// The number of places in the pool.
     pub size: u16,
-    /// How many are held. After the pool has shrunk, these may be more.
+    /// The number of places that are held. After the pool has shrunk, this can exceed `size`.
     pub held: u16,
-    /// How many claims wait for one.
+    /// The number of waiters for a place.
     pub waiting: u32,
-    /// The places that are granted to nobody, in order. One may still be held, or be beyond a size that has shrunk.
+    /// The drained places, in order. A drained place is not granted again, but may still be held. After the pool has
+    /// shrunk, a place's number can be beyond `size`.
     pub drained: Vec<(u16, OutOfService)>,
 }
 
 impl PoolRow {
-    /// A row of these values, without drained places.
+    /// Creates a row with no drained places.
     pub fn new(key: Key, size: PoolSize, held: u16, waiting: u32) -> PoolRow {
         PoolRow { key, size: size.0, held, waiting, drained: Vec::new() }
     }
@@ -86,7 +87,7 @@ impl PoolRow {
     /// Reads a row.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<PoolRow, DecodeError> {
         Ok(PoolRow::new(r.name()?, PoolSize::decode(r)?, r.u16()?, r.u32()?))
     }

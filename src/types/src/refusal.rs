@@ -6,158 +6,168 @@ use core::fmt;
 
 use crate::cause::Cause;
 use crate::ids::{Epoch, LogIndex, NodeId, SessionId, Term, Ticket};
+use crate::limit_kind::LimitKind;
 use crate::members::MembersError;
 use crate::name::Name;
 use crate::reply::{Class, Outcome};
 use crate::version::ClusterVersion;
 
-/// Why a request was refused. Nothing was changed. [`Refusal::is_final`] says whether the same
-/// request can succeed later.
+/// The reason why the cluster refused a request. Unless a variant says otherwise, nothing was changed.
+/// [`Refusal::is_final`] tells you whether a retry can succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// This node does not lead; go to that one, or ask another.
+    /// This node is not the leader. Send the request to the leader, or to another node if the leader is unknown.
     #[error("this node is not the leader{}", Hint(*leader))]
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// This node lost the leadership while the request was under way. It may take effect or not:
-    /// repeat it at the leader, which is harmless.
-    #[error("leadership was lost while the request was under way{}: repeat it", Hint(*leader))]
+    /// This node lost leadership while the request was in progress. The request may or may not take effect. It is safe
+    /// to retry the request at the new leader.
+    #[error("leadership was lost while the request was in progress{}, so retry the request", Hint(*leader))]
     Interrupted {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// The server has enough to do.
+    /// The node is overloaded.
     #[error("the server is busy: try again in {retry_after_ms} ms")]
     Busy {
-        /// When to come back, in milliseconds.
+        /// How long to wait before a retry, in milliseconds.
         retry_after_ms: u32,
     },
-    /// The log or the state has reached its limit; releases, renewals and reads still pass.
-    #[error("quota exceeded: {what} has reached its limit of {limit}")]
+    /// A limit was reached, such as the size of the log or of the state. Releases, renewals and reads still work.
+    #[error("quota exceeded: {what} has reached its limit of {limit}{}", quota_hint(what))]
     QuotaExceeded {
-        /// Of what, for people. Programs ask [`Refusal::limit_kind`].
+        /// A human-readable description of the limit. Programs should use [`Refusal::limit_kind`].
         what: String,
         limit: u64,
     },
-    /// The disk of that node is full, and without it no majority of nodes has room for more; releases, renewals
-    /// and reads still pass.
-    #[error("the disk of node {node} is full: make room there")]
+    /// The disk of this node is full, and no majority of nodes has free space without it. Releases, renewals and reads
+    /// still work.
+    #[error("the disk of node {node} is full; hint: free disk space on that node")]
     DiskFull { node: NodeId },
-    /// The session has ended; so have its locks and waits.
+    /// The session has ended, and so have its locks and waits.
     #[error("session {session} {}", Gone(*cause))]
     SessionEnded { session: SessionId, cause: Cause },
-    /// This connection has not presented the session's token.
-    #[error("session {session} is not attached to this connection: present its token first")]
+    /// The session's token has not been sent on this connection.
+    #[error("session {session} is not attached to this connection; hint: send the session's token first")]
     NotAttached { session: SessionId },
-    /// The session holds and awaits as many keys, or as many ranges of tickets, as it may.
+    /// The session has reached its limit of keys or of ticket ranges.
     #[error("the session is full: at most {limit} {what}")]
     SessionFull {
-        /// Of what, for people. Programs ask [`Refusal::limit_kind`].
+        /// A human-readable description of the limit. Programs should use [`Refusal::limit_kind`].
         what: String,
         limit: u64,
     },
-    /// The key lives under another class.
-    #[error("the key is {has}: a key has one class while its record lives")]
+    /// The key is already in use with another class.
+    #[error("the key already has the class `{has}` and cannot be used with another class")]
     ClassMismatch { has: Class },
-    /// The ticket is known with other parameters.
-    #[error("ticket {ticket} was used for something else")]
+    /// The ticket was already used with different parameters.
+    #[error("ticket {ticket} was already used for a different request")]
     TicketMismatch { ticket: Ticket },
-    /// The ticket is finished; repeating it changes nothing.
+    /// The ticket's request has finished. A retry changes nothing.
     #[error("ticket {ticket} is finished: {outcome}")]
     TicketFinished {
         ticket: Ticket,
-        /// How it ended.
+        /// How the request ended.
         outcome: Outcome,
     },
-    /// The grant that an operator meant does not hold the key any more, or never did.
+    /// The grant that the operator named no longer holds the key, or never held it.
     #[error("the grant with epoch {asked} does not hold the key: the last epoch granted is {last}")]
     NotHeld {
-        /// The epoch that was to be released.
+        /// The epoch that the operator wanted to release.
         asked: Epoch,
-        /// The last one granted; without a record, the floor the next grant starts above.
+        /// The last epoch granted. If the key has no record, the next grant will have a higher epoch than this.
         last: Epoch,
     },
-    /// The ephemeral key is another session's, which lives or whose keys are about to be removed.
-    #[error("the ephemeral key belongs to session {session}{}", Owner(owner.as_ref()))]
+    /// The ephemeral key belongs to another session. That session is alive, or has ended and its keys are about to be
+    /// removed.
+    #[error("the ephemeral key belongs to session {session}{}; hint: use another key, or wait until that \
+        session ends", Owner(owner.as_ref()))]
     OwnedByOther {
         session: SessionId,
         /// The owner tag of that session.
         owner: Option<Name>,
     },
-    /// The key cannot be retired: it is held or awaited.
-    #[error("the key is in use: only one that nobody holds or awaits can be retired")]
+    /// The key cannot be retired, because it has a holder or a waiter.
+    #[error("cannot retire the key, because it has a holder or a waiter")]
     InUse,
-    /// The record that was to be retired is gone, or has been granted since, or never was.
-    #[error("the key has no record whose last grant is epoch {asked}: the last epoch granted is {last}")]
+    /// The key cannot be retired at this epoch. The key has no record, or its last grant has another epoch.
+    #[error("the key has no record with last epoch {asked}: the last epoch granted is {last}")]
     NotAtEpoch {
-        /// The epoch that was to be the last one.
+        /// The epoch that the operator expected to be the last.
         asked: Epoch,
-        /// The last one granted; without a record, the floor the next grant starts above.
+        /// The last epoch granted. If the key has no record, the next grant will have a higher epoch than this.
         last: Epoch,
     },
-    /// Leadership cannot be handed to a node that does not vote.
+    /// Leadership cannot be transferred to a node that is not a voter.
     #[error("node {node} is not a voter of this cluster")]
     NotAVoter { node: NodeId },
-    /// The leadership that was to be handed over is not that of the present term.
+    /// The transfer named a term other than the current term, or its target already leads.
     #[error(
-        "the leadership of term {asked} is over, or already where it was to go: node {leader} leads in term {term}"
+        "term {asked} has ended, or the target node is already the leader: node {leader} leads in term {term}"
     )]
     OtherTerm {
-        /// The term that was named.
+        /// The term that the request named.
         asked: Term,
-        /// The present one.
+        /// The current term.
         term: Term,
-        /// Who leads in it.
+        /// The leader of the current term.
         leader: NodeId,
     },
-    /// Leadership was to be handed over, and nobody took it in time.
-    #[error("nobody has taken the leadership over in time: node {leader} leads on")]
+    /// The leadership transfer timed out.
+    #[error("the leadership transfer timed out, and node {leader} is still the leader")]
     NotHandedOver {
-        /// Who leads as before.
+        /// The node that is still the leader.
         leader: NodeId,
     },
-    /// The members cannot be changed so.
-    #[error("the members are left as they are: {0}")]
+    /// The membership change is not possible.
+    #[error("cannot change the members: {0}")]
     Members(MembersError),
-    /// A learner cannot vote before it has nearly all of the log: a voter that lacks much is one that is missing.
-    #[error("node {node} is {behind} commands behind{}: it can vote once it has caught up", Silent(*answers))]
+    /// The learner cannot become a voter until it has nearly all of the log. A voter that is far behind is as bad as a
+    /// voter that is down.
+    #[error("node {node} is {behind} commands behind{}, so it cannot vote until it has caught up", Silent(*answers))]
     NotCaughtUp {
         node: NodeId,
-        /// How many commands its disk lacks.
+        /// The number of commands that are missing from the node's disk.
         behind: u64,
-        /// Whether it answers the leader.
+        /// Whether the node responds to the leader.
         answers: bool,
     },
-    /// This needs a later version of the cluster: once every member runs a build that supports it, the
-    /// cluster gets there by itself.
-    #[error("this needs cluster version {needed}, and the cluster is at {present}{}", HeldBack(held_by))]
+    /// The request needs a later cluster version. The cluster moves to that version automatically once every member
+    /// runs a build that supports it.
+    #[error(
+        "the request needs cluster version {needed}, but the cluster is at version {present}{}",
+        HeldBack(held_by)
+    )]
     NotYet {
-        /// The version it needs.
+        /// The version that the request needs.
         needed: ClusterVersion,
-        /// That of the cluster.
+        /// The cluster's current version.
         present: ClusterVersion,
-        /// Members that have not said that they support it: older builds, held ones, and those that are
-        /// not there.
+        /// The members that have not confirmed support for the needed version. Such a member runs an older build, has
+        /// `hold_version` set, or is down.
         held_by: Vec<NodeId>,
     },
-    /// What followed that revision is no longer kept here: ask another node, or begin anew from the
-    /// present state.
-    #[error("the history after that revision is no longer kept: it goes back to revision {oldest}")]
+    /// This node no longer has the changes after the requested revision. Ask another node, or start again from the
+    /// current state.
+    #[error(
+        "the history after the requested revision is no longer kept: the history starts after revision {oldest}"
+    )]
     Compacted {
-        /// What happened after this one is kept.
+        /// The node still has the changes after this revision.
         oldest: LogIndex,
     },
-    /// What the request rests on (a cursor, a session, an epoch, what was read before) belongs to another
-    /// cluster, or to this one before it was restored from a backup. Nothing of it holds any more.
+    /// The request depends on a cursor, session, epoch or earlier read from another cluster, or from this cluster
+    /// before it was restored from a backup. All such state is invalid now.
     #[error(
-        "the cluster is another one than before, or was restored from a backup: its sessions have ended and its \
-         cursors are void; begin anew"
+        "the cluster was replaced or restored from a backup, so earlier sessions and cursors are invalid; \
+         hint: open a new session, and start watches again without a cursor"
     )]
     ClusterReset,
-    /// The request breaks a rule, or the caller lacks a right ([`Refusal::is_not_allowed`]). Sending it again is useless.
-    #[error("{}{reason}", if reason.starts_with(NOT_ALLOWED) || reason.starts_with(PAUSED) { "" } else { "bad request: " })]
+    /// The request is invalid, or the caller lacks a permission (see [`Refusal::is_not_allowed`]). Do not retry the
+    /// request.
+    #[error("{}{reason}{}", label(reason), kind_hint(reason))]
     BadRequest { reason: String },
 }
 
@@ -171,13 +181,36 @@ const OTHER_KIND: &str = "a key keeps its kind, and ";
 /// Begins the reason of [`Refusal::paused`], and never changes either.
 const PAUSED: &str = "the job is paused by ";
 
+/// The text that goes before the reason of a bad request, unless the reason has a label of its own.
+fn label(reason: &str) -> &'static str {
+    if reason.starts_with(NOT_ALLOWED) || reason.starts_with(PAUSED) { "" } else { "bad request: " }
+}
+
+/// The hint for [`Refusal::other_kind`], and nothing for other reasons.
+fn kind_hint(reason: &str) -> &'static str {
+    if reason.starts_with(OTHER_KIND) { "; hint: use another key, or delete this key first" } else { "" }
+}
+
+/// The hint for a limit on lasting keys. Unlike locks and sessions, lasting keys never free their space automatically.
+fn quota_hint(what: &str) -> &'static str {
+    match LimitKind::of_label(what) {
+        LimitKind::LastingKeys => {
+            "; hint: delete unused lasting keys, or raise `lasting-keys` with `palisade limits`"
+        }
+        LimitKind::LastingBytes => {
+            "; hint: delete unused lasting keys, or raise `state-bytes` with `palisade limits`"
+        }
+        _ => "",
+    }
+}
+
 struct Hint(Option<NodeId>);
 
 impl fmt::Display for Hint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(node) => write!(f, ", node {node} is"),
-            None => f.write_str(" and knows none"),
+            Some(node) => write!(f, " (the leader is node {node})"),
+            None => f.write_str(" (no leader is known)"),
         }
     }
 }
@@ -186,7 +219,7 @@ struct Silent(bool);
 
 impl fmt::Display for Silent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0 { "" } else { " and does not answer (is it started?)" })
+        f.write_str(if self.0 { "" } else { " and does not respond (is it running?)" })
     }
 }
 
@@ -195,12 +228,13 @@ struct HeldBack<'a>(&'a [NodeId]);
 impl fmt::Display for HeldBack<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((first, others)) = self.0.split_first() else {
-            return f.write_str(", which every member supports by now: try again");
+            return f.write_str("; hint: every member now supports the needed version, so try again");
         };
-        write!(f, ": it is held back by node {first}")?;
+        write!(f, " and is held back by node {first}")?;
         others.iter().try_for_each(|node| write!(f, ", {node}"))?;
         f.write_str(
-            ", which must be there, run a build that supports it, and have no `hold_version` below it",
+            "; hint: make sure that each of these nodes is up, runs a build that supports the needed \
+             version, and has no lower `hold_version`",
         )
     }
 }
@@ -222,45 +256,45 @@ struct Gone(Cause);
 impl fmt::Display for Gone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Cause::Forgotten => write!(f, "is {}", self.0),
+            Cause::Forgotten => f.write_str("is unknown: it never existed, or ended too long ago"),
             cause => write!(f, "has ended: {cause}"),
         }
     }
 }
 
 impl Refusal {
-    /// The refusal of a write that would turn an ephemeral key into a lasting key, or the reverse.
+    /// Creates the refusal for a write that would turn an ephemeral key into a lasting key, or the reverse.
     pub fn other_kind(key: &str, is_lasting: bool) -> Refusal {
         let kind = if is_lasting { "lasting" } else { "ephemeral" };
         Refusal::BadRequest { reason: alloc::format!("{OTHER_KIND}{key} is {kind}") }
     }
 
-    /// Whether it is [`Refusal::other_kind`].
+    /// Whether this refusal was created by [`Refusal::other_kind`].
     pub fn is_other_kind(&self) -> bool {
         matches!(self, Refusal::BadRequest { reason } if reason.starts_with(OTHER_KIND))
     }
 
-    /// The refusal of a request to run a job that an operator has paused.
+    /// Creates the refusal for a request to run a job that an operator has paused.
     pub fn paused(by: &str, reason: &str) -> Refusal {
         Refusal::BadRequest { reason: alloc::format!("{PAUSED}{by}: {reason}") }
     }
 
-    /// Whether it is [`Refusal::paused`]. The slot has not run, and has used no attempt.
+    /// Whether this refusal was created by [`Refusal::paused`]. If so, the slot did not run and no attempt was used.
     pub fn is_paused(&self) -> bool {
         matches!(self, Refusal::BadRequest { reason } if reason.starts_with(PAUSED))
     }
 
-    /// The refusal of a caller that lacks a right.
+    /// Creates the refusal for a caller that lacks a permission.
     pub fn not_allowed(why: &str) -> Refusal {
         Refusal::BadRequest { reason: [NOT_ALLOWED, why].concat() }
     }
 
-    /// Whether the caller lacks a right. Only other credentials or another access document help.
+    /// Whether the caller lacks a permission. A retry needs other credentials or a changed access policy.
     pub fn is_not_allowed(&self) -> bool {
         self.why_not_allowed().is_some()
     }
 
-    /// Which right the caller lacks, for people, if it lacks one.
+    /// A human-readable description of the missing permission, if the caller lacks one.
     pub fn why_not_allowed(&self) -> Option<&str> {
         match self {
             Refusal::BadRequest { reason } => reason.strip_prefix(NOT_ALLOWED),
@@ -268,7 +302,7 @@ impl Refusal {
         }
     }
 
-    /// Whether sending the same request again, here or elsewhere, can never succeed.
+    /// Whether a retry of the same request can never succeed, at this node or at any other.
     pub fn is_final(&self) -> bool {
         !matches!(
             self,
@@ -282,5 +316,24 @@ impl Refusal {
                 | Refusal::Members(MembersError::UnderWay)
                 | Refusal::NotCaughtUp { .. }
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::string::ToString;
+
+    #[test]
+    fn refusals_of_writes_end_with_a_hint_that_names_no_flag() {
+        for refusal in [
+            Refusal::other_kind("k", true),
+            Refusal::OwnedByOther { session: SessionId::default(), owner: None },
+            LimitKind::LastingKeys.exceeded(1u64),
+            LimitKind::LastingBytes.exceeded(1u64),
+        ] {
+            let text = refusal.to_string();
+            assert!(text.matches("; hint: ").count() == 1 && !text.contains("--"), "{text}");
+        }
     }
 }

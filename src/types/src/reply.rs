@@ -29,15 +29,14 @@ pub use crate::status::{Difference, HostStatus, LinkStatus, NodeStatus, REPAIR_R
 use crate::watch::ClusterIdentity;
 use crate::write::FailedGuard;
 
-/// What a lock is for, told apart by type. A key has one class while its record
-/// lives.
+/// What a key is used for. A key keeps its class for as long as its record exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// Correctness: names its resource, and the fence is shown to it.
+    /// A lock for correctness. The lock names a resource, and the holder sends its fencing token to that resource.
     Fenced,
-    /// Efficiency: running twice is waste, not corruption.
+    /// A lock for efficiency. Use it where doing the work twice is wasteful but harmless.
     Advisory,
-    /// An election: its claims are campaigns, each with a value.
+    /// A leader election. Each candidate campaigns with a value.
     Election,
 }
 
@@ -51,13 +50,13 @@ impl fmt::Display for Class {
     }
 }
 
-/// Whether a lock is held alone or shared. Readers ask for shared mode.
+/// Whether a lock is exclusive or shared. Readers use shared mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Mode {
-    /// Alone.
+    /// The lock has one holder.
     #[default]
     Exclusive,
-    /// Together with others that hold it in the same mode.
+    /// The lock can have several holders, all in shared mode.
     Shared,
 }
 
@@ -82,15 +81,15 @@ pub enum OnDeath {
     Quarantine,
 }
 
-/// Whether a holder may still act. Check it before you take a listed holder for alive.
+/// The state of a holder's session. Check it before you assume that a listed holder is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Standing {
-    /// Its session lives.
+    /// The session is alive.
     Live,
-    /// Its session has ended; a sweep is about to release the key.
+    /// The session has ended, and the key is about to be released.
     Ending,
-    /// Its session has expired or was evicted, and the claim asked for quarantine: the key stays
-    /// closed until a death report or a forced release.
+    /// The session expired or was evicted, and the holder had asked for quarantine. The key stays locked until an
+    /// operator reports the holder dead or force-releases the key.
     Quarantined,
 }
 
@@ -104,26 +103,26 @@ impl fmt::Display for Standing {
     }
 }
 
-/// How a request for a lock ended. Errors carry it to say why a lock is no longer held or awaited.
+/// How a lock request ended. Errors include the outcome to explain why a lock is no longer held or awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// Finished too long ago: the outcome is no longer kept.
+    /// The request ended too long ago, and its outcome is no longer kept.
     Unknown,
-    /// The holder released.
+    /// The holder released the lock.
     Released,
-    /// Withdrawn before a grant, or before the acquire arrived.
+    /// The request was canceled before it was granted, or before it arrived.
     Cancelled,
-    /// Its time to wait ran out.
+    /// The wait timed out.
     TimedOut,
-    /// It did not want to wait, and the key was held.
+    /// The key was held, and the request did not ask to wait.
     Denied,
-    /// Refused for another reason, such as a limit or the wrong class.
+    /// The request was refused for another reason, such as a limit or the wrong class.
     Refused,
-    /// It held the key, and an operator took the key away.
+    /// An operator force-released the key.
     Forced,
-    /// It held the key alone and was turned into a shared claim, under another ticket.
+    /// The exclusive lock was downgraded to a shared lock, which has a new ticket.
     Downgraded,
-    /// A command that opens no claim was carried out.
+    /// A request that does not acquire a key was completed.
     Done,
 }
 
@@ -146,26 +145,26 @@ impl fmt::Display for Outcome {
 /// The consistency and revision of a read. Compare revisions to tell which of two answers is newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadMark {
-    /// The consistency the answer has.
+    /// The consistency level of the answer.
     pub consistency: Consistency,
-    /// The state it describes.
+    /// The revision of the state that the answer describes.
     pub revision: LogIndex,
 }
 
-/// What a read asks for, and what its answer promises.
+/// The consistency level that a read requests, and that its answer guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Consistency {
-    /// It holds everything acknowledged to anybody before the read was sent.
+    /// The answer includes every change that was acknowledged to any client before the read was sent.
     Linearizable,
-    /// The same as long as clocks keep their promise: the leader answered by its lease, and asked
-    /// nobody.
+    /// The leader answered under its lease, without contacting other nodes. The answer is linearizable as long as the
+    /// hosts' clocks run at nearly the same rate.
     Lease,
-    /// What the node that answered had applied: a state that was, and may be long past.
+    /// The node answered from its local state, which may be far out of date.
     Stale,
 }
 
 impl Consistency {
-    /// Its number on the wire.
+    /// The number of this level in the protocol.
     pub const fn number(self) -> u8 {
         match self {
             Consistency::Linearizable => 1,
@@ -174,7 +173,7 @@ impl Consistency {
         }
     }
 
-    /// The consistency with this number.
+    /// The consistency level with this number.
     pub const fn of_number(number: u8) -> Option<Consistency> {
         match number {
             1 => Some(Consistency::Linearizable),

@@ -9,7 +9,7 @@ use crate::name::{Key, Name};
 use crate::reply::{Class, Mode, Standing};
 use crate::value::Value;
 
-/// A holder of a key. A denied acquire carries it, so that you can log what is in the way.
+/// A holder of a key. A denied acquire includes the holder, so you can log who has the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderInfo {
     /// The holder's session.
@@ -18,13 +18,13 @@ pub struct HolderInfo {
     pub owner: Option<Name>,
     /// The incarnation tag of that session.
     pub incarnation: Option<Name>,
-    /// The epoch of its grant.
+    /// The epoch of the holder's grant.
     pub epoch: Epoch,
-    /// Alone, or with others.
+    /// Whether the lock is held in exclusive or shared mode.
     pub mode: Mode,
-    /// For how long, in milliseconds, by the clock the leaders carry on.
+    /// How long the key has been held, in milliseconds on the cluster clock.
     pub held_ms: u64,
-    /// Whether its session lives.
+    /// Whether the holder's session is alive.
     pub standing: Standing,
 }
 
@@ -35,22 +35,22 @@ pub struct WaiterInfo {
     pub session: SessionId,
     /// The owner tag of that session.
     pub owner: Option<Name>,
-    /// How it wants to hold the key.
+    /// The mode that the waiter requested.
     pub mode: Mode,
-    /// For how long, in milliseconds, by the clock the leaders carry on.
+    /// How long the session has waited, in milliseconds on the cluster clock.
     pub waited_ms: u64,
 }
 
 /// A recent grant or release of a key. Read these to find out how a lock was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transition {
-    /// When: the revision.
+    /// The revision of the transition.
     pub revision: LogIndex,
     pub kind: TransitionKind,
     pub session: SessionId,
-    /// The epoch granted or ended.
+    /// The epoch of the grant that started or ended.
     pub epoch: Epoch,
-    /// How long ago, in milliseconds, by the clock the leaders carry on.
+    /// The milliseconds since the transition, measured by the cluster clock.
     pub ago_ms: u64,
 }
 
@@ -58,62 +58,62 @@ pub struct Transition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     pub key: Key,
-    /// Its class; `None` when the key has no record.
+    /// The key's class, or `None` if the key has no record.
     pub class: Option<Class>,
-    /// The resource its last acquisition named.
+    /// The resource that was named when the key was last acquired.
     pub resource: Option<Name>,
-    /// The last epoch granted; without a record, the floor the next grant starts above.
+    /// The last epoch granted. If the key has no record, the next grant will have a higher epoch than this.
     pub epoch: Epoch,
-    /// How many hold it.
+    /// The number of holders.
     pub holding: u32,
-    /// The first of them, in the order of their epochs; at most
-    /// [`crate::limits::DESCRIBE_WAITERS_MAX`].
+    /// The first holders, sorted by epoch. The list has at most [`crate::limits::DESCRIBE_WAITERS_MAX`] entries.
     pub holders: Vec<HolderInfo>,
-    /// Of an election that somebody leads: the leader's value.
+    /// The leader's value, if the key is an election that has a leader.
     pub value: Option<Value>,
-    /// How many wait.
+    /// The number of waiters.
     pub waiting: u32,
-    /// The first of them, in order; at most [`crate::limits::DESCRIBE_WAITERS_MAX`].
+    /// The first waiters, in queue order. The list has at most [`crate::limits::DESCRIBE_WAITERS_MAX`] entries.
     pub waiters: Vec<WaiterInfo>,
     /// The last transitions, newest first.
     pub transitions: Vec<Transition>,
 }
 
-/// A key in a listing of locks, for an overview. A [`Description`] has the details.
+/// A key in a listing of locks. A [`Description`] has more details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockRow {
     pub key: Key,
     pub class: Class,
     /// The last epoch granted.
     pub epoch: Epoch,
-    /// How many hold it.
+    /// The number of holders.
     pub holding: u32,
-    /// The one of them with the lowest epoch.
+    /// The holder with the lowest epoch.
     pub holder: Option<HolderInfo>,
-    /// How many wait.
+    /// The number of waiters.
     pub waiting: u32,
 }
 
-/// A key and its value. An ephemeral key exists as long as the session that put it, and a lasting key until it is deleted.
+/// A key and its value. An ephemeral key exists as long as the session that put it. A lasting key is persistent, and
+/// exists until it is deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueRow {
     pub key: Key,
-    /// At most [`crate::limits::VALUE_BYTES_MAX`] bytes.
+    /// The value, at most [`crate::limits::VALUE_BYTES_MAX`] bytes.
     pub value: Value,
-    /// The session of an ephemeral key. It is 0-0 for a lasting key.
+    /// The session that owns an ephemeral key. The ID is 0-0 for a lasting key.
     pub session: SessionId,
     /// The owner tag of the session that wrote the key last.
     pub owner: Option<Name>,
-    /// The revision of the first put.
+    /// The revision at which the key was created.
     pub created: LogIndex,
-    /// The revision of the last put.
+    /// The revision at which the key was last written.
     pub modified: LogIndex,
-    /// Its session has ended; the key is about to be removed by a sweep.
+    /// Whether the key's session has ended, so that the key is about to be removed.
     pub ending: bool,
 }
 
 impl ValueRow {
-    /// Whether the key outlives sessions.
+    /// Whether this is a lasting key, which outlives sessions.
     pub fn is_lasting(&self) -> bool {
         self.session == SessionId::default()
     }
@@ -123,52 +123,52 @@ impl ValueRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceRow {
     pub resource: Name,
-    /// How many keys claim it: one, unless there is a conflict.
+    /// The number of keys that claim the resource. More than one means a conflict.
     pub count: u32,
-    /// The first of them, in order; at most [`crate::limits::RESOURCE_KEYS_SHOWN`].
+    /// The first of those keys, sorted. The list has at most [`crate::limits::RESOURCE_KEYS_SHOWN`] entries.
     pub keys: Vec<Key>,
 }
 
-/// A session in a listing. Use it to find the id of a session to evict or report dead.
+/// A session in a listing. Use it to find the ID of a session to evict or report dead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRow {
     pub session: SessionId,
-    /// Its owner tag.
+    /// The session's owner tag.
     pub owner: Option<Name>,
-    /// Its incarnation tag.
+    /// The session's incarnation tag.
     pub incarnation: Option<Name>,
-    /// Its TTL in milliseconds.
+    /// The session's TTL in milliseconds.
     pub ttl_ms: u32,
-    /// Keys it holds.
+    /// The number of keys that the session holds.
     pub held: u32,
-    /// Keys it waits for.
+    /// The number of keys that the session waits for.
     pub waiting: u32,
-    /// It has ended, and the keys it held are in quarantine.
+    /// Whether the session has ended and its keys are in quarantine.
     pub quarantined: bool,
-    /// Ephemeral keys it has put.
+    /// The number of ephemeral keys that the session owns.
     pub values: u32,
 }
 
 /// A member and its lag. Check it before you promote a learner or restart a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRow {
-    /// Who, where, and whether it votes.
+    /// The member's ID, address and voting role.
     pub member: MemberRecord,
-    /// How many commands its disk lacks, by what the leader knows; only a leader says so of others.
+    /// The number of commands that are missing from the member's disk. Only the leader reports this for other members.
     pub behind: Option<u64>,
-    /// Whether it has answered the leader a moment ago; itself, it always has.
+    /// Whether the member has recently responded to the leader. Always true for the reporting node itself.
     pub answers: bool,
 }
 
-/// The members of the cluster, and the settings that you need to format a new one.
+/// The members of the cluster, and the settings that you need to format a new member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterReport {
-    /// What all members agree on for ever.
+    /// The cluster's permanent settings, which are the same on all members.
     pub charter: Charter,
-    /// The highest number that a member ever had: the next has a higher one.
+    /// The highest node ID that any member has ever had. A new member needs a higher ID.
     pub highest: NodeId,
-    /// The leader that the node knows which has answered.
+    /// The leader, as known to the answering node.
     pub leader: Option<NodeId>,
-    /// All members, by rising number.
+    /// All members, sorted by node ID.
     pub members: Vec<MemberRow>,
 }

@@ -12,12 +12,12 @@ use crate::refusal::Refusal;
 pub struct OutOfService {
     pub by: Name,
     pub reason: Name,
-    /// Milliseconds since then.
+    /// The milliseconds since the place was drained or the job was paused.
     pub ago_ms: u64,
 }
 
 impl OutOfService {
-    /// A record of these values.
+    /// Creates a record from its fields.
     pub fn new(by: Name, reason: Name, ago_ms: u64) -> OutOfService {
         OutOfService { by, reason, ago_ms }
     }

@@ -9,8 +9,10 @@ use crate::pool::place_of;
 /// The most shards that a cluster can have.
 pub const SHARDS_MAX: u32 = 64;
 
-/// The shard of a key or a resource, among so many: the CRC-32 of its `{tag}`, or else of itself, modulo their number.
-/// The places of a pool stay with the pool.
+/// Returns the shard of a key or resource in a cluster with `shards` shards.
+///
+/// The shard is the CRC-32 of the key's `{tag}`, modulo `shards`. A key without a tag is hashed whole. The places of a
+/// pool are in the same shard as the pool.
 pub fn shard_of(key: &str, shards: u32) -> ShardId {
     if shards <= 1 {
         return ShardId(0);

@@ -11,13 +11,13 @@ pub const SIGNATURE_BYTES: usize = 64;
 /// Characters of a signature that is written out.
 const DIGITS: usize = 2 * SIGNATURE_BYTES;
 
-/// An Ed25519 signature of a fence. Prints and parses as 128 lower-case hexadecimal digits, so that each has one spelling.
+/// An Ed25519 signature of a fence. A signature prints and parses as exactly 128 lowercase hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Signature(pub [u8; SIGNATURE_BYTES]);
 
 /// The text is no signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a signature is 128 hexadecimal digits, in lower case")]
+#[error("a signature must be 128 lowercase hexadecimal digits")]
 pub struct SignatureError;
 
 impl fmt::Display for Signature {
@@ -58,12 +58,12 @@ impl FromStr for Signature {
 
 /// A fence with the cluster's signature. Send it to a resource that requires signatures.
 ///
-/// It prints and parses as the signature, one space, and the fence. The fence comes last because a key may
+/// A signed fence prints and parses as the signature, one space, and the fence. The fence comes last because a key may
 /// contain spaces.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct SignedFence {
     pub fence: Fence,
-    /// Its signature, which may be anybody's until it is verified.
+    /// The fence's signature. Do not trust the fence until you have verified the signature.
     pub signature: Signature,
 }
 
@@ -71,7 +71,7 @@ pub struct SignedFence {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignedFenceError {
     /// There is no space, or what stands before it is no signature.
-    #[error("a signed fence reads SIGNATURE key@epoch/barrier: {0}")]
+    #[error("a signed fence must have the form `SIGNATURE key@epoch/barrier`: {0}")]
     Signature(#[from] SignatureError),
     /// What follows the signature is no fence.
     #[error(transparent)]

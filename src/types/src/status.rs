@@ -11,78 +11,80 @@ use crate::watch::ClusterIdentity;
 /// How the role of a node in repair begins; what it may have lost, and where that was found, follows.
 pub const REPAIR_ROLE: &str = "repair: ";
 
-/// A node's own view of itself, for monitoring. It may differ from the state of the cluster.
+/// A node's view of its own state, for monitoring. The view may lag behind the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
     pub node: NodeId,
-    /// `leader`, `follower`, `candidate`, `pre-candidate` or `forming`; or [`REPAIR_ROLE`] and what may be lost.
+    /// `leader`, `follower`, `candidate`, `pre-candidate` or `forming`. During a repair, the role is [`REPAIR_ROLE`]
+    /// followed by a description of what the node may have lost.
     pub role: String,
     pub term: Term,
-    /// The leader it knows.
+    /// The leader, as known to this node.
     pub leader: Option<NodeId>,
-    /// The end of its log.
+    /// The last index in the node's log.
     pub last: LogIndex,
-    /// Durable up to here on its own disk.
+    /// The last index that is durable on the node's own disk.
     pub durable: LogIndex,
-    /// Committed, as far as it knows.
+    /// The last index that the node knows to be committed.
     pub commit: LogIndex,
-    /// Applied to its state.
+    /// The last index that the node has applied to its state.
     pub applied: LogIndex,
-    /// Live sessions in its state.
+    /// The number of live sessions in the node's state.
     pub sessions: u64,
-    /// Records of keys in its state.
+    /// The number of key records in the node's state.
     pub keys: u64,
-    /// Bytes of its log.
+    /// The size of the node's log, in bytes.
     pub log_bytes: u64,
-    /// The index of the state that its newest snapshot holds; 0 without one, and to nodes that speak version 1 of the protocol.
+    /// The last index in the node's newest snapshot. 0 if there is no snapshot, or if the connection uses protocol
+    /// version 1.
     pub snapshot: LogIndex,
-    /// Its boot counter.
+    /// The node's boot counter.
     pub boot: u64,
-    /// The identity of its cluster, as cursors and signed fences have it; not known before the cluster is formed, nor to nodes
-    /// that speak version 1 of the protocol.
+    /// The cluster ID, as used in cursors and signed fences. `None` before the cluster is formed, or if the connection
+    /// uses protocol version 1.
     pub cluster: Option<ClusterIdentity>,
-    /// The version of its cluster, as far as it has applied the log; 0 before the cluster is formed, and to nodes that speak
-    /// version 1 of the protocol.
+    /// The cluster version, according to the log that the node has applied. 0 before the cluster is formed, or if the
+    /// connection uses protocol version 1.
     pub version: ClusterVersion,
-    /// The highest version of the cluster that it supports; 0 as above.
+    /// The highest cluster version that the node supports. 0 in the same cases as `version`.
     pub supports: ClusterVersion,
 }
 
 impl NodeStatus {
-    /// What the node may have lost, if it is in repair: then its word does not count.
+    /// If the node is under repair, describes what the node may have lost. Do not rely on the status of such a node.
     pub fn repair(&self) -> Option<&str> {
         self.role.strip_prefix(REPAIR_ROLE)
     }
 
-    /// Whether the node waits for the other founders of its cluster, and takes no part yet.
+    /// Whether the node is still waiting for the other initial members, and does not take part in the cluster yet.
     pub fn is_forming(&self) -> bool {
         self.role == "forming"
     }
 
-    /// Whether the node is still making its state from its log, as after a restart: it has a log and does
-    /// not know yet how much of it is committed, or it is far behind with applying that.
+    /// Whether the node is still rebuilding its state from its log, for example after a restart. This is true while the
+    /// node does not know how much of its log is committed, or is far behind in applying it.
     pub fn is_recovering(&self) -> bool {
         let unknown = self.commit.0 == 0 && self.last.0 > 0;
         unknown || self.applied.0 + BEHIND_MAX < self.commit.0
     }
 }
 
-/// How a node uses its host. Read it to find a node that does without io_uring.
+/// How a node uses its host. Use it, for example, to find a node that runs without io_uring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HostStatus {
-    /// How it reaches its disk: `io_uring` or `threads`.
+    /// The node's disk I/O method: `io_uring` or `threads`.
     pub io: String,
-    /// Why so, for people.
+    /// A human-readable reason for the choice of `io`.
     pub io_why: String,
-    /// How its connections are protected. A node of an earlier build does not say.
+    /// The node's TLS status. Older builds do not report it.
     pub tls: Option<TlsStatus>,
-    /// Its links to the other members. Nor does it say those.
+    /// The node's connections to the other members. Older builds do not report them.
     pub links: Option<Vec<LinkStatus>>,
-    /// The settings that should be the same on all members, and are not. Members of earlier builds are not compared.
+    /// The settings that should be the same on all members but differ. Members that run older builds are not compared.
     pub differences: Vec<Difference>,
-    /// Its configuration as TOML, for a node that joins or is restored. It names files, and holds none of their contents.
-    /// Only a caller with the permission `members` or `backup` gets it.
+    /// The node's configuration as TOML, for use by a node that joins or is restored. The text names files but does not
+    /// include their contents. Only a caller with the `members` or `backup` permission receives it.
     pub settings: Option<String>,
 }
 
@@ -90,89 +92,91 @@ pub struct HostStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Difference {
-    /// Its key in `palisade.toml`.
+    /// The setting's key in `palisade.toml`.
     pub setting: String,
-    /// The members that differ from the node that reports it.
+    /// The members whose value differs from the reporting node's value.
     pub nodes: Vec<NodeId>,
-    /// For people: which node has which value.
+    /// A human-readable description of which node has which value.
     pub text: String,
 }
 
 impl Difference {
-    /// Of these fields.
+    /// Creates a difference from its fields.
     pub fn new(setting: String, nodes: Vec<NodeId>, text: String) -> Difference {
         Difference { setting, nodes, text }
     }
 }
 
-/// The link on which a node sends to another member.
+/// The connection that a node uses to send to another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LinkStatus {
     /// The other member.
     pub node: NodeId,
-    /// Whether it stands, and has TLS.
+    /// Whether the connection is up and uses TLS.
     pub has_tls: bool,
-    /// Why it does not stand, for people.
+    /// A human-readable reason why the connection is down, if it is down.
     pub down: Option<String>,
 }
 
 impl LinkStatus {
-    /// One that stands.
+    /// Creates the status of a connection that is up.
     pub fn up(node: NodeId, has_tls: bool) -> LinkStatus {
         LinkStatus { node, has_tls, down: None }
     }
 
-    /// One that does not.
+    /// Creates the status of a connection that is down.
     pub fn down(node: NodeId, why: String) -> LinkStatus {
         LinkStatus { node, has_tls: false, down: Some(why) }
     }
 }
 
-/// How a node's connections are protected. Read it to learn whether TLS can be required, or a certificate ends soon.
+/// A node's TLS status. Use it to find out whether you can require TLS, or whether a certificate expires soon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsStatus {
     /// `off`, `accept` or `require`.
     pub mode: String,
-    /// Clients that are connected without TLS.
+    /// The number of clients that are connected without TLS.
     pub plain_clients: u64,
-    /// The certificate or authority that ends first, for people, and the seconds until then. They are negative after it.
+    /// A description of the certificate or CA that expires first, and the seconds until it expires. The number is
+    /// negative after expiry.
     pub soonest_expiry: Option<(String, i64)>,
-    /// The same for each that is near its end, for its lifetime. Only a node that tells its links tells these.
+    /// Like `soonest_expiry`, for every certificate or CA that is close to expiry relative to its lifetime. Only nodes
+    /// that report [`HostStatus::links`] fill in this list.
     pub due: Vec<(String, i64)>,
 }
 
 impl TlsStatus {
-    /// Of these fields.
+    /// Creates a TLS status from its fields.
     pub fn new(mode: String, plain_clients: u64, soonest_expiry: Option<(String, i64)>) -> TlsStatus {
         TlsStatus { mode, plain_clients, soonest_expiry, due: Vec::new() }
     }
 
-    /// Whether the node speaks TLS.
+    /// Whether TLS is enabled on the node.
     pub fn is_on(&self) -> bool {
         self.mode != "off"
     }
 
-    /// Whether the node lets in only connections with TLS.
+    /// Whether the node accepts only TLS connections.
     pub fn is_required(&self) -> bool {
         self.mode == "require"
     }
 }
 
 impl HostStatus {
-    /// Of these fields. Servers and their stand-ins in tests need it.
+    /// Creates a host status from its fields. Servers and test mocks use this function.
     pub fn new(io: String, io_why: String) -> HostStatus {
         HostStatus { io, io_why, tls: None, links: None, differences: Vec::new(), settings: None }
     }
 
-    /// The same with this state of TLS.
+    /// Sets the TLS status.
     #[must_use]
     pub fn with_tls(self, tls: Option<TlsStatus>) -> HostStatus {
         HostStatus { tls, ..self }
     }
 
-    /// The same with these links.
+    /// Sets the connections to other members.
     #[must_use]
     pub fn with_links(self, links: Vec<LinkStatus>) -> HostStatus {
         HostStatus { links: Some(links), ..self }

@@ -4,9 +4,10 @@ use core::fmt;
 use core::ops::{Add, Sub};
 use core::time::Duration;
 
-/// Nanoseconds on a clock that never goes back, from an origin that means nothing. Which clock it
-/// is (CLOCK_MONOTONIC_RAW on servers, the [clock of leases](crate::lease_clock) in clients, virtual in the simulator)
-/// is the caller's business; two `Time`s of different clocks must not be compared.
+/// A point in time, as nanoseconds on a monotonic clock with an arbitrary origin.
+///
+/// The caller chooses the clock. Servers use CLOCK_MONOTONIC_RAW, clients use the [lease clock](crate::lease_clock),
+/// and the simulator uses a virtual clock. Never compare values from different clocks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Time(pub u64);
 
@@ -16,7 +17,7 @@ impl Time {
     /// Later than every deadline.
     pub const FAR: Time = Time(u64::MAX);
 
-    /// A time so many milliseconds after the origin.
+    /// The time `ms` milliseconds after the origin.
     pub const fn from_millis(ms: u64) -> Time {
         Time(ms * 1_000_000)
     }
@@ -26,7 +27,7 @@ impl Time {
         self.0 / 1_000_000
     }
 
-    /// How long after `earlier` this is; zero if it is not.
+    /// The time elapsed since `earlier`, or zero if `earlier` is later than this time.
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

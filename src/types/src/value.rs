@@ -2,6 +2,6 @@
 
 use alloc::sync::Arc;
 
-/// The value of an ephemeral key or of an election's leader. Cloning shares the bytes. Code that reads one
-/// from outside must check the limit of [`crate::limits::VALUE_BYTES_MAX`] bytes.
+/// The value of a key or of an election's leader. Clones share the same bytes. Code that reads a value from an
+/// untrusted source must enforce the limit of [`crate::limits::VALUE_BYTES_MAX`] bytes.
 pub type Value = Arc<[u8]>;

@@ -6,46 +6,48 @@
 
 use core::fmt;
 
-/// The version of a cluster, or the highest that a node supports.
+/// The version of a cluster, or the highest cluster version that a node supports.
 ///
-/// | Version | What it brought |
+/// | Version | What it added |
 /// |---|---|
-/// | 1 | the first: everything that no later one names |
-/// | 2 | changes of members: blocks of kind "members", and the operators' acts that lead to them |
-/// | 3 | roll calls: the log says who was heard under which leadership |
+/// | 1 | everything that is not listed below |
+/// | 2 | membership changes, and the operator actions that request them |
+/// | 3 | roll calls, which record in the log which sessions each leader heard from |
 /// | 4 | notes, jobs that run once, and snapshots of format 2 |
-/// | 5 | names of clients, the access document, and snapshots of format 3 |
-/// | 6 | lost claims that are kept until released, changes of the limits, pools, offers and stops of runs, dates, and snapshots of format 4 |
-/// | 7 | digests of finished writes, tokens that open again after an unused session, the longest TTL so far, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
+/// | 5 | client names, the access policy, and snapshots of format 3 |
+/// | 6 | force-released locks that are kept on record until released, changeable limits, pools, offers and stops of job runs, dates, and snapshots of format 4 |
+/// | 7 | digests of finished writes, reusable tokens of unused sessions, a record of the longest TTL, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
 impl ClusterVersion {
-    /// What every cluster begins with.
+    /// The version that every cluster starts with.
     pub const FIRST: ClusterVersion = ClusterVersion(1);
-    /// From here on members may change.
+    /// The first version that supports membership changes.
     pub const MEMBERS: ClusterVersion = ClusterVersion(2);
-    /// From here on silence counts across leaderships.
+    /// The first version in which a session's time without renewals carries over to a new leader.
     pub const ROLL_CALL: ClusterVersion = ClusterVersion(3);
-    /// From here on keys may have notes, and jobs slots.
+    /// The first version with notes and with jobs that run once per slot.
     pub const NOTES: ClusterVersion = ClusterVersion(4);
-    /// From here on commands may name their callers, and an access document may be in force.
+    /// The first version with authenticated client names and an access policy.
     pub const ACCESS: ClusterVersion = ClusterVersion(5);
-    /// From here on the limits may change, a session keeps its lost claims until it releases them, and a name in the
-    /// access document may have several holes.
+    /// The first version in which limits can be changed. From this version on, a session also remembers its
+    /// force-released locks until it releases them, and a name in the access policy can have several placeholders.
     pub const LIMITS: ClusterVersion = ClusterVersion(6);
-    /// From here on there are pools, a try counts when it starts, and records have dates.
+    /// The first version with pools. From this version on, a job's attempt also counts when it starts, and records have
+    /// dates.
     pub const POOLS: ClusterVersion = ClusterVersion::LIMITS;
-    /// From here on a finished ticket tells a repeat from another request, a session that has expired unused does not spend
-    /// its token, and the longest TTL is on record.
+    /// The first version in which a finished ticket distinguishes a retry from a different request. From this version
+    /// on, a session that expired unused also leaves its token reusable, and the cluster records the longest TTL.
     pub const REPEATS: ClusterVersion = ClusterVersion(7);
-    /// From here on there are lasting keys and guarded writes.
+    /// The first version with lasting keys and guarded writes.
     pub const WRITES: ClusterVersion = ClusterVersion::REPEATS;
-    /// From here on a client can say what the caller of a waiting claim holds.
+    /// The first version in which a waiter can report which locks it holds.
     pub const EXPLAINED_WAITS: ClusterVersion = ClusterVersion::REPEATS;
-    /// From here on places can be drained and jobs paused, and a slot remembers its first run.
+    /// The first version in which places can be drained and jobs can be paused. From this version on, a slot also
+    /// remembers its first run.
     pub const SERVICE: ClusterVersion = ClusterVersion::REPEATS;
-    /// The highest that this build supports.
+    /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::REPEATS;
 }
 

@@ -21,27 +21,27 @@ const VERSION: u8 = 1;
 pub enum Selector {
     /// One key.
     Key(Key),
-    /// All keys that begin so.
+    /// All keys that start with this prefix.
     Prefix(Name),
     /// All keys.
     Keys,
-    /// The sessions themselves.
+    /// All sessions, and no keys.
     Sessions,
 }
 
 impl Selector {
-    /// Of one key.
+    /// Selects one key.
     ///
     /// # Errors
-    /// When the text is no name.
+    /// Fails if `key` is not a valid name.
     pub fn key(key: &str) -> Result<Selector, NameError> {
         Ok(Selector::Key(Key::new(key)?))
     }
 
-    /// Of all keys that begin so; of all keys if nothing is given.
+    /// Selects all keys that start with `prefix`. An empty prefix selects all keys.
     ///
     /// # Errors
-    /// When no name begins so.
+    /// Fails if `prefix` is neither empty nor a valid name.
     pub fn prefix(prefix: &str) -> Result<Selector, NameError> {
         if prefix.is_empty() { Ok(Selector::Keys) } else { Ok(Selector::Prefix(Name::new(prefix)?)) }
     }
@@ -63,7 +63,7 @@ impl Selector {
     /// Reads a selector.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Selector, DecodeError> {
         Ok(match r.u8()? {
             1 => Selector::Key(r.name()?),
@@ -86,13 +86,13 @@ impl fmt::Display for Selector {
     }
 }
 
-/// Which cluster a cursor or a signed fence belongs to: its id and what its initial members drew when they were
-/// formatted. A cluster restored from a backup is another one.
+/// The cluster ID that cursors and signed fences carry. The ID is a hash of the [`ClusterId`] and the incarnations of
+/// the initial members. A cluster that is restored from a backup gets a new ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ClusterIdentity(pub u64);
 
 impl ClusterIdentity {
-    /// Of a cluster and the incarnations of its initial members, in the order of their ids.
+    /// Computes the ID from a [`ClusterId`] and the incarnations of the initial members, sorted by node ID.
     pub fn of(cluster: ClusterId, incarnations: impl IntoIterator<Item = Incarnation>) -> ClusterIdentity {
         let mut bytes = Vec::new();
         let mut w = Writer(&mut bytes);
@@ -118,7 +118,7 @@ impl fmt::Debug for ClusterIdentity {
 
 /// The text is no [`ClusterIdentity`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the ID of a cluster is the 16 hexadecimal digits that `palisade status` shows")]
+#[error("a cluster ID must be the 16 hexadecimal digits that `palisade status` shows")]
 pub struct ClusterIdentityError;
 
 impl FromStr for ClusterIdentity {
@@ -136,23 +136,23 @@ impl FromStr for ClusterIdentity {
     }
 }
 
-/// Where a watch goes on: everything up to these revisions is known. To applications it is opaque.
-/// Prints and parses as hexadecimal digits.
+/// The position from which a watch resumes. The watcher has seen everything up to these revisions. Treat a cursor as
+/// opaque. A cursor prints and parses as hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cursor {
-    /// Whose revisions they are.
+    /// The cluster that the revisions belong to.
     pub cluster: ClusterIdentity,
-    /// One for each shard, in order.
+    /// One revision for each shard, sorted by shard.
     pub revisions: Vec<(ShardId, LogIndex)>,
 }
 
 impl Cursor {
-    /// A cursor of one shard.
+    /// Creates a cursor for a single shard.
     pub fn new(cluster: ClusterIdentity, shard: ShardId, revision: LogIndex) -> Cursor {
         Cursor { cluster, revisions: alloc::vec![(shard, revision)] }
     }
 
-    /// The revision of a shard.
+    /// The cursor's revision for `shard`.
     pub fn revision(&self, shard: ShardId) -> Option<LogIndex> {
         self.revisions.iter().find(|(of, _)| *of == shard).map(|(_, revision)| *revision)
     }
@@ -171,7 +171,7 @@ impl Cursor {
     /// Reads a cursor.
     ///
     /// # Errors
-    /// When the bytes do not begin with one.
+    /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Cursor, DecodeError> {
         match r.u8()? {
             VERSION => {}
@@ -200,7 +200,7 @@ impl fmt::Display for Cursor {
 
 /// A saved cursor could not be parsed. Start the watch without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no cursor: a watch prints one with every event")]
+#[error("invalid cursor; hint: use a cursor that a watch reported with an event")]
 pub struct CursorError;
 
 impl FromStr for Cursor {

@@ -97,34 +97,44 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Why guards and changes do not make a write.
+/// The reason why a guarded write is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidWrite {
-    /// It has too many guards.
-    #[error("a write can have at most {WRITE_GUARDS_MAX} guards, and this one has {0}")]
+    /// The write has too many guards. The field is their number.
+    #[error(
+        "a write can have at most {WRITE_GUARDS_MAX} guards, but this write has {0}; hint: guard the write \
+         with one lock, or with one key that every writer updates"
+    )]
     Guards(usize),
-    /// It has no changes, or too many.
-    #[error("a write must change 1 to {WRITE_CHANGES_MAX} keys, and this one changes {0}")]
+    /// The write changes no keys, or too many. The field is their number.
+    #[error(
+        "a write must change 1 to {WRITE_CHANGES_MAX} keys, but this write changes {0}; hint: put at least \
+         one change in each write, and split a larger write if it need not be atomic"
+    )]
     Changes(usize),
-    /// A key breaks the rules for names.
+    /// A key is not a valid name.
     #[error("a key of the write is invalid: {0}")]
     Key(#[from] NameError),
-    /// It changes this key twice.
-    #[error("the write changes the key {0:?} twice")]
+    /// The write changes this key twice.
+    #[error("the write changes the key {0:?} twice; hint: keep only one change for each key")]
     Twice(String),
-    /// A value is too long.
-    #[error("a value can be at most {VALUE_BYTES_MAX} bytes, and this one has {0}")]
-    Value(usize),
-    /// Its keys and values are too long together.
+    /// A value is too long. The field is its size in bytes.
     #[error(
-        "the keys and values of a write can be at most {WRITE_BYTES_MAX} bytes together, and these have {0}"
+        "a value can be at most {VALUE_BYTES_MAX} bytes, but this value has {0}; hint: store the data \
+         elsewhere, and write a reference to it"
+    )]
+    Value(usize),
+    /// The keys and values are too long in total. The field is their size in bytes.
+    #[error(
+        "the keys and values of a write can be at most {WRITE_BYTES_MAX} bytes in total, but this write has \
+         {0}; hint: use smaller values, or split the write if it need not be atomic"
     )]
     Bytes(usize),
     /// These two keys are in different shards.
     #[error(
-        "{0:?} and {1:?} are in different shards. Give all keys and locks of one write the same {{tag}}, such as \
-         {{orders}}/leader and {{orders}}/checkpoint"
+        "{0:?} and {1:?} are in different shards; hint: give all keys and locks of one write the same \
+         {{tag}}, such as {{orders}}/leader and {{orders}}/checkpoint"
     )]
     Shards(String, String),
 }

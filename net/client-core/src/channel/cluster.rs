@@ -65,7 +65,7 @@ impl Cluster {
             _ if shard.0 < self.shards().unwrap_or(SHARDS_MAX) => return Ok(shard),
             Some(1) => format!("there is no shard {shard}: the cluster has only shard 0"),
             Some(shards) => format!("there is no shard {shard}: the cluster has shards 0 to {}", shards - 1),
-            None => format!("no cluster has a shard {shard}"),
+            None => format!("there is no shard {shard}: the number is too high for any cluster"),
         };
         Err(Refusal::BadRequest { reason })
     }

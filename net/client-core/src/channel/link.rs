@@ -113,13 +113,13 @@ fn check_identity(hello: &ServerHello, config: &CoreConfig) -> Result<(), LinkEr
         (meant, Some(shown)) => (meant == Some(shown)).then_some(()).ok_or(LinkError::OtherCluster),
         // It may be about to form another one, and the link would outlast that.
         _ if hello.version >= VERSION_STANDBYS => {
-            refused(RefusedReason::Stopping, "its cluster is not formed yet")
+            refused(RefusedReason::Stopping, "the node's cluster is not formed yet")
         }
         _ if config.cluster.is_some() => Ok(()),
         _ => refused(
             RefusedReason::Version,
-            "a node of an earlier release does not show its cluster ID: until it is upgraded, name the cluster by the \
-             `cluster_id` of `palisade --json status`",
+            "the node runs an earlier release, which does not report its cluster ID; hint: until the node \
+             is upgraded, identify the cluster by the `cluster_id` from `palisade --json status`",
         ),
     }
 }
@@ -235,7 +235,9 @@ impl<T> Link<T> {
     ) -> Result<Peer, LinkError> {
         let &ServerHello { node, version, leader, .. } = hello;
         if !matches!(self.stage, Stage::Greeting) || !(VERSION_MIN..=VERSION_MAX).contains(&version) {
-            return Err(LinkError::Protocol("a greeting that fits nothing".to_string()));
+            return Err(LinkError::Protocol(
+                "an unexpected handshake, or an unsupported protocol version".to_string(),
+            ));
         }
         if cluster.is_some_and(|cluster| cluster != hello.cluster) {
             return Err(LinkError::OtherCluster);
@@ -374,7 +376,7 @@ impl<T> Link<T> {
             }
             (_, Group::Reply) => {
                 let reply = decode_reply(frame).map_err(bad)?;
-                let unasked = || LinkError::Protocol(String::from("an answer to nothing that was asked"));
+                let unasked = || LinkError::Protocol(String::from("a reply to an unknown request"));
                 let Pending { id, what, sent } = self.take_pending(frame.id).ok_or_else(unasked)?;
                 self.has_answered = true;
                 Ok(match (what, reply) {

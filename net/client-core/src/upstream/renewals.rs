@@ -152,7 +152,8 @@ impl Renewals {
         sessions.dedup();
         let twice = sessions.windows(2).find(|pair| pair[0].1 == pair[1].1).map(|pair| pair[0].1);
         if twice.is_some() || sessions.is_empty() {
-            let reason = twice.map(|session| format!("session {session} is named with two secrets"));
+            let reason =
+                twice.map(|session| format!("session {session} is listed with two different secrets"));
             let refusal = reason.map(|reason| Failure::Refused(Refusal::BadRequest { reason }));
             return channel
                 .emit(Action::Renewed { call: id, result: refusal.map_or(Ok(Renewal::default()), Err) });

@@ -14,11 +14,12 @@ use super::{Grant, Holder, Wait, WaitGraph};
 /// have existed together.
 pub const DEADLOCK_AFTER_MS: u64 = 5_000;
 
-/// Holders that wait for each other.
+/// A cycle of holders that wait for each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Deadlock {
-    /// Each holder waits for the key of the next, and the last one for the key of the first. The lowest key is first.
+    /// The holders in the cycle, starting with the lowest key. Each holder waits for the key of the next holder, and
+    /// the last holder waits for the key of the first.
     pub links: Vec<DeadlockLink>,
 }
 
@@ -31,12 +32,13 @@ pub struct DeadlockLink {
 }
 
 impl Deadlock {
-    /// How long the cycle has been closed.
+    /// How long the deadlock has existed, in milliseconds.
     pub fn for_ms(&self) -> u64 {
         self.links.iter().map(|link| link.wait.waited_ms.min(link.grant.held_ms)).min().unwrap_or(0)
     }
 
-    /// The shell command that ends the deadlock. It takes away the newest grant, under which the least work was done.
+    /// A shell command that ends the deadlock. The command force-releases the newest grant, because the least work was
+    /// done under that grant.
     pub fn command(&self) -> String {
         let newest = self.links.iter().map(|link| &link.grant).min_by_key(|grant| grant.held_ms);
         let Some(Grant { key, epoch, .. }) = newest else { return String::new() };
@@ -68,7 +70,7 @@ pub(super) struct Stuck<'a> {
 }
 
 impl WaitGraph {
-    /// The deadlocks, the oldest first. No two have a key in common.
+    /// Returns the deadlocks, oldest first. No two deadlocks share a key.
     pub fn deadlocks(&self) -> Vec<Deadlock> {
         let stuck = self.stuck();
         let mut walks = vec![None; stuck.next.len()];

@@ -13,39 +13,40 @@ const STEPS_MAX: usize = 100;
 /// It shows at most this many holders of a key, and as many waits of a holder.
 const ITEMS_MAX: usize = 20;
 
-/// Why a key is not free.
+/// An explanation of why a key is not free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Why {
-    /// The key itself, and then each key that a holder in an earlier step waits for.
+    /// The requested key, followed by each key that a holder in an earlier step is waiting for.
     pub steps: Vec<WhyStep>,
-    /// The deadlock that the key is in, or is waiting behind.
+    /// The deadlock that includes or blocks the key, if there is one.
     pub deadlock: Option<Deadlock>,
-    /// Some keys, holders or waits may be missing.
+    /// Whether some keys, holders or waits may be missing.
     pub more: bool,
 }
 
-/// One lock or pool in a chain.
+/// One lock or pool in a chain of waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WhyStep {
     pub key: Key,
-    /// How many claims wait for the key.
+    /// The number of waiters for the key.
     pub waiting: u32,
     pub holders: Vec<WhyHolder>,
 }
 
-/// A holder in a chain.
+/// A holder in a chain of waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WhyHolder {
     pub grant: Grant,
-    /// The waits that block the holder, and then the other waits of its session.
+    /// The waits that block the holder, followed by the other waits of the holder's session.
     pub waits: Vec<Wait>,
 }
 
 impl WaitGraph {
-    /// Follows the holders of a key through all that they wait for. The graph must have been read with this key.
+    /// Follows the chain from the holders of `key` through everything that they wait for. The graph must have been read
+    /// with this key.
     pub fn why(&self, key: &Key) -> Why {
         let pool = place_of(key).and_then(|(pool, _)| self.keys.get_key_value(pool));
         let pool = pool.filter(|(_, node)| node.places_held.is_some()).map(|(pool, _)| pool);

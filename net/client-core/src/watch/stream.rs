@@ -135,7 +135,9 @@ impl Stream {
     pub(super) fn push(&mut self, push: Push, tell: Tell<'_>) -> Result<Flow, LinkError> {
         match push {
             Push::Events { present, .. } if self.listing != present => {
-                return Err(LinkError::Protocol("rows of the present state out of place".to_string()));
+                return Err(LinkError::Protocol(
+                    "watch events that do not match the state of the listing".to_string(),
+                ));
             }
             Push::Events { present: true, continued, upto, events, .. } => {
                 self.rows(continued, upto, &events, tell)?;
@@ -166,7 +168,7 @@ impl Stream {
     fn move_to(&mut self, upto: LogIndex) -> Result<(), LinkError> {
         let Some((_, _, revision)) = &mut self.known else { return Ok(()) };
         if upto < *revision {
-            return Err(LinkError::Protocol("a watch went back in time".to_string()));
+            return Err(LinkError::Protocol("a watch revision that went backward".to_string()));
         }
         if upto >= self.partial.0 {
             self.partial = (LogIndex(0), 0);
@@ -215,7 +217,7 @@ impl Stream {
         while let Some((event, actor)) = rest.next() {
             let revision = event.revision();
             if revision <= known {
-                return Err(LinkError::Protocol("a change that was known already".to_string()));
+                return Err(LinkError::Protocol("a watch event that was already delivered".to_string()));
             }
             if revision == self.partial.0 && self.skip > 0 && !coalesced {
                 // It was told before the connection broke in the midst of a revision.

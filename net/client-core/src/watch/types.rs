@@ -27,21 +27,21 @@ impl WatchFrom {
     }
 }
 
-/// Why a watch lists the present state. Rebuild your local view from that listing.
+/// The reason why a watch lists the current state. Rebuild your local view from that listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
-    /// It was asked for.
+    /// You asked for the current state.
     Asked,
-    /// No node keeps what happened since the last event: changes may have been missed.
+    /// No node still has the changes since the last event, so changes may have been missed.
     Compacted,
-    /// This watch was read so slowly that changes were missed, or the keys that it may read have changed.
+    /// The watch was read so slowly that changes were missed, or the set of keys that it may read has changed.
     Lagged,
-    /// The connection broke before the present state was whole.
+    /// The connection broke before the previous listing was complete.
     Interrupted,
 }
 
 impl Listing {
-    /// Its name in JSON.
+    /// The name of this reason in JSON.
     pub fn word(self) -> &'static str {
         match self {
             Listing::Asked => "asked",
@@ -52,41 +52,40 @@ impl Listing {
     }
 }
 
-/// An item from a watch. Match on it to keep a local view current.
+/// An item from a watch. Match on it to keep a local view up to date.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchItem {
-    /// The present state follows, anew: whatever was known is to be forgotten.
+    /// A listing of the current state follows. Discard your local view.
     Listing(Listing),
-    /// A row of the present state.
+    /// A row of the current state.
     Row(Event),
-    /// The present state is whole. While it was being told, changes of what had been told already
-    /// may have come among the rows.
+    /// The listing is complete. Changes to rows that were already listed may have arrived during the listing.
     Listed {
-        /// Where to go on.
+        /// The position from which to resume.
         cursor: Cursor,
     },
     /// A change.
     Change {
         event: Event,
-        /// Earlier changes were left out, because this watch is read so slowly. They would say nothing that
-        /// those that are told do not: see [`palisade_types::Happened::grant`].
+        /// Whether earlier changes were skipped because the watch was read too slowly. The reported changes are still
+        /// enough to keep your view correct: see [`palisade_types::Happened::grant`].
         coalesced: bool,
-        /// Where to go on, once this is dealt with; while the present state is being told, nowhere yet. Nor in a
-        /// watch from now on, until each of its shards has said when that is.
+        /// The position from which to resume after you have handled this change. `None` during a listing. In a watch
+        /// that starts from now, also `None` until every shard has reported its starting revision.
         cursor: Option<Cursor>,
     },
-    /// The watch stands, and nothing else has happened. The first waits for all shards. Later ones come also while a shard
-    /// is out of reach, whose revision in the cursor then stays.
+    /// The watch is open, and nothing else has happened. The first progress item waits for all shards. Later progress
+    /// items also arrive while a shard is unreachable, and that shard's revision in the cursor then does not advance.
     Progress {
-        /// Up to here.
+        /// The position that the watch has reached.
         cursor: Cursor,
     },
 }
 
-/// A note from a watch, in its place among the [`WatchItem`]s. Follow these to show the progress of a holder.
+/// A note from a watch, delivered in order with the [`WatchItem`]s. Use these items to show a holder's progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoteItem {
-    /// The row of the present state, or the change.
+    /// A row of the current state, or a change.
     pub event: NoteEvent,
     /// As in [`WatchItem::Change`].
     pub coalesced: bool,
@@ -99,7 +98,9 @@ pub struct NoteItem {
 pub enum WatchError {
     /// The cursor belongs to another cluster, or to this one before it was restored from a backup:
     /// what was known may not hold there. Watch anew from the present state.
-    #[error("the cluster is another one, or was restored: watch anew from the present state")]
+    #[error(
+        "the cluster was replaced or restored from a backup; hint: start the watch again from the current state"
+    )]
     ClusterReset,
     /// The cluster refuses for good.
     #[error(transparent)]

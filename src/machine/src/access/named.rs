@@ -215,7 +215,8 @@ impl Machine {
         let present = self.access().map_or(LogIndex(0), |in_force| in_force.revision);
         if let Some(expected) = if_revision.filter(|expected| *expected != present) {
             let reason = format!(
-                "the access document has revision {present}, not {expected}: look at it with `palisade access show`"
+                "the access policy has revision {present}, not {expected}; hint: check the current policy \
+                 with `palisade access show`"
             );
             return Err(Refusal::BadRequest { reason });
         }

@@ -28,7 +28,7 @@ impl Machine {
     pub fn tie(&self, caller: &Caller, session: SessionId, token: SessionToken) -> Result<Tie, Refusal> {
         let slot = self.find_session(session).ok_or_else(|| self.gone(session))?;
         if self.sessions.records[slot].token != token {
-            return Err(Refusal::BadRequest { reason: "the token is not that session's".into() });
+            return Err(Refusal::BadRequest { reason: "the token does not belong to this session".into() });
         }
         let owner = self.access.caller_of(slot);
         let holds_all = |a: &Caller, b: &Caller| b.names().iter().all(|name| a.holds(name));
@@ -41,8 +41,8 @@ impl Machine {
             return Ok(Tie::Changed);
         }
         Err(Refusal::not_allowed(&format!(
-            "session {session} belongs to another name than {caller}: connect with the credentials that opened it, or \
-             open a new session"
+            "session {session} does not belong to {caller}; hint: connect with the credentials that opened \
+             the session, or open a new session"
         )))
     }
 

@@ -102,7 +102,7 @@ impl Model {
         let &Session { token: own, ttl_ms, .. } = self.live(session).ok_or_else(|| self.gone(session))?;
         if own != token {
             return Err(Reply::Refused(Refusal::BadRequest {
-                reason: "the token is not that session's".into(),
+                reason: "the token does not belong to this session".into(),
             }));
         }
         let owner = self.caller_of(session).clone();
@@ -115,8 +115,8 @@ impl Model {
             }
             _ => {
                 return Err(Reply::Refused(Refusal::not_allowed(&format!(
-                    "session {session} belongs to another name than {caller}: connect with the credentials that \
-                     opened it, or open a new session"
+                    "session {session} does not belong to {caller}; hint: connect with the credentials that \
+                     opened the session, or open a new session"
                 ))));
             }
         }
@@ -139,7 +139,8 @@ impl Model {
         let expected = if_revision.unwrap_or(present);
         if expected != present {
             let reason = format!(
-                "the access document has revision {present}, not {expected}: look at it with `palisade access show`"
+                "the access policy has revision {present}, not {expected}; hint: check the current policy \
+                 with `palisade access show`"
             );
             return Reply::Refused(Refusal::BadRequest { reason });
         }

@@ -23,16 +23,16 @@ impl Model {
         let bad = |reason: &str| Refusal::BadRequest { reason: reason.to_string() };
         let held = self.held_claim(session, holds).and_then(|(key, claim)| {
             if claim.mode == Mode::Shared {
-                return Err(bad("the claim is shared already"));
+                return Err(bad("cannot downgrade the lock, because it is already shared"));
             }
             if self.locks[&key].class == Class::Election {
-                return Err(bad("an election has one leader"));
+                return Err(bad("cannot downgrade an election, because it can have only one leader"));
             }
             if claim.once.is_some() {
-                return Err(bad("a job has one run at a time"));
+                return Err(bad("cannot downgrade a job, because it can have only one run at a time"));
             }
             if claim.pool.is_some() {
-                return Err(bad("a place has one holder"));
+                return Err(bad("cannot downgrade a place in a pool, because it can have only one holder"));
             }
             Ok((key, claim))
         });
@@ -100,11 +100,15 @@ impl Model {
             return Ok(held);
         }
         if self.awaited_by(session, ticket).is_some() {
-            return Err(Refusal::BadRequest { reason: "the claim of that ticket still waits".to_string() });
+            return Err(Refusal::BadRequest {
+                reason: "the request with this ticket is still waiting for the lock".to_string(),
+            });
         }
         match self.live(session).and_then(|s| Model::outcome(s, ticket)) {
             Some(outcome) => Err(Refusal::TicketFinished { ticket, outcome }),
-            None => Err(Refusal::BadRequest { reason: "no claim has that ticket".to_string() }),
+            None => {
+                Err(Refusal::BadRequest { reason: "the session holds no lock with this ticket".to_string() })
+            }
         }
     }
 }

@@ -28,7 +28,8 @@ impl Model {
         }
         if expected != present {
             let reason = format!(
-                "the limits have revision {present}, not {expected}: look at them with `palisade limits`"
+                "the limits have revision {present}, not {expected}; hint: check the current limits with \
+                 `palisade limits`"
             );
             return Reply::Refused(Refusal::BadRequest { reason });
         }

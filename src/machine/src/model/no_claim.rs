@@ -59,7 +59,7 @@ impl Model {
     ) -> Option<Reply> {
         let (session, ticket) = (claim.session, claim.ticket);
         if class == Class::Fenced && claim.resource.is_none() && claim.once.is_none() {
-            let reason = "a fenced claim names its resource".to_string();
+            let reason = "a fenced lock must name its resource".to_string();
             return Some(Reply::Refused(Refusal::BadRequest { reason }));
         }
         let lock = self.locks.get(key);

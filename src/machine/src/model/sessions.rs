@@ -17,7 +17,7 @@ impl Model {
         } else if let Some(refusal) = self.lacks(caller, Need::Session).or(self.too_many_sessions(caller)) {
             Some(refusal)
         } else if !(500..=3_600_000).contains(&ttl_ms) {
-            Some(Refusal::BadRequest { reason: "a TTL is between 500 ms and 1 h".to_string() })
+            Some(Refusal::BadRequest { reason: "the TTL must be between 500 ms and 1 h".to_string() })
         } else if self.sessions.len() >= self.limits.sessions as usize {
             let what = "the number of live sessions".to_string();
             Some(Refusal::QuotaExceeded { what, limit: self.limits.sessions.into() })

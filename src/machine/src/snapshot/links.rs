@@ -28,21 +28,27 @@ impl Machine {
         let mut budget = StepBudget::default();
         let budget = &mut budget;
         let is_past = self.members_at() <= self.applied;
-        require(is_past, "members are of a record that was not applied")?;
+        require(is_past, "the members come from a log entry that was not applied")?;
         let is_whole = self.sessions.records.is_whole(budget).await
             && self.locks.is_whole(budget).await
             && self.claims.records.is_whole(budget).await
             && self.holders.holds_mut().is_whole(budget).await
             && self.holders.groups_mut().is_whole(budget).await;
-        require(is_whole, "a place has no record and is not free, or both")?;
-        require(self.resources.restore_last(seen.resources_last), "a claim to a resource is of later")?;
+        require(is_whole, "a table entry is both used and free, or neither")?;
+        require(
+            self.resources.restore_last(seen.resources_last),
+            "a resource claim is newer than the snapshot",
+        )?;
         self.link_claims(budget).await?;
         self.link_holders(budget).await?;
         self.link_places(budget).await;
         self.link_queues(budget).await?;
         self.link_backlog(budget).await?;
         self.link_due(budget).await?;
-        require(seen.waiting == seen.ending.len(), "an ephemeral key is to go, and no sweep finds it")?;
+        require(
+            seen.waiting == seen.ending.len(),
+            "an ephemeral key is marked for removal, but is not queued for removal",
+        )?;
         self.link_values(budget).await?;
         self.judge(budget).await?;
         self.count_all(budget).await;
@@ -60,15 +66,18 @@ impl Machine {
         let Machine { claims, sessions, locks, .. } = self;
         for (slot, claim) in claims.records.iter() {
             budget.one().await;
-            require(locks.records.get(claim.lock).is_some(), "a claim is of no key")?;
-            require(sessions.records.get(claim.session).is_some(), "a claim is of no session")?;
+            require(locks.records.get(claim.lock).is_some(), "a claim refers to an unknown key")?;
+            require(sessions.records.get(claim.session).is_some(), "a claim refers to an unknown session")?;
             let session = &mut sessions.records[claim.session];
-            require(session.open.find(claim.ticket).is_none(), "two claims have one ticket")?;
+            require(session.open.find(claim.ticket).is_none(), "two claims have the same ticket")?;
             require(!session.tickets.is_finished(claim.ticket), "a claim has a finished ticket")?;
             session.open.add(claim.ticket, slot);
             session.open.held += u32::from(claim.state != State::Queued);
             let is_dead = matches!(claim.state, State::Ending | State::Quarantined);
-            require(session.is_live() != is_dead, "a claim lives, and its session does not, or the reverse")?;
+            require(
+                session.is_live() != is_dead,
+                "a claim is live but its session has ended, or the reverse",
+            )?;
             if claim.state == State::Quarantined {
                 sessions.quarantine(claim.session);
             }
@@ -89,12 +98,13 @@ impl Machine {
                 free += u32::from(!lock.is_kept());
                 continue;
             }
-            let first = found(self.claims.records.get(lock.holder), "a key's holder is no claim")?;
+            let first =
+                found(self.claims.records.get(lock.holder), "a key's holder refers to an unknown claim")?;
             require(first.lock == slot && first.state != State::Queued, "a key's holder does not hold it")?;
             if !first.is_shared() {
                 require(
                     lock.chunk_or_group == NONE && first.chunk_or_hold == NONE,
-                    "who holds alone is in a group",
+                    "an exclusive holder is in a group of shared holders",
                 )?;
                 holders += 1;
                 continue;
@@ -102,9 +112,12 @@ impl Machine {
             groups += 1;
             held += self.link_group(slot, budget).await?;
         }
-        require(free == self.locks.idle_len(), "the idle keys are not those that nobody holds")?;
-        require(groups == self.holders.groups_slab().len(), "a group is no key's")?;
-        require(held == self.holders.holds().len(), "a holder is in no group")?;
+        require(
+            free == self.locks.idle_len(),
+            "the list of idle keys does not match the keys without holders",
+        )?;
+        require(groups == self.holders.groups_slab().len(), "a group of holders belongs to no key")?;
+        require(held == self.holders.holds().len(), "a shared holder is in no group")?;
         let waiting = self.waiting(budget).await;
         require(holders + held + waiting == self.claims.records.len(), "a claim neither holds nor waits")
     }
@@ -138,20 +151,23 @@ impl Machine {
         let lowest = self.holders.holds().get(at).map_or(0, |hold| hold.epoch.0);
         while at != NONE {
             budget.one().await;
-            let hold = found(self.holders.holds().get(at), "a group has a holder that is not there")?;
+            let hold = found(self.holders.holds().get(at), "a group refers to an unknown holder")?;
             let claim = found(self.claims.records.get(hold.claim), "a holder has no claim")?;
             let is_its = claim.lock == slot && claim.chunk_or_hold == at && claim.state != State::Queued;
-            require(is_its && claim.is_shared(), "a holder's claim is not its own")?;
-            require(before != NONE || hold.claim == lock.holder, "the first holder is not the key's")?;
+            require(is_its && claim.is_shared(), "a holder refers to the wrong claim")?;
+            require(
+                before != NONE || hold.claim == lock.holder,
+                "a key and its group disagree on the first holder",
+            )?;
             let (prev, next) = hold.links();
             require(prev == before && hold.epoch.0 > last, "holders are not in order")?;
             let is_fence = hold.barrier.0 > 0 && hold.barrier.0 <= lowest && hold.epoch <= lock.epoch;
-            require(is_fence, "a holder's fence contradicts another's")?;
+            require(is_fence, "the fences of two holders are inconsistent")?;
             ending += u32::from(claim.state == State::Ending);
             (before, at, len, last) = (at, next, len + 1, hold.epoch.0);
         }
         let is_whole = tail == before && len == group.len && len > 0 && ending == group.ending;
-        require(is_whole, "a group does not know its holders")?;
+        require(is_whole, "a group's counts do not match its holders")?;
         Ok(len as usize)
     }
 
@@ -164,7 +180,7 @@ impl Machine {
             budget.one().await;
             require(
                 lock.queue.len == 0 || lock.holder != NONE || lock.role == Role::Pool,
-                "a key is free and awaited",
+                "a free key has waiters",
             )?;
             let belongs = |c: &Claim| c.lock == slot && c.state == State::Queued;
             require(claims.is_list(&lock.queue, belongs, budget).await, "a queue is broken")?;
@@ -187,24 +203,29 @@ impl Machine {
             match claim.state {
                 State::Ending => ending += 1,
                 State::Queued => {}
-                State::Held | State::Quarantined => require(is_alone, "a holder is on a list")?,
+                State::Held | State::Quarantined => {
+                    require(is_alone, "a holder is also in a queue or in the backlog")?
+                }
             }
         }
-        require(ending == self.wanted.len as u64 + u64::from(self.unwanted.len), "a key is in no backlog")
+        require(
+            ending == self.wanted.len as u64 + u64::from(self.unwanted.len),
+            "a key of an ended session is missing from the backlog",
+        )
     }
 
     async fn link_due(&self, budget: &mut StepBudget) -> Checked {
         for &slot in &self.due {
             budget.one().await;
-            let lock = found(self.locks.records.get(slot), "a key that is due is not there")?;
-            require(lock.is_due, "a key on the list is not due")?;
+            let lock = found(self.locks.records.get(slot), "a key that is due for a grant does not exist")?;
+            require(lock.is_due, "a key is listed as due for a grant, but is not marked as due")?;
         }
         let mut marked = 0;
         for (_, lock) in self.locks.records.iter() {
             budget.one().await;
             marked += usize::from(lock.is_due);
         }
-        require(marked == self.due.len(), "keys that are due are not those on their list")
+        require(marked == self.due.len(), "the list of keys that are due for a grant is incomplete")
     }
 
     /// Sessions count their ephemeral keys.
@@ -212,7 +233,7 @@ impl Machine {
         let Machine { values, sessions, version, .. } = self;
         for (session, count) in values.owners() {
             budget.one().await;
-            let slot = found(sessions.find(session), "an ephemeral key is of no session")?;
+            let slot = found(sessions.find(session), "an ephemeral key refers to an unknown session")?;
             if let Life::Live { values, .. } = &mut sessions.records[slot].life {
                 *values = count;
             }
@@ -220,11 +241,11 @@ impl Machine {
         for (_, value) in values.iter() {
             budget.one().await;
             let fits = value.ending.is_none() || sessions.find(value.session).is_none();
-            require(fits, "an ephemeral key goes, and its session lives")?;
+            require(fits, "an ephemeral key of a live session is marked for removal")?;
             let may_last = value.ending.is_none() && *version >= ClusterVersion::WRITES;
             require(
                 may_last || !value.is_lasting(),
-                "a lasting key is to go, or is older than lasting keys",
+                "a lasting key is marked for removal, or the cluster version has no lasting keys",
             )?;
         }
         Ok(())

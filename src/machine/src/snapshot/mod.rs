@@ -92,7 +92,8 @@ pub(crate) mod section {
 pub enum SnapshotFault {
     /// A newer version wrote it.
     #[error(
-        "chunk {chunk} has format {format}, this version reads up to format {FORMAT_MAX}: use the version that wrote it, or a newer one"
+        "chunk {chunk} has format {format}, but this build reads only up to format {FORMAT_MAX}; hint: use \
+         the release that wrote the snapshot, or a newer release"
     )]
     Newer {
         /// Counted from 0.
@@ -102,7 +103,8 @@ pub enum SnapshotFault {
     },
     /// The cluster has risen to a version that this build does not know.
     #[error(
-        "it is the state of a cluster at version {version}, and this build supports up to {}: use a build that supports it",
+        "the snapshot has cluster version {version}, but this build supports only up to version {}; hint: \
+         use a build that supports version {version}",
         ClusterVersion::NEWEST
     )]
     Ahead {
@@ -110,7 +112,7 @@ pub enum SnapshotFault {
         version: u64,
     },
     /// Its bytes are not those that were written, or no archive.
-    #[error("chunk {chunk} is damaged ({what}): take the snapshot from another replica")]
+    #[error("chunk {chunk} is damaged ({what}); hint: get the snapshot from another node")]
     Damaged {
         /// Counted from 0.
         chunk: u32,
@@ -118,7 +120,7 @@ pub enum SnapshotFault {
         what: &'static str,
     },
     /// A chunk comes out of its order, or more or fewer records come than the head says.
-    #[error("chunk {chunk} does not belong here ({what}): take the snapshot from another replica")]
+    #[error("chunk {chunk} is unexpected ({what}); hint: get the snapshot from another node")]
     Misplaced {
         /// Counted from 0.
         chunk: u32,
@@ -126,10 +128,12 @@ pub enum SnapshotFault {
         what: &'static str,
     },
     /// It is of another shard, or of a cluster that was formatted with other limits.
-    #[error("the snapshot is not of this shard: {0} differs")]
+    #[error("the snapshot does not belong to this shard: {0} differs")]
     Foreign(&'static str),
     /// A record contradicts another, or what always holds.
-    #[error("the snapshot contradicts itself: {0}; take it from another replica, and report this")]
+    #[error(
+        "the snapshot is inconsistent: {0}; hint: get the snapshot from another node, and report this as a bug"
+    )]
     Contradiction(&'static str),
 }
 
@@ -174,21 +178,21 @@ fn crc(chunk: &[u8]) -> u32 {
 fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u16, u32, AlignedVec), SnapshotFault> {
     let damaged = |what| SnapshotFault::Damaged { chunk, what };
     if bytes.len() < HEADER {
-        return Err(damaged("it is cut short"));
+        return Err(damaged("it is truncated"));
     }
     let u16_at = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
     let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
     if u32_at(0) != MAGIC {
-        return Err(damaged("it does not begin as one"));
+        return Err(damaged("it has the wrong magic number"));
     }
     if crc(bytes) != u32_at(CRC_AT) {
-        return Err(damaged("its checksum differs"));
+        return Err(damaged("its checksum does not match"));
     }
     if !(1..=FORMAT_MAX).contains(&u16_at(4)) {
         return Err(SnapshotFault::Newer { chunk, format: u16_at(4) });
     }
     if u32_at(12) as usize != bytes.len() - HEADER {
-        return Err(damaged("its length differs"));
+        return Err(damaged("its length does not match its header"));
     }
     let mut archive = AlignedVec::with_capacity(bytes.len() - HEADER);
     archive.extend_from_slice(&bytes[HEADER..]);

@@ -86,10 +86,10 @@ impl Restore {
         self.chunks = number.saturating_add(1);
         let misplaced = |what| SnapshotFault::Misplaced { chunk: number, what };
         if self.has_head == (at == section::HEAD) {
-            return Err(misplaced("the head comes first, and once"));
+            return Err(misplaced("the header must come first, and only once"));
         }
         if at < self.section || at > section::LAST {
-            return Err(misplaced("its section does not follow"));
+            return Err(misplaced("its section is out of order"));
         }
         self.section = at;
         let len = match at {
@@ -97,13 +97,14 @@ impl Restore {
             _ => self.take(at, number, &archive)?,
         };
         if len != count as usize {
-            return Err(SnapshotFault::Damaged { chunk: number, what: "its count differs" });
+            return Err(SnapshotFault::Damaged { chunk: number, what: "its record count does not match" });
         }
         if format != format_at(self.machine.version) {
-            return Err(misplaced("its format is not that of the cluster's version"));
+            return Err(misplaced("its format does not match the cluster version"));
         }
         let missing = &mut self.missing[usize::from(at)];
-        *missing = missing.checked_sub(len as u64).ok_or(misplaced("more records than the head says"))?;
+        *missing =
+            missing.checked_sub(len as u64).ok_or(misplaced("more records than the header declares"))?;
         Ok(())
     }
 
@@ -123,10 +124,10 @@ impl Restore {
     async fn complete(self) -> Result<Machine, SnapshotFault> {
         let missing = |what| SnapshotFault::Misplaced { chunk: self.chunks, what };
         if !self.has_head {
-            return Err(missing("there is no chunk"));
+            return Err(missing("the snapshot has no chunks"));
         }
         if self.missing != [0; SECTIONS] {
-            return Err(missing("fewer records than the head says"));
+            return Err(missing("fewer records than the header declares"));
         }
         if let Some(what) = self.wrong {
             return Err(SnapshotFault::Contradiction(what));
@@ -147,7 +148,7 @@ impl Restore {
     fn take_head(&mut self, chunk: u32, archive: &[u8]) -> Result<usize, SnapshotFault> {
         let heads = records::<v1::ArchivedHead>(chunk, archive)?;
         let [head] = heads.as_slice() else {
-            return Err(SnapshotFault::Damaged { chunk, what: "there is one head" });
+            return Err(SnapshotFault::Damaged { chunk, what: "it must contain exactly one header" });
         };
         let l = &self.machine.limits_past.formatted;
         let limits = [
@@ -204,7 +205,7 @@ impl Restore {
 
     /// Takes the records of a chunk; how many there were.
     fn take(&mut self, at: u16, chunk: u32, archive: &[u8]) -> Result<usize, SnapshotFault> {
-        const PLACES: &str = "a place has no record and is not free, or both";
+        const PLACES: &str = "a table entry is both used and free, or neither";
         let Restore { machine: m, seen, wrong, missing, .. } = self;
         let slot = |slot: &rkyv::Archived<u32>| Some(slot.to_native());
         let (mut to, format) = (Taker { chunk, archive, wrong }, format_at(m.version));
@@ -215,16 +216,16 @@ impl Restore {
             section::FREE_HOLDS => to.all(PLACES, slot, |slot| m.holders.holds_mut().restore_free(slot)),
             section::FREE_GROUPS => to.all(PLACES, slot, |slot| m.holders.groups_mut().restore_free(slot)),
             section::SESSIONS => {
-                let what = "two sessions have one id, token or place";
+                let what = "two sessions have the same ID, token or position";
                 let put = |(slot, session): (_, Session)| {
                     let is_new = session.is_live() || seen.dead.insert(session.opened);
                     is_new && m.sessions.restore(slot, session)
                 };
                 if format >= 5 { to.all(what, v5::session, put) } else { to.all(what, session, put) }
             }
-            section::LOCKS => {
-                to.all("two records have one key or place", lock, |(slot, lock)| m.locks.restore(slot, lock))
-            }
+            section::LOCKS => to.all("two records have the same key or position", lock, |(slot, lock)| {
+                m.locks.restore(slot, lock)
+            }),
             section::HISTORIES => {
                 to.all(PLACES, history, |(slot, history)| m.locks.histories_mut().restore(slot, history))
             }
@@ -234,21 +235,24 @@ impl Restore {
                 to.all(PLACES, group, |(slot, group)| m.holders.groups_mut().restore(slot, group))
             }
             section::CANDIDATES => to.all(
-                "a candidate has no claim, or two have one",
+                "a candidate has no claim, or two share a claim",
                 candidate,
                 |(claim, campaign, proclaimed)| {
                     m.claims.records.get(claim).is_some() && m.candidates.restore(claim, campaign, proclaimed)
                 },
             ),
-            section::IDLE => to.all("the idle keys are not those that nobody holds", slot, |slot| {
-                m.locks.restore_idle(slot)
-            }),
-            section::DUE => to.all("a key is due twice", slot, |slot| {
+            section::IDLE => {
+                to.all("the list of idle keys does not match the keys without holders", slot, |slot| {
+                    m.locks.restore_idle(slot)
+                })
+            }
+            section::DUE => to.all("a key is listed twice as due", slot, |slot| {
                 m.due.push_back(slot);
                 seen.due.insert(slot)
             }),
             section::ENDED => {
-                let what = "two sessions that ended have one id or token, or a token is free for no reason";
+                let what =
+                    "two ended sessions have the same ID or token, or a token is wrongly marked as reusable";
                 let put =
                     |it: EndedSession| (!it.frees_token || m.may_free_token(it.cause)) && m.ended.restore(it);
                 if format >= 5 { to.all(what, v5::ended, put) } else { to.all(what, ended, put) }
@@ -262,11 +266,9 @@ impl Restore {
                     m.values.restore(key, value)
                 })
             }
-            section::ENDING_VALUES => {
-                to.all("a key waits for a sweep twice, or is not to go", ending, |key: Key| {
-                    seen.ending.insert(key.clone()) && m.values.restore_ending(key)
-                })
-            }
+            section::ENDING_VALUES => to.all("a key is wrongly queued for removal", ending, |key: Key| {
+                seen.ending.insert(key.clone()) && m.values.restore_ending(key)
+            }),
             section::RESOURCES => {
                 to.all("claims to resources are not in order", resource, |(number, resource, key)| {
                     m.resources.restore(number, resource, key)
@@ -290,7 +292,7 @@ fn take_uncounted(
             m.restore_roll(roll)
         }),
         section::HEARD => {
-            to.all("who is on the roll does not live, or is not in order", roll::heard, |heard| {
+            to.all("a session in the roll call has ended, or is out of order", roll::heard, |heard| {
                 m.restore_heard(heard)
             })
         }
@@ -298,25 +300,27 @@ fn take_uncounted(
             missing[usize::from(section::NOTES)..=usize::from(section::BIDS)].copy_from_slice(&counts);
             true
         }),
-        section::NOTES => to.all("a note does not fit its key", v2::note, |note| m.restore_note(note)),
+        section::NOTES => to.all("a note does not match its key", v2::note, |note| m.restore_note(note)),
         section::RUNS => {
-            let (what, format) = ("a run does not fit its job", format_at(m.version));
+            let (what, format) = ("a run does not match its job", format_at(m.version));
             let put = |run| m.restore_run(run);
             if format >= 5 { to.all(what, v5::run, put) } else { to.all(what, v2::run, put) }
         }
-        section::BIDS => to.all("a bid does not fit its claim", v2::bid, |bid| m.restore_bid(bid)),
-        section::ACCESS => to.all("the access document is of later", v3::access, |(owners, in_force)| {
-            missing[usize::from(section::OWNERS)] = owners;
-            m.restore_access(in_force)
-        }),
-        section::OWNERS => {
-            to.all("an owner does not fit its session", v3::owner, |owner| m.restore_owner(owner))
+        section::BIDS => to.all("a bid does not match its claim", v2::bid, |bid| m.restore_bid(bid)),
+        section::ACCESS => {
+            to.all("the access policy is newer than the snapshot", v3::access, |(owners, in_force)| {
+                missing[usize::from(section::OWNERS)] = owners;
+                m.restore_access(in_force)
+            })
         }
-        section::LIMITS => to.all("the limits do not follow from the charter's", v4::limits, |said| {
+        section::OWNERS => {
+            to.all("an owner does not match its session", v3::owner, |owner| m.restore_owner(owner))
+        }
+        section::LIMITS => to.all("the limits do not match the initial limits", v4::limits, |said| {
             missing[usize::from(section::LOST)..=usize::from(section::POOLS)].copy_from_slice(&said.counts);
             m.restore_limits(said)
         }),
-        section::POOLS => to.all("a pool does not fit its key", v4::pool, |pool| m.restore_pool(pool)),
+        section::POOLS => to.all("a pool does not match its key", v4::pool, |pool| m.restore_pool(pool)),
         section::LONGEST_TTL => to.all(FIELD, v5::longest_ttl, |ms| {
             m.longest_ttl_opened_ms = ms;
             true
@@ -328,20 +332,22 @@ fn take_uncounted(
             true
         }),
         section::EXPLAINED => {
-            to.all("an explained claim does not wait", explained::record, |it| m.restore_explained(it))
+            to.all("an explained wait has no waiting claim", explained::record, |it| m.restore_explained(it))
         }
-        section::SERVICE => to.all("something returns to service later", v5::service, |(returned, marks)| {
-            missing[usize::from(section::OUT_OF_SERVICE)] = marks;
-            m.service.returned = returned;
-            returned <= m.applied
-        }),
+        section::SERVICE => {
+            to.all("a return to service is newer than the snapshot", v5::service, |(returned, marks)| {
+                missing[usize::from(section::OUT_OF_SERVICE)] = marks;
+                m.service.returned = returned;
+                returned <= m.applied
+            })
+        }
         section::OUT_OF_SERVICE => {
-            to.all("what is out of service does not fit its key", v5::mark, |it| m.restore_mark(it))
+            to.all("a drained place or paused job does not match its key", v5::mark, |it| m.restore_mark(it))
         }
         section::RECEIPTS => {
-            to.all("receipts do not fit their session", v5::receipts, |it| m.restore_receipts(it))
+            to.all("write receipts do not match their session", v5::receipts, |it| m.restore_receipts(it))
         }
-        _ => to.all("lost claims do not fit their session", v4::lost, |lost| m.restore_lost(lost)),
+        _ => to.all("lost claims do not match their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }
 
@@ -383,7 +389,7 @@ where
         + for<'a> rkyv::bytecheck::CheckBytes<rkyv::api::high::HighValidator<'a, rancor::Error>>,
 {
     rkyv::access::<ArchivedVec<T>, rancor::Error>(archive)
-        .map_err(|_| SnapshotFault::Damaged { chunk, what: "it is no archive of its section" })
+        .map_err(|_| SnapshotFault::Damaged { chunk, what: "its contents are invalid for its section" })
 }
 
 pub(super) fn name(text: &ArchivedString) -> Option<Name> {

@@ -20,7 +20,10 @@ impl Machine {
         for (_, session) in self.sessions.records.iter() {
             budget.one().await;
             let keys = session.keys();
-            require(session.opened.0 > 0 && session.opened <= self.applied, "a session opens later")?;
+            require(
+                session.opened.0 > 0 && session.opened <= self.applied,
+                "a session is newer than the snapshot",
+            )?;
             require(
                 keys <= self.limits_past.highest.keys_per_session as usize,
                 "a session has too many keys",
@@ -28,7 +31,7 @@ impl Machine {
             if session.is_live() {
                 let is_ended = self.ended.find(session.opened).is_some()
                     || self.ended.spender_of(session.token).is_some();
-                require(!is_ended, "a session lives and has ended")?;
+                require(!is_ended, "a session is both live and ended")?;
                 let tickets = session.tickets.count() + session.open.len();
                 require(tickets <= TICKET_RANGES_MAX, "a session has too many tickets")?;
             }
@@ -40,16 +43,19 @@ impl Machine {
         for (slot, lock) in self.locks.records.iter() {
             budget.one().await;
             require(lock.queue.len <= self.limits_past.highest.waiters_per_key, "a queue is too long")?;
-            require(self.pool_fits(slot, lock), "a pool has room and waiters, or a place is no plain key")?;
+            require(
+                self.pool_fits(slot, lock),
+                "a pool has both free places and waiters, or a place is not a plain key",
+            )?;
             if lock.role == Role::Pool {
                 continue;
             }
             let both = [lock.holder, lock.queue.head];
             let is_open =
                 lock.queue.len > 0 && both.into_iter().all(|claim| self.claims.records[claim].is_shared());
-            require(!is_open || lock.is_due, "a waiter may enter and is not let in")?;
-            require(!lock.is_due || lock.holder != NONE, "a key is due and free")?;
-            require(self.runs_fit(lock), "a job runs and is not held")?;
+            require(!is_open || lock.is_due, "a waiter could be granted the lock, but is not due")?;
+            require(!lock.is_due || lock.holder != NONE, "a free key is due for a grant")?;
+            require(self.runs_fit(lock), "a running job has no holder")?;
             require(self.pause_fits(lock), "a run of a paused job could start")?;
         }
         let mut candidates = 0;
@@ -57,9 +63,12 @@ impl Machine {
             budget.one().await;
             let is_candidate = self.locks.records[claim.lock].class == Class::Election;
             let has_said = self.candidates.said(slot).is_some();
-            require(is_candidate == has_said, "a candidate says nothing, or another says something")?;
+            require(
+                is_candidate == has_said,
+                "a candidate has no value, or a claim that is not a candidate has a value",
+            )?;
             require(self.bid_fits(slot, claim), "the claim of a job is not for its slot")?;
-            require(self.place_fits(slot, claim), "a claim and its pool do not fit")?;
+            require(self.place_fits(slot, claim), "a claim does not match its pool")?;
             candidates += usize::from(is_candidate);
         }
         require(candidates == self.candidates.len(), "a candidate has no claim")
@@ -75,6 +84,6 @@ impl Machine {
             (counts.resource_claims, limits.resource_claims),
         ];
         let is_within = bounds.into_iter().all(|(count, most)| count <= u64::from(most));
-        require(is_within, "there is more than the limits ever allowed")
+        require(is_within, "the state exceeds the highest limits that were ever set")
     }
 }

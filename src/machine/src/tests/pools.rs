@@ -154,7 +154,7 @@ fn no_ordinary_key_has_the_fence_of_a_place() {
     let (mut w, [a]) = world(ClusterLimits::default());
     let refusal = |w: &mut World, command| w.refusal(&command).to_string();
     w.take(a, 1, "gpus#7");
-    assert!(refusal(&mut w, claim(a, 2, "gpus", 1)).contains("gpus#7 is named like a place"));
+    assert!(refusal(&mut w, claim(a, 2, "gpus", 1)).contains("gpus#7 has the name of a place"));
     w.release(a, 1);
     w.does(&claim(a, 3, "gpus", 1));
     for (ticket, place) in [(10, "gpus#0"), (20, "gpus#7"), (30, "gpus#9999")] {
@@ -165,14 +165,14 @@ fn no_ordinary_key_has_the_fence_of_a_place() {
             claim(a, ticket + 2, place, 1),
             Command::Campaign { session, ticket: Ticket(ticket + 3), key, value, wait: true },
         ] {
-            assert!(refusal(&mut w, command).contains("is a place of a pool"));
+            assert!(refusal(&mut w, command).contains("is a place in a pool"));
         }
     }
     assert!(refusal(&mut w, acquire(a, 4, "gpus", true)).contains("is a pool"));
     let downgrade = Command::Downgrade { session: a, ticket: Ticket(5), holds: Ticket(3) };
     assert!(refusal(&mut w, downgrade).contains("one holder"));
     w.take(a, 6, "gpus#00");
-    assert!(refusal(&mut w, claim(a, 7, "gpus#00", 1)).contains("is no pool"));
+    assert!(refusal(&mut w, claim(a, 7, "gpus#00", 1)).contains("is not a pool"));
     assert!(refusal(&mut w, claim(a, 8, &"k".repeat(508), 1)).contains("507 bytes"));
     w.does(&claim(a, 9, &"k".repeat(507), 1));
 }

@@ -23,7 +23,7 @@ use crate::version::ClusterVersion;
 /// The most bytes of an encoded document. Comments and layout of its file do not count.
 pub const DOCUMENT_BYTES_MAX: usize = 16 * 1024;
 
-/// What a rule can allow.
+/// An action that a rule of the access policy can allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Verb {
@@ -35,18 +35,18 @@ pub enum Verb {
     Put,
     /// Force releases, retire keys, evict sessions and report them dead.
     Operate,
-    /// Change the members, and move the leadership.
+    /// Change the cluster's members, and transfer leadership.
     Members,
     /// Take backups.
     Backup,
-    /// Read and replace the access document.
+    /// Read and replace the access policy.
     Access,
-    /// Open sessions for names below one's own.
+    /// Open sessions on behalf of names under the caller's own name.
     Delegate,
 }
 
 impl Verb {
-    /// All verbs. The place of each is its number in the encoding.
+    /// All verbs. A verb's position in this list is its number in the encoding.
     pub const ALL: &'static [Verb] = &[
         Verb::Read,
         Verb::Lock,
@@ -58,7 +58,7 @@ impl Verb {
         Verb::Delegate,
     ];
 
-    /// The word for it in a document.
+    /// The verb's name in an access policy.
     pub fn word(self) -> &'static str {
         match self {
             Verb::Read => "read",
@@ -72,12 +72,12 @@ impl Verb {
         }
     }
 
-    /// The verb with this word.
+    /// Returns the verb with this name, if there is one.
     pub fn parse(word: &str) -> Option<Verb> {
         Verb::ALL.iter().copied().find(|verb| verb.word() == word)
     }
 
-    /// Whether it is allowed for prefixes of keys. The others are about the whole cluster.
+    /// Whether the verb is granted for key prefixes. The other verbs apply to the whole cluster.
     pub fn has_keys(self) -> bool {
         self <= Verb::Operate
     }
@@ -89,38 +89,40 @@ impl fmt::Display for Verb {
     }
 }
 
-/// One `[[allow]]` of a document.
+/// One `[[allow]]` rule of an access policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rule {
-    /// Names. Each may have one `*` or one `{part}`.
+    /// The client names that the rule applies to. Each segment between slashes can contain one `*` or one `{part}`
+    /// placeholder.
     pub who: Vec<String>,
-    /// What they may do.
+    /// The actions that these clients are allowed.
     pub may: Vec<Verb>,
-    /// Prefixes of keys, which may use the `{part}`. The empty one covers all keys.
+    /// The key prefixes that the rule covers. A prefix can use the `{part}` placeholders of `who`. The empty prefix
+    /// covers all keys.
     pub keys: Vec<String>,
 }
 
 impl Rule {
-    /// A rule. [`Document::new`] checks it.
+    /// Creates a rule without validating it. [`Document::new`] validates rules.
     pub fn new<S: AsRef<str>>(who: &[S], may: &[Verb], keys: &[S]) -> Rule {
         let texts = |all: &[S]| all.iter().map(|text| text.as_ref().into()).collect();
         Rule { who: texts(who), may: may.into(), keys: texts(keys) }
     }
 }
 
-/// How much may be used. `None` sets no bound.
+/// The quotas of a [`Limit`]. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Bounds {
-    /// Live sessions.
+    /// The maximum number of live sessions.
     pub sessions: Option<u32>,
-    /// Keys that are held, awaited or put. Under a prefix, notes, jobs and lasting keys have the same bound, counted
-    /// apart.
+    /// The maximum number of keys that are held, awaited or put. Under a prefix, the same maximum applies separately to
+    /// the total of notes, jobs and lasting keys.
     pub keys: Option<u32>,
-    /// Claims that stand in queues.
+    /// The maximum number of waiters in lock queues.
     pub waiters: Option<u32>,
-    /// Requests a second at each node. Renewals and releases do not count.
+    /// The maximum number of requests per second at each node. Renewals and releases do not count.
     pub requests_per_second: Option<u32>,
 }
 
@@ -140,36 +142,36 @@ impl Bounds {
     }
 }
 
-/// One `[[limit]]` of a document. It has either names or a prefix.
+/// One `[[limit]]` entry of an access policy. An entry has either `who` or `prefix`, but not both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limit {
-    /// Each name that fits has these bounds for itself.
+    /// Patterns of client names. Each matching name gets its own quotas.
     pub who: Vec<String>,
-    /// All keys with this prefix share these bounds, whoever uses them.
+    /// A key prefix. All keys with this prefix share the quotas, whichever client uses them.
     pub prefix: Option<String>,
     pub bounds: Bounds,
 }
 
-/// Why rules and limits are no document.
+/// The reason why rules and limits are not a valid access policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DocumentError {
-    /// The rule with this number, from 1, is wrong.
+    /// A rule is invalid. The fields are the rule's number, counted from 1, and the reason.
     #[error("[[allow]] number {0}: {1}")]
     Rule(usize, String),
-    /// The limit with this number, from 1, is wrong.
+    /// A limit is invalid. The fields are the limit's number, counted from 1, and the reason.
     #[error("[[limit]] number {0}: {1}")]
     Limit(usize, String),
-    /// It has so many bytes.
+    /// The encoded policy is too large. The field is its size in bytes.
     #[error(
-        "the rules and limits take {0} bytes, and at most {DOCUMENT_BYTES_MAX} fit: replace similar rules by one \
-         with a {{part}}"
+        "the access policy is {0} bytes when encoded, but the maximum is {DOCUMENT_BYTES_MAX}; hint: \
+         replace similar rules with one rule that uses a {{part}} placeholder"
     )]
     TooLarge(usize),
 }
 
-/// Rules and limits that were checked. What no rule allows is refused.
+/// A validated access policy, made of rules and limits. A request is refused unless a rule allows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
     rules: Vec<Rule>,
@@ -177,10 +179,10 @@ pub struct Document {
 }
 
 impl Document {
-    /// Checks rules and limits.
+    /// Validates rules and limits, and creates an access policy from them.
     ///
     /// # Errors
-    /// The first fault, with what to write instead.
+    /// Returns the first problem found.
     pub fn new(rules: Vec<Rule>, limits: Vec<Limit>) -> Result<Document, DocumentError> {
         for (at, rule) in rules.iter().enumerate() {
             pattern::check_rule(rule).map_err(|why| DocumentError::Rule(at + 1, why))?;
@@ -195,7 +197,8 @@ impl Document {
         }
     }
 
-    /// The version from which a cluster can take it. Earlier builds read only one hole in a name.
+    /// The lowest cluster version that accepts this policy. A name with several placeholders needs a later version than
+    /// a name with one.
     pub fn version(&self) -> ClusterVersion {
         let (rules, limits) =
             (self.rules.iter().map(|rule| &rule.who), self.limits.iter().map(|limit| &limit.who));
@@ -205,17 +208,17 @@ impl Document {
         }
     }
 
-    /// Its rules, in their order.
+    /// The policy's rules, in order.
     pub fn rules(&self) -> &[Rule] {
         &self.rules
     }
 
-    /// Its limits, in their order.
+    /// The policy's limits, in order.
     pub fn limits(&self) -> &[Limit] {
         &self.limits
     }
 
-    /// The limits whose prefixes cover a key: the place of each among all limits, its prefix and its bounds.
+    /// Returns the limits whose prefixes cover `key`. Each item has the limit's index, prefix and quotas.
     pub fn limits_over<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (usize, &'a str, Bounds)> {
         self.limits.iter().enumerate().filter_map(move |(at, limit)| {
             Some((at, limit.prefix.as_deref().filter(|prefix| key.starts_with(prefix))?, limit.bounds))
@@ -223,20 +226,20 @@ impl Document {
     }
 }
 
-/// What a node says about access, and about the client that asks.
+/// A node's report on the access policy and on the client that asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessReport {
-    /// The client, as this node sees it.
+    /// The client's identity, as this node sees it.
     pub caller: Caller,
-    /// Where in the log the document in force was applied. It is 0 if there is none.
+    /// The revision at which the current access policy was applied, or 0 if there is no policy.
     pub revision: LogIndex,
-    /// The document and the client that applied it, if they were asked for.
+    /// The access policy and the client that applied it. Present only if the request asked for the policy.
     pub document: Option<(Arc<Document>, Actor)>,
 }
 
 impl AccessReport {
-    /// A report without the document.
+    /// Creates a report that does not include the access policy.
     pub fn new(caller: Caller, revision: LogIndex) -> AccessReport {
         AccessReport { caller, revision, document: None }
     }

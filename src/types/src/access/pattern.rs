@@ -71,16 +71,19 @@ pub(super) fn fill(mut prefix: &str, filling: &Filling<'_>) -> String {
 
 pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
     if rule.who.is_empty() || rule.may.is_empty() {
-        return Err("it needs at least one name in `who` and one verb in `may`".into());
+        return Err("a rule needs at least one name in `who` and one verb in `may`".into());
     }
     rule.who.iter().try_for_each(|pattern| check_pattern(pattern))?;
     if let Some(verb) = rule.may.iter().find(|verb| verb.has_keys() && rule.keys.is_empty()) {
-        return Err(format!("`{verb}` needs `keys`: list prefixes, or write keys = [\"\"] for all keys"));
+        return Err(format!(
+            "`{verb}` needs `keys`; hint: list key prefixes, or write keys = [\"\"] for all keys"
+        ));
     }
     let is_narrowed = rule.keys.iter().any(|prefix| !prefix.is_empty());
     if let Some(verb) = rule.may.iter().find(|verb| !verb.has_keys() && is_narrowed) {
         return Err(format!(
-            "`{verb}` is about the whole cluster, and `keys` cannot narrow it: give it a rule without `keys`"
+            "`{verb}` applies to the whole cluster and cannot be restricted by `keys`; hint: move `{verb}` \
+             to a rule without `keys`"
         ));
     }
     rule.keys.iter().try_for_each(|prefix| check_prefix(prefix, &rule.who))
@@ -88,23 +91,27 @@ pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
 
 pub(super) fn check_limit(limit: &Limit) -> Result<(), String> {
     if limit.who.is_empty() == limit.prefix.is_none() {
-        return Err("it needs either `who` or `prefix`".into());
+        return Err("a limit needs either `who` or `prefix`, but not both".into());
     }
     if limit.bounds == Bounds::default() {
-        return Err("it limits nothing: set `sessions`, `keys`, `waiters` or `requests_per_second`".into());
+        return Err(
+            "the limit sets no quota; hint: set `sessions`, `keys`, `waiters` or `requests_per_second`"
+                .into(),
+        );
     }
     if limit.bounds.requests_per_second == Some(0) {
         return Err(
-            "`requests_per_second` is at least 1: to refuse everything, remove the rule that allows it"
+            "`requests_per_second` must be at least 1; hint: to refuse all requests, remove the rule that allows them"
                 .into(),
         );
     }
     match &limit.prefix {
         Some(_) if limit.bounds.sessions.is_some() => {
-            Err("sessions have no prefix: limit them by `who`".into())
+            Err("`sessions` cannot be limited by `prefix`; hint: limit sessions with `who`".into())
         }
         Some(prefix) if around_part(prefix).is_some() => Err(format!(
-            "{prefix:?}: a limit's prefix cannot hold a {{part}}: write a limit for each folder, or limit by `who`"
+            "the limit prefix {prefix:?} cannot contain a {{part}} placeholder; hint: write one limit for \
+             each prefix, or limit by `who`"
         )),
         Some(prefix) => check_prefix(prefix, &[]),
         None => limit.who.iter().try_for_each(|pattern| check_pattern(pattern)),
@@ -112,52 +119,65 @@ pub(super) fn check_limit(limit: &Limit) -> Result<(), String> {
 }
 
 fn check_pattern(pattern: &str) -> Result<(), String> {
-    name::check(pattern).map_err(|error| format!("{pattern:?}: {error}"))?;
+    name::check(pattern).map_err(|error| format!("invalid name {pattern:?}: {error}"))?;
     let has_kind =
         NAME_KINDS.iter().filter_map(|kind| pattern.strip_prefix(kind)).any(|rest| !rest.is_empty());
     if !has_kind && pattern != "*" && pattern != ANONYMOUS {
-        return Err(format!("{pattern:?}: begin a name with its kind: uri:, dns:, cn: or token:"));
+        return Err(format!(
+            "the name {pattern:?} has no kind; hint: start the name with uri:, dns:, cn: or token:"
+        ));
     }
     if pattern.split_once(':').is_some_and(|(_, rest)| rest != rest.trim()) {
-        return Err(format!("{pattern:?}: remove the spaces around the name"));
+        return Err(format!("the name {pattern:?} has leading or trailing spaces; hint: remove the spaces"));
     }
     let (holes, end) = pieces(pattern);
     let fixed: String = holes.iter().map(|(before, _)| *before).chain([end]).collect();
     if fixed.contains(['*', '{', '}']) || holes.iter().skip(1).any(|(before, _)| !before.contains('/')) {
-        return Err(format!("{pattern:?}: a name has at most one * or {{part}} between two slashes"));
+        return Err(format!(
+            "invalid name {pattern:?}: each segment between slashes can have at most one * or {{part}}"
+        ));
     }
     check_parts_differ(pattern, &holes)?;
     let host = fixed.strip_prefix("dns:").and_then(|rest| rest.split('/').next());
     if host.is_some_and(|host| host.contains(|c: char| c.is_ascii_uppercase())) {
-        return Err(format!("{pattern:?}: write host names in lower case"));
+        return Err(format!(
+            "the name {pattern:?} has uppercase letters in its host name; hint: write host names in lowercase"
+        ));
     }
     Ok(())
 }
 
 fn check_prefix(prefix: &str, who: &[String]) -> Result<(), String> {
     if !prefix.is_empty() {
-        name::check(prefix).map_err(|error| format!("{prefix:?}: {error}"))?;
+        name::check(prefix).map_err(|error| format!("invalid key prefix {prefix:?}: {error}"))?;
     }
     if let Some((before, _)) = prefix.split_once('*') {
-        return Err(format!("{prefix:?}: keys are given by prefixes, without *: write {before:?}"));
+        return Err(format!(
+            "the key prefix {prefix:?} cannot contain *; hint: write {before:?}, which covers every key \
+             that starts with it"
+        ));
     }
     let (parts, end) = pieces(prefix);
     if parts.iter().map(|(before, _)| *before).chain([end]).any(|fixed| fixed.contains(['{', '}'])) {
-        return Err(format!("{prefix:?}: a prefix has no braces but those of a {{part}}"));
+        return Err(format!(
+            "the key prefix {prefix:?} has braces that do not enclose a {{part}} placeholder"
+        ));
     }
     check_parts_differ(prefix, &parts)?;
     let behind = parts.iter().skip(1).map(|(before, _)| *before).chain([end]);
     for ((_, part), after) in parts.iter().zip(behind) {
         if !after.starts_with('/') {
             return Err(format!(
-                "{prefix:?}: put a / behind {part}, or \"a\" would reach the keys of \"ab\""
+                "the key prefix {prefix:?} needs a / after {part}, or else client \"a\" could use the keys \
+                 of client \"ab\""
             ));
         }
         if let Some(pattern) =
             who.iter().find(|pattern| !pieces(pattern).0.iter().any(|(_, hole)| hole == part))
         {
             return Err(format!(
-                "{prefix:?} uses {part}, which {pattern:?} lacks: give that name a rule of its own"
+                "the key prefix {prefix:?} uses {part}, but the name {pattern:?} does not define it; hint: \
+                 move that name to a separate rule"
             ));
         }
     }
@@ -167,7 +187,7 @@ fn check_prefix(prefix: &str, who: &[String]) -> Result<(), String> {
 fn check_parts_differ(text: &str, holes: &[(&str, &str)]) -> Result<(), String> {
     let is_repeated =
         |at: &usize| holes[*at].1 != "*" && holes[..*at].iter().any(|(_, hole)| *hole == holes[*at].1);
-    (0..holes.len())
-        .find(is_repeated)
-        .map_or(Ok(()), |at| Err(format!("{text:?} has {} twice: use each part once", holes[at].1)))
+    (0..holes.len()).find(is_repeated).map_or(Ok(()), |at| {
+        Err(format!("{text:?} uses {} twice; hint: use each placeholder only once", holes[at].1))
+    })
 }

@@ -12,7 +12,7 @@ use crate::caller::Caller;
 use crate::name::Name;
 use crate::refusal::Refusal;
 
-/// A set of keys, as prefixes in order of which none covers another.
+/// A set of keys, described by sorted prefixes. No prefix in the set covers another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prefixes(Vec<String>);
 
@@ -24,13 +24,14 @@ impl Prefixes {
         Prefixes(all)
     }
 
-    /// Whether a key is in the set. For a prefix this says whether all its keys are.
+    /// Whether `key` is in the set. If you pass a prefix, the result says whether all keys with that prefix are in the
+    /// set.
     #[inline]
     pub fn covers(&self, key: &str) -> bool {
         self.covers_bytes(key.as_bytes())
     }
 
-    /// The same for a key as it stands in the log.
+    /// Like [`Prefixes::covers`], for a key given as bytes.
     #[inline(always)]
     pub fn covers_bytes(&self, key: &[u8]) -> bool {
         match &self.0[..] {
@@ -45,7 +46,7 @@ impl Prefixes {
         self.0[..behind].last().is_some_and(|prefix| key.starts_with(prefix.as_bytes()))
     }
 
-    /// The keys of the set that have a prefix.
+    /// Returns the subset of keys that start with `prefix`.
     pub fn within(&self, prefix: &str) -> Prefixes {
         if self.covers(prefix) {
             return Prefixes(Vec::from([prefix.into()]));
@@ -58,7 +59,7 @@ impl Prefixes {
         self.0.iter().map(String::as_str)
     }
 
-    /// Whether no key is in the set.
+    /// Whether the set contains no keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -80,19 +81,19 @@ fn begins_with(key: &[u8], prefix: &[u8]) -> bool {
     }
 }
 
-/// The right that a request needs.
+/// The permission that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Need<'a> {
     /// A verb for this key.
     Key(Verb, &'a str),
-    /// A verb for at least some keys with this prefix.
+    /// A verb for at least one key with this prefix.
     Some(Verb, &'a str),
-    /// A verb for all keys, or one that is about the whole cluster.
+    /// A verb for all keys, or a verb that applies to the whole cluster.
     All(Verb),
-    /// A reason to have a session: `lock` or `put` for any key.
+    /// Permission to open a session: `lock` or `put` for any key.
     Session,
-    /// A reason to look at the nodes: `read` for any key, `members` or `backup`.
+    /// Permission to read the status of nodes: `read` for any key, `members` or `backup`.
     Status,
 }
 
@@ -111,19 +112,21 @@ impl fmt::Display for Need<'_> {
 }
 
 impl Need<'_> {
-    /// The refusal for a caller that lacks this right.
+    /// Creates the refusal for a caller that lacks this permission.
     #[cold]
     pub fn refusal(self, caller: &Caller) -> Refusal {
         let next = match caller.via() {
             _ if caller.is_anonymous() => "connect with a certificate or a token".into(),
-            Some(via) => format!("it needs a rule in the access document, and {via} needs `delegate`"),
-            None => "ask for a rule in the access document (`palisade access apply`)".into(),
+            Some(via) => format!("add a rule to the access policy, and give {via} the `delegate` permission"),
+            None => {
+                "ask an administrator to add a rule to the access policy (`palisade access apply`)".into()
+            }
         };
-        Refusal::not_allowed(&format!("{caller} lacks the right {self}: {next}"))
+        Refusal::not_allowed(&format!("{caller} lacks the permission {self}; hint: {next}"))
     }
 }
 
-/// All that a caller may do.
+/// All the permissions and quotas of one caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
     /// By the number of the verb. A verb without keys has the empty prefix, or none.
@@ -132,13 +135,13 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// The keys for which it has a verb.
+    /// The keys for which the caller has this verb.
     #[inline]
     pub fn keys(&self, verb: Verb) -> &Prefixes {
         &self.keys[verb as usize]
     }
 
-    /// Whether it has a right.
+    /// Whether the caller has the permission `need`.
     pub fn meet(&self, need: Need<'_>) -> bool {
         let has_any = |verbs: &[Verb]| verbs.iter().any(|verb| !self.keys(*verb).is_empty());
         match need {
@@ -150,15 +153,15 @@ impl Rights {
         }
     }
 
-    /// The lowest bounds of all limits that name it.
+    /// The caller's quotas. If several limits match the caller, the lowest value of each quota applies.
     pub fn bounds(&self) -> Bounds {
         self.bounds
     }
 }
 
 impl Document {
-    /// What a caller may do under any of its names. A delegated caller may do nothing once the name that vouches for it
-    /// has lost `delegate`.
+    /// Returns the permissions of a caller under all of its names. A delegated caller has no permissions once the name
+    /// that delegated to it loses `delegate`.
     pub fn rights(&self, caller: &Caller) -> Rights {
         let may_vouch =
             |via: &Name| self.rights_of(core::slice::from_ref(via), false).meet(Need::All(Verb::Delegate));
@@ -168,10 +171,10 @@ impl Document {
         }
     }
 
-    /// Judges one request.
+    /// Checks whether a caller has the permission that a request needs.
     ///
     /// # Errors
-    /// The refusal that names the right.
+    /// Returns a refusal that names the missing permission.
     pub fn allows(&self, caller: &Caller, need: Need<'_>) -> Result<(), Refusal> {
         if self.rights(caller).meet(need) { Ok(()) } else { Err(need.refusal(caller)) }
     }

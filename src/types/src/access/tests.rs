@@ -49,16 +49,16 @@ fn a_rule_that_would_not_do_what_it_seems_to_is_refused() {
     for (who, prefix, advice) in [
         ("reports", "a/", "its kind"),
         ("cn: reports", "a/", "spaces"),
-        ("dns:Batch.example", "a/", "lower case"),
+        ("dns:Batch.example", "a/", "lowercase"),
         ("cn:{a}-{b}", "a/", "at most one"),
         ("cn:{a}*", "a/", "at most one"),
         ("cn:{a}/{a}", "a/", "twice"),
         ("cn:{a}", "{a}/{a}/", "twice"),
-        ("cn:{a}/{b}", "{a}{b}/", "put a / behind"),
+        ("cn:{a}/{b}", "{a}{b}/", "needs a / after"),
         ("cn:a", "a/*", "write \"a/\""),
-        ("cn:{t}", "{t}", "put a / behind"),
+        ("cn:{t}", "{t}", "needs a / after"),
         ("cn:{t}", "{t/", "braces"),
-        ("cn:*", "{t}/", "lacks"),
+        ("cn:*", "{t}/", "does not define"),
     ] {
         let error = lets_lock(who, prefix).unwrap_err().to_string();
         assert!(error.contains(advice), "{error}");

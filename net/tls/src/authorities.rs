@@ -105,8 +105,8 @@ impl Authorities {
             )) => {
                 let issuer = missing_link(chain, &self.certificates)?;
                 Some(format!(
-                    "has a chain that ends at the issuer {issuer}: if that is an intermediate, append it to the \
-                     certificate's file; if it is a root, add it to the authorities"
+                    "has a chain that ends at the issuer {issuer}; hint: if that issuer is an intermediate, \
+                     append it to the certificate file, and if it is a root, add it to the CA file"
                 ))
             }
             Err(Error::InvalidCertificate(why)) => Some(flaw(&why, "server", "client")),
@@ -133,7 +133,7 @@ impl Authorities {
         check(Arc::new(alive)).or_else(|_| {
             check(all)?;
             Err(Described::error(
-                "is from an authority that has expired: issue that again with the same key and subject",
+                "was issued by a CA that has expired; hint: reissue the CA certificate with the same key and subject",
             ))
         })
     }
@@ -163,7 +163,7 @@ impl Authorities {
                     .filter(|place| *place > 0);
                 place.map(|place| {
                     format!(
-                        "has the intermediate {} in its chain, which expired {ago} ago: renew that",
+                        "has the intermediate {} in its chain, which expired {ago} ago; hint: renew the intermediate",
                         chain[place].label()
                     )
                 })
@@ -217,16 +217,18 @@ impl Files {
             match one.kind {
                 Kind::Authority => {}
                 Kind::OldRoot => warn(&format!(
-                    "is of version 1, and can sign any name: {ISSUE_AGAIN} if it is an authority, or else remove it"
+                    "is an X.509 version 1 certificate, and can sign any name; hint: if it is a CA, \
+                     {ISSUE_AGAIN}, and otherwise remove it"
                 )),
                 Kind::Leaf(mark) if own.is_some_and(|own| has_issued(&anchor, own)) => warn(&format!(
-                    "lacks {mark}, and can sign any name only because it has issued the certificate in use here: \
-                     {ISSUE_AGAIN}"
+                    "lacks {mark}, and is trusted to sign any name only because it issued the certificate \
+                     in use here; hint: {ISSUE_AGAIN}"
                 )),
                 Kind::Leaf(mark) => {
                     warn(&format!(
-                        "lacks {mark}, so it is no authority and what it has signed is refused: {ISSUE_AGAIN} if it \
-                         is meant as one, or else remove it once its holder has a certificate from an authority"
+                        "lacks {mark}, so it is not a CA, and certificates that it signed are rejected; \
+                         hint: if it should be a CA, {ISSUE_AGAIN}, and otherwise remove it once its \
+                         holder has a certificate from a CA"
                     ));
                     pinned.push((one.der().clone(), anchor));
                     continue;
@@ -235,7 +237,8 @@ impl Files {
             let is_own = own_root.as_ref() == Some(one);
             if !is_own && one.not_after() < unix_now() {
                 warn(
-                    "has expired, and lets nobody in: remove it, or issue it again with the same key and subject",
+                    "has expired, so clients with certificates from this CA are rejected; hint: remove it, \
+                     or reissue it with the same key and subject",
                 );
             }
             roots.roots.push(anchor);
@@ -246,7 +249,7 @@ impl Files {
     }
 }
 
-const ISSUE_AGAIN: &str = "issue it again with the same key and subject, CA:TRUE and keyCertSign";
+const ISSUE_AGAIN: &str = "reissue it with the same key and subject, CA:TRUE and keyCertSign";
 
 fn anchor(certificate: &Certificate) -> Option<TrustAnchor<'static>> {
     let mut store = RootCertStore::empty();

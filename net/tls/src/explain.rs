@@ -72,22 +72,26 @@ pub fn explain(error: &Error, side: Side) -> Explained {
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
         ) => {
             let step = match side {
-                Side::Client => "turn it on there (on a node: `tls = \"accept\"`), or connect without TLS",
-                Side::Server => "give it the server's authority",
+                Side::Client => {
+                    "enable TLS on the server (on a node, set `tls = \"accept\"`), or connect without TLS"
+                }
+                Side::Server => "enable TLS on the client by giving it the server's CA file",
             };
-            (Cause::NotTls, format!("the {other} does not speak TLS: {step}"))
+            (Cause::NotTls, format!("the {other} does not use TLS; hint: {step}"))
         }
         Error::InvalidCertificate(why) => {
             (Cause::Distrusted, format!("the {other}'s certificate {}", flaw(why, this, other)))
         }
-        Error::NoCertificatesPresented => {
-            (Cause::Distrusted, format!("the {other} showed no certificate: give it one"))
-        }
+        Error::NoCertificatesPresented => (
+            Cause::Distrusted,
+            format!("the {other} sent no certificate; hint: configure a certificate on the {other}"),
+        ),
         Error::PeerIncompatible(_)
         | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => (
             Cause::Protocol,
             format!(
-                "the {other} has no settings in common with this {this} ({}): enable TLS 1.3 with X25519 or P-256 there, and use a key of ECDSA P-256 or P-384, Ed25519 or RSA",
+                "the {other} has no TLS settings in common with this {this} ({}); hint: enable TLS 1.3 with \
+                 X25519 or P-256 on the {other}, and use an ECDSA P-256, ECDSA P-384, Ed25519 or RSA key",
                 in_words(error)
             ),
         ),
@@ -113,48 +117,68 @@ pub(crate) fn flaw(error: &CertificateError, this: &str, other: &str) -> String 
     match error {
         CertificateError::ExpiredContext { time, not_after } => {
             let ago = span(time.as_secs().saturating_sub(not_after.as_secs()));
-            format!("expired {ago} ago: renew it, or correct this host's clock")
+            format!("expired {ago} ago; hint: renew the certificate, or correct this host's clock")
         }
-        CertificateError::Expired => "ends before it begins, or an intermediate does: issue it again".to_owned(),
+        CertificateError::Expired => {
+            "or one of its intermediates has an end date before its start date; hint: reissue that certificate"
+                .to_owned()
+        }
         CertificateError::NotValidYetContext { time, not_before } => {
             let wait = span(not_before.as_secs().saturating_sub(time.as_secs()));
-            format!("is not valid for another {wait}: check the clocks of this host and of the issuer")
+            format!("is not valid for another {wait}; hint: check the clocks of this host and of the issuer")
         }
         // A foreign authority with the name of a trusted one shows as a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
-            "is from an authority that this {this} does not trust, or its chain lacks an intermediate: append \
-             that to the {other}'s certificate file, or add the authority here (with CA:TRUE)"
+            "is from a CA that this {this} does not trust, or its chain lacks an intermediate; hint: append \
+             the intermediate to the {other}'s certificate file, or add the CA (with CA:TRUE) to this \
+             {this}'s CA file"
         ),
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<String> = presented.iter().filter_map(|name| host_in(name)).collect();
             let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
             let host = expected.to_str();
             format!(
-                "is not valid for {host} (it names {names}): connect by a name that it holds, or issue one for {host}"
+                "is not valid for {host} (it names {names}); hint: connect with a name that the certificate \
+                 contains, or issue a certificate for {host}"
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            format!("is not meant for a {other}: issue one with the extended key usage {other}Auth")
+            format!(
+                "is not meant for a {other}; hint: issue a certificate with the extended key usage {other}Auth"
+            )
         }
         CertificateError::Other(OtherError(inner)) if inner.is::<Described>() => inner.to_string(),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "has a signature or a key of an unsupported algorithm: use ECDSA P-256 or P-384, Ed25519 or RSA, with \
-             SHA-256 or SHA-384"
+            "uses an unsupported signature or key algorithm; hint: use ECDSA P-256 or P-384, Ed25519 or \
+             RSA, with SHA-256 or SHA-384"
                 .to_owned()
         }
         CertificateError::Other(OtherError(inner)) => match in_words(inner).as_str() {
             "name constraint violation" => {
-                "has a name that a name constraint of its authority forbids: issue one within the constraint".to_owned()
+                "has a name that a name constraint of its CA forbids; hint: issue a certificate within the constraint"
+                    .to_owned()
             }
-            "ca used as end entity" => "is an authority's (CA:TRUE): issue one without that mark".to_owned(),
-            "end entity used as ca" => "has an intermediate without CA:TRUE in its chain: issue that again with the mark".to_owned(),
+            "ca used as end entity" => {
+                "is a CA certificate (CA:TRUE); hint: issue a certificate without CA:TRUE".to_owned()
+            }
+            "end entity used as ca" => {
+                "has an intermediate without CA:TRUE in its chain; hint: reissue the intermediate with CA:TRUE"
+                    .to_owned()
+            }
             "path len constraint violated" => {
-                "has more intermediates than the path length of one allows: issue it from a higher authority".to_owned()
+                "has more intermediates than a CA's path length allows; hint: issue the certificate from a \
+                 CA closer to the root"
+                    .to_owned()
             }
-            words => format!("cannot be used ({words}): issue a new one, for example with `palisade certs`"),
+            words => format!(
+                "cannot be used ({words}); hint: issue a new certificate, for example with `palisade certs`"
+            ),
         },
-        _ => format!("cannot be used ({}): issue a new one, for example with `palisade certs`", in_words(error)),
+        _ => format!(
+            "cannot be used ({}); hint: issue a new certificate, for example with `palisade certs`",
+            in_words(error)
+        ),
     }
 }
 
@@ -166,26 +190,30 @@ fn host_in(printed: &str) -> Option<String> {
 
 fn refusal(alert: Alert, this: &str, other: &str) -> Option<String> {
     Some(match alert {
-        Alert::CertificateRequired => format!("requires a certificate: give this {this} one"),
+        Alert::CertificateRequired => {
+            format!("requires a certificate; hint: configure a certificate on this {this}")
+        }
         Alert::CertificateExpired => {
             format!(
-                "says that this {this}'s certificate has expired or is not valid yet: renew it, or correct the {other}'s clock"
+                "reports that this {this}'s certificate has expired or is not valid yet; hint: renew the \
+                 certificate, or correct the {other}'s clock"
             )
         }
         Alert::UnknownCA | Alert::DecryptError => format!(
-            "does not trust the authority of this {this}'s certificate: append a missing intermediate to the \
-             certificate's file, or add the authority there (with CA:TRUE)"
+            "does not trust the CA of this {this}'s certificate; hint: append any missing intermediate to \
+             the certificate file, or add the CA (with CA:TRUE) to the {other}'s CA file"
         ),
         Alert::UnsupportedCertificate => {
             format!(
-                "says that the certificate is not meant for a {this}: issue one with the extended key usage {this}Auth"
+                "reports that the certificate is not meant for a {this}; hint: issue a certificate with the \
+                 extended key usage {this}Auth"
             )
         }
         Alert::CertificateUnknown
         | Alert::BadCertificate
         | Alert::CertificateRevoked
         | Alert::AccessDenied => {
-            format!("refuses this {this}'s certificate: the {other}'s log says why")
+            format!("rejected this {this}'s certificate; hint: see the {other}'s log for the reason")
         }
         _ => return None,
     })

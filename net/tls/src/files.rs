@@ -29,65 +29,72 @@ pub struct FileError {
 #[non_exhaustive]
 pub enum Problem {
     /// The system's error.
-    #[error("it cannot be read: {0}; check the path and the file's owner")]
+    #[error("cannot read the file: {0}; hint: check the path and the file's owner")]
     Unreadable(String),
     /// It is a directory, a pipe that nobody writes to, or the like.
-    #[error("it is not a plain file, nor a pipe with something in it: check the path")]
+    #[error("not a regular file or a non-empty pipe; hint: check the path")]
     NoFile,
     /// It is longer than credentials are.
-    #[error("it has more than {FILE_BYTES_MAX} bytes: check the path")]
+    #[error("the file is larger than {FILE_BYTES_MAX} bytes; hint: check the path")]
     TooLong,
     /// Others than its owner may read or write a secret.
     #[error(
-        "this secret has mode {mode:04o} and belongs to user {owner}, so others may use it: replace it if they may \
-         have, and `chmod 600` it; the group may read it only if it belongs to root (user 0). If a platform has \
-         made it so, set {OPEN_SECRETS}=yes"
+        "this secret has mode {mode:04o} and belongs to user {owner}, so other users can access it; hint: \
+         run `chmod 600` on the file, and replace the secret if others may have read it. Group read \
+         access is allowed only if root (user 0) owns the file. If your platform sets this mode, set \
+         {OPEN_SECRETS}=yes"
     )]
     Exposed { mode: u32, owner: u32 },
     /// It is binary.
     #[error(
-        "it is binary (DER or PKCS#12), not PEM: convert it with `openssl x509 -inform der`, `openssl pkey -inform \
-         der` or `openssl pkcs12 -nodes`"
+        "the file is binary (DER or PKCS#12), not PEM; hint: convert it with `openssl x509 -inform der`, \
+         `openssl pkey -inform der` or `openssl pkcs12 -nodes`"
     )]
     Binary,
     /// A block has no end, or cannot be decoded.
-    #[error("a PEM block in it is cut off or damaged: write the whole file again")]
+    #[error("a PEM block is truncated or damaged; hint: write the whole file again")]
     Damaged,
     /// It has no certificate.
-    #[error("it holds no certificate: name a PEM file with a block BEGIN CERTIFICATE")]
+    #[error("the file contains no certificate; hint: use a PEM file with a BEGIN CERTIFICATE block")]
     NoCertificate,
     /// The certificate in this place, counted from 1, cannot be parsed.
     #[error(
-        "certificate {0} in it is not well-formed X.509 version 3: issue it again, with a subjectAltName"
+        "certificate {0} in the file is not well-formed X.509 version 3; hint: reissue the certificate with \
+         a subjectAltName"
     )]
     BadCertificate(usize),
     /// It has no key.
-    #[error("it holds no private key: name a PEM file with a block BEGIN PRIVATE KEY")]
+    #[error("the file contains no private key; hint: use a PEM file with a BEGIN PRIVATE KEY block")]
     NoKey,
     /// The key needs a passphrase.
-    #[error("the key is encrypted: decrypt it with `openssl pkey -in FILE -out NEW`")]
+    #[error("the key is encrypted; hint: decrypt it with `openssl pkey -in FILE -out NEW`")]
     Encrypted,
     /// The key is of an unsupported kind.
     #[error(
-        "the key is of an unsupported kind: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits"
+        "the key type is not supported; hint: use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"
     )]
     KeyKind,
     /// The same, with the kind that its certificate names.
     #[error(
-        "the key is {0}, which is not supported: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits"
+        "the key is {0}, which is not supported; hint: use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"
     )]
     KeyAlgorithm(String),
     /// The key is not that of a certificate in this file.
-    #[error("the key does not belong to the certificate in {0}: use the two files that were issued together")]
+    #[error(
+        "the key does not match the certificate in {0}; hint: use the key and the certificate that were issued together"
+    )]
     Mismatch(PathBuf),
     /// It has no token.
-    #[error("it must hold one token on one line: make one with `palisade certs token`")]
+    #[error("the file must contain one token on one line; hint: create a token with `palisade certs token`")]
     NoToken,
     /// This line of a list of tokens is malformed.
-    #[error("line {0} is not `NAME sha256:HEX` with 64 digits: `palisade certs token` prints such a line")]
+    #[error(
+        "line {0} does not have the form `NAME sha256:HEX` with 64 hex digits; hint: `palisade certs token` \
+         prints such a line"
+    )]
     TokenLine(usize),
     /// This line gives a second name to a token.
-    #[error("line {0} repeats the hash of another name: give each name a token of its own")]
+    #[error("line {0} has the same hash as another name; hint: give each name its own token")]
     TokenTwice(usize),
     /// The file is well-formed, but its user rejects it for this reason.
     #[error("{0}")]

@@ -47,7 +47,9 @@ pub enum IssueError {
     #[error("{0:?} {1}")]
     Name(String, &'static str),
     /// An authority or a token is there already.
-    #[error("{0} exists already and is never overwritten: use it, or choose another path")]
+    #[error(
+        "{0} already exists and is never overwritten; hint: use the existing file, or choose another path"
+    )]
     Exists(PathBuf),
     /// A file that is needed cannot be used.
     #[error(transparent)]
@@ -56,7 +58,7 @@ pub enum IssueError {
     #[error("cannot write {0}: {1}")]
     Write(PathBuf, #[source] std::io::Error),
     /// No key or signature could be made.
-    #[error("cannot make a key or a certificate: {0}")]
+    #[error("cannot generate a key or a certificate: {0}")]
     Crypto(#[from] rcgen::Error),
 }
 
@@ -121,18 +123,28 @@ impl Subject {
         let bad = |why| Err(IssueError::Name(name.to_owned(), why));
         let (kind, text) = name.split_once(':').unwrap_or(("cn", name));
         if text.is_empty() || text.trim() != text || Name::new(&format!("{kind}:{text}")).is_err() {
-            return bad("is not a name: use short, printable text without blanks around it");
+            return bad(
+                "is not a valid name; hint: use short, printable text without leading or trailing spaces",
+            );
         }
         let is_uri = text.contains(':') && text.bytes().all(|byte| byte.is_ascii_graphic());
         let (common_name, names) = match kind {
             "cn" if text.chars().count() > COMMON_NAME_MAX => {
-                return bad("has more than 64 characters: shorten it");
+                return bad("is longer than 64 characters; hint: use a shorter name");
             }
             "cn" => (Some(text.to_owned()), Vec::new()),
-            "uri" if text.starts_with(NODE_URI) => return bad("marks a member: use `palisade certs node`"),
+            "uri" if text.starts_with(NODE_URI) => {
+                return bad(
+                    "is reserved for nodes; hint: use `palisade certs node` to issue a node's certificate",
+                );
+            }
             "uri" if is_uri => (None, vec![SanType::URI(text.try_into()?)]),
             "dns" if DnsName::try_from(text).is_ok() => (None, vec![host_name(text)?]),
-            _ => return bad("is not a client's name: write NAME, cn:NAME, dns:HOST or uri:SCHEME://PATH"),
+            _ => {
+                return bad(
+                    "is not a valid client name; hint: write NAME, cn:NAME, dns:HOST or uri:SCHEME://PATH",
+                );
+            }
         };
         Ok(Subject { common_name, names, purposes: vec![Purpose::ClientAuth] })
     }
@@ -146,7 +158,7 @@ fn host_name(host: &str) -> Result<SanType, IssueError> {
     if DnsName::try_from(name.strip_prefix("*.").unwrap_or(&name)).is_err() {
         return Err(IssueError::Name(
             host.to_owned(),
-            "is not a host: give a name or an IP address, without a port",
+            "is not a valid host; hint: give a host name or an IP address, without a port",
         ));
     }
     Ok(SanType::DnsName(name.try_into()?))
@@ -187,7 +199,8 @@ impl Authority {
         // Its subject and key identifier are derived from the key, so they need not be parsed.
         let is_ours = |key: &KeyPair| identity.certificate().label() == format!("cn:{}", authority_name(key));
         let Some(key) = KeyPair::try_from(&Files::default().key(&key_file)?).ok().filter(is_ours) else {
-            let why = "`palisade certs init` has not made this authority: issue certificates with the tool that has";
+            let why = "this CA was not created by `palisade certs init`; hint: issue certificates with the \
+                tool that created the CA";
             return Err(Problem::Unfit(why.to_owned()).of(&file).into());
         };
         Ok(Authority {

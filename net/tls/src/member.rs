@@ -19,29 +19,31 @@ pub const MEMBER_PROTOCOL: &[u8] = b"palisade-member";
 pub enum NotMember {
     /// The node claimed, and the number in the certificate.
     #[error(
-        "the certificate is that of node {1}, not of node {0}: issue one with `palisade certs node --id {0}`, \
-         or with the URI {NODE_URI}:{0}"
+        "the certificate is for node {1}, not for node {0}; hint: issue a certificate with `palisade certs \
+         node --id {0}`, or with the URI {NODE_URI}:{0}"
     )]
     Another(NodeId, String),
     /// The node claimed, and the name in the certificate.
     #[error(
-        "the certificate ({1}) is a client's, not that of node {0}: issue one with `palisade certs node --id {0}`, \
-         or with the URI {NODE_URI}:{0}, or from an authority in `tls_peer_authorities`"
+        "the certificate ({1}) is for a client, not for node {0}; hint: issue a certificate with `palisade \
+         certs node --id {0}`, with the URI {NODE_URI}:{0}, or from a CA in `tls_peer_authorities`"
     )]
     Unmarked(NodeId, String),
     /// The node claimed, and its host.
-    #[error("the certificate is not valid for {1}, the host of node {0}: issue one that names this host")]
+    #[error(
+        "the certificate is not valid for {1}, the host of node {0}; hint: issue a certificate that names this host"
+    )]
     Host(NodeId, String),
     /// The certificate has no number, and the node has no known address.
     #[error(
-        "the certificate has no node's number, and the address of node {0} is not known here yet: issue a \
+        "the certificate has no node ID, and the address of node {0} is not known here yet; hint: issue a \
          certificate with the URI {NODE_URI}:{0}"
     )]
     NoAddress(NodeId),
     /// Members are limited to authorities of their own, and it is from another.
     #[error(
-        "the certificate is not from an authority in `tls_peer_authorities`, and `tls_peer_authorities_only` is set: \
-         issue that of node {0} from one"
+        "the certificate is not from a CA in `tls_peer_authorities`, and `tls_peer_authorities_only` is \
+         set; hint: issue the certificate of node {0} from one of those CAs"
     )]
     Foreign(NodeId),
 }

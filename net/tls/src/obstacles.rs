@@ -11,8 +11,7 @@ use crate::Certificate;
 use crate::certificate::extension;
 
 const SIGNATURES: &str = "have it signed with SHA-256 or SHA-384";
-const KEYS: &str =
-    "use an authority with a key of ECDSA P-256 or P-384, Ed25519, or RSA of at least 2048 bits";
+const KEYS: &str = "use a CA whose key is ECDSA P-256 or P-384, Ed25519, or RSA with at least 2048 bits";
 
 /// Object identifiers, and what they are called.
 const NAMES: [(&str, &str); 19] = [
@@ -52,10 +51,9 @@ pub(crate) fn obstacle(chain: &[Certificate], authorities: &[Certificate]) -> Op
     let issuers = || chain[1..].iter().chain(authorities).filter(has_issued);
     let is_link = |one: &&Certificate| has_issued(one) && !one.names_as_issuer(one);
     let of_issuer = |one: &Certificate| {
-        let why = unsupported_key(one, 8_192)
-            .map(|key| format!("has a key of {key}, which is not supported: {KEYS}"));
-        why.or_else(|| constraint(one, own))
-            .map(|why| format!("is from the authority {}, which {why}", one.label()))
+        let why =
+            unsupported_key(one, 8_192).map(|key| format!("has an unsupported key ({key}); hint: {KEYS}"));
+        why.or_else(|| constraint(one, own)).map(|why| format!("is from the CA {}, which {why}", one.label()))
     };
     let of_link = |one: &Certificate| {
         Some(format!("has the intermediate {} in its chain, which {}", one.label(), in_itself(one)?))
@@ -72,17 +70,17 @@ pub(crate) fn in_itself(one: &Certificate) -> Option<String> {
     const KNOWN: [&str; 6] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.31", "2.5.29.37"];
     let fields = one.fields();
     if fields.version() != X509Version::V3 {
-        return Some("is not of X.509 version 3: issue it again, with a subjectAltName".to_owned());
+        return Some("is not X.509 version 3; hint: reissue it with a subjectAltName".to_owned());
     }
     let mut critical = fields.extensions().iter().filter(|it| it.critical).map(|it| it.oid.to_id_string());
     if let Some(oid) = critical.find(|oid| !KNOWN.contains(&oid.as_str())) {
         return Some(format!(
-            "marks the extension {} as critical, which is not supported: issue it without that mark",
+            "marks the extension {} as critical, which is not supported; hint: reissue it without the critical flag",
             name(&oid)
         ));
     }
     let signature = unsupported_signature(&fields.signature_algorithm)?;
-    Some(format!("is signed with {signature}, which is not supported: {SIGNATURES}"))
+    Some(format!("is signed with {signature}, which is not supported; hint: {SIGNATURES}"))
 }
 
 fn unsupported_signature(algorithm: &AlgorithmIdentifier<'_>) -> Option<String> {
@@ -103,8 +101,9 @@ fn unsupported_signature(algorithm: &AlgorithmIdentifier<'_>) -> Option<String> 
                 _ => return Some("RSA-PSS and a hash other than SHA-256, SHA-384 or SHA-512".to_owned()),
             };
             let salt = given.salt_length();
-            (salt != hash_bytes)
-                .then(|| format!("RSA-PSS and a salt of {salt} bytes, not {hash_bytes} like its hash"))
+            (salt != hash_bytes).then(|| {
+                format!("RSA-PSS and a salt of {salt} bytes instead of the hash length of {hash_bytes}")
+            })
         }
         other => Some(name(other)),
     }
@@ -124,7 +123,7 @@ pub(crate) fn unsupported_key(one: &Certificate, rsa_bits_max: usize) -> Option<
             match key.algorithm.parameters.as_ref()?.as_oid().map(|curve| curve.to_id_string()) {
                 Ok(curve) if curve == "1.2.840.10045.3.1.7" || curve == "1.3.132.0.34" => None,
                 Ok(curve) => Some(format!("ECDSA on {}", name(&curve))),
-                Err(_) => Some("ECDSA on a curve that is spelled out and not named".to_owned()),
+                Err(_) => Some("ECDSA with explicit curve parameters instead of a named curve".to_owned()),
             }
         }
         other => Some(name(other)),
@@ -143,8 +142,8 @@ fn constraint(issuer: &Certificate, own: &Certificate) -> Option<String> {
         _ => None,
     })?;
     Some(format!(
-        "has a name constraint on {kind}, and only those on DNS names and IP addresses are supported: use an authority \
-         without it"
+        "has a name constraint on {kind}, but only constraints on DNS names and IP addresses are supported; \
+         hint: use a CA without this constraint"
     ))
 }
 

@@ -73,7 +73,7 @@ impl Files {
                 Err(rustls::Error::InconsistentKeys(_)) => Problem::Mismatch(certificate.to_owned()).of(key),
                 _ => in_itself(&chain[0])
                     .map_or(Problem::BadCertificate(1), |why| {
-                        Problem::Unfit(format!("certificate 1 in it {why}"))
+                        Problem::Unfit(format!("certificate 1 in the file {why}"))
                     })
                     .of(certificate),
             });
@@ -113,8 +113,11 @@ fn certificates(text: &str) -> Result<(Vec<Certificate>, Vec<String>), Problem> 
     let (blocks, mut found) = (blocks(text)?, Vec::new());
     let has = |label: &str| blocks.iter().any(|block| block.starts_with(&format!("-----BEGIN {label}-")));
     let others = OTHERS.into_iter().filter(|(label, _)| has(label));
-    let mut others: Vec<String> =
-        others.map(|(label, how)| format!("a block {label} is not read: convert it with `{how}`")).collect();
+    let mut others: Vec<String> = others
+        .map(|(label, how)| {
+            format!("a {label} block is not supported and was skipped; hint: convert it with `{how}`")
+        })
+        .collect();
     for block in blocks.iter().filter(|block| block.starts_with("-----BEGIN CERTIFICATE-")) {
         let der = CertificateDer::from_pem_slice(block.as_bytes()).map_err(|_| Problem::Damaged)?;
         found.push(Certificate::parse(&der).ok_or(Problem::BadCertificate(found.len() + 1))?);

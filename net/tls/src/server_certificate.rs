@@ -39,16 +39,22 @@ impl ServerCertificate {
     pub fn unusable(&self, role: &str) -> Option<String> {
         Some(match unix_now() {
             _ if !self.is_for_servers => format!(
-                "this {role}'s certificate is not meant for a server: issue one with the extended key usage serverAuth"
+                "this {role}'s certificate is not meant for a server; hint: issue a certificate with the \
+                 extended key usage serverAuth"
             ),
             now if now > self.identity.certificate().not_after() => {
-                format!("this {role}'s certificate has expired: replace it in its file")
+                format!(
+                    "this {role}'s certificate has expired; hint: write a renewed certificate to the certificate file"
+                )
             }
             now if now < *self.validity.start() => format!(
-                "this {role}'s certificate is not valid yet: check the clocks of this host and of the issuer"
+                "this {role}'s certificate is not valid yet; hint: check the clocks of this host and of the issuer"
             ),
             now if now > *self.validity.end() => {
-                format!("an intermediate of this {role}'s certificate has expired: replace it in its file")
+                format!(
+                    "an intermediate of this {role}'s certificate has expired; hint: replace the \
+                     intermediate in the certificate file"
+                )
             }
             _ => return None,
         })
@@ -73,7 +79,8 @@ impl ServerCertificate {
         let (chain, hosts) = (self.identity.chain(), old.identity.certificate().hosts());
         if !hosts.is_empty() && self.hosts_dropped(old) == hosts {
             return Some(format!(
-                "the certificate is not valid for any host of the one in use ({}): issue one that names them, or restart",
+                "the new certificate is not valid for any host of the current certificate ({}); hint: issue \
+                 a certificate that names those hosts, or restart to use the new certificate anyway",
                 hosts.join(", ")
             ));
         }
@@ -81,7 +88,7 @@ impl ServerCertificate {
             .next()
             .filter(|_| issuers(&chain[0], chain).count() == 0);
         lost.map(|lost| {
-            format!("the intermediate {} is missing: append it to the certificate's file", lost.label())
+            format!("the intermediate {} is missing; hint: append it to the certificate file", lost.label())
         })
     }
 }

@@ -36,8 +36,8 @@ pub enum MakeError {
     },
     /// The time given lies before the backup.
     #[error(
-        "--as-of {as_of} lies before the backup was taken, at {taken}: the old cluster may have granted later than \
-         that; is this host's clock right?"
+        "--as-of {as_of} is earlier than the backup, which was taken at {taken}, so the old cluster may \
+         have granted locks after that time; hint: check this host's clock, or give a later --as-of"
     )]
     Early {
         /// What was given, or the time it is.
@@ -47,7 +47,8 @@ pub enum MakeError {
     },
     /// The epochs would start higher than they need to, and every restore after it must start above them.
     #[error(
-        "--as-of {as_of} lies more than a day ahead of this host's clock, at {now}: both are seconds since 1970"
+        "--as-of {as_of} is more than a day ahead of this host's clock, which reads {now}; hint: give the \
+         time in seconds since 1970"
     )]
     Late {
         /// What was given.
@@ -98,9 +99,10 @@ pub fn restore(
     now: u64,
 ) -> Result<(Identity, FirstState), MakeError> {
     if spec.shards != 1 {
-        return Err(
-            FormatError::Spec("`restore` makes one shard, and `restore_shards` several".into()).into()
-        );
+        return Err(FormatError::Spec(
+            "`restore` creates only one shard; hint: use `restore_shards` for several shards".into(),
+        )
+        .into());
     }
     let start = Start { as_of, epoch_floor, shards: Some(1) };
     let (identity, mut first) = restore_shards(file, dir, spec, start, now, |ttl| Wait::begin(ttl).sleep())?;
@@ -172,8 +174,10 @@ fn replay(
         let header = reader.header();
         if file == backup && header.shards > 1 {
             let BackupHeader { shard, shards, .. } = header;
-            let why =
-                format!("it holds only shard {shard} of {shards}: name the directory with the files of all");
+            let why = format!(
+                "the file contains only shard {shard} of {shards}; hint: give the directory that contains \
+                 the files of all shards"
+            );
             return Err(unfit(backup, why));
         }
         if as_of < header.taken_ms / 1_000 {
@@ -189,7 +193,9 @@ fn replay(
         };
         restoration.add(&mut reader).map_err(bad(&file))?;
     }
-    begun.ok_or_else(|| unfit(backup, "it is no backup: it has no file like `shard-0.backup`".to_owned()))
+    begun.ok_or_else(|| {
+        unfit(backup, "the directory is not a backup (it has no file such as `shard-0.backup`)".to_owned())
+    })
 }
 
 /// In the order of their shards. What is missing is said before anything is replayed.
@@ -207,8 +213,8 @@ fn files_of(backup: &Path) -> Result<Vec<PathBuf>, MakeError> {
         return Ok(files);
     }
     let why = format!(
-        "of its {shards} shards it lacks {}: copy them here, or add them with `palisade backup --offline` on a stopped \
-         node that has them",
+        "the backup has {shards} shards, but is missing {}; hint: copy the missing files into the backup, \
+         or add them with `palisade backup --offline` on a stopped node that has those shards",
         missing.join(", ")
     );
     Err(unfit(backup, why))

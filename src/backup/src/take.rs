@@ -32,39 +32,41 @@ pub enum TakeError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// There is such a file.
-    #[error("{}: there is such a file already; it is left alone (--force writes over it)", .0.display())]
+    #[error("{} already exists; hint: choose another name, or use --force to overwrite it", .0.display())]
     Exists(PathBuf),
     /// Another backup is being written to it.
-    #[error("{}: another `palisade backup` is writing it", .0.display())]
+    #[error("another `palisade backup` is already writing {}", .0.display())]
     Busy(PathBuf),
     /// The node has nothing.
-    #[error("{}: the log of this node is empty: there is nothing to back up", .0.display())]
+    #[error("cannot back up {}: the node's log is empty", .0.display())]
     Empty(PathBuf),
     /// The running cluster does not answer, or refuses.
     #[error(transparent)]
     Call(#[from] CallError),
     /// No copy was whole before the cluster had moved on.
     #[error(
-        "the backup was begun {0} times, and each time the nodes had dropped the rest before it was here: is the way \
-         to the cluster slow? `palisade backup` beside a node has the shortest"
+        "the backup failed {0} times, because the nodes compacted their logs before the download finished; \
+         hint: the network may be too slow, so run `palisade backup` on or near a node"
     )]
     Outrun(u32),
     /// The same, where what has come of it is gone into a pipe or a device.
     #[error(
-        "the nodes had dropped the rest of the backup before it was here, and what was written of it cannot be taken back: \
-         that is no backup. Take it again; into a file it begins anew by itself"
+        "the nodes compacted their logs before the download finished, so the output is incomplete and is \
+         not a valid backup; hint: run the backup again, or write it to a file, which allows automatic \
+         retries"
     )]
     CutShort,
     /// Nobody reads a backup on a screen.
-    #[error("stdout is a terminal, and a backup is no text: name a file, or a pipe behind it")]
+    #[error("cannot write a backup to a terminal; hint: give a file name, or redirect stdout")]
     Terminal,
     /// One file, or a stream, cannot hold several shards.
     #[error(
-        "the cluster has {0} shards, so its backup is a directory with a file for each: name one that is to be made"
+        "the cluster has {0} shards, so its backup is a directory with one file for each shard; hint: give \
+         the path of a new directory"
     )]
     Shards(u32),
     /// What was written is not what was meant.
-    #[error("{}: {error}; it was removed", path.display())]
+    #[error("the new backup {} failed verification and was removed: {error}", path.display())]
     Unverified {
         /// The file.
         path: PathBuf,

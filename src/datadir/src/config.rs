@@ -44,7 +44,7 @@ pub const FILE: &str = "palisade.toml";
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
-    #[error("{file}: cannot be read: {error}")]
+    #[error("cannot read {file}: {error}")]
     Read { file: PathBuf, error: std::io::Error },
     /// The file is no TOML, or a value has the wrong type.
     #[error("{file}: {message}")]
@@ -66,9 +66,9 @@ pub enum ConfigError {
     },
     /// The node would be reachable from elsewhere, and nothing says that this is wanted.
     #[error(
-        "{file}: `listen` is {listen}, which is reachable from other hosts, and plain connections need no credentials: \
-         set `tls = \"require\"` with a certificate (`palisade certs node` makes one and prints the settings), \
-         or set `insecure = true` if you trust the network"
+        "{file}: `listen` is {listen}, which other hosts can reach, but connections without TLS are not \
+         authenticated; hint: set `tls = \"require\"` and a certificate (`palisade certs node` creates \
+         one and prints the settings), or set `insecure = true` if you trust the network"
     )]
     Exposed {
         file: PathBuf,
@@ -81,7 +81,7 @@ struct Suggest<'a>(&'a str);
 
 impl std::fmt::Display for Suggest<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "; known keys: {}", KEYS.map(|(key, _)| key).join(", "))?;
+        write!(f, "; hint: the known keys are {}", KEYS.map(|(key, _)| key).join(", "))?;
         match KEYS.iter().map(|(key, _)| key).find(|k| k.eq_ignore_ascii_case(&self.0.replace('-', "_"))) {
             Some(near) => write!(f, " (did you mean `{near}`?)"),
             None => Ok(()),
@@ -345,33 +345,33 @@ impl Raw {
             || !self.segment_bytes.is_multiple_of(1 << 20)
         {
             let why =
-                format!("is {}: it must be a multiple of 1 MiB, from 1 MiB to 1 GiB", self.segment_bytes);
+                format!("is {}, but must be a multiple of 1 MiB, from 1 MiB to 1 GiB", self.segment_bytes);
             return Err(("segment_bytes", why));
         }
         if !(64 << 10..=1 << 40).contains(&self.snapshot_bytes) {
-            let why = format!("is {}: it must lie in 64 KiB to 1 TiB", self.snapshot_bytes);
+            let why = format!("is {}, but must be from 64 KiB to 1 TiB", self.snapshot_bytes);
             return Err(("snapshot_bytes", why));
         }
         if self.log_bytes_max < 4 * self.segment_bytes {
-            return Err(("log_bytes_max", "must be at least four segments".into()));
+            return Err(("log_bytes_max", "must be at least four times `segment_bytes`".into()));
         }
         Ok(())
     }
 
     fn check_times(&self) -> Result<(), (&'static str, String)> {
         if self.heartbeat_ms < 10 || self.election_min_ms < self.heartbeat_ms.saturating_mul(5) {
-            let why = "must be at least five heartbeats, and a heartbeat at least 10 ms";
+            let why = "must be at least five times `heartbeat_ms`, and `heartbeat_ms` must be at least 10";
             return Err(("election_min_ms", why.into()));
         }
         let (least, most) = (self.election_min_ms.saturating_add(self.heartbeat_ms), self.election_max_ms);
         if most < least || most > 600_000 {
-            let why = "must be a heartbeat above `election_min_ms` or more, and at most 600000";
+            let why = "must be at least `election_min_ms` plus `heartbeat_ms`, and at most 600000";
             return Err(("election_max_ms", why.into()));
         }
         let least = 2 * self.heartbeat_ms;
         if self.suspect_after_ms != 0 && !(least..=most).contains(&self.suspect_after_ms) {
             let why = format!(
-                "must be from {least} (two heartbeats) to {most} (`election_max_ms`), or 0 for the usual"
+                "must be from {least} (twice `heartbeat_ms`) to {most} (`election_max_ms`), or 0 for the default"
             );
             return Err(("suspect_after_ms", why));
         }
@@ -381,7 +381,10 @@ impl Raw {
     fn check_version(&self) -> Result<(), (&'static str, String)> {
         let (held, newest) = (self.hold_version, ClusterVersion::NEWEST);
         if held > newest.0.into() {
-            return Err(("hold_version", format!("is {held}: this build supports up to version {newest}")));
+            return Err((
+                "hold_version",
+                format!("is {held}, but this build supports only up to version {newest}"),
+            ));
         }
         Ok(())
     }
@@ -391,15 +394,15 @@ impl Raw {
         if self.listen.is_empty() {
             return Err(value(
                 "listen",
-                "is missing: an address and a port, such as \"127.0.0.1:7401\"".into(),
+                "is missing; hint: set it to an IP address and a port, such as \"127.0.0.1:7401\"".into(),
             ));
         }
         let listen: SocketAddr = self.listen.trim().parse().map_err(|_| {
-            value("listen", format!("is \"{}\": it must be an IP address and a port", self.listen))
+            value("listen", format!("is \"{}\", but must be an IP address and a port", self.listen))
         })?;
         if listen.port() == 0 || listen.port().checked_add(ADMIN_PORT_OFFSET).is_none() {
             let why = format!(
-                "has port {}: it must lie in 1 to 65435, the administration port is 100 above",
+                "has port {}, but the port must be from 1 to 65435, because the admin port is 100 higher",
                 listen.port()
             );
             return Err(value("listen", why));
@@ -412,15 +415,20 @@ impl Raw {
         let mut peers = BTreeMap::new();
         for (id, address) in self.peers {
             let number = id.parse::<u32>().ok().filter(|n| *n > 0);
-            let node = number
-                .ok_or_else(|| value("peers", format!("has the key `{id}`: node ids are numbers from 1")))?;
+            let node = number.ok_or_else(|| {
+                value("peers", format!("has the key `{id}`, but node IDs must be numbers from 1"))
+            })?;
             let address = address.trim();
-            check_address(address)
-                .map_err(|why| value("peers", format!("has \"{address}\" for node {id}: {why}")))?;
+            check_address(address).map_err(|why| {
+                value("peers", format!("has the invalid address \"{address}\" for node {id}: {why}"))
+            })?;
             peers.insert(NodeId(node), address.to_owned());
         }
         if peers.is_empty() {
-            return Err(value("peers", "is missing: the address of every member".into()));
+            return Err(value(
+                "peers",
+                "is missing; hint: list the address of every member under `[peers]`".into(),
+            ));
         }
         for (key, n, max) in [
             ("connections_max", self.connections_max, 1_000_000),
@@ -432,17 +440,17 @@ impl Raw {
             ("watch_history", self.watch_history, 100_000_000),
         ] {
             if n == 0 || n > max {
-                return Err(value(key, format!("is {n}: it must lie in 1 to {max}")));
+                return Err(value(key, format!("is {n}, but must be from 1 to {max}")));
             }
         }
         if !(10..=600_000).contains(&self.hello_timeout_ms) {
-            return Err(value("hello_timeout_ms", "must lie in 10 to 600000".into()));
+            return Err(value("hello_timeout_ms", "must be from 10 to 600000".into()));
         }
         if self.scrub_interval_s > 31_536_000 {
-            return Err(value("scrub_interval_s", "must lie in 0 to 31536000".into()));
+            return Err(value("scrub_interval_s", "must be from 0 to 31536000".into()));
         }
         if self.batch_gap_us > 100_000 {
-            return Err(value("batch_gap_us", "must lie in 0 to 100000".into()));
+            return Err(value("batch_gap_us", "must be from 0 to 100000".into()));
         }
         Ok(Config {
             listen,

@@ -11,7 +11,8 @@ pub const FILE: &str = "DAMAGED";
 /// Replaces the record. A failure is only logged, because the repair must go on without it.
 pub fn record(dir: &Path, what: &str) {
     if let Err(error) = write_new(dir, FILE, format!("{what}\n").as_bytes()) {
-        tracing::warn!(%error, "cannot record the damage, so its alert may end at the next start");
+        tracing::warn!(%error, "cannot record the disk damage, so the damage alert may clear at the next \
+            start");
     }
 }
 

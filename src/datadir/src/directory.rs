@@ -35,29 +35,35 @@ pub const PRIVATE: u32 = 0o600;
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// There is no such directory.
-    #[error("{}: no such directory: make it with `palisade format`", dir.display())]
+    #[error("the data directory {} does not exist; hint: check the path, or create the directory with \
+        `palisade format`", dir.display())]
     Missing { dir: PathBuf },
     /// It is empty, or a format of it was never finished.
-    #[error("{}: not formatted: make it with `palisade format`. A member that lost its data needs `palisade member add` \
-         with a new number instead", dir.display())]
+    #[error("the data directory {} is not formatted; hint: run `palisade format`, or, for a member that \
+        lost its data, run `palisade member add` with a new node ID", dir.display())]
     Unformatted { dir: PathBuf },
     /// It holds other things.
-    #[error("{}: holds `{entry}` and no {IDENTITY_FILE}: this is no directory of a Palisade node, it is left alone", dir.display())]
+    #[error("{} is not a Palisade data directory (it contains `{entry}` but no {IDENTITY_FILE} file); hint: \
+        check the path, or run `palisade format` on an empty directory", dir.display())]
     Foreign {
         dir: PathBuf,
         /// One of the things in it.
         entry: String,
     },
     /// Another process uses it.
-    #[error("{}: in use by another process, which has locked it", dir.display())]
+    #[error(
+        "the data directory {} is in use by another process; hint: check whether a node is running there",
+        dir.display()
+    )]
     InUse { dir: PathBuf },
     /// What it holds cannot be used.
     #[error("{}: {error}", dir.display())]
     Recover { dir: PathBuf, error: RecoverError },
     /// The cluster was at a later version than this node supports.
     #[error(
-        "{}: it is of a cluster at version {version}, and this node supports up to {supports}: start it with a build that \
-         supports it, and without a `hold_version` below it; nothing was changed", dir.display()
+        "the data directory {} has cluster version {version}, but this node supports only up to version \
+         {supports}, so nothing was changed; hint: start the node with a build that supports version \
+         {version}, and without a lower `hold_version`", dir.display()
     )]
     Ahead {
         dir: PathBuf,
@@ -71,8 +77,10 @@ pub enum DirectoryError {
     State { dir: PathBuf, error: StateError },
     /// It is another user's.
     #[error(
-        "{}: permission denied: it belongs to user {owner}, and this runs as user {user}. Run it as the owner, or give the \
-         directory away: chown -R {user} '{}'", path.display(), dir.display()
+        "cannot open {}: permission denied (it belongs to user {owner}, but this process runs as user \
+         {user}); hint: run the command as the owner, or change the owner with chown -R {user} '{}'",
+        path.display(),
+        dir.display()
     )]
     Forbidden {
         /// The directory.
@@ -84,7 +92,7 @@ pub enum DirectoryError {
         user: u32,
     },
     /// The system refused.
-    #[error("{}: {op}: {error}", path.display())]
+    #[error("cannot {op} {}: {error}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -238,7 +246,7 @@ pub fn identity(dir: &Path) -> Result<Identity, DirectoryError> {
     if copy_damaged {
         tracing::warn!(
             file = IDENTITY_FILE,
-            "one copy of the identity is damaged; it is written anew from the other"
+            "one copy of the node's identity is damaged; restoring it from the other copy"
         );
         crate::damage::record(dir, &format!("a copy in {IDENTITY_FILE} was unreadable"));
         write_new(dir, IDENTITY_FILE, &identity_file_of(&identity, shard))?;
@@ -318,7 +326,7 @@ pub fn boot(dir: &Path, identity: &Identity) -> Result<Slots<BootRecord>, Direct
 /// See [`DirectoryError`].
 pub fn raise_boot(dir: &Path, mut slots: Slots<BootRecord>) -> Result<Slots<BootRecord>, DirectoryError> {
     if slots.is_incomplete() {
-        tracing::info!(file = BOOT_FILE, "a copy was not written to its end; the next one replaces it");
+        tracing::info!(file = BOOT_FILE, "one copy of the boot record was only partly written; replacing it");
         write_boot(dir, &mut slots, |_| ())?;
     }
     let nonce = draw_nonce()?;

@@ -93,25 +93,25 @@ impl FormatSpec {
         let bad = |why: String| Err(FormatError::Spec(why));
         if self.peers.is_empty() || self.peers.len() > INITIAL_MEMBERS_MAX {
             return bad(format!(
-                "a cluster has 1 to {INITIAL_MEMBERS_MAX} members, not {}",
+                "a cluster must have 1 to {INITIAL_MEMBERS_MAX} initial members, not {}",
                 self.peers.len()
             ));
         }
         if self.peers.contains_key(&NodeId(0)) {
-            return bad("node ids start at 1".into());
+            return bad("node IDs start at 1".into());
         }
         if !self.peers.contains_key(&self.node) {
-            return bad(format!("node {} is not among the peers", self.node));
+            return bad(format!("node {} is not in the list of peers", self.node));
         }
         if !(1..=SHARDS_MAX).contains(&self.shards) {
-            return bad(format!("a cluster has 1 to {SHARDS_MAX} shards, not {}", self.shards));
+            return bad(format!("a cluster must have 1 to {SHARDS_MAX} shards, not {}", self.shards));
         }
         for (node, address) in &self.peers {
             if let Err(why) = config::check_address(address) {
-                return bad(format!("the address \"{address}\" of node {node}: {why}"));
+                return bad(format!("invalid address \"{address}\" for node {node}: {why}"));
             }
             if self.peers.iter().any(|(other, a)| other != node && a == address) {
-                return bad(format!("two members have the address \"{address}\""));
+                return bad(format!("two members have the same address \"{address}\""));
             }
         }
         config::check_ports(&self.peers, self.shards).map_err(FormatError::Spec)
@@ -152,11 +152,12 @@ pub enum FormatError {
     #[error("{0}")]
     Spec(String),
     /// The directory already is a node's.
-    #[error("{0}: already formatted; it is left alone")]
+    #[error("the data directory {0} is already formatted, so nothing was changed")]
     AlreadyFormatted(String),
     /// There are other things in the directory.
     #[error(
-        "{dir}: not empty: it holds `{entry}`; it is left alone: name a new directory, also one inside it"
+        "the directory {dir} is not empty (it contains `{entry}`), so nothing was changed; hint: choose a \
+         new directory, which can be a subdirectory of this one"
     )]
     NotEmpty {
         /// The directory.

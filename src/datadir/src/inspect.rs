@@ -46,7 +46,10 @@ pub fn inspect(dir: &Path) -> Result<NodeView, DirectoryError> {
     let read = source.read(IDENTITY_FILE).map_err(|e| refused(e.into()))?;
     let IdentityRead { identity, shard, copy_damaged } = read_identity(&read).map_err(refused)?;
     if identity.shards > 1 && shard.is_none() {
-        let why = format!("it has {} shards: name the directory of one, which is inside it", identity.shards);
+        let why = format!(
+            "the node has {} shards; hint: give the path of one shard's subdirectory",
+            identity.shards
+        );
         return Err(directory::failed(dir, "inspect")(std::io::Error::other(why)));
     }
     let shard = shard.unwrap_or(ShardId(0));

@@ -41,7 +41,8 @@ pub fn join(
     newcomer: &Newcomer,
 ) -> Result<Identity, FormatError> {
     if charter.shards > 1 {
-        let why = format!("the cluster has {} shards, and each is joined by itself", charter.shards);
+        let why =
+            format!("the cluster has {} shards, and each shard must be joined separately", charter.shards);
         return Err(FormatError::Spec(why));
     }
     join_shard(dir, ShardId(0), charter, voters, newcomer).map(|joined| joined.identity)
@@ -62,7 +63,7 @@ pub fn join_shard(
     let Newcomer { node, address, listen, insecure } = newcomer;
     if shard.0 >= charter.shards {
         return Err(FormatError::Spec(format!(
-            "the cluster has shards 0 to {}, and no {shard}",
+            "the cluster has only shards 0 to {}, so there is no shard {shard}",
             charter.shards - 1
         )));
     }

@@ -64,8 +64,9 @@ pub fn shard_dirs(dir: &Path) -> Result<Vec<ShardDir>, DirectoryError> {
     let found = all_shards(node.shards).filter_map(|shard| find(dir, shard, &node).transpose());
     let found: Vec<ShardDir> = found.collect::<Result<_, _>>()?;
     if found.is_empty() {
-        let error =
-            RecoverError::Missing { file: format!("the directory of each of its {} shards", node.shards) };
+        let error = RecoverError::Missing {
+            file: format!("the directory of each of the node's {} shards", node.shards),
+        };
         return Err(DirectoryError::Recover { dir: dir.to_owned(), error });
     }
     Ok(found)
@@ -82,7 +83,8 @@ pub fn lacking(dir: &Path, identity: &Identity, shards: &[ShardDir]) -> Option<S
         lacking.map(|shard| dir.join(shard.to_string()).display().to_string()).collect();
     (identity.is_founder() && !lacking.is_empty()).then(|| {
         format!(
-            "this node runs without the shards of {}: unless they have moved, put them back",
+            "this node is missing the shard directories {}; hint: unless those shards were moved to other \
+             nodes, put the directories back",
             lacking.join(", ")
         )
     })
@@ -130,7 +132,10 @@ pub fn refuse_one_of_several(dir: &Path) -> Result<(), ConfigError> {
     let Some(shard) = directory::identity_as_read(dir).ok().and_then(|read| read.shard) else {
         return Ok(());
     };
-    let message = format!("this is shard {shard} of a node: name the node's directory, the one above it");
+    let message = format!(
+        "this directory contains only shard {shard} of a node; hint: give the node's data directory, which \
+         is the parent directory"
+    );
     Err(ConfigError::Syntax { file: dir.to_owned(), message })
 }
 

@@ -232,7 +232,7 @@ fn verify(path: &Path, header: &BackupHeader) -> Result<(), TakeError> {
     let mut reader = BackupReader::begin(&mut pull).map_err(unverified)?;
     while reader.next_part().map_err(unverified)?.is_some() {}
     if reader.header() != header {
-        let what = "its header is another's".to_owned();
+        let what = "the header differs from the header that was written".to_owned();
         return Err(unverified(BackupError::Damaged { offset: 0, what }));
     }
     Ok(())

@@ -21,7 +21,8 @@ pub enum ShardsError {
     #[error(transparent)]
     Take(#[from] TakeError),
     /// The directory is in use for something else.
-    #[error("{}: it holds `{entry}`, which is no part of a backup; it is left alone: name a new directory", dir.display())]
+    #[error("cannot write the backup to {}: the directory contains `{entry}`, which is not part of a \
+        backup; hint: choose a new directory", dir.display())]
     Foreign {
         dir: PathBuf,
         /// One of the things.
@@ -29,7 +30,7 @@ pub enum ShardsError {
     },
     /// Files would be mixed.
     #[error(
-        "{}: it is no backup of this node's cluster; it is left alone: name a new directory",
+        "{} is not a backup of this node's cluster, so it was not changed; hint: choose a new directory",
         .0.display()
     )]
     OtherCluster(PathBuf),

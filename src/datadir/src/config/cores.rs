@@ -12,11 +12,12 @@ const SPIN_US_MAX: u64 = 10_000;
 
 /// These keys in the file that `format` writes.
 pub(super) const TEMPLATE: &str = "\
-# CPUs to pin to. The first runs consensus, and each further one the sockets of clients. None: the kernel places it.
+# The CPUs to pin threads to. The first CPU runs consensus, and the others serve
+# client sockets. If the list is empty, the kernel places the threads.
 # cores = []
-# At least so many threads for the sockets of clients. Those beyond `cores` are not pinned.
+# The minimum number of socket threads. Threads beyond `cores` are not pinned.
 # socket_cores = 0
-# Each core polls for so many microseconds before it sleeps. Only for CPUs that run nothing else.
+# How long each thread polls before it sleeps. Use this only on dedicated CPUs.
 # spin_us = 0";
 
 /// The cores of a node.
@@ -63,10 +64,10 @@ impl Raw {
         };
         let refuse = |why| Err(ConfigError::Value { file: file.to_owned(), key: "cores", why });
         if self.cores.len() as u64 > SOCKET_CORES_MAX + 1 {
-            return refuse(format!("names more than {} CPUs", SOCKET_CORES_MAX + 1));
+            return refuse(format!("lists more than {} CPUs", SOCKET_CORES_MAX + 1));
         }
         if let Some(at) = (1..self.cores.len()).find(|at| self.cores[..*at].contains(&self.cores[*at])) {
-            return refuse(format!("names CPU {} twice: each core needs its own", self.cores[at]));
+            return refuse(format!("lists CPU {} twice; hint: give each thread its own CPU", self.cores[at]));
         }
         let count = number("socket_cores", self.socket_cores, SOCKET_CORES_MAX)? as usize;
         Ok(Cores::new(

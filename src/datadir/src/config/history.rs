@@ -10,7 +10,8 @@ const DAYS_MAX: u64 = 3_650;
 
 /// These keys in the file that `format` writes.
 pub(super) const TEMPLATE: &str = "\
-# Each shard keeps who had which lock, for `palisade history`: at most so many bytes, for so many days. 0: no history.
+# The maximum size and age of each shard's lock history, which `palisade history`
+# reads. Set either key to 0 to turn the history off.
 # history_bytes = 536870912
 # history_days = 30";
 
@@ -44,11 +45,11 @@ impl HistoryLimits {
         if self.bytes != 0 && !(1 << 20..=64 << 30).contains(&self.bytes) {
             return refuse(
                 "history_bytes",
-                format!("is {}: it must be 0, or from 1 MiB to 64 GiB", self.bytes),
+                format!("is {}, but must be 0, or from 1 MiB to 64 GiB", self.bytes),
             );
         }
         if self.days > DAYS_MAX {
-            return refuse("history_days", format!("is {}: it must be from 0 to {DAYS_MAX}", self.days));
+            return refuse("history_days", format!("is {}, but must be from 0 to {DAYS_MAX}", self.days));
         }
         Ok(self)
     }

@@ -13,13 +13,16 @@ const KEY: &str = "http";
 
 /// These keys in the file that `format` writes.
 pub(super) const TEMPLATE: &str = "\
-# Where this node also serves the HTTP API: IP:PORT or unix:PATH, several with commas. Empty: nowhere.
+# The addresses of this node's HTTP API: IP:PORT or unix:PATH, separated by commas.
+# If empty, the node does not serve the HTTP API.
 # http = \"\"
 
-# The nodes to which shards have moved, as HOST:PORT. The HTTP API looks for shards there and at `peers`.
+# The nodes that shards have moved to, as HOST:PORT. The HTTP API looks for shards
+# on these nodes and on the nodes in `peers`.
 # http_endpoints = []
 
-# Limits of the HTTP API: connections of all callers, requests of one caller in progress and in a second, tokens in use.
+# HTTP API limits: total connections, requests in progress per caller, requests
+# per second per caller, and tokens in use.
 # http_connections_max = 200000
 # http_requests_max = 100000
 # http_rate_max = 200000
@@ -76,7 +79,7 @@ impl Raw {
             Some(n) if n < least => Err(ConfigError::Value {
                 file: file.to_owned(),
                 key,
-                why: format!("is {n}: it must be at least {least}"),
+                why: format!("is {n}, but must be at least {least}"),
             }),
             _ => Ok(set),
         };
@@ -98,8 +101,9 @@ impl Raw {
         match self.http_endpoints.iter().find(|text| !is_address(text)) {
             None => Ok(self.http_endpoints.clone()),
             Some(text) => {
-                let why =
-                    format!("has {text:?}: write the HOST:PORT of each node, such as [\"node-4:7400\"]");
+                let why = format!(
+                    "has the invalid entry {text:?}; hint: write the HOST:PORT of each node, such as [\"node-4:7400\"]"
+                );
                 Err(ConfigError::Value { file: file.to_owned(), key: "http_endpoints", why })
             }
         }
@@ -122,9 +126,11 @@ fn address(text: &str, may_expose: bool) -> Result<HttpAddress, String> {
     match text.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_loopback() || may_expose => Ok(HttpAddress::Tcp(address)),
         Ok(address) => Err(format!(
-            "is {address}, which is reachable from other hosts, and plain connections need no credentials: set \
-             `tls = \"require\"`, or set `insecure = true` if you trust the network"
+            "is {address}, which other hosts can reach, but connections without TLS are not authenticated; \
+             hint: set `tls = \"require\"`, or set `insecure = true` if you trust the network"
         )),
-        Err(_) => Err(format!("has {text:?}: write IP:PORT, such as 127.0.0.1:7700, or unix:PATH")),
+        Err(_) => Err(format!(
+            "has the invalid address {text:?}; hint: write IP:PORT, such as 127.0.0.1:7700, or unix:PATH"
+        )),
     }
 }

@@ -120,7 +120,7 @@ impl Inherited {
         }
         if !taken.is_empty() {
             let head =
-                format!("# The settings that this node took over when it was made. {FILE} overrides them.\n");
+                format!("# Settings that this node inherited when it was created. {FILE} overrides them.\n");
             write_new(dir, INHERITED_FILE, (head + &text_of(&taken)).as_bytes())?;
         }
         taken.extend(own);

@@ -92,9 +92,9 @@ impl Kind {
             Kind::Text => Ok(text.into()),
             Kind::Number => {
                 let number = text.replace('_', "").parse::<i64>().ok().filter(|number| *number >= 0);
-                number.map(Value::from).ok_or_else(|| "it must be a number, without a unit".to_owned())
+                number.map(Value::from).ok_or_else(|| "expected a number without a unit".to_owned())
             }
-            Kind::Flag => flag(text).map(Value::from).ok_or_else(|| "it must be yes or no".to_owned()),
+            Kind::Flag => flag(text).map(Value::from).ok_or_else(|| "expected yes or no".to_owned()),
             Kind::Texts => list(Kind::Text),
             Kind::Numbers => list(Kind::Number),
             Kind::Peers => Ok(Value::Table(
@@ -122,10 +122,10 @@ pub fn peers(text: &str) -> Result<BTreeMap<NodeId, String>, String> {
     // As people write lists: with blanks, an end of line, a comma too many.
     for part in text.trim_matches(|c: char| c == ',' || c.is_whitespace()).split(',') {
         let (id, address) =
-            part.split_once('=').ok_or_else(|| format!("{part:?} does not read ID=HOST:PORT"))?;
-        let id: u32 = id.trim().parse().map_err(|_| format!("{id:?} is no node id"))?;
+            part.split_once('=').ok_or_else(|| format!("{part:?} does not have the form ID=HOST:PORT"))?;
+        let id: u32 = id.trim().parse().map_err(|_| format!("{id:?} is not a node ID"))?;
         if peers.insert(NodeId(id), address.trim().to_owned()).is_some() {
-            return Err(format!("node {id} is named twice"));
+            return Err(format!("node {id} is listed twice"));
         }
     }
     Ok(peers)

@@ -11,23 +11,26 @@ use super::keys::{environment, variable_of};
 use super::sources::Sources;
 
 /// These keys in the file that `format` writes.
-pub(super) const TEMPLATE: &str = r#"# TLS on all ports: off, accept (beside plain connections) or require. `palisade certs` makes the files.
-# They are read again when they change. A relative path starts at this directory.
+pub(super) const TEMPLATE: &str = r#"# TLS on all ports: off, accept (with or without TLS) or require.
+# `palisade certs` creates the certificate, key and CA files. The node reloads the
+# files when they change. Relative paths start at this directory.
 # tls = "off"
 # tls_certificate = ""
 # tls_key = ""
 # tls_authorities = ""
-# Authorities that issue certificates to nodes only.
+# A file of CAs that issue certificates only to nodes.
 # tls_peer_authorities = ""
-# Whether members must have their certificates from those.
+# Whether members must have certificates from those CAs.
 # tls_peer_authorities_only = false
-# With "optional", a client over TLS needs neither a certificate nor a token, and is anonymous.
+# With "optional", a TLS client can connect anonymously, without a certificate
+# or a token.
 # client_certificates = "required"
-# A file of lines `NAME sha256:HEX`, for clients that have no certificate.
+# A file of `NAME sha256:HEX` lines, for clients that authenticate with a token.
 # tokens = ""
-# Names that may always replace the access document, such as "cn:alice".
+# Clients that may always replace the access policy, such as "cn:alice".
 # admins = []
-# Whether the administration port shows values and notes. Set it to false if your monitoring should not read them.
+# Whether the admin port shows values and notes. Set this key to false if your
+# monitoring should not read them.
 # admin_port_values = true
 "#;
 
@@ -125,7 +128,8 @@ impl Raw {
     pub(super) fn unused(&self) -> Option<String> {
         let has_files =
             [&self.tls_certificate, &self.tls_key, &self.tls_authorities].iter().any(|path| !path.is_empty());
-        let text = "files for TLS are named, and TLS is off: set `tls` to \"require\" or \"accept\", or to \"off\" if that is meant";
+        let text = "TLS files are configured, but TLS is off; hint: set `tls` to \"require\" or \"accept\", \
+            or to \"off\" to silence this warning";
         (has_files && self.tls.is_none()).then(|| text.to_owned())
     }
 
@@ -136,20 +140,22 @@ impl Raw {
             Some("accept") => TlsMode::Accept,
             Some("require") => TlsMode::Require,
             Some(other) => {
-                return Err(refuse("tls", format!("is {other:?}: it must be off, accept or require")));
+                return Err(refuse("tls", format!("is {other:?}, but must be off, accept or require")));
             }
         };
         let key = "client_certificates";
         let allows_anonymous = match self.client_certificates.as_deref() {
             None | Some("required") => false,
             Some("optional") => true,
-            Some(other) => return Err(refuse(key, format!("is {other:?}: it must be required or optional"))),
+            Some(other) => {
+                return Err(refuse(key, format!("is {other:?}, but must be required or optional")));
+            }
         };
         let path = |path: String| Some(path).filter(|path| !path.is_empty()).map(PathBuf::from);
         let needed = |key, own| {
             let why = || {
                 format!(
-                    "is missing, and TLS is on: set it or {}; `palisade certs` makes the files",
+                    "is required when TLS is on; hint: set this key or {} (`palisade certs` creates the files)",
                     variable_of(key)
                 )
             };
@@ -177,8 +183,11 @@ impl Raw {
 
 fn admin(name: &str) -> Result<Name, String> {
     if !NAME_KINDS.iter().any(|kind| name.strip_prefix(kind).is_some_and(|rest| !rest.is_empty())) {
-        return Err(format!("has {name:?}: write a name behind its kind, one of {}", NAME_KINDS.join(" ")));
+        return Err(format!(
+            "has the invalid name {name:?}; hint: start the name with its kind, one of {}",
+            NAME_KINDS.join(" ")
+        ));
     }
     let name = if name.starts_with("dns:") { name.to_ascii_lowercase() } else { name.to_owned() };
-    Name::new(&name).map_err(|why| format!("has {name:?}: {why}"))
+    Name::new(&name).map_err(|why| format!("has the invalid name {name:?}: {why}"))
 }

@@ -46,7 +46,8 @@ impl NodeConfig {
             if let Some(shard) = shard_at(listen.port().into(), shards, http.port().into()).filter(|_| meets)
             {
                 return Err(format!(
-                    "is {http}, where shard {shard} listens: choose a port outside the {shards} from `listen` on"
+                    "is {http}, but shard {shard} listens on that port; hint: choose a port outside the \
+                     {shards} ports that start at `listen`"
                 ));
             }
         }
@@ -67,16 +68,17 @@ pub(crate) fn check_ports(peers: &BTreeMap<NodeId, String>, shards: u32) -> Resu
         let last = first + shards - 1;
         if last > u16::MAX.into() {
             return Err(format!(
-                "the {shards} shards of node {node} need the ports {first} to {last}, and the highest is 65535"
+                "the {shards} shards of node {node} need the ports {first} to {last}, but the highest port is 65535"
             ));
         }
         for (other, _, port) in places.clone().filter(|(other, at, _)| *other != node && *at == host) {
             let admin = port + u32::from(ADMIN_PORT_OFFSET);
-            for (port, whose) in [(port, "first port"), (admin, "administration port")] {
+            for (port, whose) in [(port, "first port"), (admin, "admin port")] {
                 if shard_at(first, shards, port).is_some() {
                     return Err(format!(
-                        "the {shards} shards of node {node} need the ports {first} to {last} of {host}, and {port} is the \
-                         {whose} of node {other}: put the nodes of one host further apart"
+                        "the {shards} shards of node {node} need the ports {first} to {last} of {host}, but \
+                         {port} is the {whose} of node {other}; hint: leave more ports between the nodes \
+                         of one host"
                     ));
                 }
             }

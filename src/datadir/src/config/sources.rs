@@ -60,7 +60,10 @@ impl Sources {
         if let Some((key, _)) =
             KEYS.iter().find(|(key, _)| peers.is_some_and(|peers| peers.contains_key(*key)))
         {
-            let why = "stands below `[peers]`, which takes only nodes: move it above that line".to_owned();
+            let why =
+                "is inside the `[peers]` table, which can contain only nodes; hint: move the key above the \
+                 `[peers]` line"
+                    .to_owned();
             return Err(ConfigError::Value { file: file.to_owned(), key, why });
         }
         // From the text again, so that a wrong type is reported with its line.
@@ -79,7 +82,7 @@ impl Sources {
             let refuse = |why| ConfigError::Value {
                 file: name.clone().into(),
                 key,
-                why: format!("is {text:?}: {why}"),
+                why: format!("has the invalid value {text:?}: {why}"),
             };
             self.set(key.to_owned(), kind.read(&text).map_err(refuse)?, name.as_ref());
         }

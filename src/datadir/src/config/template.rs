@@ -20,85 +20,70 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
         let _ = out.write_fmt(text);
         out.push('\n');
     };
-    line(format_args!("# One node of a Palisade cluster. Unknown keys are refused."));
+    line(format_args!("# Configuration of one Palisade node. Unknown keys are an error."));
+    line(format_args!("# A commented-out key shows its default. After `member add` or `restore`,"));
+    line(format_args!("# inherited.toml may set keys that are not set here."));
     line(format_args!(
-        "# After `member add` or `restore`, inherited.toml may set keys that are not set here."
-    ));
-    line(format_args!(
-        "# Clients and peers connect here; the administration port is {ADMIN_PORT_OFFSET} above."
+        "# The address for clients and other nodes. The admin port is {ADMIN_PORT_OFFSET} higher."
     ));
     line(format_args!("listen = \"{listen}\""));
-    line(format_args!("# Must be true to listen beyond loopback, unless TLS is required."));
+    line(format_args!("# Must be true to listen on a non-loopback address, unless TLS is required."));
     line(format_args!("insecure = {insecure}"));
     line(format_args!("{}", http::TEMPLATE));
     line(format_args!(""));
     line(format_args!("{}", security::TEMPLATE));
     line(format_args!("{}", cores::TEMPLATE));
-    line(format_args!(
-        "# How the disk is written: io_uring, threads, or auto for io_uring where the host allows it."
-    ));
+    line(format_args!("# How to write to disk: io_uring, threads, or auto (io_uring if available)."));
     line(format_args!("# io = \"{}\"", d.io));
-    line(format_args!("# What is logged to stderr, as a tracing filter; RUST_LOG wins."));
+    line(format_args!("# What to log to stderr, as a tracing filter. RUST_LOG overrides this key."));
     line(format_args!("# log = \"{}\"", d.log));
-    line(format_args!(
-        "# Beyond so many bytes of log new proposals are refused; snapshots keep it below. Equal on all nodes."
-    ));
+    line(format_args!("# Above this log size, new requests are refused. Snapshots normally keep the"));
+    line(format_args!("# log much smaller. Use the same value on all nodes."));
     line(format_args!("# log_bytes_max = {}", d.log_bytes_max));
+    line(format_args!("# The size of one log file."));
     line(format_args!("# segment_bytes = {}", d.segment_bytes));
-    line(format_args!(
-        "# A snapshot of the state is taken after so many bytes of log on the disk: equal on all nodes."
-    ));
+    line(format_args!("# Take a snapshot after this much log growth. Use the same value on all nodes."));
     line(format_args!("# snapshot_bytes = {}", d.snapshot_bytes));
-    line(format_args!(
-        "# These four must be equal on all nodes. With lease_reads a leader answers reads that ask for it"
-    ));
-    line(format_args!("# without asking the others: as right as the hosts' clocks are."));
+    line(format_args!("# The next four keys must be the same on all nodes."));
     line(format_args!("# heartbeat_ms = {}", d.heartbeat_ms));
     line(format_args!("# election_min_ms = {}", d.election_min_ms));
     line(format_args!("# election_max_ms = {}", d.election_max_ms));
+    line(format_args!("# Let the leader answer lease reads without contacting the other nodes."));
+    line(format_args!("# Such reads are correct only if the hosts' clocks run at nearly the same rate."));
     line(format_args!("# lease_reads = {}", d.lease_reads));
-    line(format_args!(
-        "# A leader that is silent for so long is replaced. 0: two fifths of election_min_ms."
-    ));
+    line(format_args!("# Replace a leader that is silent this long. 0 means 40% of election_min_ms."));
     line(format_args!("# suspect_after_ms = {}", d.suspect_after_ms));
+    line(format_args!("# The maximum client connections, and requests in progress per connection."));
     line(format_args!("# connections_max = {}", d.connections_max));
     line(format_args!("# inflight_max = {}", d.inflight_max));
+    line(format_args!("# How long a new connection may take to complete its handshake."));
     line(format_args!("# hello_timeout_ms = {}", d.hello_timeout_ms));
-    line(format_args!(
-        "# Files that are not written any more are read through so often, in seconds; 0: never."
-    ));
+    line(format_args!("# How often to check finished files for damage. 0 turns the check off."));
     line(format_args!("# scrub_interval_s = {}", d.scrub_interval_s));
+    line(format_args!("# The number of client sockets to serve in one iteration of the event loop."));
     line(format_args!("# clients_per_turn = {}", d.clients_per_turn));
-    line(format_args!(
-        "# Under load a batch of the log closes after so long (on a slow disk up to twice that) or with so many"
-    ));
-    line(format_args!("# commands: latency against CPU."));
+    line(format_args!("# Under load, a log batch closes after this time (up to twice as long on a slow"));
+    line(format_args!("# disk) or this many commands. Higher values save CPU but add latency."));
     line(format_args!("# batch_gap_us = {}", d.batch_gap_us));
     line(format_args!("# batch_commands = {}", d.batch_commands));
+    line(format_args!("# The maximum number of watches on this node, and on one connection."));
     line(format_args!("# watches_max = {}", d.watches_max));
     line(format_args!("# watches_per_connection = {}", d.watches_per_connection));
-    line(format_args!("# Events kept for watches that come back, up to 640 bytes each."));
+    line(format_args!("# The number of events kept so that watches can resume, up to 640 bytes each."));
     line(format_args!("# watch_history = {}", d.watch_history));
     line(format_args!("{}", history::TEMPLATE));
-    line(format_args!(
-        "# The private key that fences are signed with, the same on all nodes, for their owner's eyes only (mode"
-    ));
-    line(format_args!(
-        "# 0600): `openssl genpkey -algorithm ed25519 -out FILE`. Without one they are not signed."
-    ));
+    line(format_args!("# The private key for signing fences, the same on all nodes, with mode 0600."));
+    line(format_args!("# Create it with `openssl genpkey -algorithm ed25519 -out FILE`."));
+    line(format_args!("# Without a key, fences are not signed."));
     line(format_args!("# fence_signing_key = \"{}\"", d.fence_signing_key));
-    line(format_args!(
-        "# During an upgrade: the cluster does not rise above this version while one node says so. 0: as far as the"
-    ));
-    line(format_args!("# builds of all nodes go, which is final: an older build is then refused."));
+    line(format_args!("# Keep the cluster at or below this version during an upgrade, so that you can"));
+    line(format_args!("# roll back. With 0 on all nodes, the cluster moves to the highest version that"));
+    line(format_args!("# all nodes support. That step is permanent: older builds are then refused."));
     line(format_args!("# hold_version = {}", d.hold_version));
     line(format_args!(""));
-    line(format_args!(
-        "# Where each member is reached, this node included. Once members have changed the log says it too, and both are"
-    ));
-    line(format_args!(
-        "# tried: when hosts get other addresses, write them here and say `palisade member move ID=HOST:PORT`."
-    ));
+    line(format_args!("# The address of each member, including this node. After a membership change,"));
+    line(format_args!("# the log also has addresses, and the node tries both. If a host's address"));
+    line(format_args!("# changes, update it here and run `palisade member move ID=HOST:PORT`."));
     line(format_args!("[peers]"));
     for (id, address) in peers {
         line(format_args!("{id} = \"{address}\""));
@@ -119,7 +104,7 @@ pub(crate) fn write(dir: &Path, settings: &str, was_begun: bool) -> Result<(), D
                 && is_untouched(&file)
                 && write_new(dir, FILE, settings.as_bytes()).is_ok() => {}
         Ok(_) => {
-            let head = format!("# What this node was formatted with. {FILE} wins over it.\n");
+            let head = format!("# The settings that this node was formatted with. {FILE} overrides them.\n");
             let lines = settings.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
             return write_new(dir, FORMED_FILE, lines.fold(head, |text, line| text + line + "\n").as_bytes());
         }

@@ -45,7 +45,7 @@ fn an_unknown_key_is_refused_by_name() {
 fn a_setting_appended_below_the_peers_is_told_to_move_up() {
     for line in ["socket_cores = 1", "tls = \"require\""] {
         let error = parse(&format!("{GOOD}\n{line}")).unwrap_err().to_string();
-        assert!(error.contains("stands below `[peers]`"), "{error}");
+        assert!(error.contains("is inside the `[peers]` table"), "{error}");
     }
 }
 
@@ -130,10 +130,10 @@ fn a_slip_in_the_keys_of_security_is_refused_and_never_means_off() {
         ("tls = \"required\"", "`tls` is \"required\""),
         ("tls = \"\"", "off, accept or require"),
         ("tls = true", "line 1"),
-        ("tls = \"accept\"", "`tls_certificate` is missing"),
+        ("tls = \"accept\"", "`tls_certificate` is required"),
         ("client_certificates = \"no\"", "required or optional"),
-        ("admins = [\"alice\"]", "behind its kind"),
-        ("admins = [\"anonymous\"]", "behind its kind"),
+        ("admins = [\"alice\"]", "start the name with its kind"),
+        ("admins = [\"anonymous\"]", "start the name with its kind"),
     ] {
         let error = parse(&format!("{extra}\n{GOOD}")).unwrap_err().to_string();
         assert!(error.contains(said), "{extra}: {error}");

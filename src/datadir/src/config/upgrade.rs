@@ -47,8 +47,8 @@ pub(super) fn as_before(all: Read, read: &dyn Fn(Counts<'_>) -> Read) -> Read {
         }
         Ok(_) => return all,
     };
-    before
-        .warnings
-        .push(format!("{why}. Until that is corrected, {keys} come from the file alone, as they did"));
+    before.warnings.push(format!(
+        "{keys} are read only from the file, as in earlier releases, until you fix this problem: {why}"
+    ));
     Ok(NodeConfig { has_all_variables: false, ..before })
 }

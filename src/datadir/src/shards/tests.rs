@@ -41,7 +41,7 @@ fn a_founder_has_one_identity_in_all_shards_and_each_has_its_ports() {
     let last = configs(dir.path(), "").unwrap().remove(2).base;
     assert_eq!((last.listen.port(), last.peers[&NodeId(2)].as_str()), (7402, "b:7402"));
     assert_eq!(shard_dirs(&shards[2].dir).unwrap(), shards[2..]);
-    assert!(NodeConfig::read(&shards[2].dir).unwrap_err().to_string().contains("the one above it"));
+    assert!(NodeConfig::read(&shards[2].dir).unwrap_err().to_string().contains("the parent directory"));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn ports_that_collide_or_do_not_exist_are_refused_with_the_cause() {
     let dir = tempfile::tempdir().unwrap();
     for (peers, cause) in [
         ("1=127.0.0.1:7401,2=127.0.0.1:7404", "7404 is the first port of node 2"),
-        ("1=a:7400,2=A:7497", "7500 is the administration port of node 1"),
+        ("1=a:7400,2=A:7497", "7500 is the admin port of node 1"),
         ("1=a:7400,2=b:65533", "65533 to 65536"),
     ] {
         let refusal = format(dir.path(), &spec(4, peers)).unwrap_err().to_string();
@@ -72,7 +72,7 @@ fn ports_that_collide_or_do_not_exist_are_refused_with_the_cause() {
     }
     format(dir.path(), &spec(4, "1=127.0.0.1:7401,2=127.0.0.1:7405")).unwrap();
     let refusal = configs(dir.path(), "http = \"127.0.0.1:7404\"").unwrap_err().to_string();
-    assert!(refusal.contains("where shard 3 listens"), "{refusal}");
+    assert!(refusal.contains("shard 3 listens on that port"), "{refusal}");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_founder_lacks_the_shards_that_are_gone_and_the_directory_of_one_shard_lacks
     assert_eq!(warning(dir.path()), None);
     let gone = dir.path().join("1");
     fs::remove_dir_all(&gone).unwrap();
-    assert!(warning(dir.path()).unwrap().contains(&format!("shards of {}:", gone.display())));
+    assert!(warning(dir.path()).unwrap().contains(&format!("shard directories {};", gone.display())));
     assert_eq!(warning(&dir.path().join("2")), None);
 }
 

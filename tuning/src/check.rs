@@ -84,7 +84,7 @@ impl Check {
     /// What could not be read is said, never passed over.
     pub(crate) fn unread(name: &'static str, what: &Unread, why: impl Into<String>) -> Check {
         Check::advice(name, format!("unknown: {what}"), why)
-            .remedy("look at it by hand, or as root", "nothing to undo")
+            .remedy("check this by hand, or run the check as root", "nothing to undo")
     }
 
     /// What to do, and how to take it back.

@@ -36,7 +36,7 @@ impl FromStr for Io {
             "auto" => Ok(Io::Auto),
             "io_uring" | "io-uring" => Ok(Io::IoUring),
             "threads" => Ok(Io::Threads),
-            _ => Err(format!("is {text:?}: it must be \"auto\", \"io_uring\" or \"threads\"")),
+            _ => Err(format!("is {text:?}, but must be \"auto\", \"io_uring\" or \"threads\"")),
         }
     }
 }

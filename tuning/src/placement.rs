@@ -46,16 +46,16 @@ impl Placement {
 pub fn plan(cores: &[usize], siblings: &[Vec<usize>], executors: usize, with_generator: bool) -> Placement {
     let cores: BTreeSet<usize> = cores.iter().copied().collect();
     if cores.len() <= 2 {
-        let why = "two CPUs or fewer: pinning was measured to be within the noise";
+        let why = "with two CPUs or fewer, pinning made no measurable difference";
         return Placement::unpinned(executors, why);
     }
     if executors == 0 {
-        return Placement::unpinned(0, "no executors");
+        return Placement::unpinned(0, "there are no threads to place");
     }
     if executors >= cores.len() {
         let why = format!(
-            "{executors} executors leave no CPU of {} for anything else: a pinned one would wait for a tick \
-             at every wake",
+            "pinning {executors} threads would leave none of the {} CPUs for other work, so a pinned thread \
+             would wait for a scheduler tick at every wakeup",
             cores.len()
         );
         return Placement::unpinned(executors, why);
@@ -65,9 +65,12 @@ pub fn plan(cores: &[usize], siblings: &[Vec<usize>], executors: usize, with_gen
     let generator = if with_generator { left(&groups, &taken) } else { Vec::new() };
     let shared = groups.iter().filter(|group| group.iter().filter(|c| taken.contains(c)).count() > 1).count();
     let why = if shared == 0 {
-        "each executor has a physical core of its own".to_owned()
+        "each pinned thread has its own physical core".to_owned()
     } else {
-        format!("{} physical cores for {executors} executors: {shared} hold two or more", groups.len())
+        format!(
+            "{} physical cores for {executors} threads, so {shared} of the cores run two or more threads",
+            groups.len()
+        )
     };
     Placement { executors: taken.into_iter().map(Some).collect(), generator, administration: None, why }
 }
@@ -137,7 +140,7 @@ mod tests {
                 let placement = plan(&cores(count), &siblings, executors, true);
                 assert_eq!(placement.executors, vec![None; executors]);
                 assert!(placement.generator.is_empty() && placement.cores().is_empty());
-                assert!(placement.why.contains("noise"));
+                assert!(placement.why.contains("no measurable difference"));
             }
         }
     }
@@ -160,7 +163,7 @@ mod tests {
         assert_eq!((placement.cores(), placement.generator), (vec![0, 1], vec![2, 3]));
         let placement = plan(&cores(4), &pairs(2), 3, true);
         assert_eq!((placement.cores(), placement.generator), (vec![0, 1, 2], vec![3]));
-        assert!(placement.why.contains("1 hold two"), "{}", placement.why);
+        assert!(placement.why.contains("1 of the cores run two"), "{}", placement.why);
     }
 
     #[test]

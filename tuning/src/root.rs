@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unread {
     /// It is not there: mostly the kernel has no such feature.
-    #[error("{0} is not there")]
+    #[error("{0} does not exist")]
     Absent(String),
     /// It is there and cannot be read.
-    #[error("{path} cannot be read: {error}")]
+    #[error("cannot read {path}: {error}")]
     Failed { path: String, error: io::Error },
     /// It reads, but as nothing known.
-    #[error("{path} says {text:?}, which is not understood")]
+    #[error("{path} has the unexpected content {text:?}")]
     Strange {
         path: String,
         /// What it says, shortened.

@@ -20,8 +20,8 @@ const SLEWED_PPM: u64 = 2_000;
 /// What a reading of the clock costs.
 pub(super) fn clock_source(root: &Root) -> Check {
     const DIR: &str = "/sys/devices/system/clocksource/clocksource0";
-    let why = "the clock is read at every turn of the loop; with hpet, acpi_pm and the like each reading \
-               asks a device";
+    let why = "the node reads the clock in every iteration of its event loop. With hpet, acpi_pm and \
+        similar sources, each reading is a slow device access";
     let current = match root.read(&format!("{DIR}/current_clocksource")) {
         Ok(current) => current,
         Err(error) => return Check::unread(names::CLOCK, &error, why),
@@ -33,29 +33,34 @@ pub(super) fn clock_source(root: &Root) -> Check {
     let better = FAST.iter().find(|fast| available.split_whitespace().any(|a| a == **fast));
     let (remedy, undo) = match better {
         Some(fast) => (
-            format!("echo {fast} > {DIR}/current_clocksource (for good: clocksource={fast} for the kernel)"),
+            format!(
+                "echo {fast} > {DIR}/current_clocksource (to make this permanent, add the kernel parameter \
+                 clocksource={fast})"
+            ),
             format!("echo {current} > {DIR}/current_clocksource"),
         ),
         None => (
-            "none that is better is offered: dmesg says why (tsc marked unstable?)".to_owned(),
+            "no faster clock source is available; check dmesg for the reason, such as an unstable tsc"
+                .to_owned(),
             "nothing to undo".to_owned(),
         ),
     };
     let check = if SLOW.contains(&current.as_str()) { Check::bad } else { Check::advice };
-    check(names::CLOCK, format!("{current} (offered: {available})"), why).remedy(remedy, undo)
+    check(names::CLOCK, format!("{current} (available: {available})"), why).remedy(remedy, undo)
 }
 
 /// Whether the clock is being corrected by running far too fast or too slow.
 pub(super) fn slewing(ppm: i64) -> Check {
     const NAME: &str = "clock rate";
-    let why = "timers run by a clock that is slewed while the time of day is corrected, so heartbeats and elections come \
-               early or late; and it was wrong by seconds: did the machine stand still? Leases are measured by another clock";
-    let found = format!("{ppm} ppm off the hardware's");
+    let why = "timers run too fast or too slow while the time of day is being corrected, so heartbeats and \
+        elections come early or late. A correction this large means that the clock was wrong by seconds, \
+        for example after the machine was paused. Leases use another clock and are not affected";
+    let found = format!("{ppm} ppm off the hardware clock");
     match ppm.unsigned_abs() {
         0..SLEWED_PPM => Check::good(NAME, found, why),
         _ => Check::advice(NAME, found, why).remedy(
-            "it ends by itself; `chronyc makestep` ends it at once, by a jump of the time of day, and `maxslewrate 1000` \
-             in chrony.conf keeps it small",
+            "wait for the correction to finish, or run `chronyc makestep` to step the clock immediately. To \
+             keep future corrections small, add `maxslewrate 1000` to chrony.conf",
             "remove the line from chrony.conf",
         ),
     }
@@ -64,8 +69,8 @@ pub(super) fn slewing(ppm: i64) -> Check {
 /// Whether CPUs slow down when they have little to do.
 pub(super) fn governor(root: &Root) -> Check {
     const CPUS: &str = "/sys/devices/system/cpu";
-    let why =
-        "a CPU that has slowed down takes its time to wake: the first requests after a lull wait for it";
+    let why = "a CPU that has slowed down needs time to speed up, which delays the first requests after an \
+        idle period";
     let cpus = match root.names(CPUS) {
         Ok(names) => names,
         Err(error) => return Check::unread(names::GOVERNOR, &error, why),
@@ -83,7 +88,7 @@ pub(super) fn governor(root: &Root) -> Check {
         Check::not_applicable(
             names::GOVERNOR,
             "none",
-            "no frequencies to govern, as in most virtual machines",
+            "the host has no CPU frequency scaling, like most virtual machines",
         )
     } else if found == "performance" {
         Check::good(names::GOVERNOR, found, why)
@@ -95,7 +100,8 @@ pub(super) fn governor(root: &Root) -> Check {
 
 /// How many CPUs, and what they are.
 pub(super) fn cpus(root: &Root, topology: &Result<Topology, Unread>) -> Check {
-    let why = "an executor, the administration and the kernel's own work want two CPUs at least";
+    let why =
+        "a node needs at least two CPUs for its main thread, its admin thread and the kernel's own work";
     let topology = match topology {
         Ok(topology) => topology,
         Err(error) => return unknown_cpus(names::CPUS, error),
@@ -105,7 +111,7 @@ pub(super) fn cpus(root: &Root, topology: &Result<Topology, Unread>) -> Check {
     let found = format!("{} x {model}", topology.cores.len());
     if topology.cores.len() < 2 {
         let remedy = "give the process more CPUs (taskset, AllowedCPUs=, a larger machine)";
-        Check::advice(names::CPUS, found, why).remedy(remedy, "give it one again")
+        Check::advice(names::CPUS, found, why).remedy(remedy, "restrict the process to one CPU again")
     } else {
         Check::good(names::CPUS, found, why)
     }
@@ -113,7 +119,8 @@ pub(super) fn cpus(root: &Root, topology: &Result<Topology, Unread>) -> Check {
 
 /// Whether the host has other work, which a measurement would include.
 pub(super) fn load(root: &Root, topology: &Result<Topology, Unread>) -> Check {
-    let why = "with more to run than CPUs everything waits its turn: what is measured now is a busy host";
+    let why = "when there are more runnable tasks than CPUs, every task waits. The measurements in this \
+        report then describe a busy host";
     let topology = match topology {
         Ok(topology) => topology,
         Err(error) => return unknown_cpus(names::LOAD, error),
@@ -126,7 +133,7 @@ pub(super) fn load(root: &Root, topology: &Result<Topology, Unread>) -> Check {
             if load <= cpus as f64 {
                 return Check::good(names::LOAD, found, why);
             }
-            let remedy = "let the host do nothing else, and examine it again";
+            let remedy = "stop the other work on this host, and run the check again";
             Check::advice(names::LOAD, found, why).remedy(remedy, "nothing to undo")
         }
         Err(error) => Check::unread(names::LOAD, &error, why),
@@ -136,13 +143,14 @@ pub(super) fn load(root: &Root, topology: &Result<Topology, Unread>) -> Check {
 /// Whether CPUs share cores.
 pub(super) fn smt(topology: &Result<Topology, Unread>) -> Check {
     const NAME: &str = "smt";
-    let why = "two executors on one core share its pipeline and caches: pin them to different cores";
+    let why =
+        "two busy threads on one physical core share its pipeline and caches, so pin them to different cores";
     let topology = match topology {
         Ok(topology) => topology,
         Err(error) => return unknown_cpus(NAME, error),
     };
     if topology.siblings.is_empty() {
-        let why = "the kernel does not say which CPUs share a core; each counts as one";
+        let why = "the kernel does not report which CPUs share a core, so each CPU counts as one core";
         return Check::not_applicable(NAME, "unknown", why);
     }
     if !topology.shares() {
@@ -153,10 +161,16 @@ pub(super) fn smt(topology: &Result<Topology, Unread>) -> Check {
     let executors = topology.siblings.len().saturating_sub(1).max(1);
     let cores = plan(&topology.cores, &topology.siblings, executors, false).cores();
     if cores.is_empty() {
-        return Check::good(NAME, found, "too few CPUs to pin anything: leave it to the kernel");
+        return Check::good(
+            NAME,
+            found,
+            "there are too few CPUs for pinning, so let the kernel place the threads",
+        );
     }
     Check::advice(NAME, found, why).remedy(
-        format!("in palisade.toml, the first for consensus and any others for sockets: cores = {cores:?}"),
+        format!(
+            "set this in palisade.toml (the first CPU runs consensus, and any others serve sockets): cores = {cores:?}"
+        ),
         "cores = [] in palisade.toml",
     )
 }
@@ -165,8 +179,8 @@ pub(super) fn smt(topology: &Result<Topology, Unread>) -> Check {
 pub(super) fn numa(root: &Root) -> Check {
     const NAME: &str = "numa";
     const NODES: &str = "/sys/devices/system/node/online";
-    let why = "memory of another node is slower to reach: the executors belong on one node, best that of the \
-               network card";
+    let why = "memory on another NUMA node is slower to access. Keep the node's threads on one NUMA node, \
+        preferably the one with the network card";
     match root.parse(NODES, parse::cpu_list) {
         Ok(nodes) if nodes.len() == 1 => Check::good(NAME, "1 node", why),
         Ok(nodes) => {
@@ -176,13 +190,13 @@ pub(super) fn numa(root: &Root) -> Check {
             };
             let found = format!("{} nodes", nodes.len());
             let remedy = format!(
-                "in palisade.toml choose cores of one node ({})",
+                "in palisade.toml, set `cores` to CPUs of one NUMA node ({})",
                 nodes.iter().map(of).collect::<Vec<_>>().join("; ")
             );
             Check::advice(NAME, found, why).remedy(remedy, "cores = [] in palisade.toml")
         }
         Err(Unread::Absent(_)) if root.has("/sys/devices/system") => {
-            Check::not_applicable(NAME, "none", "the kernel knows of no nodes")
+            Check::not_applicable(NAME, "none", "the kernel reports no NUMA nodes")
         }
         Err(error) => Check::unread(NAME, &error, why),
     }
@@ -296,6 +310,9 @@ mod tests {
         let check = numa(&two.root());
         assert_eq!(check.verdict, CheckStatus::Advice);
         let remedy = check.remedy.unwrap();
-        assert!(remedy.contains("node 0: 0-7") && remedy.contains("node1/cpulist is not there"), "{remedy}");
+        assert!(
+            remedy.contains("node 0: 0-7") && remedy.contains("node1/cpulist does not exist"),
+            "{remedy}"
+        );
     }
 }

@@ -51,20 +51,25 @@ pub(super) fn checks(root: &Root, dir: &Path, path: &Path, options: Options) -> 
 
 /// The directory cannot be looked at.
 pub(super) fn unreachable(dir: &Path, error: &io::Error) -> Check {
-    Check::bad("data directory", format!("{}: {error}", dir.display()), "the log of a node lies there")
-        .remedy("name a directory this user may enter", "nothing to undo")
+    Check::bad(
+        "data directory",
+        format!("{}: {error}", dir.display()),
+        "the node stores its log in this directory",
+    )
+    .remedy("choose a directory that this user can access", "nothing to undo")
 }
 
 /// The type of the file system.
 fn file_system(root: &Root, dir: &Path, path: &Path) -> Check {
     const TABLE: &str = "/proc/self/mountinfo";
-    const WHY: &str = "the log lives from durable overwrites in place";
+    const WHY: &str = "the log relies on durable in-place overwrites";
     let text = path.to_string_lossy();
     match root.parse(TABLE, |table| parse::mount_of(table, &text)) {
         Ok(mount) => {
             let mut check = judge(&mount);
             if !dir.exists() {
-                check.found = format!("{} (looked at {text}: the directory is not there yet)", check.found);
+                check.found =
+                    format!("{} (checked {text}, because the directory does not exist yet)", check.found);
             }
             check
         }
@@ -84,42 +89,55 @@ fn judge(mount: &Mount) -> Check {
     let elsewhere = "put the data directory on ext4 or XFS on a local disk";
     if has("ro") {
         let remedy = format!("mount -o remount,rw {}", mount.point);
-        return Check::bad(name, format!("{found}, read-only"), "a node must write")
-            .remedy(remedy, format!("mount -o remount,ro {}", mount.point));
+        return Check::bad(
+            name,
+            format!("{found}, read-only"),
+            "a node must be able to write to its data directory",
+        )
+        .remedy(remedy, format!("mount -o remount,ro {}", mount.point));
     }
     if has("nobarrier") || has("barrier=0") {
-        let why =
-            "without barriers fdatasync does not reach the disk: a power cut loses what was acknowledged";
+        let why = "without write barriers, fdatasync does not reach the disk, so a power failure loses \
+            acknowledged writes";
         return Check::bad(name, format!("{found}, without barriers"), why)
-            .remedy("take nobarrier or barrier=0 out of /etc/fstab and mount again", "put it back");
+            .remedy("remove nobarrier or barrier=0 from /etc/fstab, and remount", "add the option again");
     }
     if is(IN_MEMORY) {
-        let why = "it lies in memory: a restart of the host loses the log, and a node that lost its log \
-                   may not vote again under the same id";
+        let why = "this file system is in memory, so a reboot loses the log. A node that has lost its log \
+            cannot rejoin under the same node ID";
         return Check::bad(name, found, why).remedy(elsewhere, back);
     }
     if is(REMOTE) {
-        let why =
-            "behind a network a sync is as slow and as reliable as the network, and two hosts may mount it";
+        let why = "on a network file system, a sync is only as fast and reliable as the network, and two \
+            hosts could mount the same directory";
         return Check::bad(name, found, why).remedy(elsewhere, back);
     }
     if is(KNOWN) {
-        return Check::good(name, found, "durable overwrites in place, without writing metadata");
+        return Check::good(
+            name,
+            found,
+            "this file system overwrites in place durably, without writing metadata",
+        );
     }
     if mount.kind == "overlay" {
-        let why = "a container's own layer goes with the container: a node that lost its log may not \
-                   vote again under the same id";
+        let why = "a container's writable layer is deleted with the container. A node that has lost its log \
+            cannot rejoin under the same node ID";
         return Check::advice(name, found, why).remedy(
             "mount a volume on ext4 or XFS at the data directory",
-            "unmount it while the node is stopped",
+            "unmount the volume while the node is stopped",
         );
     }
     if is(COPY_ON_WRITE) {
-        let why = "it writes every overwrite elsewhere and updates metadata at each sync";
+        let why = "a copy-on-write file system writes every overwrite to a new location, and updates \
+            metadata at every sync";
         return Check::advice(name, found, why).remedy(elsewhere, back);
     }
-    Check::advice(name, found, "nothing is known of it here: made and tested on ext4 and XFS")
-        .remedy(elsewhere, back)
+    Check::advice(
+        name,
+        found,
+        "this file system is untested. Palisade is designed for and tested on ext4 and XFS",
+    )
+    .remedy(elsewhere, back)
 }
 
 /// The room below the directory.
@@ -128,22 +146,23 @@ fn space(path: &Path) -> Check {
         Ok(fs) => judge_space(fs.f_bavail.saturating_mul(fs.f_frsize)),
         Err(error) => {
             let failed = Unread::Failed { path: path.display().to_string(), error: error.into() };
-            Check::unread("free space", &failed, "a node takes no new locks while its disk is full")
+            Check::unread("free space", &failed, "a node accepts no new locks while its disk is full")
         }
     }
 }
 
 fn judge_space(free: u64) -> Check {
     const NAME: &str = "free space";
-    let why = "while its disk is full a node lives on, but leaves new locks to others, and one that is started then \
-               takes no part. The log may grow to log_bytes_max, 8 GiB unless configured; four segments of 32 MiB are \
-               the least";
+    let why = "a node with a full disk keeps running, but leaves new locks to the other nodes. A node that \
+        starts with a full disk does not take part in the cluster. The log can grow to log_bytes_max (8 \
+        GiB by default), and needs at least four segments of 32 MiB";
     let found = parse::bytes(free);
-    let undo = "nothing to undo, or set the old log_bytes_max";
+    let undo = "nothing to undo, or restore the old log_bytes_max";
     if free < SPACE_MIN {
-        Check::bad(NAME, found, why).remedy("make room, or use a larger disk", undo)
+        Check::bad(NAME, found, why).remedy("free disk space, or use a larger disk", undo)
     } else if free < SPACE_WANTED {
-        Check::advice(NAME, found, why).remedy("make room, or set log_bytes_max below what is free", undo)
+        Check::advice(NAME, found, why)
+            .remedy("free disk space, or set log_bytes_max below the free space", undo)
     } else {
         Check::good(NAME, found, why)
     }
@@ -155,10 +174,13 @@ fn costs(path: &Path, options: Options) -> Vec<Check> {
     let probe = match probe::probe(path, iterations) {
         Ok(probe) => probe,
         Err(error) => {
-            let found = format!("no file can be made in {}: {error}", path.display());
+            let found = format!("cannot create a file in {}: {error}", path.display());
             return vec![
-                Check::bad("data directory", found, "the node must write there")
-                    .remedy("give the directory to the server's user (chown)", "chown it back"),
+                Check::bad("data directory", found, "a node must be able to write to its data directory")
+                    .remedy(
+                        "make the node's user the owner of the directory (chown)",
+                        "chown the directory back to its previous owner",
+                    ),
             ];
         }
     };
@@ -166,15 +188,15 @@ fn costs(path: &Path, options: Options) -> Vec<Check> {
     if options.measure_disk {
         checks.extend([fdatasync(&probe.fdatasync), dsync(&probe.dsync, &probe.fdatasync)]);
     } else {
-        let skipped =
-            |name| Check::not_applicable(name, "not measured", "the examination was asked not to measure");
+        let skipped = |name| Check::not_applicable(name, "not measured", "disk measurements were turned off");
         checks.extend([names::FDATASYNC, "o_dsync"].map(skipped));
     }
     checks
 }
 
 fn direct(result: &io::Result<()>) -> Check {
-    let why = "the log is written past the page cache where that works. io_uring needs it, threads do not";
+    let why = "the node writes its log with O_DIRECT where possible, bypassing the page cache. The io_uring \
+        mode needs O_DIRECT, but the threads mode does not";
     match result {
         Ok(()) => Check::good(names::O_DIRECT, "works", why),
         Err(error) => Check::bad(names::O_DIRECT, format!("refused: {error}"), why).remedy(
@@ -189,15 +211,17 @@ fn shown(cost: &Cost) -> String {
 }
 
 fn fdatasync(result: &io::Result<Cost>) -> Check {
-    let why = "every acquisition waits for a write and fdatasync on a majority of the nodes. A p99 up to \
-               10 ms leaves half of 20 ms for the rest; beyond 200 ms, two heartbeats, the disk is in \
-               the way of elections. What a disk or a hypervisor keeps in a cache that a power cut \
-               empties does not show here";
+    let why = "every acquire waits for a write and an fdatasync on a majority of the nodes. A p99 of up to \
+        10 ms leaves half of a 20 ms latency target for everything else. Above 200 ms (two heartbeats), \
+        the disk can disrupt leader elections. This check cannot detect a disk or hypervisor cache that \
+        loses data in a power failure";
     let cost = match result {
         Ok(cost) => cost,
         Err(error) => {
-            return Check::bad(names::FDATASYNC, format!("failed: {error}"), why)
-                .remedy("see dmesg; use another disk", "move the directory back while the node is stopped");
+            return Check::bad(names::FDATASYNC, format!("failed: {error}"), why).remedy(
+                "check dmesg, or use another disk",
+                "move the directory back while the node is stopped",
+            );
         }
     };
     let check = match cost.p99 {
@@ -206,13 +230,14 @@ fn fdatasync(result: &io::Result<Cost>) -> Check {
         _ => return Check::good(names::FDATASYNC, shown(cost), why),
     };
     check.remedy(
-        "measure again while the host is idle; use a disk of its own, best with power-loss protection",
+        "measure again while the host is idle, or use a dedicated disk, preferably with power-loss protection",
         "move the directory back while the node is stopped",
     )
 }
 
 fn dsync(result: &io::Result<Cost>, other: &io::Result<Cost>) -> Check {
-    let why = "for comparison: the same promise in one call; the log uses it with io_uring on ext4 and XFS";
+    let why = "for comparison with fdatasync: O_DSYNC gives the same durability in one call. The log uses \
+        O_DSYNC with io_uring on ext4 and XFS";
     match (result, other) {
         (Ok(cost), Ok(_)) => Check::good("o_dsync", shown(cost), why),
         (Err(error), _) | (_, Err(error)) => {
@@ -267,7 +292,7 @@ mod tests {
     fn a_directory_that_is_not_there_yet_is_said() {
         let fixture = Fixture::new(&[("/proc/self/mountinfo", "27 1 1:0 / / rw - ext4 /dev/vda rw\n")]);
         let check = file_system(&fixture.root(), Path::new("/no such directory"), Path::new("/"));
-        assert!(check.verdict == CheckStatus::Good && check.found.contains("not there yet"));
+        assert!(check.verdict == CheckStatus::Good && check.found.contains("does not exist yet"));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::Io;
 use crate::check::{Check, CheckStatus};
 
 const NAME: &str = "io";
-const WHY: &str = "a node writes its disk by io_uring or by threads; both are equally durable";
+const WHY: &str = "a node writes to disk with io_uring or with threads. Both are equally durable";
 /// The checks of what only io_uring needs.
 const OF_THE_RING: [&str; 4] = [names::KERNEL, names::IO_URING, names::LOCKED_MEMORY, names::O_DIRECT];
 

@@ -12,7 +12,7 @@ const RELEASE_MIN: (u32, u32) = (5, 8);
 
 /// The release of the kernel.
 pub(super) fn release(root: &Root) -> Check {
-    const WHY: &str = "a node uses io_uring as of Linux 5.8, and threads before";
+    const WHY: &str = "a node uses io_uring on Linux 5.8 and later, and threads on older kernels";
     let text = match root.read("/proc/sys/kernel/osrelease") {
         Ok(text) => text,
         Err(error) => return Check::unread(names::KERNEL, &error, WHY),
@@ -28,7 +28,7 @@ pub(super) fn release(root: &Root) -> Check {
 
 /// Whether io_uring is allowed: the attempt decides, the setting explains.
 pub(super) fn io_uring(root: &Root, attempt: &io::Result<()>) -> Check {
-    const WHY: &str = "a node writes its log by io_uring where it can, and else by threads";
+    const WHY: &str = "a node writes its log with io_uring where possible, and with threads otherwise";
     const NAME: &str = names::IO_URING;
     let setting = match root.read("/proc/sys/kernel/io_uring_disabled") {
         Ok(text) => format!("kernel.io_uring_disabled = {text}"),
@@ -37,26 +37,28 @@ pub(super) fn io_uring(root: &Root, attempt: &io::Result<()>) -> Check {
         Err(error) => error.to_string(),
     };
     let allow = "sysctl -w kernel.io_uring_disabled=0";
-    let undo = "sysctl -w kernel.io_uring_disabled=2 (or what it was)";
+    let undo = "sysctl -w kernel.io_uring_disabled=2 (or the previous value)";
     match attempt {
         Err(error) => {
             let (remedy, undo) = match error.raw_os_error() {
                 // Up to Linux 5.11 the memory of a ring is locked memory.
-                Some(libc::ENOMEM) => {
-                    ("let the server lock more memory: LimitMEMLOCK=64M in the unit", "take it out")
-                }
+                Some(libc::ENOMEM) => (
+                    "let the node lock more memory: set LimitMEMLOCK=64M in the systemd unit",
+                    "remove the line",
+                ),
                 _ if setting.ends_with("= 0") => (
-                    "in a container let seccomp pass io_uring_setup, _enter and _register",
-                    "refuse them again",
+                    "in a container, allow io_uring_setup, io_uring_enter and io_uring_register in the seccomp profile",
+                    "block these system calls again",
                 ),
                 _ => (allow, undo),
             };
             Check::bad(NAME, format!("refused: {error}; {setting}"), WHY).remedy(remedy, undo)
         }
         Ok(()) if setting.ends_with("= 1") || setting.ends_with("= 2") => {
-            let why = "this process may make rings, another user may not: only members of \
-                       kernel.io_uring_group, or privileged processes (1), or nobody (2)";
-            let remedy = format!("{allow}, or put the server's group into kernel.io_uring_group");
+            let why = "this process can use io_uring, but the node's user may not be able to. The value 1 \
+                allows only members of kernel.io_uring_group and privileged processes, and the value 2 \
+                allows nobody";
+            let remedy = format!("{allow}, or set kernel.io_uring_group to the node's group");
             Check::advice(NAME, format!("works here; {setting}"), why).remedy(remedy, undo)
         }
         Ok(()) => Check::good(NAME, format!("works; {setting}"), WHY),

@@ -25,8 +25,8 @@ pub(super) fn limit(root: &Root, name: &str) -> Result<Limit, Unread> {
 /// How much memory may be locked. The server raises its soft limit to the hard one by itself.
 pub(super) fn locked_memory(root: &Root) -> Check {
     const NAME: &str = super::names::LOCKED_MEMORY;
-    let why = "io_uring needs 512 KiB, and threads need none. The limit counts per user over all processes. 64 MiB \
-               is enough, unless CAP_IPC_LOCK lifts the limit";
+    let why = "io_uring needs 512 KiB of locked memory, and threads need none. The limit is shared by all \
+        processes of a user. 64 MiB is enough, and CAP_IPC_LOCK removes the limit";
     let limit = match limit(root, "Max locked memory") {
         Ok(limit) => limit,
         Err(error) => return Check::unread(NAME, &error, why),
@@ -38,8 +38,9 @@ pub(super) fn locked_memory(root: &Root) -> Check {
         None => (false, ", capabilities unknown"),
     };
     let found = format!("soft {}, hard {}{known}", parse::bytes(limit.soft), parse::bytes(limit.hard));
-    let remedy = "LimitMEMLOCK=64M in the unit, or limits-palisade.conf in /etc/security/limits.d";
-    let undo = "remove the line, start again";
+    let remedy =
+        "set LimitMEMLOCK=64M in the systemd unit, or copy limits-palisade.conf to /etc/security/limits.d";
+    let undo = "remove the setting, and restart the node";
     if limit.hard < LOCKED_MIN {
         Check::bad(NAME, found, why).remedy(remedy, undo)
     } else if privileged || limit.hard >= LOCKED_WANTED {
@@ -52,8 +53,8 @@ pub(super) fn locked_memory(root: &Root) -> Check {
 /// How many files may be open. The server raises its soft limit to the hard one by itself.
 pub(super) fn open_files(root: &Root) -> Check {
     const NAME: &str = "open files";
-    let why = "a connection is an open file. Below 1,024 a node refuses clients in ordinary use; below \
-               20,000 it has no room for 10,000 clients that all reconnect";
+    let why = "each connection uses one file descriptor. With a limit below 1,024, a node rejects clients \
+        in normal use. With a limit below 20,000, a node cannot handle 10,000 clients that all reconnect";
     let limit = match limit(root, "Max open files") {
         Ok(limit) => limit,
         Err(error) => return Check::unread(NAME, &error, why),
@@ -66,8 +67,8 @@ pub(super) fn open_files(root: &Root) -> Check {
         _ => return Check::good(NAME, found, why),
     };
     check.remedy(
-        "LimitNOFILE=131072 in the unit, or limits-palisade.conf in /etc/security/limits.d",
-        "remove the line, start again",
+        "set LimitNOFILE=131072 in the systemd unit, or copy limits-palisade.conf to /etc/security/limits.d",
+        "remove the setting, and restart the node",
     )
 }
 

@@ -11,15 +11,15 @@ const SWAPPINESS_WANTED: u64 = 10;
 pub(super) fn huge_pages(root: &Root) -> Check {
     const NAME: &str = "huge pages";
     const PATH: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
-    let why = "with always the kernel may stop a thread to put a huge page together; with madvise and \
-               never it leaves alone who does not ask, and the server does not ask";
+    let why = "with `always`, the kernel can pause a thread to assemble a huge page. With `madvise`, only \
+        programs that ask for huge pages are affected, and with `never`, none are";
     match root.parse(PATH, parse::chosen).as_deref() {
         Ok("always") => Check::advice(NAME, "always", why)
             .remedy(format!("echo madvise > {PATH}"), format!("echo always > {PATH}")),
         Ok(setting @ ("madvise" | "never")) => Check::good(NAME, setting, why),
         Ok(other) => Check::unread(NAME, &Unread::strange(PATH, other), why),
         Err(Unread::Absent(_)) if root.has("/sys/kernel") => {
-            Check::not_applicable(NAME, "none", "the kernel is built without them")
+            Check::not_applicable(NAME, "none", "the kernel was built without transparent huge pages")
         }
         Err(error) => Check::unread(NAME, error, why),
     }
@@ -28,12 +28,12 @@ pub(super) fn huge_pages(root: &Root) -> Check {
 /// Swap, and how eagerly it is used.
 pub(super) fn swap(root: &Root) -> Check {
     const NAME: &str = "swap";
-    let why = "a page of the server that was swapped out must be read back before the next request goes \
-               on: a pause of the whole executor";
+    let why = "if a page of the node's memory is swapped out, the thread that needs it stalls until the \
+        page is read back, and so do all of that thread's requests";
     let swaps = match root.read("/proc/swaps") {
         Ok(text) => text.lines().skip(1).filter(|line| !line.trim().is_empty()).count(),
         Err(Unread::Absent(_)) if root.has("/proc/self") => {
-            return Check::not_applicable(NAME, "none", "the kernel is built without it");
+            return Check::not_applicable(NAME, "none", "the kernel was built without swap support");
         }
         Err(error) => return Check::unread(NAME, &error, why),
     };
@@ -47,7 +47,7 @@ pub(super) fn swap(root: &Root) -> Check {
                 return Check::good(NAME, found, why);
             }
             Check::advice(NAME, found, why).remedy(
-                "sysctl -w vm.swappiness=1, or MemorySwapMax=0 in the unit",
+                "sysctl -w vm.swappiness=1, or set MemorySwapMax=0 in the systemd unit",
                 format!("sysctl -w vm.swappiness={swappiness}"),
             )
         }

@@ -72,7 +72,7 @@ pub(crate) fn run(root: &Root, ring: &io::Result<()>, dir: &Path, options: Optio
 
 /// Topology that could not be read, as a check.
 fn unknown_cpus(name: &'static str, error: &Unread) -> Check {
-    Check::unread(name, error, "without the list of CPUs nothing can be said of them")
+    Check::unread(name, error, "this check needs the list of CPUs")
 }
 
 #[cfg(test)]

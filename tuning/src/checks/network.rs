@@ -68,16 +68,19 @@ fn card(root: &Root, name: String, rows: &[(u32, &str)]) -> Result<Card, Unread>
 fn without_cards(name: &'static str, cards: &Result<Vec<Card>, Unread>, why: &str) -> Option<Check> {
     match cards {
         Err(error) => Some(Check::unread(name, error, why)),
-        Ok(cards) if cards.is_empty() => {
-            Some(Check::not_applicable(name, "no card", "only loopback, or interfaces without hardware"))
-        }
+        Ok(cards) if cards.is_empty() => Some(Check::not_applicable(
+            name,
+            "no card",
+            "the host has only loopback or interfaces without a device",
+        )),
         Ok(_) => None,
     }
 }
 
 fn queues(cards: &Result<Vec<Card>, Unread>, cpus: usize) -> Check {
     const NAME: &str = "nic queues";
-    let why = "with one receive queue one CPU takes in all packets; up to two CPUs that is as good as any";
+    let why = "with one receive queue, one CPU handles all incoming packets. That is fine on a host with \
+        one or two CPUs";
     if let Some(check) = without_cards(NAME, cards, why) {
         return check;
     }
@@ -89,8 +92,8 @@ fn queues(cards: &Result<Vec<Card>, Unread>, cpus: usize) -> Check {
         None => Check::good(NAME, found, why),
         Some(card) => Check::advice(NAME, found, why).remedy(
             format!(
-                "ethtool -l {0} says how many there can be, ethtool -L {0} combined N sets them; if only \
-                 one: echo a mask of CPUs > {CLASS}/{0}/queues/rx-0/rps_cpus",
+                "run ethtool -l {0} to see the maximum, then ethtool -L {0} combined N. If the maximum is \
+                 1, write a CPU mask to {CLASS}/{0}/queues/rx-0/rps_cpus",
                 card.name
             ),
             format!("ethtool -L {0} combined 1; echo 0 > {CLASS}/{0}/queues/rx-0/rps_cpus", card.name),
@@ -100,7 +103,8 @@ fn queues(cards: &Result<Vec<Card>, Unread>, cpus: usize) -> Check {
 
 fn interrupts(cards: &Result<Vec<Card>, Unread>, cpus: usize) -> Check {
     const NAME: &str = "nic interrupts";
-    let why = "several queues help only if different CPUs serve them, best those of the executors' node";
+    let why = "several queues help only if different CPUs serve them, preferably CPUs on the same NUMA node \
+        as Palisade's threads";
     if let Some(check) = without_cards(NAME, cards, why) {
         return check;
     }
@@ -112,7 +116,11 @@ fn interrupts(cards: &Result<Vec<Card>, Unread>, cpus: usize) -> Check {
     };
     let found = cards.iter().map(shown).collect::<Vec<_>>().join(", ");
     if cards.iter().all(|card| card.cpus.is_empty()) {
-        return Check::not_applicable(NAME, found, "the kernel does not say which interrupts are the card's");
+        return Check::not_applicable(
+            NAME,
+            found,
+            "the kernel does not report which interrupts belong to the card",
+        );
     }
     match cards.iter().find(|card| cpus > 1 && card.receive_queues > 1 && card.cpus.len() == 1) {
         None => Check::good(NAME, found, why),
@@ -121,7 +129,7 @@ fn interrupts(cards: &Result<Vec<Card>, Unread>, cpus: usize) -> Check {
             let on = card.cpus.first().copied().unwrap_or_default();
             Check::advice(NAME, found, why).remedy(
                 format!(
-                    "run irqbalance, or echo a CPU > /proc/irq/N/smp_affinity_list for N of {}",
+                    "run irqbalance, or write a different CPU to /proc/irq/N/smp_affinity_list for each N in {}",
                     numbers.join(" ")
                 ),
                 format!("stop irqbalance; echo {on} > /proc/irq/N/smp_affinity_list"),
@@ -132,12 +140,12 @@ fn interrupts(cards: &Result<Vec<Card>, Unread>, cpus: usize) -> Check {
 
 fn somaxconn(root: &Root) -> Check {
     const NAME: &str = "listen backlog";
-    let why = "the server asks for 4,096 connections that may wait to be accepted; the kernel cuts that to \
-               net.core.somaxconn, and who finds no place tries again after a second";
+    let why = "the node asks for a backlog of 4,096 pending connections, but the kernel caps the backlog at \
+        net.core.somaxconn. A client that finds the backlog full retries after one second";
     match root.parse("/proc/sys/net/core/somaxconn", |text| text.parse::<u64>().ok()) {
         Ok(most) if most >= BACKLOG => Check::good(NAME, most.to_string(), why),
         Ok(most) => Check::advice(NAME, most.to_string(), why).remedy(
-            format!("sysctl -w net.core.somaxconn={BACKLOG}, and start the server again"),
+            format!("sysctl -w net.core.somaxconn={BACKLOG}, then restart the node"),
             format!("sysctl -w net.core.somaxconn={most}"),
         ),
         Err(error) => Check::unread(NAME, &error, why),
@@ -146,8 +154,8 @@ fn somaxconn(root: &Root) -> Check {
 
 fn client_ports(root: &Root) -> Check {
     const NAME: &str = "client ports";
-    let why = "each connection from this host to one node takes a port of this range; a range that holds \
-               the ports of a node (7400 and following) may take them before the node can listen";
+    let why = "each outgoing connection from this host to a node uses a port from this range. If the range \
+        includes a node's ports (7400 and up), a connection can take one of them before the node listens";
     match root.parse("/proc/sys/net/ipv4/ip_local_port_range", parse::port_range) {
         Ok((low, high)) => {
             let count = u32::from(high) - u32::from(low) + 1;
@@ -166,15 +174,15 @@ fn client_ports(root: &Root) -> Check {
 
 fn idle_restart(root: &Root, cards: &Result<Vec<Card>, Unread>) -> Check {
     const NAME: &str = "tcp after idle";
-    let why = "with net.ipv4.tcp_slow_start_after_idle = 1 a connection that was silent starts slowly \
-               again: a large block to a follower after a lull takes more round trips. Matters between \
-               hosts, not on loopback";
+    let why = "with net.ipv4.tcp_slow_start_after_idle = 1, an idle connection returns to slow start, so a \
+        large transfer to a follower takes more round trips. This matters between hosts, but not on \
+        loopback";
     if let Some(check) = without_cards(NAME, cards, why) {
         return check;
     }
     match root.read("/proc/sys/net/ipv4/tcp_slow_start_after_idle") {
-        Ok(text) if text == "0" => Check::good(NAME, "keeps its pace", why),
-        Ok(_) => Check::advice(NAME, "starts slowly again", why).remedy(
+        Ok(text) if text == "0" => Check::good(NAME, "slow start is off", why),
+        Ok(_) => Check::advice(NAME, "slow start is on", why).remedy(
             "sysctl -w net.ipv4.tcp_slow_start_after_idle=0",
             "sysctl -w net.ipv4.tcp_slow_start_after_idle=1",
         ),

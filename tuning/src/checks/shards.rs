@@ -9,8 +9,8 @@ use crate::root::{self, Root};
 use crate::topology::Topology;
 
 const NAME: &str = "shards";
-const WHY: &str = "each shard wants a CPU, 512 KiB of locked memory for io_uring, 1,024 open files, and room for a log \
-                   of 8 GiB unless configured. Its state may grow to 1 GiB of memory";
+const WHY: &str = "each shard needs one CPU, 512 KiB of locked memory for io_uring, 1,024 open files, and \
+    disk space for its log (8 GiB by default). The state of each shard can grow to 1 GiB of memory";
 
 /// What cannot be read, the other checks have said.
 pub(crate) fn check(root: &Root, dir: &Path, shards: u64) -> Check {
@@ -24,9 +24,13 @@ pub(crate) fn check(root: &Root, dir: &Path, shards: u64) -> Check {
     ];
     let short = had.into_iter().filter(|(_, has, each)| has.is_some_and(|has| has / shards < *each));
     match short.map(|(what, ..)| what).collect::<Vec<_>>().join(", ") {
-        short if short.is_empty() => Check::good(NAME, format!("{shards}, with enough for each"), WHY),
-        short => Check::advice(NAME, format!("{shards}, short of: {short}"), WHY)
-            .remedy("give the node more of that, or move shards to other hosts", "nothing to undo"),
+        short if short.is_empty() => {
+            Check::good(NAME, format!("{shards}, with enough resources for each"), WHY)
+        }
+        short => Check::advice(NAME, format!("{shards}, short of: {short}"), WHY).remedy(
+            "give the node more of these resources, or move shards to other hosts",
+            "nothing to undo",
+        ),
     }
 }
 

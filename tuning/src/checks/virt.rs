@@ -16,33 +16,43 @@ pub(super) fn machine(root: &Root) -> Check {
     let info = match root.read("/proc/cpuinfo") {
         Ok(info) => info,
         Err(error) => {
-            return Check::unread(NAME, &error, "whether a hypervisor is below decides what to trust");
+            return Check::unread(
+                NAME,
+                &error,
+                "under a hypervisor, disk syncs and CPU time also depend on the physical host",
+            );
         }
     };
     let flags = parse::cpuinfo(&info, "flags");
     let vendor = root.read("/sys/class/dmi/id/sys_vendor").or_else(|_| root.read("/sys/hypervisor/type"));
-    let vendor = vendor.unwrap_or_else(|_| "vendor not told".to_owned());
+    let vendor = vendor.unwrap_or_else(|_| "vendor unknown".to_owned());
     let guest = flags.map(|flags| flags.split_whitespace().any(|flag| flag == "hypervisor"));
     match guest {
         Some(true) => {
-            let why = "its host decides what fdatasync means and when the CPUs run: see that the virtual \
-                       disk's cache is not set to unsafe, and how much time is stolen";
+            let why = "the hypervisor controls what fdatasync does and when the CPUs run. Check that the \
+                virtual disk's cache mode is not `unsafe`, and watch the stolen time";
             Check::good(NAME, format!("virtual ({vendor})"), why)
         }
-        Some(false) => Check::good(NAME, format!("no hypervisor ({vendor})"), "nothing stands in between"),
+        Some(false) => {
+            Check::good(NAME, format!("no hypervisor ({vendor})"), "the node runs directly on the hardware")
+        }
         // Other architectures have no such flag.
-        None => Check::not_applicable(NAME, format!("unknown ({vendor})"), "the CPU does not say"),
+        None => Check::not_applicable(
+            NAME,
+            format!("unknown ({vendor})"),
+            "the CPU does not report whether there is a hypervisor",
+        ),
     }
 }
 
 /// How much of its time the host took from this machine.
 pub(super) fn steal(root: &Root) -> Check {
     const NAME: &str = "stolen time";
-    let why = "stolen time is a pause of everything at once, and leases and elections live from time. 1 \
-               % since the start is worth a word, 10 % is too much";
+    let why = "during stolen time, the hypervisor pauses the whole node, which can disrupt leases and \
+        elections. 1 % since boot deserves attention, and 10 % is too much";
     match root.parse("/proc/stat", parse::stolen) {
         Ok(percent) => {
-            let found = format!("{percent:.2} % since the start");
+            let found = format!("{percent:.2} % since boot");
             let check = match percent {
                 p if p >= STEAL_MAX => Check::bad(NAME, found, why),
                 p if p >= STEAL_NOTED => Check::advice(NAME, found, why),
@@ -57,7 +67,7 @@ pub(super) fn steal(root: &Root) -> Check {
 /// Whether a control group stops the process when it has used its share.
 pub(super) fn quota(root: &Root, topology: &Result<Topology, Unread>) -> Check {
     const NAME: &str = "cpu quota";
-    let why = "a group that has used its share stands still until the next period, executors and all";
+    let why = "when a control group has used its CPU quota, all of its threads stall until the next period";
     let groups = match root.read("/proc/self/cgroup") {
         Ok(groups) => groups,
         Err(Unread::Absent(_)) if root.has("/proc/self") => {
@@ -76,7 +86,8 @@ pub(super) fn quota(root: &Root, topology: &Result<Topology, Unread>) -> Check {
             Check::good(NAME, format!("{cpus:.2} CPUs of {cores}"), why)
         }
         Some((cpus, path)) => Check::advice(NAME, format!("{cpus:.2} CPUs of {cores} ({path})"), why).remedy(
-            "give whole CPUs, not a share: AllowedCPUs= in the unit, not CPUQuota=; no --cpus in a container",
+            "assign whole CPUs instead of a quota: use AllowedCPUs= instead of CPUQuota= in the systemd \
+             unit, and do not use --cpus for a container",
             "set the quota again",
         ),
     }

@@ -138,7 +138,7 @@ func readUpTo(response *http.Response, most int64) ([]byte, error) {
 		return nil, err
 	}
 	if size > most {
-		return nil, fmt.Errorf("the answer has more than %d bytes", most)
+		return nil, fmt.Errorf("the response is too large (more than %d bytes)", most)
 	}
 	return body.Bytes(), response.Body.Close()
 }
@@ -148,7 +148,8 @@ func readUpTo(response *http.Response, most int64) ([]byte, error) {
 func checkEnvelope(response *http.Response, sent string) (isEchoed bool, err error) {
 	echoes := response.Header.Values("Palisade-Answer")
 	if slices.ContainsFunc(echoes, func(echo string) bool { return echo != sent }) {
-		return false, errors.New("the answer belongs to another request. Is there a cache in between?")
+		return false, errors.New("the response belongs to another request; " +
+			"hint: disable any cache in front of the proxy")
 	}
 	if id := response.Header.Get("Palisade-Cluster"); id != "" && !isHex(id, idDigits) {
 		return false, unreal(response.StatusCode)
@@ -160,14 +161,14 @@ func checkEnvelope(response *http.Response, sent string) (isEchoed bool, err err
 type page int
 
 func (status page) Error() string {
-	return fmt.Sprintf("the answer with status %d is not from Palisade's HTTP API", int(status))
+	return fmt.Sprintf("the response (status %d) is not from Palisade's HTTP API", int(status))
 }
 
 func unreal(status int) error {
 	if status < http.StatusMultipleChoices || isPassing(status) {
 		return page(status)
 	}
-	return misfit{fmt.Errorf("%w. Is this the administration port, or a wrong path? %s", page(status), portAdvice)}
+	return misfit{fmt.Errorf("%w; hint: check the URL's path, and %s, not the admin port", page(status), portAdvice)}
 }
 
 // parseRetryAfter reads seconds or a date. Anything else is no pause.

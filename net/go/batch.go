@@ -19,7 +19,7 @@ const (
 )
 
 // errFallback ends a wait for many claims, each of which then has to wait on a request of its own.
-var errFallback = errors.New("the proxy cannot wait for many claims")
+var errFallback = errors.New("the proxy cannot wait for several keys in one request")
 
 // A lane gathers calls that depend on the same shard, while it has no place for another flight.
 type lane struct {

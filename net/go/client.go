@@ -84,14 +84,16 @@ type Client struct {
 func New(config Config) (*Client, error) {
 	ttl := cmp.Or(config.TTL, 30*time.Second)
 	if ttl < 500*time.Millisecond || ttl > time.Hour {
-		return nil, fmt.Errorf("palisade: the TTL is %v: give 500 ms to 1 h, such as 30 * time.Second", ttl)
+		return nil, fmt.Errorf("palisade: the TTL must be between 500 ms and 1 h, not %v; "+
+			"hint: use a duration such as 30 * time.Second", ttl)
 	}
 	proxies, err := newProxies(config)
 	if err != nil {
 		return nil, err
 	}
 	if config.Tied && len(proxies.sockets()) == 0 {
-		return nil, errors.New("palisade: a tied client needs a proxy on this host: give its URL as unix:/PATH")
+		return nil, errors.New("palisade: a tied client needs a proxy on this host; " +
+			"hint: add the proxy's unix:/PATH URL")
 	}
 	host, _ := os.Hostname()
 	c := &Client{

@@ -198,7 +198,7 @@ func TestAFullSessionSaysWhatToDoAndAListHasPages(t *testing.T) {
 		check(t, <-results)
 	}
 	_, err := client.Lock(background, prefix, fenced)
-	says(t, err, "a further Client")
+	says(t, err, "an additional client")
 	_, err = connect(t, Config{}).Register(background, prefix+"/more", "v")
 	check(t, err)
 	keys := map[string]bool{}

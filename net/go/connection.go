@@ -32,7 +32,7 @@ const (
 	pools
 )
 
-var errHungUp = errors.New("the connection was closed without an answer")
+var errHungUp = errors.New("the connection closed without a response")
 
 // A connection carries one HTTP/1.1 request at a time. [http.Transport] cannot be told to use a new connection, or
 // one address of a name.
@@ -217,7 +217,7 @@ func (c *connection) roundTrip(request []byte) (*http.Response, error) {
 	}
 }
 
-const portAdvice = "Give the address of `palisade proxy` or a node's HTTP port, 7701 under `palisade dev`"
+const portAdvice = "use the HTTP port (7701 under `palisade dev`)"
 
 // explain adds the next step to a failure that the configuration has caused.
 func explain(err error) error {
@@ -225,12 +225,13 @@ func explain(err error) error {
 	var notTLS tls.RecordHeaderError
 	switch {
 	case errors.As(err, &untrusted):
-		return misfit{fmt.Errorf("%w. Check the host's name, and PALISADE_AUTHORITIES", err)}
+		return misfit{fmt.Errorf("the server's certificate is not trusted (%w); "+
+			"hint: set PALISADE_AUTHORITIES to the CA file, and use a host name that is in the certificate", err)}
 	case errors.As(err, &notTLS):
-		return misfit{errors.New("it does not speak TLS: try http://")}
+		return misfit{errors.New("the server does not speak TLS; hint: use http://, or check the port")}
 	case strings.Contains(err.Error(), "malformed HTTP"): // Package http has no type for it.
-		return misfit{errors.New("it does not speak HTTP. Is this the binary port, or does it need https://? " +
-			portAdvice)}
+		return misfit{errors.New("the server does not speak HTTP; hint: " + portAdvice +
+			", not the binary port, with https:// if the port has TLS")}
 	}
 	return err
 }

@@ -34,13 +34,13 @@ type authorities = credential[*x509.CertPool]
 
 func newAuthorities(config Config) (*authorities, error) {
 	c := &authorities{file: cmp.Or(config.Authorities, config.getenv("PALISADE_AUTHORITIES")), parse: parseAuthorities}
-	return c, c.load("authorities")
+	return c, c.load("CA file")
 }
 
 func parseAuthorities(text string) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM([]byte(trim(text))) {
-		return nil, errors.New("palisade: the CA file holds no certificate, so give a PEM file such as ca.crt")
+		return nil, errors.New("the file has no valid certificate; hint: use a PEM file such as the cluster's ca.crt")
 	}
 	return pool, nil
 }
@@ -51,17 +51,19 @@ func newToken(config Config) (c *credential[string], err error) {
 	if text == "" {
 		c.file = cmp.Or(config.TokenFile, config.getenv("PALISADE_TOKEN_FILE"))
 		if text = trim(config.getenv("PALISADE_TOKEN")); c.file != "" || text == "" {
-			return c, c.load("token")
+			return c, c.load("token file")
 		}
 	}
-	c.value, err = parseToken(text)
-	return c, err
+	if c.value, err = parseToken(text); err != nil {
+		return c, fmt.Errorf("palisade: cannot use the token: %w", err)
+	}
+	return c, nil
 }
 
 func parseToken(text string) (string, error) {
 	text = trim(text)
 	if text == "" || strings.ContainsFunc(text, func(c rune) bool { return c <= ' ' || c > '~' }) {
-		return "", errors.New("palisade: a token is one word of ASCII, and this is not")
+		return "", errors.New("a token must be one word of printable ASCII")
 	}
 	return text, nil
 }
@@ -81,7 +83,7 @@ func (c *credential[T]) load(what string) error {
 		return fmt.Errorf("palisade: cannot read the %s: %w", what, err)
 	}
 	if c.value, err = c.parse(c.text); err != nil {
-		return fmt.Errorf("%w: see %s", err, c.file)
+		return fmt.Errorf("palisade: cannot use the %s %s: %w", what, c.file, err)
 	}
 	return nil
 }
@@ -152,7 +154,7 @@ func readText(file string) (string, error) {
 	defer opened.Close()
 	saved, err := io.ReadAll(io.LimitReader(opened, fileBytesMax+1))
 	if len(saved) > fileBytesMax {
-		return "", fmt.Errorf("%s has more than %d bytes", file, fileBytesMax)
+		return "", fmt.Errorf("%s is larger than %d bytes", file, fileBytesMax)
 	}
 	text := string(saved)
 	if strings.HasPrefix(text, "\xff\xfe") {

@@ -15,15 +15,15 @@ var (
 	ErrBusy = errors.New("palisade: the key is held")
 	// ErrLost says that the session has ended, that its lease ran out, that the longest hold has passed, or that an
 	// operator took the key. From a guarded write it says that the grant is not held, and that nothing was changed.
-	ErrLost = errors.New("palisade: lost")
+	ErrLost = errors.New("palisade: the key is no longer held")
 	// ErrReleased is the cause of a context whose key you have given up.
-	ErrReleased = errors.New("palisade: released")
+	ErrReleased = errors.New("palisade: the key was released")
 	// ErrClosed says that the client was closed.
 	ErrClosed = errors.New("palisade: the client is closed")
 	// ErrUnavailable says that no proxy of the cluster has answered in time. A write may have taken effect, as it may
 	// whenever its context has ended. A deadline that leaves a sound cluster less than 250 ms gives only the error of
 	// the context.
-	ErrUnavailable = errors.New("palisade: unavailable")
+	ErrUnavailable = errors.New("palisade: the cluster is unavailable")
 	// ErrUnauthenticated says that the token is missing or wrong.
 	ErrUnauthenticated = errors.New("palisade: unauthenticated")
 	// ErrNotAllowed says that a right is missing.
@@ -35,11 +35,20 @@ var (
 	// ErrNotFound says that there is no such key, note or leader.
 	ErrNotFound = errors.New("palisade: not found")
 	// ErrGivenUp says that the slot of a job has had all its tries, and none succeeded.
-	ErrGivenUp = errors.New("palisade: given up")
+	ErrGivenUp = errors.New("palisade: gave up")
 )
 
 // errNoAnswer is the cause of the deadlines that the client sets itself.
-var errNoAnswer = errors.New("no answer in time")
+var errNoAnswer = errors.New("no response in time")
+
+// hintMark separates a message from its hint, which comes last.
+const hintMark = "; hint: "
+
+// withHint replaces the message's hint, if it has one, so that the message ends with a single hint.
+func withHint(message, hint string) string {
+	message, _, _ = strings.Cut(message, hintMark)
+	return message + hintMark + hint
+}
 
 // A BusyError tells who held the key when the client last heard.
 type BusyError struct {
@@ -67,10 +76,11 @@ type ConflictError struct {
 }
 
 func (e *ConflictError) Error() string {
-	if e.Modified == 0 {
-		return fmt.Sprintf("%v: %q does not exist: read it again, and retry", ErrConflict, e.Key)
+	state := "does not exist"
+	if e.Modified != 0 {
+		state = fmt.Sprintf("has revision %d", e.Modified)
 	}
-	return fmt.Sprintf("%v: %q is at revision %d: read it again, and retry", ErrConflict, e.Key, e.Modified)
+	return fmt.Sprintf("palisade: nothing was written, because %q %s; hint: read the key again and retry", e.Key, state)
 }
 
 // Is matches [ErrConflict].
@@ -89,9 +99,13 @@ func (p *Problem) Error() string {
 	text := fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail)
 	switch {
 	case p.Code == "limit_reached" && strings.HasPrefix(p.Detail, "the session is full"):
-		text += ": release some, or use a further Client"
+		return withHint(text, "release some keys, or use an additional client")
+	case p.Code == "not_yet":
+		return withHint(text, "finish the upgrade of the cluster")
+	case p.Code == "no_route":
+		return withHint(text, "check the URL, and upgrade the proxy if it runs an older release")
 	case p.Code == "unauthenticated":
-		text += ". This client takes it from Config or PALISADE_TOKEN_FILE"
+		return withHint(text, "check the token in Config.Token, Config.TokenFile or PALISADE_TOKEN_FILE")
 	}
 	return text
 }

@@ -21,7 +21,7 @@ func (m message) failure() error {
 	if r := decodeRefusal([]byte(m.data)); r != nil {
 		return r
 	}
-	return errors.New("the stream has ended with an error")
+	return errors.New("an error event is malformed")
 }
 
 // An eventReader parses server-sent events.

@@ -28,7 +28,7 @@ type family struct {
 func newFamily(c *Client) (*family, error) {
 	secret := make([]byte, 16)
 	if _, err := rand.Read(secret); err != nil {
-		return nil, fmt.Errorf("palisade: cannot draw a secret: %w", err)
+		return nil, fmt.Errorf("palisade: cannot generate a session secret: %w", err)
 	}
 	return &family{client: c, secret: hex.EncodeToString(secret), settled: make(chan struct{})}, nil
 }

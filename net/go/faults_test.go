@@ -176,8 +176,8 @@ func TestOnlyAClientWithoutAURLIsToldToStartACluster(t *testing.T) {
 func TestAPortThatIsNotTheAPIIsNamedAtOnce(t *testing.T) {
 	m, elsewhere := newMock(t), newMock(t)
 	for words, answer := range map[string]http.HandlerFunc{
-		"administration port": respond(404, ""),
-		"307":                 http.RedirectHandler(elsewhere.URL, http.StatusTemporaryRedirect).ServeHTTP,
+		"admin port": respond(404, ""),
+		"307":        http.RedirectHandler(elsewhere.URL, http.StatusTemporaryRedirect).ServeHTTP,
 		"binary port": func(w http.ResponseWriter, _ *http.Request) {
 			conn, _, _ := w.(http.Hijacker).Hijack()
 			_, _ = io.WriteString(conn, "\x20\x00\x00\x00frame")

@@ -42,7 +42,7 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string
 func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		if key == "" {
-			yield(nil, errors.New("palisade: the key is empty: name the election to observe"))
+			yield(nil, errors.New("palisade: the key is empty; hint: pass the key of the election to observe"))
 			return
 		}
 		var present, shown Leader // With epoch 0 there is no leader.

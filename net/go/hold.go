@@ -89,7 +89,7 @@ func (h *Hold) lose(cause error) {
 		h = h.outer
 	}
 	if h.session.remaining(); h.ctx.Err() == nil && h.key != "" {
-		h.session.client.proxies.log(slog.LevelWarn, "a lock is lost", "key", h.key, "error", cause)
+		h.session.client.proxies.log(slog.LevelWarn, "lost a key", "key", h.key, "error", cause)
 	}
 	h.stop(cause)
 }

@@ -41,7 +41,8 @@ type standing struct {
 type otherCluster struct{ theirs, ours string }
 
 func (o otherCluster) Error() string {
-	return fmt.Sprintf("it leads to the cluster %s, not to %s", cmp.Or(o.theirs, "(unnamed)"), o.ours)
+	return fmt.Sprintf("the proxy belongs to cluster %s, not to cluster %s; hint: check the URLs and the cluster ID",
+		cmp.Or(o.theirs, "(unknown)"), o.ours)
 }
 
 func isHex(text string, digits int) bool {
@@ -58,7 +59,7 @@ func parsePin(given string) (identity, error) {
 	case isHex(name, nameDigits) && (!hasBoth || isHex(id, idDigits)):
 		return identity{pin: pin, id: id}, nil
 	}
-	return identity{}, fmt.Errorf("palisade: %q is not a cluster ID: set ClusterID or PALISADE_CLUSTER_ID to the "+
+	return identity{}, fmt.Errorf("palisade: invalid cluster ID %q; hint: set ClusterID or PALISADE_CLUSTER_ID to the "+
 		"16 hexadecimal digits that `palisade status` prints", given)
 }
 
@@ -94,7 +95,7 @@ func (ps *proxies) compare(e *endpoint, answer reply) (hasMoved bool, err error)
 		err := otherCluster{named, cmp.Or(own.pin, own.id)}
 		if !e.hasStrayed {
 			e.hasStrayed = true
-			ps.log(slog.LevelError, "a URL leads to another cluster, so check the URLs and PALISADE_CLUSTER_ID",
+			ps.log(slog.LevelError, "ignoring a proxy of another cluster; hint: check the URLs and the cluster ID",
 				"url", e.String(), "its_cluster", err.theirs, "own_cluster", err.ours)
 		}
 		return ps.followRestore(e, named), err
@@ -164,8 +165,9 @@ func (ps *proxies) vet(ctx context.Context, at *route, r *request) (id string, e
 	defer ps.mu.Unlock()
 	if id == "" && !ps.cluster.hasWarned {
 		ps.cluster.hasWarned = true
-		ps.log(slog.LevelWarn, "cannot check the cluster ID at a proxy of the previous release: upgrade the proxy, "+
-			"or pin the 16-digit ID and allow this client to watch its keys", "url", at.String())
+		ps.log(slog.LevelWarn, "cannot check the cluster ID because the proxy runs an older release; "+
+			"hint: upgrade the proxy, or use the 16-digit cluster ID and allow this client to watch its keys",
+			"url", at.String())
 	}
 	at.isVetted = id == own.id || refused(err, "not_allowed") != nil
 	return id, nil
@@ -193,7 +195,7 @@ func (ps *proxies) watchForID(ctx context.Context, at *route, key string) (strin
 		case m.id == "":
 			continue
 		case len(m.id) < 2+idDigits || !isHex(m.id[2:2+idDigits], idDigits):
-			return "", errors.New("a cursor is not one of the HTTP API")
+			return "", errors.New("a watch cursor is malformed")
 		}
 		id, _ := hex.DecodeString(m.id[2 : 2+idDigits])
 		slices.Reverse(id)

@@ -29,7 +29,7 @@ func TestAPinHasThreeForms(t *testing.T) {
 	}
 	for _, pin := range []string{ours + "0", ours + "-" + ours, ours + ours + "-", "+" + ours[1:]} {
 		_, err := New(Config{URL: m.URL, ClusterID: pin})
-		says(t, err, "not a cluster ID")
+		says(t, err, "invalid cluster ID")
 	}
 }
 

@@ -31,7 +31,7 @@ type Candidate struct {
 // to return, and then at most 2 s for the cluster to hear of the resignation.
 func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	if candidate.OnElected == nil {
-		return errors.New("palisade: OnElected is nil: give the function that does the leader's work")
+		return errors.New("palisade: OnElected is nil; hint: set it to the function that does the leader's work")
 	}
 	if err := checkMaxHold(candidate.MaxHold); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (c *Client) outlast(ctx context.Context, key string, attempt func() error) 
 		case !errors.Is(err, ErrUnavailable):
 			return err
 		case round == 0:
-			c.proxies.log(slog.LevelWarn, "cannot reach the election, retrying", "key", key, "error", err)
+			c.proxies.log(slog.LevelWarn, "cannot campaign, retrying", "key", key, "error", err)
 		}
 		pause(ctx, round)
 	}

@@ -120,7 +120,7 @@ func TestLeadEndsAtARefusalAndAtClose(t *testing.T) {
 	says(t, client.Lead(background, candidate), "class_mismatch")
 
 	candidate.Key, candidate.OnLost = key+"/election", func(err error) {
-		says(t, err, "longest hold")
+		says(t, err, "maximum hold time")
 		check(t, client.Close())
 	}
 	is(t, client.Lead(background, candidate), ErrClosed)
@@ -132,7 +132,7 @@ func TestLeadWaitsForAClusterThatHasNeverAnswered(t *testing.T) {
 	m.will("/v1/elections/campaign", respond(200, `{"state":"granted","ticket":1,"key":"k","fence":"k@1/1","epoch":"1"}`))
 	records, logger := newJournal()
 	go func() {
-		records.await("cannot reach the election")
+		records.await("cannot campaign")
 		m.always(usual)
 	}()
 	done := errors.New("done")

@@ -48,7 +48,7 @@ func (c *Client) lock(
 	ctx context.Context, key string, options LockOptions, queues bool, earlier ...*Grant,
 ) (*Lock, error) {
 	if options.Advisory == (options.Resource != "") {
-		return nil, errors.New("palisade: set either Resource, to name what the lock protects, or Advisory")
+		return nil, errors.New("palisade: a lock needs either Resource (the name of what it protects) or Advisory")
 	}
 	if err := checkMaxHold(options.MaxHold); err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (c *Client) lock(
 		return nil, err
 	}
 	if grant.poolSize != 0 {
-		c.proxies.output().WarnContext(ctx, "palisade: the pool has another size",
+		c.proxies.output().WarnContext(ctx, "palisade: the pool does not have the requested size",
 			"key", key, "size", grant.poolSize, "of", options.Of)
 	}
 	grant.options = &options

@@ -50,16 +50,16 @@ func (c *Client) TryLockAll(ctx context.Context, set LockSet) (*Locks, error) {
 
 func (set LockSet) keys() ([]string, error) {
 	if (len(set.Resources) == 0) == (len(set.Advisory) == 0) {
-		return nil, errors.New("palisade: set either Resources, to name what each key protects, or Advisory")
+		return nil, errors.New("palisade: LockAll needs either Resources (the keys and their resources) or Advisory")
 	}
 	keys := slices.AppendSeq(slices.Clone(set.Advisory), maps.Keys(set.Resources))
 	slices.Sort(keys)
 	if keys = slices.Compact(keys); len(keys) > lockSetMax {
-		return nil, fmt.Errorf("palisade: cannot lock %d keys together: give at most %d", len(keys), lockSetMax)
+		return nil, fmt.Errorf("palisade: LockAll takes 1 to %d keys, not %d", lockSetMax, len(keys))
 	}
 	for key, resource := range set.Resources {
 		if resource == "" {
-			return nil, fmt.Errorf("palisade: the resource of %q is empty: name what the key protects", key)
+			return nil, fmt.Errorf("palisade: the resource of %q is empty; hint: name what the key protects", key)
 		}
 	}
 	return keys, checkMaxHold(set.MaxHold)

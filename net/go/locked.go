@@ -20,7 +20,7 @@ func Locked[A, R any](
 ) func(context.Context, A) (R, error) {
 	return func(ctx context.Context, argument A) (result R, err error) {
 		if locking.Key == nil {
-			return result, errors.New("palisade: Locking.Key is nil: give a function that returns the key")
+			return result, errors.New("palisade: Locking.Key is nil; hint: set it to a function that returns the key")
 		}
 		key, options := locking.Key(argument)
 		lock, err := c.lock(ctx, key, options, !locking.SkipIfBusy)

@@ -37,10 +37,10 @@ func TestLockAllTakesKeysInTheOrderOfTheirBytes(t *testing.T) {
 		many = append(many, fmt.Sprint(i))
 	}
 	for words, set := range map[string]LockSet{
-		"set either": {},
-		"at most 64": {Advisory: many},
-		"is empty":   {Resources: map[string]string{"a": "r", "b": ""}},
-		"MaxHold":    {Advisory: many[:1], MaxHold: -1},
+		"needs either": {},
+		"1 to 64":      {Advisory: many},
+		"is empty":     {Resources: map[string]string{"a": "r", "b": ""}},
+		"MaxHold":      {Advisory: many[:1], MaxHold: -1},
 	} {
 		_, err := client.LockAll(background, set)
 		says(t, err, words)
@@ -137,7 +137,7 @@ func TestEveryQuestionSeesThatTheLongestHoldHasPassed(t *testing.T) {
 			equal(t, inner.Remaining() <= 10*time.Minute, true)
 			suspend(10 * time.Minute)
 			equal(t, isLost(inner), true)
-			says(t, held.Err(), "the longest hold of 10m0s has passed")
+			says(t, held.Err(), "the maximum hold time of 10m0s was exceeded")
 			has(t, <-m.got(releasePath), `"ticket":1`)
 			check(t, other.Err())
 		})
@@ -152,7 +152,7 @@ func TestAHungHolderIsToldBeforeItsKeysPassOn(t *testing.T) {
 	_, err = connect(t, Config{}).LockAll(background, LockSet{Advisory: keys})
 	check(t, err)
 	// Without the clock, which would end the context too.
-	says(t, context.Cause(locks.ctx), "longest hold")
+	says(t, context.Cause(locks.ctx), "maximum hold time")
 }
 
 func TestALockIsReenteredOnlyUnderItsContext(t *testing.T) {
@@ -179,7 +179,7 @@ func TestALockIsReenteredOnlyUnderItsContext(t *testing.T) {
 	_, err = client.TryLock(ctx, key, advisory)
 	is(t, err, ErrBusy)
 	_, err = client.Lock(ctx, key, LockOptions{Resource: "r", Reentrant: true})
-	says(t, err, "other options")
+	says(t, err, "different options")
 
 	for range 2 {
 		check(t, inner.Unlock(cancelled()))
@@ -193,7 +193,7 @@ func TestALockIsReenteredOnlyUnderItsContext(t *testing.T) {
 	check(t, err)
 	equal(t, shared.Epoch > outer.Epoch, true)
 	_, err = client.Lock(shared.Context(), key, again)
-	says(t, err, "as an exclusive one")
+	says(t, err, "exclusively; hint")
 }
 
 func TestALossReachesAllLevelsOfALock(t *testing.T) {

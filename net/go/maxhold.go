@@ -31,7 +31,8 @@ func (c *Client) limitHolds(maxHold time.Duration, tell context.CancelCauseFunc,
 	}
 	limit := &holdLimit{now: c.proxies.now, until: c.proxies.now() + min(maxHold, foreverHold)}
 	limit.expire = sync.OnceFunc(func() {
-		cause := fmt.Errorf("%w: the longest hold of %v has passed", ErrLost, maxHold)
+		cause := fmt.Errorf("%w: the maximum hold time of %v was exceeded; "+
+			"hint: finish the work sooner, or raise MaxHold", ErrLost, maxHold)
 		if tell != nil {
 			tell(cause)
 		}
@@ -57,7 +58,7 @@ const foreverHold = 100 * 365 * 24 * time.Hour
 
 func checkMaxHold(maxHold time.Duration) error {
 	if maxHold < 0 {
-		return fmt.Errorf("palisade: MaxHold is %v: give a positive duration, or 0 for no limit", maxHold)
+		return fmt.Errorf("palisade: MaxHold must not be negative, but is %v; hint: use 0 for no limit", maxHold)
 	}
 	return nil
 }

@@ -121,7 +121,8 @@ type lastRun struct {
 }
 
 func (e *givenUp) Error() string {
-	return fmt.Sprintf("%v: slot %q of %q has had %d tries, and this call waits for no more",
+	return fmt.Sprintf("%v on slot %q of job %q after attempt %d; "+
+		"hint: to run the slot again, allow more attempts or wait for the retry delay",
 		ErrGivenUp, e.last.Slot, e.key, e.last.Tries)
 }
 
@@ -168,7 +169,7 @@ func (g *Grant) finish(status int, stopped bool) error {
 	}
 	g.giveUp()
 	if finished != nil {
-		return fmt.Errorf("%w: the run had ended before its result came: %s", ErrLost, finished.Outcome)
+		return fmt.Errorf("%w: the run ended before its result was recorded (%s)", ErrLost, finished.Outcome)
 	}
 	return err
 }

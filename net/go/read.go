@@ -167,7 +167,7 @@ func (r Reader) Note(ctx context.Context, key string) (Note, error) {
 		Found *wireNote `json:"note"`
 	}](ctx, r, keyed("/v1/notes/get", key))
 	if err != nil || answer.Found == nil {
-		return Note{AsOf: answer.AsOf}, notFound(err, "note of", key)
+		return Note{AsOf: answer.AsOf}, notFound(err, "note on", key)
 	}
 	answer.Found.AsOf = answer.AsOf
 	return answer.Found.public(), nil

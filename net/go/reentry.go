@@ -42,11 +42,11 @@ func (c *Client) reenter(ctx context.Context, key string, options LockOptions) (
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case held.Shared && !options.Shared:
-			return nil, fmt.Errorf("palisade: cannot re-enter the shared lock %q as an exclusive one: "+
-				"take the outer lock exclusively", key)
+			return nil, fmt.Errorf("palisade: cannot re-enter the shared lock %q exclusively; "+
+				"hint: take the outer lock exclusively", key)
 		case held.Resource != options.Resource || held.Of != options.Of:
-			return nil, fmt.Errorf("palisade: cannot re-enter %q with other options: "+
-				"give the same Resource, Advisory and Of as for the outer lock", key)
+			return nil, fmt.Errorf("palisade: cannot re-enter %q: the outer lock has different options; "+
+				"hint: use the same Resource, Advisory and Of as for the outer lock", key)
 		default:
 			return &Lock{g.inner(ctx), g.place}, nil
 		}

@@ -56,7 +56,8 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 			return r, nil
 		}
 		if r.Err() == nil {
-			return nil, fmt.Errorf("%w: this client has registered %q already: use Set to change it", ErrTaken, key)
+			return nil, fmt.Errorf("%w: this client has already registered %q; hint: call Set on that registration",
+				ErrTaken, key)
 		}
 		if err := s.client.proxies.await(ctx, r.giveUp()); err != nil && ctx.Err() != nil {
 			return nil, err

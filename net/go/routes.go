@@ -89,10 +89,11 @@ func newProxies(config Config) (*proxies, error) {
 	}
 	for _, a := range addresses {
 		if !a.private && ps.token.get() != "" {
-			return nil, fmt.Errorf("palisade: the token would travel unencrypted to %v: use https:// or unix:", a)
+			return nil, fmt.Errorf("palisade: cannot send the token unencrypted to %v; hint: use https:// or unix:", a)
 		}
 		if !a.private && ps.authorities.file != "" {
-			ps.output().Warn("palisade: a CA file is set, but a URL is not encrypted: use https://", "url", a.String())
+			ps.output().Warn("palisade: a CA file is set, but a URL is not encrypted; hint: use https://",
+				"url", a.String())
 		}
 		e := &endpoint{address: a}
 		e.routes = []*route{{endpoint: e}}
@@ -102,8 +103,8 @@ func newProxies(config Config) (*proxies, error) {
 		ps.endpoints = append(ps.endpoints, e)
 	}
 	if isLeftOpen(ps.token.file) {
-		ps.output().Warn("palisade: other users can access the token file: "+
-			"run chmod 600, or set PALISADE_OPEN_SECRETS=yes", "file", ps.token.file)
+		ps.output().Warn("palisade: other users can access the token file; "+
+			"hint: run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes", "file", ps.token.file)
 	}
 	return ps, nil
 }
@@ -178,7 +179,7 @@ func (ps *proxies) answered(r *route) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.inOutage.Swap(false) {
-		ps.log(slog.LevelInfo, "the cluster answers again", "url", r.nameLocked())
+		ps.log(slog.LevelInfo, "the cluster is available again", "url", r.nameLocked())
 	} else if from := cmp.Or(ps.last, ps.endpoints[0].routes[0]); from != r && from.failure != nil {
 		ps.log(slog.LevelInfo, "failed over", "from", from.nameLocked(), "to", r.nameLocked(), "error", from.failure)
 	}
@@ -222,27 +223,42 @@ func (ps *proxies) unanswered(ctx context.Context, began time.Time) error {
 	if cause != errNoAnswer && (ctx.Err() != context.DeadlineExceeded || !isSuspect) {
 		return cause
 	}
-	return fmt.Errorf("%w: %w%s", ErrUnavailable, cause, ps.failures())
+	return fmt.Errorf("%w: %w%s", ErrUnavailable, cause, enclose(ps.failures()))
 }
 
-// failures tells what is wrong with each route, for the end of a message.
+// enclose formats the result of failures for the end of an error message, which always gets a hint.
+func enclose(failures string) string {
+	list, hint, _ := strings.Cut(failures, hintMark)
+	if list != "" {
+		list = " (" + list + ")"
+	}
+	hint = cmp.Or(hint, "check that the cluster is running, and check the client's URL or PALISADE_URL")
+	return list + hintMark + hint
+}
+
+// failures lists what is wrong with each route. The first hint moves to the end.
 func (ps *proxies) failures() string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	var text strings.Builder
+	var list []string
+	var hint string
 	isAnyListening := false
 	for _, r := range ps.routesLocked() {
 		if r.failure != nil {
-			fmt.Fprintf(&text, "; %s: %s", r.nameLocked(), strings.TrimPrefix(r.failure.Error(), "palisade: "))
+			text, own, _ := strings.Cut(strings.TrimPrefix(r.failure.Error(), "palisade: "), hintMark)
+			list, hint = append(list, r.nameLocked()+": "+text), cmp.Or(hint, own)
 		}
 		if op := new(net.OpError); !errors.As(r.failure, &op) || op.Op != "dial" {
 			isAnyListening = true
 		}
 	}
 	if ps.isDefault && !isAnyListening {
-		text.WriteString(". Start `palisade dev`, or set PALISADE_URL")
+		hint = "start `palisade dev`, or set PALISADE_URL"
 	}
-	return text.String()
+	if hint == "" {
+		return strings.Join(list, "; ")
+	}
+	return strings.Join(list, "; ") + hintMark + hint
 }
 
 // locate returns the IP address of a route, and whether its name has others. The addresses that the name had last
@@ -270,7 +286,7 @@ func (ps *proxies) locate(ctx context.Context, r *route) (ip string, hasOthers b
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if r.ip == "" {
-		err = fmt.Errorf("DNS gives no address: %w", cmp.Or(r.lookupFailure, errNoAnswer))
+		err = fmt.Errorf("cannot resolve the host name: %w", cmp.Or(r.lookupFailure, errNoAnswer))
 		return "", false, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	return r.ip, len(r.routes) > 1, nil

@@ -227,13 +227,13 @@ func TestTroubleIsLoggedOnlyForASessionThatIsInUse(t *testing.T) {
 	held := lock(t, client, "used")
 	m.always(respond(502, ""))
 	suspend(20 * time.Minute)
-	has(t, <-log, `level=WARN msg="palisade: renewals are failing, retrying" keys=[used]`)
+	has(t, <-log, `level=WARN msg="palisade: cannot renew the session, retrying" keys=[used]`)
 	for range 4 {
 		<-m.got(renewPath)
 	}
 	suspend(time.Hour)
 	is(t, held.Err(), ErrLost)
-	has(t, <-log, `level=WARN msg="palisade: the session is lost, with its locks" keys=[used]`)
+	has(t, <-log, `level=WARN msg="palisade: lost the session and its keys" keys=[used]`)
 }
 
 func TestAFailoverIsLogged(t *testing.T) {

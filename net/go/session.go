@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
 // errOtherShard ends a session that the cluster has opened in another shard than the client expected.
-var errOtherShard = fmt.Errorf("%w: the shards of the cluster have changed", ErrLost)
+var errOtherShard = fmt.Errorf("%w: the cluster's shards have changed", ErrLost)
 
 // A session keeps the lease on which a client's claims and keys in one shard depend.
 type session struct {
@@ -86,7 +85,11 @@ func (s *session) remaining() time.Duration {
 	}
 	left := s.leaseLeft()
 	if left <= 0 {
-		s.end(fmt.Errorf("%w: no renewal was answered in time%s", ErrLost, s.client.proxies.failures()))
+		why := "; hint: if this process was paused or the cluster was slow, use a longer TTL"
+		if failures := s.client.proxies.failures(); failures != "" {
+			why = " because the cluster is unavailable" + enclose(failures)
+		}
+		s.end(fmt.Errorf("%w: the session was not renewed in time%s", ErrLost, why))
 	}
 	return max(left, 0)
 }
@@ -95,7 +98,7 @@ func (s *session) remaining() time.Duration {
 func (s *session) end(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.warnLocked("the session is lost, with its locks", cause)
+	s.warnLocked("lost the session and its keys", cause)
 	s.cancel(cause)
 }
 
@@ -188,10 +191,10 @@ func (s *session) renew() error {
 		return s.renewed + s.ttl/3
 	}
 	r.failing = func() {
-		why := strings.TrimPrefix(s.client.proxies.failures(), "; ")
+		why := s.client.proxies.failures()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.warnLocked("renewals are failing, retrying", why)
+		s.warnLocked("cannot renew the session, retrying", why)
 	}
 	r.repeat = func(answer reply, sent time.Duration) {
 		for _, ticket := range answer.result.(renewal).Lost {

@@ -48,13 +48,14 @@ func parseAddresses(list string) ([]address, error) {
 			if at := strings.LastIndex(typed, "@"); at >= 0 {
 				typed = "…" + typed[at:] // It may be a password.
 			}
-			return nil, fmt.Errorf("palisade: %q is not a URL: give http://HOST:PORT, https://HOST:PORT or "+
-				"unix:/PATH, and commas between several", typed)
+			return nil, fmt.Errorf("palisade: invalid URL %q; "+
+				"hint: use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas", typed)
 		}
 		addresses = append(addresses, a)
 	}
 	if len(addresses) == 0 {
-		return nil, fmt.Errorf("palisade: %q names no URL: give one such as http://127.0.0.1:7701", list)
+		return nil, fmt.Errorf("palisade: the list of URLs %q is empty; "+
+			"hint: pass a URL such as http://127.0.0.1:7701", list)
 	}
 	return addresses, nil
 }

@@ -38,16 +38,16 @@ func TestAWrongConfigurationIsRefusedBeforeAnythingIsSent(t *testing.T) {
 	clearEnvironment(t)
 	missing, empty := filepath.Join(t.TempDir(), "missing"), writeFile(t, "\n")
 	for want, config := range map[string]Config{
-		"30 * time.Second":    {TTL: 30},
-		"to 1 h":              {TTL: 2 * time.Hour},
-		"not a cluster ID":    {ClusterID: "prod"},
-		"unix:/PATH":          {Tied: true},
-		"unencrypted":         {URL: "localhost:1,locks.invalid:1", Token: "t"},
-		"one word":            {Token: "a\r\nb: c"},
-		"read the token":      {TokenFile: missing},
-		"see " + empty:        {TokenFile: empty},
-		"read the authoritie": {Authorities: missing},
-		"no certificate":      {Authorities: empty},
+		"30 * time.Second":     {TTL: 30},
+		"and 1 h":              {TTL: 2 * time.Hour},
+		"invalid cluster ID":   {ClusterID: "prod"},
+		"unix:/PATH":           {Tied: true},
+		"unencrypted":          {URL: "localhost:1,locks.invalid:1", Token: "t"},
+		"one word":             {Token: "a\r\nb: c"},
+		"read the token":       {TokenFile: missing},
+		"token file " + empty:  {TokenFile: empty},
+		"read the CA file":     {Authorities: missing},
+		"no valid certificate": {Authorities: empty},
 	} {
 		if _, err := New(config); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v", config, err)

@@ -19,7 +19,7 @@ func (c *Client) slotOf(ctx context.Context, job Job) (string, error) {
 		return resolveSlot(job.Slot, time.Now())
 	}
 	if job.Slot != "" || job.Schedule == "" || job.Zone == "" {
-		return "", errors.New("palisade: give either Slot, or Schedule and its Zone, such as Europe/Berlin or UTC")
+		return "", errors.New("palisade: a job needs either Slot, or Schedule with a Zone such as Europe/Berlin or UTC")
 	}
 	content := fields{}.with("schedule", job.Schedule).with("zone", job.Zone).with("time", time.Now().Unix())
 	ctx, cancel := c.patient(ctx, false)
@@ -37,8 +37,8 @@ func checkZone(slot, wanted, loaded string) error {
 	if !isPeriod || loaded != "UTC" || slices.Contains(meansUTC, strings.TrimPrefix(wanted, ":")) {
 		return nil
 	}
-	return fmt.Errorf("palisade: the time zone TZ=%s cannot be loaded: "+
-		"use a name such as Europe/Berlin, and install the package tzdata or import time/tzdata", wanted)
+	return fmt.Errorf("palisade: cannot load the time zone TZ=%s; "+
+		"hint: use a name such as Europe/Berlin or UTC, and install the tzdata package or import time/tzdata", wanted)
 }
 
 // What programs print for a value that is missing.
@@ -55,7 +55,7 @@ var nearMisses = strings.Fields(`second sec minute min minutely hour hourly hr h
 
 // resolveSlot names a slot as `palisade once` does.
 func resolveSlot(given string, now time.Time) (string, error) {
-	const never = "palisade: the slot %q would run the job once and never again: "
+	const never = "palisade: invalid slot %q: the name never changes, so the job would run only once; hint: "
 	switch {
 	case given == "day":
 		return now.Format(time.DateOnly), nil
@@ -66,16 +66,15 @@ func resolveSlot(given string, now time.Time) (string, error) {
 		year, week := now.ISOWeek()
 		return fmt.Sprintf("%d-W%02d", year, week), nil
 	case strings.TrimSpace(given) == "":
-		return "", errors.New("palisade: the slot is empty: give day, hour, week or a name")
-	case strings.ContainsAny(given, "%$`"):
-		return "", fmt.Errorf(never+"nothing has expanded it. Use day, hour or week, or format the name first", given)
-	case unfilled.MatchString(given) || slices.Contains(nothing, strings.TrimSpace(given)):
-		return "", fmt.Errorf(never+"a template has not filled in its value", given)
+		return "", errors.New("palisade: the slot is empty; hint: use day, hour, week or a name")
+	case strings.ContainsAny(given, "%$`"), unfilled.MatchString(given),
+		slices.Contains(nothing, strings.TrimSpace(given)):
+		return "", fmt.Errorf(never+"fill in the placeholder in the name, or use day, hour or week", given)
 	case otherSchedule.MatchString(given), strings.Contains(given, "*") && len(strings.Fields(given)) >= 5:
-		return "", fmt.Errorf(never+"give a schedule as Schedule, with its Zone", given)
+		return "", fmt.Errorf(never+"pass a schedule as Schedule, with Zone", given)
 	case looksLikeAPeriod(given):
-		return "", fmt.Errorf(never+"the periods are day, hour and week. "+
-			`For others, give a name that changes, such as time.Now().Format("2006-01")`, given)
+		return "", fmt.Errorf(never+"use day, hour or week, or a name that changes, "+
+			`such as time.Now().Format("2006-01")`, given)
 	}
 	return given, nil
 }

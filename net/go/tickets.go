@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-var errForced = fmt.Errorf("%w: an operator has released the key by force; `palisade describe KEY` says who and why", ErrLost)
+var errForced = fmt.Errorf("%w: an operator released the lock by force; "+
+	"hint: run `palisade describe` with the key to see who did it and why", ErrLost)
 
 // start runs work as a task. The work must end with its session.
 func (c *Client) start(work func() error) *task {

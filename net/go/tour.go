@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 )
 
@@ -87,7 +86,7 @@ func (t *tour) verdict(isAnyOpen bool) error {
 			(isPinned && (isNew || t.request.isHasty) && errors.As(err, new(otherCluster)))
 	})
 	if isWrong {
-		return fmt.Errorf("%w: no URL serves the HTTP API of the cluster%s", ErrUnavailable, t.ps.failures())
+		return fmt.Errorf("%w: no URL serves the cluster's HTTP API%s", ErrUnavailable, enclose(t.ps.failures()))
 	}
 	return nil
 }
@@ -110,8 +109,7 @@ func (t *tour) warn() {
 	case t.request.failing != nil:
 		t.request.failing()
 	case !t.ps.inOutage.Swap(true):
-		why := strings.TrimPrefix(t.ps.failures(), "; ")
-		t.ps.log(slog.LevelInfo, "the cluster is unavailable, retrying", "error", why)
+		t.ps.log(slog.LevelInfo, "the cluster is unavailable, retrying", "error", t.ps.failures())
 	}
 	t.hasWarned = true
 }

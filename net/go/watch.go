@@ -90,7 +90,7 @@ type watch struct {
 
 func (w *watch) run(ctx context.Context, ps *proxies) error {
 	if w.selector.Key != "" && w.selector.Prefix != "" {
-		return errors.New("palisade: watch either a Key or a Prefix")
+		return errors.New("palisade: a watch needs either a Key or a Prefix, not both")
 	}
 	began := time.Now()
 	for round := 0; ctx.Err() == nil; round++ {
@@ -166,7 +166,7 @@ func (w *watch) deliver(m message, hasNext bool) error {
 	switch EventKind(m.name) {
 	case Listing, Row, Listed, Change, Progress:
 		if err := json.Unmarshal([]byte(m.data), &wire); err != nil {
-			return fmt.Errorf("an event is not one of the HTTP API: %w", err)
+			return fmt.Errorf("an event is malformed: %w", err)
 		}
 	case "error":
 		return m.failure()

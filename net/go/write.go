@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // A Write changes 1 to 8 keys, all or none. It can have up to 8 guards. All its keys, and the key of its lock, must be
@@ -85,7 +86,7 @@ func (w Write) request(held []Held) (request, error) {
 	r := request{path: writePath}
 	for _, h := range held {
 		if h == nil {
-			return r, errors.New("palisade: IfHeld is nil: give a lock, a leadership, a run or a Fence")
+			return r, errors.New("palisade: IfHeld is nil; hint: pass a lock, a leadership, a run or a Fence")
 		}
 		fence, _ := h.fence()
 		guards = append(guards, fields{}.with("fence", fence))
@@ -107,7 +108,7 @@ func (w Write) request(held []Held) (request, error) {
 		changes = append(changes, change(key).with("delete", true))
 	}
 	if len(changes) == 0 {
-		return r, errors.New("palisade: the write changes nothing: give a key in Set, Delete or Ephemeral")
+		return r, errors.New("palisade: the write changes nothing; hint: use Set, Delete or Ephemeral")
 	}
 	if len(guards) > 0 {
 		r.fields = r.fields.with("guards", guards)
@@ -127,7 +128,7 @@ func checkHeld(held []Held) error {
 			continue
 		}
 		if err := hold.Err(); errors.Is(err, ErrReleased) {
-			return fmt.Errorf("%w: the grant %s has ended (%w)", ErrLost, fence, err)
+			return fmt.Errorf("%w: cannot write with the fence %s (%w)", ErrLost, fence, err)
 		} else if err != nil {
 			return err
 		}
@@ -154,7 +155,7 @@ func (s *session) change(ctx context.Context, r request) (revision uint64, mayRe
 		if no.Outcome == "refused" || no.Outcome == "cancelled" {
 			return 0, true, err
 		}
-		return 0, false, mayBeApplied(ctx, errors.New("the cluster no longer knows its outcome"))
+		return 0, false, mayBeApplied(ctx, errors.New("the cluster no longer knows the outcome"))
 	}
 	isRefused := errors.As(err, new(*refusal)) && !errors.Is(err, ErrLost)
 	// Only a refusal with status 409 comes after the ticket was looked up. Others say nothing of earlier attempts.
@@ -205,16 +206,15 @@ type unknownOutcome struct {
 }
 
 func (e *unknownOutcome) Error() string {
-	return fmt.Sprintf("%v: the write may have been applied, so read the key before you retry (%v)", ErrUnavailable, e.why)
+	why := strings.TrimPrefix(e.why.Error(), "palisade: ")
+	return withHint("palisade: the write was not confirmed but may have been applied: "+why,
+		"read the key before you retry")
 }
 
 func (e *unknownOutcome) Unwrap() []error { return e.matches }
 
 // explain turns the refusal of a write into the error for the caller.
 func (c *Client) explain(err error, held []Held) error {
-	if refused(err, "no_route") != nil || refused(err, "not_yet") != nil {
-		return fmt.Errorf("%w. Lasting keys need nodes and proxies of this release: finish the upgrade", err)
-	}
 	failed := refused(err, "guard_failed")
 	if failed == nil {
 		return err
@@ -223,7 +223,7 @@ func (c *Client) explain(err error, held []Held) error {
 		return &ConflictError{Key: failed.Key, Modified: failed.Modified}
 	}
 	fence, hold := held[failed.Guard].fence()
-	lost := fmt.Errorf("%w: the grant %s is no longer held", ErrLost, fence)
+	lost := fmt.Errorf("%w: the cluster rejected a write with the fence %s", ErrLost, fence)
 	// The grant of another client may belong to another cluster.
 	if hold != nil && hold.session.client == c {
 		hold.lose(lost)

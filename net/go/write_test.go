@@ -170,11 +170,14 @@ func TestAFalseFenceEndsItsLock(t *testing.T) {
 }
 
 func TestAWriteToAnOlderClusterSaysWhatToDo(t *testing.T) {
-	for _, answer := range []http.HandlerFunc{problem(503, "not_yet", ""), problem(404, "no_route", "")} {
+	for words, answer := range map[string]http.HandlerFunc{
+		"finish the upgrade": problem(503, "not_yet", ""),
+		"upgrade the proxy":  problem(404, "no_route", ""),
+	} {
 		m := newMock(t)
 		m.will(writePath, answer, answer)
 		_, err := connect(t, Config{URL: m.URL}).Set(background, "a", "x")
-		says(t, err, "finish the upgrade")
+		says(t, err, words)
 	}
 }
 
@@ -263,7 +266,7 @@ func TestABadWriteIsRefusedWithItsCause(t *testing.T) {
 	_, err = client.Set(background, key, "v", IfHeld(nil))
 	says(t, err, "IfHeld is nil")
 	_, err = client.Update(background, key, count, IfRevision(1))
-	says(t, err, "not to Update")
+	says(t, err, "do not pass it to Update")
 	for _, w := range []Write{
 		{Set: map[string]string{key: strings.Repeat("x", 16<<10+1)}},
 		{Set: map[string]string{key: "v"}, Delete: []string{key}},

@@ -51,7 +51,7 @@ public final class FencedLock {
         private static final long serialVersionUID = 1;
 
         LostException(String why) {
-            super("the lock is lost: " + why);
+            super("the lock is no longer held: " + why);
         }
     }
 
@@ -129,13 +129,14 @@ public final class FencedLock {
             }
         }
         if (urls.isEmpty()) {
-            throw new IOException("PALISADE_URL names no URL");
+            throw new IOException("PALISADE_URL has no URL; hint: set a URL such as http://127.0.0.1:7701");
         }
         if (!pin.matches("|[0-9a-f]{16}|[0-9a-f]{32}(-[0-9a-f]{16})?")) {
-            throw new IOException("PALISADE_CLUSTER_ID: give the 16 hexadecimal digits that `palisade status` prints");
+            throw new IOException(
+                    "invalid PALISADE_CLUSTER_ID; hint: use the 16 hexadecimal digits that `palisade status` prints");
         }
         if (!tokenFile.isEmpty() && !readToken()) {
-            throw new IOException("PALISADE_TOKEN_FILE: cannot read a token from " + tokenFile);
+            throw new IOException("cannot read a token from " + tokenFile + "; hint: check PALISADE_TOKEN_FILE");
         }
         this.key = key;
         ttlMs = ttl.toMillis();
@@ -209,7 +210,7 @@ public final class FencedLock {
                 // The lock was released in time, and the session ends either way.
             }
             if (outcome.equals("forced")) {
-                throw new LostException("an operator has released it by force");
+                throw new LostException("an operator released the lock by force");
             }
         } finally {
             renewer.interrupt();
@@ -219,7 +220,7 @@ public final class FencedLock {
     private synchronized long leaseMs() throws LostException {
         long left = ttlMs - Math.min(ttlMs / 10, 1_000) - renewed.agoMs();
         if (left <= 0) {
-            lose("no renewal was answered in time: " + troubles);
+            lose("the session was not renewed in time: " + troubles);
         }
         if (lost != null) {
             throw new LostException(lost);
@@ -255,7 +256,7 @@ public final class FencedLock {
     /** Takes a renewal. One that was sent later may succeed after another, and still lengthens the lease. */
     private synchronized void extend(Answer answer, Moment sent) throws LostException {
         if (!answer.has("lost_tickets", "\\[\\s*]")) {
-            lose("an operator has released it by force");
+            lose("an operator released the lock by force");
         }
         leaseMs();
         renewed = sent.nanos() - renewed.nanos() > 0 ? sent : renewed;
@@ -303,9 +304,10 @@ public final class FencedLock {
                         wrongUrls.add(outcome.attempt().url());
                     }
                 }
-                troubles.putIfAbsent(urls.get(at), "no answer in time");
+                troubles.putIfAbsent(urls.get(at), "no response in time");
                 if (attempts > 1 && wrongUrls.size() == urls.size()) {
-                    throw new IOException("no URL serves the HTTP API of the cluster: " + troubles);
+                    throw new IOException("no URL serves the cluster's HTTP API: " + troubles
+                        + "; hint: check the cluster ID, and use the HTTP port, not the admin port");
                 }
                 if (attempts % urls.size() == 0 && !open.contains(newest)) {
                     Thread.sleep(Math.min(ThreadLocalRandom.current().nextLong(50, 150), leaseMs / 6));
@@ -356,11 +358,12 @@ public final class FencedLock {
             var named = Objects.requireNonNullElse(connection.getHeaderField("Palisade-Cluster"), "");
             var mayPass = status < 300 || status == 408 || status == 421 || status == 429 || status >= 500;
             if (!echo.equals(nonce) || !(answer.isProblem() || isSuccess.test(answer))) {
-                return failure(attempt, mayPass ? Kind.FAILURE : Kind.WRONG_URL, "the answer with status " + status
-                        + " is not from the HTTP API: is this the administration port?");
+                return failure(attempt, mayPass ? Kind.FAILURE : Kind.WRONG_URL, "the response (status " + status
+                        + ") is not from Palisade's HTTP API");
             }
             if (answer.text("code").equals("other_cluster") || !isOwnCluster(named)) {
-                return failure(attempt, Kind.WRONG_URL, "it leads to the cluster " + named + ", not to " + cluster);
+                return failure(attempt, Kind.WRONG_URL,
+                        "the proxy belongs to cluster " + named + ", not to cluster " + cluster);
             }
             reached = true;
             if (answer.isProblem()) {
@@ -377,7 +380,7 @@ public final class FencedLock {
             return new Outcome(attempt, Kind.SUCCESS, answer);
         } catch (IOException | RuntimeException e) {
             // A connection that another thread has closed can throw either.
-            return failure(attempt, Kind.FAILURE, e + ". Is it an HTTP port, and not the binary one?");
+            return failure(attempt, Kind.FAILURE, e + " (the URL must use the HTTP port, not the binary port)");
         }
     }
 
@@ -401,7 +404,7 @@ public final class FencedLock {
     /** Returns what a request's path is added to. */
     private String parse(String url) throws IOException {
         var base = (url.contains("://") ? url : "http://" + url).replaceAll("/+$", "");
-        var advice = "PALISADE_URL: give http://HOST:PORT or https://HOST:PORT, and commas between several";
+        var advice = "invalid PALISADE_URL; hint: use http://HOST:PORT or https://HOST:PORT, separated by commas";
         URI uri;
         try {
             uri = URI.create(base);
@@ -413,7 +416,7 @@ public final class FencedLock {
         }
         var isLoopback = uri.getHost().matches("localhost|127(\\.[0-9]+){3}|\\[::1]");
         if (!tokenFile.isEmpty() && !isLoopback && !uri.getScheme().equalsIgnoreCase("https")) {
-            throw new IOException("the token would travel unencrypted to " + uri + ": use https://");
+            throw new IOException("cannot send the token unencrypted to " + uri + "; hint: use https://");
         }
         return base;
     }

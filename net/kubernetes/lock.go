@@ -35,7 +35,8 @@ var _ resourcelock.Interface = (*Lock)(nil)
 // client a TTL of at least twice the elector's LeaseDuration, as the defaults of both are.
 func New(client *palisade.Client, key, identity string) (*Lock, error) {
 	if client == nil || key == "" || identity == "" {
-		return nil, errors.New("palisadelock: give a client, the election's key, and an identity such as the pod's name")
+		return nil, errors.New("palisadelock: the client, the election's key and the identity are required; " +
+			"hint: use the pod's name as the identity")
 	}
 	return &Lock{client: client, key: key, identity: identity, term: newTerm()}, nil
 }

@@ -38,7 +38,7 @@ func (t *term) begin(leadership *palisade.Leadership, record resourcelock.Leader
 func (t *term) renew(record resourcelock.LeaderElectionRecord) error {
 	leadership := t.leadership.Load()
 	if leadership == nil {
-		return errors.New("palisadelock: this candidate has not campaigned: call Get first")
+		return errors.New("palisadelock: this candidate has not campaigned yet; hint: call Get first")
 	}
 	if err := outlasts(leadership, record); err != nil {
 		return err
@@ -59,8 +59,8 @@ func outlasts(leadership *palisade.Leadership, record resourcelock.LeaderElectio
 	if err := leadership.Err(); err != nil || left >= promised {
 		return err
 	}
-	return fmt.Errorf("palisadelock: the lease of %q has %v left, which is less than the LeaseDuration of %v: "+
-		"Palisade is unreachable, or the client's TTL is less than twice the LeaseDuration",
+	return fmt.Errorf("palisadelock: the lease of %q has %v left, which is less than the LeaseDuration of %v; "+
+		"hint: check that the cluster is reachable, and that the client's TTL is at least twice the LeaseDuration",
 		leadership.Key, left.Round(time.Millisecond), promised)
 }
 

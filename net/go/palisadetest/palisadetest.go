@@ -41,7 +41,7 @@ func Start(t testing.TB) *Cluster {
 	}
 	t.Cleanup(func() {
 		if err := stop(); err != nil {
-			t.Errorf("palisadetest: the cluster has failed: %v", err)
+			t.Errorf("palisadetest: the cluster failed: %v", err)
 		}
 	})
 	cluster.Client = cluster.NewClient(t, palisade.Config{})
@@ -76,8 +76,8 @@ func launch(program string) (_ *Cluster, stop func() error, _ error) {
 		err = command.Start()
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("palisadetest: cannot run %s (%w): "+
-			"put `palisade` on PATH, or set PALISADE_BIN to the program", program, err)
+		return nil, nil, fmt.Errorf("palisadetest: cannot run %s (%w); "+
+			"hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path", program, err)
 	}
 	kill := time.AfterFunc(patience, func() { _ = command.Process.Kill() })
 	stop = func() error {
@@ -93,8 +93,9 @@ func launch(program string) (_ *Cluster, stop func() error, _ error) {
 	kill.Stop()
 	var ready struct{ URL, Endpoints string }
 	if json.Unmarshal(line, &ready) != nil || ready.URL == "" {
-		return nil, nil, fmt.Errorf("palisadetest: `%s dev --temporary` did not start a cluster, and may be of an "+
-			"earlier release: %w", program, cmp.Or(stop(), fmt.Errorf("it printed %q", line)))
+		return nil, nil, fmt.Errorf("palisadetest: `%s dev --temporary` did not start a cluster (%w); "+
+			"hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path",
+			program, cmp.Or(stop(), fmt.Errorf("printed %q instead of a URL", line)))
 	}
 	return &Cluster{URL: ready.URL, Endpoints: ready.Endpoints}, stop, nil
 }

@@ -1,7 +1,7 @@
 // Tells Palisade's answer to a request from the answers of load balancers, caches and other services.
 
 import { Miss, RefusedError } from "./errors.js";
-import { NOT_PALISADE } from "./http.js";
+import { WHICH_PORT } from "./http.js";
 import { decode, isObject, parse, type Fields } from "./json.js";
 import type { Head } from "./response.js";
 import type { Holder, Note, Problem, RunRecord } from "./types.js";
@@ -46,7 +46,9 @@ export interface Envelope {
 
 export function checkEnvelope({ status, headers }: Head, nonce: string): Envelope {
   const echo = headers.get("palisade-answer");
-  if (echo !== undefined && echo !== nonce) throw new Miss("sent the answer to another request, as a cache does");
+  if (echo !== undefined && echo !== nonce) {
+    throw new Miss("the response belongs to another request; hint: disable any cache in front of the proxy");
+  }
   const cluster = headers.get("palisade-cluster")?.toLowerCase();
   return { status, echoed: echo !== undefined, cluster, retryAfterMs: retryAfterMsOf(headers) };
 }
@@ -148,10 +150,11 @@ export function checkBody(path: string, request: object, envelope: Envelope, tex
   const body = parse(text ?? "");
   const answer = body && isReal(path, request as Fields, envelope, body) ? decode(body) : undefined;
   if (answer) return answer;
-  if (isPassing(status)) throw new Miss(`status ${status}`, { retryAfterMs });
+  const what = `the response (status ${status}) is not from Palisade's HTTP API`;
+  if (isPassing(status)) throw new Miss(what, { retryAfterMs });
   const tooLarge = status === 413 || (text === undefined && envelope.echoed);
   const facts = { wrong: true, status, retryAfterMs, tooLarge };
-  throw new Miss(`answered with status ${status}, but ${NOT_PALISADE}`, facts);
+  throw new Miss(`${what}; hint: check the URL's path, and ${WHICH_PORT}, not the admin port`, facts);
 }
 
 function isPassing(status: number): boolean {

@@ -2,7 +2,7 @@
 
 import { now } from "./clock.js";
 import type { Cluster } from "./cluster.js";
-import { misconfigured, Miss, problemOf, RefusedError, UnavailableError } from "./errors.js";
+import { misconfigured, Miss, problemOf, RefusedError, UnavailableError, withFailures } from "./errors.js";
 import type { Exchange } from "./http.js";
 import type { Lane, Route, Routes } from "./routes.js";
 import { after, afterSilence, atDeadline, backoff, ignore, onAbort, throwIfAborted, type Signals } from "./waiting.js";
@@ -264,7 +264,8 @@ export class Attempts<T> {
       const verdict = mayAnswer ? undefined : this.#verdict();
       if (verdict) return this.giveUp(verdict);
       const message = (): string =>
-        `retrying ${this.path}, which fails at every URL (${routes.describe(this.#misses)})`;
+        `cannot ${this.path === "/v1/sessions/renew" ? "renew the session" : `complete the request ${this.path}`}, ` +
+        `retrying: ${routes.unavailable(this.#misses).message}`;
       routes.stuck(this, repeat.isUrgent?.() ? "warn" : "info", message);
     }
     if (!isNewest) return;
@@ -279,10 +280,12 @@ export class Attempts<T> {
     const everyUrl = (fact: keyof Miss["facts"]): boolean =>
       routes.sites.every((site) => site.routes.some((route) => this.#misses.get(route)?.facts[fact]));
     if (cluster.pin && (repeat.brief || !cluster.confirmed) && everyUrl("foreign")) {
-      return new UnavailableError(routes.describe(this.#misses), "Check the URLs and the cluster ID");
+      return new UnavailableError(routes.describe(this.#misses), "check the URLs and the cluster ID");
     }
     if (repeat.hasty) return routes.unavailable(this.#misses);
-    if (!cluster.answered && everyUrl("wrong")) return misconfigured(routes.describe(this.#misses));
+    if (!cluster.answered && everyUrl("wrong")) {
+      return misconfigured(withFailures("no URL serves the cluster's HTTP API", routes.describe(this.#misses)));
+    }
     return this.#refusal();
   }
 
@@ -312,5 +315,5 @@ function isAborted(signal: Signals[number]): boolean {
 export function silenceOf(attempt: Attempt): Miss {
   const { route, sentAt, obstacle } = attempt.carrier ?? attempt;
   const whose = route.site.awaitsDns ? " from DNS" : "";
-  return new Miss(obstacle ?? `no answer${whose} in ${Math.round(now() - sentAt)} ms`);
+  return new Miss(obstacle ?? `no response${whose} in ${Math.round(now() - sentAt)} ms`);
 }

@@ -77,10 +77,15 @@ export class Callers {
       lock.throwIfLost();
       if (!terms || !lock.valid) continue;
       if (terms.shared && !asked.shared) {
-        throw new TypeError(`the caller holds ${key} shared, so it cannot enter it exclusively. Take it so at first`);
+        throw new TypeError(
+          `cannot re-enter the shared lock "${key}" exclusively; hint: take the outer lock exclusively`,
+        );
       }
       if (terms.resource !== asked.resource || terms.of !== asked.of) {
-        throw new TypeError(`the caller holds ${key} with another \`resource\` or \`of\`. Give the same at each level`);
+        throw new TypeError(
+          `cannot re-enter "${key}": the outer lock has different options; ` +
+            "hint: use the same `resource` and `of` as for the outer lock",
+        );
       }
       return nest(hold, () => work(lock), lock);
     }
@@ -92,8 +97,8 @@ export class Callers {
     if (this.#grantsOf(key).some(([, { lock }]) => lock.valid)) return true;
     if (this.tracksAll || held.every(isTracked)) return false;
     throw new TypeError(
-      `cannot tell which caller holds ${key}. Take it with \`reentrant: true\`, or make the client with ` +
-        "`trackCallers: true`",
+      `cannot tell which caller holds "${key}"; hint: take the lock with \`reentrant: true\`, ` +
+        "or create the client with `trackCallers: true`",
     );
   }
 

@@ -22,7 +22,7 @@ import { ignore, pending, Trigger } from "./waiting.js";
 import { batches, members } from "./watch.js";
 
 function checkWork(work: unknown): void {
-  if (typeof work !== "function") throw new TypeError("the work must be a function, and come after the options");
+  if (typeof work !== "function") throw new TypeError("the callback must be a function that follows the options");
   if (is.isGeneratorFunction(work)) refuseGenerator();
 }
 
@@ -32,7 +32,7 @@ function checkLock(options: types.LockOptions<unknown>, known = LOCK_OPTIONS): v
   checkOptions(options, ...known);
   checkMaxHold(options.maxHoldMs);
   if ((options.resource === undefined) === !options.advisory) {
-    throw new TypeError("give a lock either the `resource` that its fence protects, or `advisory: true`");
+    throw new TypeError("a lock needs either `resource` (the name of what it protects) or `advisory: true`");
   }
 }
 
@@ -72,14 +72,15 @@ export class Client implements AsyncDisposable {
     if (work) checkWork(work);
     const { resource, advisory, shared, of, maxHoldMs, reentrant } = options;
     if (reentrant) {
-      if (!work) throw new TypeError("a `reentrant` lock needs a callback, which shows who the caller is");
+      if (!work) throw new TypeError("a `reentrant` lock needs a callback, which identifies the caller");
       options.signal?.throwIfAborted();
       const inner = this.#callers.reenter(key, { resource, shared, of }, work);
       if (inner) return inner;
     }
     const fields = { key, resource, advisory: advisory || undefined, shared, of };
     const granted = await pending(claim(this.#sessions, "/v1/locks/acquire", fields, options, this.#closed));
-    if (granted.answer.of) this.#proxies.log.warn(`the pool ${key} has the size ${granted.answer.of}, not ${of}`);
+    const size = granted.answer.of;
+    if (size) this.#proxies.log.warn(`pool "${key}" has size ${size}, not the requested ${of}`);
     const lock = new Lock(granted, this.#keys);
     if (maxHoldMs) lock.limit(now() + maxHoldMs);
     if (!work || !(reentrant || this.#callers.tracksAll)) return holding(lock, work);
@@ -356,7 +357,7 @@ export class Client implements AsyncDisposable {
   async #slot({ slot, schedule, zone, signal }: types.OnceOptions): Promise<string> {
     if (schedule === undefined && zone === undefined) return resolveSlot(slot, new Date());
     if (slot !== undefined || schedule === undefined || zone === undefined) {
-      throw new TypeError("give either `slot`, or `schedule` and its `zone`, such as Europe/Berlin or UTC");
+      throw new TypeError("a job needs either `slot`, or `schedule` with a `zone` such as Europe/Berlin or UTC");
     }
     const fields = { schedule, zone, time: Math.floor(Date.now() / 1000) };
     return (await this.#read<{ slot: string }>("/v1/jobs/slot", fields, { signal })).slot;

@@ -51,10 +51,12 @@ export class Cluster {
   }
 
   #reject(site: Site, named?: string): Miss {
-    if (!this.pin && named === this.id) return new Miss("was asked for the cluster that the client has left");
-    const what = `belongs to the cluster ${named ?? "of another ID"}, and not to ${this.wanted}`;
+    if (!this.pin && named === this.id) return new Miss("the request was meant for the previous cluster");
+    const what =
+      `the proxy belongs to cluster ${named ?? "(unknown)"}, not to cluster ${this.wanted}; ` +
+      "hint: check the URLs and the cluster ID";
     if (!this.#logged.has(site)) {
-      this.log.error(`${site.endpoint.url} ${what}, so the client does not use it. Check the URLs and the cluster ID`);
+      this.log.error(`ignoring ${site.endpoint.url}: ${what}`);
     }
     this.#logged.add(site);
     if (!this.pin && named !== undefined && this.#served.has(site)) this.#follow(site, named);
@@ -66,7 +68,7 @@ export class Cluster {
     if (this.#naming.get(site)?.id !== id) this.#naming.set(site, { id, since: now() });
     const due = this.#naming.get(site)!.since + MOVE_AFTER_MS;
     if (!this.sites.every(({ failedAt }) => failedAt >= due)) return;
-    this.log.error(`the cluster ${this.id} was restored or replaced. The client ends its sessions, and now uses ${id}`);
+    this.log.error(`cluster ${this.id} was restored or replaced by cluster ${id}, so all sessions have ended`);
     this.id = id;
     for (const known of [this.#served, this.#naming, this.#logged]) known.clear();
     this.onMoved();

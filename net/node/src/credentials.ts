@@ -26,8 +26,9 @@ export function fixedToken(text: string, source: string): Credential<string> {
 }
 
 export function tokenIn(path: string, log: Log): Credential<string> {
-  const file = new CredentialFile(path, "the token", (text) => cleanToken(text, path), log);
-  if (isLeftOpen(path)) log.warn(`the token file ${path} is open to other users. Run \`chmod 600\` on it`);
+  const file = new CredentialFile(path, "the token file", (text) => cleanToken(text, `the token file ${path}`), log);
+  const hint = "run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes";
+  if (isLeftOpen(path)) log.warn(`other users can access the token file ${path}; hint: ${hint}`);
   return file;
 }
 
@@ -35,15 +36,18 @@ export function authoritiesIn(path: string, log: Log): Credential<SecureContext>
   const parse = (text: string): SecureContext => {
     const ca = text.trimStart();
     if (isCertificates(ca)) return createSecureContext({ ca });
-    throw misconfigured(`${path} holds no certificate in PEM, or half of one: name the cluster's ca.crt`);
+    throw misconfigured(
+      `cannot use the CA file ${path}: the file has no valid certificate, or is incomplete; ` +
+        "hint: use a PEM file such as the cluster's ca.crt",
+    );
   };
-  return new CredentialFile(path, "the authorities", parse, log);
+  return new CredentialFile(path, "the CA file", parse, log);
 }
 
 function cleanToken(text: string, source: string): string {
   // This also takes off a byte order mark.
   const token = text.trim();
-  if (!/^[!-~]+$/.test(token)) throw misconfigured(`${source} must hold one token, and nothing else`);
+  if (!/^[!-~]+$/.test(token)) throw misconfigured(`cannot use ${source}: a token must be one word of printable ASCII`);
   return token;
 }
 
@@ -127,7 +131,7 @@ class CredentialFile<T> implements Credential<T> {
       if (this.#content === undefined) {
         throw error instanceof PalisadeError ? error : misconfigured(`cannot read ${this.what}: ${message}`);
       }
-      if (!this.#failing) this.log.warn(`the last good content of ${this.source} stays in use (${message})`);
+      if (!this.#failing) this.log.warn(`cannot reload ${this.source}, using its previous content: ${message}`);
       this.#failing = true;
     }
     return this.#content;
@@ -136,7 +140,7 @@ class CredentialFile<T> implements Credential<T> {
   #load(): Buffer | undefined {
     const file = fs.statSync(this.source);
     if (file.isFile() && file.size <= BYTES_MAX) return fs.readFileSync(this.source);
-    if (!file.isFIFO()) throw new Error(`${this.source} is neither a pipe nor a file of at most 4 MiB`);
+    if (!file.isFIFO()) throw new Error(`${this.source} must be a pipe or a regular file of at most 4 MiB`);
     const name = `${file.dev}:${file.ino}:${file.birthtimeMs}`;
     this.#pipe = pipes.get(name) ?? new Pipe(this.source);
     pipes.set(name, this.#pipe);

@@ -1,5 +1,13 @@
 import type { Holder, LostReason, Problem, RunRecord } from "./types.js";
 
+/** @internal Separates a message from its hint, which comes last. */
+export const HINT = "; hint: ";
+
+/** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
+function withHint(message: string, hint: string): string {
+  return `${message.split(HINT)[0]}${HINT}${hint}`;
+}
+
 /** What all errors of the client extend, but for `TypeError` at a wrong argument and the reason of a signal. */
 export class PalisadeError extends Error {
   override name = "PalisadeError";
@@ -27,7 +35,8 @@ export class BusyError extends PalisadeError {
     readonly key: string,
     readonly holder?: Holder,
   ) {
-    super("busy", `${key} is held by ${holder?.owner ?? holder?.sessionId ?? "another"}`);
+    const session = holder ? `session ${holder.sessionId}` : "another session";
+    super("busy", `"${key}" is held by ${holder?.owner ?? session}`);
   }
 }
 
@@ -40,8 +49,8 @@ export class ConflictError extends PalisadeError {
     /** The key's present revision, or 0 if it is absent. */
     readonly modified: bigint,
   ) {
-    const state = modified ? `has the revision ${modified}` : "is absent";
-    super("conflict", `nothing was written, because ${key} ${state}. Read the key again, or use update()`);
+    const state = modified ? `has revision ${modified}` : "does not exist";
+    super("conflict", `nothing was written, because "${key}" ${state}; hint: read the key again and retry`);
   }
 
   override toJSON(): object {
@@ -49,18 +58,21 @@ export class ConflictError extends PalisadeError {
   }
 }
 
+const NOT_HELD = "the key is no longer held: ";
+const WHO = "run `palisade describe` with the key to see who did it and why";
 const LOSSES: Record<LostReason, string> = {
-  deadline_passed: "no renewal was confirmed in time: they failed, or this process stood still",
-  forced: "an operator has released it by force; `palisade describe KEY` says who and why",
+  deadline_passed:
+    "the session was not renewed in time; hint: if this process was paused or the cluster was slow, use a longer TTL",
+  forced: `an operator released the lock by force; hint: ${WHO}`,
   released: "it was released",
-  max_hold: "its longest hold (`maxHoldMs`) has passed",
-  cancelled: "its candidate was told to stop",
-  closed: "its session was closed",
-  expired: "its session has expired",
-  reported_dead: "its session was reported dead; `palisade describe KEY` says who and why",
-  evicted: "an operator has evicted its session; `palisade describe KEY` says who and why",
-  cluster_reset: "the cluster was restored, or is another one",
-  unknown: "the cluster no longer knows it",
+  max_hold: "the maximum hold time was exceeded; hint: finish the work sooner, or raise `maxHoldMs`",
+  cancelled: "the candidate was stopped",
+  closed: "the session was closed",
+  expired: "the session expired",
+  reported_dead: `the session was reported dead; hint: ${WHO}`,
+  evicted: `an operator evicted the session; hint: ${WHO}`,
+  cluster_reset: "the cluster was restored or replaced",
+  unknown: "the cluster no longer recognizes the session or the grant",
 };
 
 /** What was held or awaited is gone, and does not come back. */
@@ -71,17 +83,36 @@ export class LostError extends PalisadeError {
     readonly reason: LostReason,
     options?: ErrorOptions,
   ) {
-    const cause = options?.cause instanceof Error ? `. The last attempt: ${options.cause.message}` : "";
-    super("lost", `the claim is lost, because ${LOSSES[reason] ?? reason}${cause}`, options);
+    const why = LOSSES[reason] ?? `the session ended (${reason})`;
+    const cause = options?.cause instanceof Error ? options.cause.message : undefined;
+    super("lost", NOT_HELD + (cause ? `${why.split(HINT)[0]} because ${cause}` : why), options);
   }
+}
+
+/** @internal The log line for the loss of these keys. */
+export function lossOf(keys: string, error: LostError): string {
+  return `lost ${keys}: ${error.message.replace(NOT_HELD, "")}`;
+}
+
+/** @internal Puts a list of failures after a statement. A hint that ends the list takes the place of `advice`. */
+export function withFailures(
+  statement: string,
+  failures: string,
+  advice = "check that the cluster is running, and check the client's URL or PALISADE_URL",
+): string {
+  const [list, hint = advice] = failures.split(HINT);
+  return `${statement} (${list})${HINT}${hint}`;
 }
 
 /** No proxy, or no leader, has answered. */
 export class UnavailableError extends PalisadeError {
   override name = "UnavailableError";
 
-  constructor(detail: string, advice = "Check that it runs, and that `url` or PALISADE_URL is right") {
-    super("unavailable", `Palisade does not answer (${detail}). ${advice}`);
+  constructor(detail: string, advice?: string, isWrite = false) {
+    const message = isWrite
+      ? withHint(`the write was not confirmed but may have been applied: ${detail}`, "read the key before you retry")
+      : withFailures("the cluster is unavailable", detail, advice);
+    super("unavailable", message);
   }
 }
 
@@ -96,11 +127,15 @@ export class RefusedError extends PalisadeError {
 
 function explain({ code, detail = code }: Problem): string {
   if (code === "limit_reached" && detail.includes("held, awaited or put")) {
-    return `${detail}. A client has one session in each shard: release some keys, or use a further client`;
+    return withHint(detail, "release some keys, or use an additional client");
   }
-  if (code === "no_route") return `${detail}. Check the URL, and upgrade the proxy if it runs an earlier release`;
+  if (code === "no_route") return withHint(detail, "check the URL, and upgrade the proxy if it runs an older release");
+  if (code === "not_yet") return withHint(detail, "finish the upgrade of the cluster");
+  if (code === "unauthenticated") {
+    return withHint(detail, "check the token in `token`, `tokenFile` or PALISADE_TOKEN_FILE");
+  }
   if (code !== "foreign_origin" || detail.includes("balancer")) return detail;
-  return `${detail}. If a load balancer passes the requests on, make it send \`Host: localhost\``;
+  return withHint(detail, "if a load balancer forwards the requests, make it send `Host: localhost`");
 }
 
 /** The slot has had all its tries, without a success. */
@@ -112,7 +147,9 @@ export class GivenUpError extends PalisadeError {
     slot: string,
     readonly record?: RunRecord,
   ) {
-    super("given_up", `the slot ${slot} of ${key} has had its tries. Ask with more \`tries\` to run it again`);
+    const after = record ? ` after attempt ${record.tries}` : "";
+    const hint = "to run the slot again, allow more attempts or wait for the retry delay";
+    super("given_up", `gave up on slot "${slot}" of job "${key}"${after}; hint: ${hint}`);
   }
 }
 

@@ -23,7 +23,7 @@ export class EventParser {
   /** The events that this piece completes. */
   push(piece: string): ServerEvent[] {
     if (piece === "") return [];
-    if (this.#partial.length + this.#dataChars > EVENT_CHARS_MAX) throw new Miss("sent an event that is too large");
+    if (this.#partial.length + this.#dataChars > EVENT_CHARS_MAX) throw new Miss("an event is too large");
     const text = this.#afterReturn && piece.startsWith("\n") ? piece.slice(1) : piece;
     this.#afterReturn = piece.endsWith("\r");
     const lines = text.split(/\r\n|\r|\n/);

@@ -4,7 +4,7 @@ import { types } from "node:util";
 
 import type { Claim } from "./claim.js";
 import { now } from "./clock.js";
-import { LostError, problemOf } from "./errors.js";
+import { lossOf, LostError, problemOf } from "./errors.js";
 import { encodeValue, serializable } from "./json.js";
 import type { Keys } from "./keys.js";
 import type { Link } from "./queue.js";
@@ -186,7 +186,7 @@ export abstract class Held implements AsyncDisposable {
     this.#lost?.abort(reason);
     // A session names all its keys in one warning.
     if (reason === session.lost.reason || reason.reason === "cancelled") return;
-    session.proxies.log.warn(`lost ${this.key}: ${reason.message}`);
+    session.proxies.log.warn(lossOf(this.key, reason));
   }
 
   #loss(): LostError | undefined {
@@ -257,7 +257,7 @@ export class Lock extends Held {
   }
 
   #guarded<T extends object>(options: T): T & { ifHeld: Lock } {
-    if ("ifHeld" in Object(options)) throw new TypeError("a lock guards its own writes, so leave `ifHeld` out");
+    if ("ifHeld" in Object(options)) throw new TypeError("a lock already guards its own writes; hint: omit `ifHeld`");
     return { ...options, ifHeld: this };
   }
 
@@ -374,8 +374,8 @@ export class Registration extends Held {
 /** @internal The body of a generator runs only when it is iterated, which would be after the release. */
 export function refuseGenerator(): never {
   throw new TypeError(
-    "the work is a generator, so its body would run after the release. Iterate it inside an async function, " +
-      "or take the lock inside the generator",
+    "the callback is a generator, which would run after the key is released; " +
+      "hint: take the lock inside the generator, or iterate over the generator inside an async callback",
   );
 }
 

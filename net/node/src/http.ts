@@ -7,9 +7,10 @@ import { Miss } from "./errors.js";
 import { ResponseParser, type Head } from "./response.js";
 import type { Endpoint } from "./settings.js";
 
-export const NOT_PALISADE =
-  "does not serve Palisade's HTTP API. Is it a node's binary port (7401) or its administration port? " +
-  "Name the HTTP port (7701 under `palisade dev`), with https if it has TLS";
+export const WHICH_PORT = "use the HTTP port (7701 under `palisade dev`)";
+const NOT_HTTP =
+  `the server does not speak HTTP; hint: ${WHICH_PORT}, not the binary port, with https:// if the port has TLS`;
+const NOT_TLS = "the server does not speak TLS; hint: use http://, or check the port";
 
 /** Enough for the plain requests that a proxy without batches needs. */
 const IDLE_MAX = 128;
@@ -20,9 +21,10 @@ const KEEP_ALIVE_MS = 1000;
 const received = Buffer.allocUnsafe(64 << 10);
 
 function missOf({ code = "", message }: NodeJS.ErrnoException, reused: boolean): Miss {
-  if (/^EPROTO$|WRONG_VERSION/.test(code)) return new Miss(NOT_PALISADE, { wrong: true });
+  if (/^EPROTO$|WRONG_VERSION/.test(code)) return new Miss(NOT_TLS, { wrong: true });
   if (/CERT|UNABLE_TO_VERIFY/.test(code)) {
-    return new Miss(`is not trusted (${message}). Check the host's name and PALISADE_AUTHORITIES`, { wrong: true });
+    const hint = "set PALISADE_AUTHORITIES to the CA file, and use a host name that is in the certificate";
+    return new Miss(`the server's certificate is not trusted (${message}); hint: ${hint}`, { wrong: true });
   }
   return new Miss(message || code, { stale: reused && (code === "ECONNRESET" || code === "EPIPE") });
 }
@@ -86,7 +88,7 @@ class Connection {
 
   constructor(readonly pool: Pool) {
     this.socket = dial(pool, { buffer: received, callback: (length) => this.#read(length) }).unref();
-    const closed = (): void => this.close(new Miss("closed the connection", { stale: this.#mayBeStale }));
+    const closed = (): void => this.close(new Miss("the connection closed", { stale: this.#mayBeStale }));
     this.socket.on("error", (error) => this.close(missOf(error, this.#mayBeStale)));
     this.socket.on("close", closed).on("end", () => {
       this.#exchange?.parser.finish();
@@ -120,7 +122,7 @@ class Connection {
     const exchange = this.#exchange;
     exchange?.parser.push(received, length);
     if (!exchange || exchange.parser.isMalformed) {
-      this.close(new Miss(NOT_PALISADE, { wrong: true }));
+      this.close(new Miss(NOT_HTTP, { wrong: true }));
       return false;
     }
     const { isDone, isReusable, text } = exchange.parser;
@@ -175,7 +177,7 @@ export class Exchange {
   }
 
   close(): void {
-    this.#connection?.close(new Miss("the attempt was closed"));
+    this.#connection?.close(new Miss("the attempt was canceled"));
   }
 
   /** For its connection: more has arrived. */

@@ -11,7 +11,7 @@ export function encodeValue(value: Value): object {
   if (typeof value === "string") return { value };
   // Under Jest, `instanceof` fails for arrays that Node's own modules have made.
   if (types.isUint8Array(value)) return { value_hex: Buffer.from(value).toString("hex") };
-  throw new TypeError(`a value is a string or a Uint8Array, not ${typeof value}: use JSON.stringify for others`);
+  throw new TypeError(`a value must be a string or a Uint8Array, not ${typeof value}; hint: use JSON.stringify`);
 }
 
 export type Fields = Record<string, unknown>;

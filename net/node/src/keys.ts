@@ -33,14 +33,16 @@ export function entriesOf<T>(given: ByKey<T>, name: string): [string, T][] {
 function digitsOf(revision: Revision, key: string): string {
   const isExact = typeof revision !== "number" || Number.isSafeInteger(revision);
   if (isExact && /^\d+$/.test(String(revision))) return String(revision);
-  throw new TypeError(`invalid revision ${revision} for ${key}. Give its \`modified\`, or 0 if it must be absent`);
+  throw new TypeError(
+    `invalid revision ${revision} for "${key}"; hint: use the item's \`modified\`, or 0 if the key must not exist`,
+  );
 }
 
 /** Throws `LostError` if the lock is known to be over. */
 function fenceOf(ifHeld: Lock | string | undefined): string {
   if (ifHeld instanceof Lock) return ifHeld.fence;
   if (typeof ifHeld === "string") return ifHeld;
-  throw new TypeError("`ifHeld` must be one lock, or the text of its fence. To write without that guard, leave it out");
+  throw new TypeError("`ifHeld` must be a lock, a leadership, a run or a fence; hint: omit it for an unguarded write");
 }
 
 /** An `ifHeld` that is `undefined` is refused. It comes from a variable that is not set, and would leave no guard. */
@@ -52,7 +54,7 @@ function requestOf(options: WriteOptions): Request {
     ...entriesOf(ephemeral, "`ephemeral`").map(([key, value]) => ({ key, ...encodeValue(value), ephemeral: true })),
     ...gone.map((key: string) => ({ key, delete: true })),
   ];
-  if (changes.length === 0) throw new TypeError("the write has no change. Give `set`, `delete` or `ephemeral`");
+  if (changes.length === 0) throw new TypeError("the write changes nothing; hint: use `set`, `delete` or `ephemeral`");
   const revisions = entriesOf(ifRevision, "`ifRevision`").map(([key, at]) => ({ key, modified: digitsOf(at, key) }));
   // The first false guard is reported. A holder that was replaced must hear of that, and not retry after a conflict.
   return { guards: "ifHeld" in options ? [{ fence: fenceOf(ifHeld) }, ...revisions] : revisions, changes };
@@ -66,8 +68,7 @@ function guardsOf(key: string, options: SetOptions): WriteOptions {
 }
 
 function inDoubt(error: unknown): UnavailableError {
-  const detail = `the result of a write is unknown: ${(error as Error).message}`;
-  return new UnavailableError(detail, "The write may have been applied, so read its keys before you repeat it");
+  return new UnavailableError((error as Error).message, undefined, true);
 }
 
 export class Keys {
@@ -108,8 +109,8 @@ export class Keys {
       // Decoding has replaced the invalid bytes, so a string that was made from the old value would corrupt it.
       if (typeof value === "string" && item && !isUtf8(item.bytes)) {
         throw new TypeError(
-          `cannot update ${key} with a string, because its value is not UTF-8. ` +
-            "Read `bytes` of the function's second argument, and return a Uint8Array",
+          `cannot update "${key}" as text: the value is not UTF-8; ` +
+            "hint: read `bytes` from the callback's second argument, and return a Uint8Array",
         );
       }
       try {

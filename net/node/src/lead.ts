@@ -85,7 +85,7 @@ async function outlasting<T>({ key, closed, log }: Election, stop: AbortSignal, 
     } catch (error) {
       throwIfAborted([stop, closed]);
       if (!(error instanceof UnavailableError || error instanceof LostError)) throw error;
-      log[rounds === 0 ? "warn" : "debug"](`the candidate for ${key} keeps trying: ${error.message}`);
+      log[rounds === 0 ? "warn" : "debug"](`cannot campaign for "${key}", retrying: ${error.message}`);
     }
     await pause(backoff(rounds), [stop, closed]);
   }

@@ -81,7 +81,9 @@ async function afterAll(releases: Promise<void>[]): Promise<void> {
 /** Each key once, with its resource. All clients sort by UTF-8 bytes, and `sort` alone would compare UTF-16. */
 export function inOrder(keys: readonly string[] | ByKey<string>, advisory?: boolean): Map<string, string | undefined> {
   if (Array.isArray(keys) !== Boolean(advisory)) {
-    throw new TypeError("give lockAll either an object with each key's resource, or an array and `advisory: true`");
+    throw new TypeError(
+      "lockAll needs either an object of keys and their resources, or an array of keys and `advisory: true`",
+    );
   }
   const wanted = advisory
     ? [...new Set(keys as string[])].map((key) => [key, undefined] as const)

@@ -17,7 +17,7 @@ export class Log implements Logger {
 
   constructor(logger = ON_STDERR) {
     if (LEVELS.some((level) => typeof logger?.[level] !== "function")) {
-      throw new TypeError(`the logger must have the methods ${LEVELS.join(", ")}, as console has`);
+      throw new TypeError(`the logger must have the methods ${LEVELS.join(", ")}, like console`);
     }
     this.#logger = logger;
   }
@@ -33,7 +33,7 @@ export class Log implements Logger {
         this.#logger[level](message);
       } catch (error) {
         // A broken logger must not stop a renewal, or keep a holder from hearing of its loss.
-        ON_STDERR.error(`the logger threw ${String(error)} when it was given this: ${message}`);
+        ON_STDERR.error(`the logger threw ${String(error)} while logging this message: ${message}`);
       }
     };
   }

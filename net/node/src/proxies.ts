@@ -116,13 +116,13 @@ export class Proxies {
 
   /** Nothing while a credential has not come out of its pipe. */
   #post(attempt: Attempt, path: string, body: string, nonce: string): Exchange | undefined {
-    if (attempt.closed) throw new Miss("the attempt was closed");
+    if (attempt.closed) throw new Miss("the attempt was canceled");
     const { route, lane, isRetry } = attempt;
     const { endpoint } = route.site;
     const [token, authorities] = [this.#settings.token, endpoint.tls ? this.#settings.authorities : undefined];
     const [bearer, trusted] = [token?.read(), authorities?.read()];
     const awaited = (!bearer && token) || (!trusted && authorities);
-    attempt.obstacle = awaited ? `not asked, because the pipe ${awaited.source} was not written and closed` : undefined;
+    attempt.obstacle = awaited ? `no program has written to the pipe ${awaited.source} and closed it` : undefined;
     if (awaited) return undefined;
     let headers = `content-type: application/json\r\npalisade-request: ${nonce}\r\n`;
     if (bearer) headers += `authorization: Bearer ${bearer}\r\n`;
@@ -148,7 +148,7 @@ export class Proxies {
   async #clusterAt(attempt: Attempt, key: string, askAgain: boolean): Promise<string | undefined> {
     const { route } = attempt;
     if (this.cluster.id === undefined) {
-      this.#warnOfPin(route.site, "give the 16 digits that `palisade status` prints");
+      this.#warnOfPin(route.site, "use the 16-digit cluster ID that `palisade status` prints");
       return undefined;
     }
     if (!askAgain && (route.cluster === this.cluster.id || route.cluster === "")) return route.cluster || undefined;
@@ -161,7 +161,7 @@ export class Proxies {
       const error = errorOf(answer as unknown as Problem, envelope.retryAfterMs);
       if (error instanceof Miss) throw error;
       if (answer.code === "not_allowed") route.cluster = "";
-      this.#warnOfPin(route.site, `allow this client to watch ${key}`);
+      this.#warnOfPin(route.site, `allow this client to watch "${key}"`);
       return undefined;
     } finally {
       watch.close();
@@ -169,7 +169,8 @@ export class Proxies {
   }
 
   #warnOfPin({ endpoint }: Site, remedy: string): void {
-    if (!this.#warnedOfPin) this.log.warn(`cannot check the cluster ID at ${endpoint.url}. Upgrade it, or ${remedy}`);
+    const problem = `cannot check the cluster ID at ${endpoint.url} because the proxy runs an older release`;
+    if (!this.#warnedOfPin) this.log.warn(`${problem}; hint: upgrade the proxy, or ${remedy}`);
     this.#warnedOfPin = true;
   }
 }
@@ -185,5 +186,5 @@ async function idInCursor(stream: Exchange): Promise<string> {
     const cursor = parser.push(piece).find(({ id }) => id)?.id;
     if (cursor) return Buffer.from(cursor.slice(2, 18), "hex").reverse().toString("hex");
   }
-  throw new Miss("ended the watch that was to show its cluster ID");
+  throw new Miss("the proxy ended the watch before it showed its cluster ID");
 }

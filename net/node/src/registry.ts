@@ -32,7 +32,7 @@ export class Registry {
     const session = await this.#sessions.open(key, signals, () => until);
     for (let earlier; (earlier = this.#keys.get(key));) {
       if (earlier.valid) {
-        const detail = `this client has registered ${key} already: call set() of that registration`;
+        const detail = `this client has already registered "${key}"; hint: call set() on that registration`;
         throw new RefusedError({ status: 409, code: "owned_by_other", detail });
       }
       // Its deletion must not come after the new value.

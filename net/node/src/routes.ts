@@ -5,7 +5,7 @@ import { isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
 
 import { now } from "./clock.js";
-import { UnavailableError, type Miss } from "./errors.js";
+import { HINT, UnavailableError, type Miss } from "./errors.js";
 import { Pool } from "./http.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { ignore } from "./waiting.js";
@@ -64,7 +64,7 @@ export class Route {
         const [address, family] = [this.address!, isIP(this.address!)];
         done(null, options.all ? [{ address, family }] : address, family);
       },
-      (error: Error) => done(new Error(`DNS gives no address: ${error.message}`), []),
+      (error: Error) => done(new Error(`cannot resolve the host name: ${error.message}`), []),
     );
   };
 }
@@ -100,7 +100,7 @@ export class Site {
 
   /** Known routes keep their order. One that works stays, because DNS may name only some addresses each time. */
   #update(addresses: Set<string>): void {
-    if (addresses.size === 0) throw new Error("the answer is empty");
+    if (addresses.size === 0) throw new Error("DNS returned no addresses");
     this.routes[0]!.address ??= [...addresses][0];
     const kept = this.routes.filter((route) => addresses.delete(route.address!) || route.works);
     for (const route of this.routes) if (!kept.includes(route)) route.drop();
@@ -173,16 +173,18 @@ export class Routes {
     this.#stuck.delete(call);
     if (!answered || this.#stuck.size > 0) return;
     this.#outage = undefined;
-    this.#settings.log.info("Palisade answers again");
+    this.#settings.log.info("the cluster is available again");
   }
 
-  /** Names each route with its failure: the one in `misses`, or else its latest. */
+  /** Names each route with its failure: the one in `misses`, or else its latest. The first hint moves to the end. */
   describe(misses?: ReadonlyMap<Route, Miss>): string {
     const failures = this.all.flatMap((route) => {
       const miss = misses?.get(route) ?? route.miss;
-      return miss ? [`${route.name}: ${miss.message}`] : [];
+      return miss ? [`${route.name}: ${miss.message}`.split(HINT)] : [];
     });
-    return failures.join("; ") || `${this.#preferred.name}: no answer in time`;
+    const list = failures.map(([text]) => text).join("; ") || `${this.#preferred.name}: no response in time`;
+    const hint = failures.find((parts) => parts.length > 1)?.[1];
+    return hint ? list + HINT + hint : list;
   }
 
   unavailable(misses?: ReadonlyMap<Route, Miss>): UnavailableError {

@@ -3,7 +3,7 @@
 import type { Attempt, Repeat } from "./attempts.js";
 import type { Batches } from "./batches.js";
 import { now } from "./clock.js";
-import { LostError, problemOf } from "./errors.js";
+import { lossOf, LostError, problemOf } from "./errors.js";
 import { Lines } from "./lines.js";
 import type { Proxies } from "./proxies.js";
 import { Queue } from "./queue.js";
@@ -173,7 +173,9 @@ export class Session {
     const repeat: Repeat = { signals: [], lane: "life", until: now() + CLOSE_MS, leftMs: () => CLOSE_MS, hasty: true };
     await this.proxies
       .call("/v1/sessions/close", () => ({ session: this.handle }), repeat, this.key)
-      .catch((error: Error) => this.proxies.log.info(`session ${this.id} is left to expire: ${error.message}`));
+      .catch((error: Error) => {
+        this.proxies.log.info(`cannot close session ${this.id}, so it will expire: ${error.message}`);
+      });
   }
 
   lose(reason: LostReason, cause?: Error): void {
@@ -184,7 +186,7 @@ export class Session {
     for (const renewal of this.#renewals.splice(0)) renewal.close();
     const more = keys.length > KEYS_LOGGED ? ` and ${keys.length - KEYS_LOGGED} more keys` : "";
     const named = keys.slice(0, KEYS_LOGGED).join(", ");
-    if (named) this.proxies.log.warn(`lost ${named}${more}: ${error.message}`);
+    if (named) this.proxies.log.warn(lossOf(named + more, error));
   }
 
   #life(): Repeat {

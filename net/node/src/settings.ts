@@ -42,19 +42,21 @@ export function checkOptions(options: object, ...known: string[]): void {
     throw new TypeError(`the options must be an object, with any of ${known.join(", ")}`);
   }
   const unknown = Object.keys(options).find((name) => !known.includes(name));
-  if (unknown !== undefined) throw new TypeError(`there is no option ${unknown}, only ${known.join(", ")}`);
+  if (unknown !== undefined) {
+    throw new TypeError(`unknown option ${unknown}; hint: the valid options are ${known.join(", ")}`);
+  }
 }
 
 export function deadlineOf(timeoutMs = Infinity): number {
   if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
-    throw new TypeError(`timeoutMs must be a number of milliseconds, 0 or more, not ${timeoutMs}`);
+    throw new TypeError(`timeoutMs must be at least 0 milliseconds, not ${timeoutMs}`);
   }
   return timeoutMs === Infinity ? Infinity : now() + timeoutMs;
 }
 
 export function checkMaxHold(maxHoldMs?: number): void {
   if (maxHoldMs !== undefined && (typeof maxHoldMs !== "number" || !(maxHoldMs > 0))) {
-    throw new TypeError(`maxHoldMs must be a number of milliseconds above 0, not ${maxHoldMs}`);
+    throw new TypeError(`maxHoldMs must be a number of milliseconds greater than 0, not ${maxHoldMs}`);
   }
 }
 
@@ -63,17 +65,20 @@ export function resolveSettings(options: ClientOptions): Settings {
   checkOptions(options, "url", "ttlMs", "owner", "tied", "trackCallers", ...access, "logger");
   const { ttlMs = 30_000, owner = `${hostname()}:${process.pid}`, tied = false, trackCallers = false } = options;
   if (!Number.isInteger(ttlMs) || ttlMs < 500 || ttlMs > 3_600_000) {
-    throw new TypeError(`ttlMs must be a whole number of milliseconds from 500 to 3600000, not ${ttlMs}`);
+    throw new TypeError(`ttlMs must be a whole number of milliseconds between 500 and 3600000, not ${ttlMs}`);
   }
   const [log, url] = [new Log(options.logger), options.url ?? variable(options, "PALISADE_URL")];
   const endpoints = parseUrls(url ?? DEV_URLS);
   if (tied && !endpoints.some(isUnix)) {
-    throw misconfigured("`tied` needs the Unix socket of a proxy on this host: give a URL such as unix:/PATH");
+    throw misconfigured("a tied client needs a proxy on this host; hint: add the proxy's unix:/PATH URL");
   }
   if (timersAreFake) {
-    log.error("fake timers were installed before palisade-client was loaded, so it cannot renew locks. Load it first");
+    log.error(
+      "cannot renew sessions because fake timers were installed before palisade-client was loaded; " +
+        "hint: load palisade-client first",
+    );
   }
-  const advice = url === undefined ? "Start `palisade dev`, or set PALISADE_URL" : undefined;
+  const advice = url === undefined ? "start `palisade dev`, or set PALISADE_URL" : undefined;
   const pin = pinOf(options);
   const holding = (variable(options, "PALISADE_HOLDING") ?? "").split("\n").filter(isFence).reverse();
   const credentials = credentialsOf(options, endpoints, log);
@@ -90,7 +95,7 @@ function pinOf(options: ClientOptions): string | undefined {
   const pin = String(options.clusterId ?? "").trim() || variable(options, "PALISADE_CLUSTER_ID");
   if (pin === undefined || /^([\da-f]{32}|([\da-f]{32}-)?[\da-f]{16})$/i.test(pin)) return pin?.toLowerCase();
   throw misconfigured(
-    `invalid cluster ID "${pin}". Set \`clusterId\` or PALISADE_CLUSTER_ID to the 16 hexadecimal digits that ` +
+    `invalid cluster ID "${pin}"; hint: set \`clusterId\` or PALISADE_CLUSTER_ID to the 16 hexadecimal digits that ` +
       "`palisade status` prints",
   );
 }
@@ -101,12 +106,12 @@ function credentialsOf(options: ClientOptions, endpoints: Endpoint[], log: Log):
   const caFile = options.authorities ?? variable(options, "PALISADE_AUTHORITIES");
   const exposed = endpoints.find((endpoint) => !isPrivate(endpoint));
   if (exposed && (text ?? tokenFile) !== undefined) {
-    throw misconfigured(`${exposed.url} would carry the token in the clear: use https`);
+    throw misconfigured(`cannot send the token unencrypted to ${exposed.url}; hint: use https:// or unix:`);
   }
   const authorities = caFile === undefined ? undefined : authoritiesIn(caFile, log);
-  if (exposed && authorities) log.warn(`${exposed.url} is not encrypted, although a CA file is set. Use https`);
+  if (exposed && authorities) log.warn(`a CA file is set, but ${exposed.url} is not encrypted; hint: use https://`);
   if (text === undefined) return { authorities, token: tokenFile === undefined ? undefined : tokenIn(tokenFile, log) };
-  const source = options.token === undefined ? "PALISADE_TOKEN" : "the option `token`";
+  const source = options.token === undefined ? "PALISADE_TOKEN" : "the `token` option";
   return { authorities, token: fixedToken(text, source) };
 }
 
@@ -120,7 +125,9 @@ export function parseUrls(given: string | readonly string[]): Endpoint[] {
     .map((url) => url.trim())
     .filter(Boolean)
     .map(parseUrl);
-  if (endpoints.length === 0) throw misconfigured("the list of URLs is empty: give one such as http://HOST:PORT");
+  if (endpoints.length === 0) {
+    throw misconfigured("the list of URLs is empty; hint: pass a URL such as http://127.0.0.1:7701");
+  }
   return endpoints;
 }
 
@@ -128,11 +135,14 @@ function parseUrl(given: string): Endpoint {
   const socketPath = /^unix:(?:\/\/(?=\/))?(\/.*[^/])\/*$/i.exec(given)?.[1];
   if (socketPath) return { url: `unix:${socketPath}`, tls: false, address: { socketPath }, prefix: "" };
   // The message must not repeat a password.
-  if (given.includes("@")) throw misconfigured("a URL takes no user or password: set PALISADE_TOKEN_FILE");
+  if (given.includes("@")) {
+    throw misconfigured("a URL cannot contain a user name or password; hint: pass a token, or set PALISADE_TOKEN_FILE");
+  }
   const whole = given.includes("://") ? given : `http://${given}`;
   const url = URL.canParse(whole) && !/^(\/|unix:(?!\d))/i.test(given) ? new URL(whole) : undefined;
   if (!url || !/^https?:$/.test(url.protocol) || url.search + url.hash !== "") {
-    throw misconfigured(`"${given}" is none of http://HOST:PORT, https://HOST:PORT and unix:/PATH`);
+    const hint = "use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas";
+    throw misconfigured(`invalid URL "${given}"; hint: ${hint}`);
   }
   const prefix = url.pathname.replace(/\/+$/, "");
   const tls = url.protocol === "https:";

@@ -22,19 +22,19 @@ export function resolveSlot(given: string | undefined, at: Date): string {
     return period(at);
   }
   if (typeof given !== "string" || given.trim() === "") {
-    throw new TypeError("slot must be day, hour, week or a name. Is a variable not set?");
+    throw new TypeError("the slot is empty or not a string; hint: use day, hour, week or a name");
   }
   const refuse = (advice: string): never => {
-    throw new TypeError(`the slot "${given}" would run the job once and never again: ${advice}`);
+    const problem = `invalid slot "${given}": the name never changes, so the job would run only once`;
+    throw new TypeError(`${problem}; hint: ${advice}`);
   };
-  if (/[%$`]/.test(given)) refuse("nothing has expanded it. Use day, hour or week, or compute the name");
-  if (/\{\{|#\{|\{date\}|YYYY/.test(given) || NOTHING.has(given.trim())) {
-    refuse("a template has not filled in its value");
+  if (/[%$`]|\{\{|#\{|\{date\}|YYYY/.test(given) || NOTHING.has(given.trim())) {
+    refuse("fill in the placeholder in the name, or use day, hour or week");
   }
   if (/^(@every|rate\(|cron\()|\*-\*/.test(given) || (given.includes("*") && given.trim().split(/\s+/).length >= 5)) {
-    refuse("give a schedule as the option `schedule`, with its `zone`");
+    refuse("pass a schedule as `schedule`, with `zone`");
   }
-  if (looksLikePeriod(given)) refuse("the periods are day, hour and week. For others, give a name that changes");
+  if (looksLikePeriod(given)) refuse("use day, hour or week, or a name that changes");
   return given;
 }
 
@@ -44,7 +44,7 @@ function checkZone(): void {
   const isNamed = Boolean(Intl.DateTimeFormat().resolvedOptions().timeZone) && !zone.includes(",");
   const isFile = zone.startsWith("/") && existsSync(zone);
   if (!isNamed && !isFile && !/^(|\/etc\/localtime|[A-Za-z]{3,}[+-]?\d+)$/.test(zone)) {
-    throw new TypeError(`Node cannot load the time zone TZ=${zone}: use a name such as Europe/Berlin or UTC`);
+    throw new TypeError(`cannot load the time zone TZ=${zone}; hint: use a name such as Europe/Berlin or UTC`);
   }
 }
 

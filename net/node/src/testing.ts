@@ -62,19 +62,19 @@ function ready(child: ChildProcessWithoutNullStreams, program: string): Promise<
   let [stdout, stderr, cancel] = ["", "", ignore];
   const failure = (what: string): PalisadeError =>
     misconfigured(
-      `\`${program} dev --temporary\` ${what}. Install a current Palisade on the PATH, or set PALISADE_BIN to its ` +
-        `program${stderr && `. It said: ${stderr.trim()}`}`,
+      `\`${program} dev --temporary\` did not start a cluster (${what}${stderr && `: ${stderr.trim()}`}); ` +
+        "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path",
     );
   return new Promise<{ url: string; endpoints: string }>((resolve, reject) => {
-    cancel = afterSilence(PATIENCE_MS, () => reject(failure(`was not ready after ${PATIENCE_MS / 1000} s`)));
-    child.on("error", (error) => reject(failure(`cannot be started (${error.message})`)));
-    child.on("close", (status, signal) => reject(failure(`has ended with ${signal ?? `status ${status}`}`)));
+    cancel = afterSilence(PATIENCE_MS, () => reject(failure(`not ready after ${PATIENCE_MS / 1000} s`)));
+    child.on("error", (error) => reject(failure(error.message)));
+    child.on("close", (status, signal) => reject(failure(`exited with ${signal ?? `status ${status}`}`)));
     child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr = (stderr + text).slice(-STDERR_CHARS_KEPT)));
     child.stdout.setEncoding("utf8").on("data", (text: string) => {
       if (!(stdout += text).includes("\n")) return;
       const { url, endpoints } = parse(stdout.split("\n")[0]!) ?? {};
       if (typeof url === "string" && typeof endpoints === "string") resolve({ url, endpoints });
-      else reject(failure(`has printed ${JSON.stringify(stdout.slice(0, 200))}, and not its URL`));
+      else reject(failure(`printed ${JSON.stringify(stdout.slice(0, 200))} instead of a URL`));
     });
   }).finally(() => cancel());
 }

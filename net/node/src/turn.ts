@@ -17,7 +17,7 @@ export async function claimTurn(
   closed: Trigger,
 ): Promise<Claim> {
   if (typeof retryAfterMs !== "number" || !(retryAfterMs >= 0)) {
-    throw new TypeError(`retryAfterMs must be a number of milliseconds, 0 or more, not ${retryAfterMs}`);
+    throw new TypeError(`retryAfterMs must be at least 0 milliseconds, not ${retryAfterMs}`);
   }
   const ask = (tries: number, timeoutMs: number): Promise<Claim> =>
     claim(sessions, "/v1/jobs/once", { key, slot, tries }, { timeoutMs, signal }, closed);

@@ -28,9 +28,9 @@ class Position {
   /** Moves behind an event, and returns what the application sees of it. */
   pass({ type, data, id }: ServerEvent): WatchEvent | undefined {
     const fields = decode(parse(data));
-    if (!fields) throw new Miss("has sent an event that is not JSON");
+    if (!fields) throw new Miss("an event is not valid JSON");
     if (type === "error") {
-      throw isProblem(fields) ? errorOf(fields as unknown as Problem) : new Miss("has sent an error without a code");
+      throw isProblem(fields) ? errorOf(fields as unknown as Problem) : new Miss("an error event is malformed");
     }
     if (type === "listing") {
       const missed = this.#begun || fields.why !== "asked";
@@ -64,7 +64,9 @@ export async function* batches(
       forget = onAbort(signals, () => stream?.close());
       for (;;) {
         const [batch, piece]: [WatchEvent[], string] = [[], await pending(read(stream, signals))];
-        if (cluster !== undefined && cluster !== proxies.cluster.id) throw new Miss("serves the previous cluster");
+        if (cluster !== undefined && cluster !== proxies.cluster.id) {
+          throw new Miss("the watch belongs to the previous cluster");
+        }
         try {
           for (const event of parser.push(piece)) {
             const seen = position.pass(event);
@@ -101,7 +103,8 @@ function read(stream: Attempt, signals: Signals): Promise<string> {
   let cancel = ignore;
   const piece = new Promise<string>((resolve, reject) => {
     cancel = afterSilence(SILENCE_MS, () => reject(new Miss(`the watch was silent for ${SILENCE_MS} ms`)));
-    stream.exchange!.read().then((text) => (text ? resolve(text) : reject(new Miss("has ended the watch"))), reject);
+    const ended = (): void => reject(new Miss("the proxy ended the watch"));
+    stream.exchange!.read().then((text) => (text ? resolve(text) : ended()), reject);
   });
   return abortable(piece, signals).finally(cancel);
 }

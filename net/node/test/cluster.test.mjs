@@ -133,7 +133,7 @@ test("a burst fills the session, and one more key is refused with the way out", 
   const [client, prefix] = [clientOf(t), `{${fresh()}}`];
   const many = (take) => Promise.all(Array.from({ length: 1000 }, (_, n) => take(`${prefix}/${n}`)));
   const locks = await many((key) => client.lock(key, ADVISORY));
-  await assert.rejects(client.lock(prefix, ADVISORY), { code: "limit_reached", message: /further client/ });
+  await assert.rejects(client.lock(prefix, ADVISORY), { code: "limit_reached", message: /additional client/ });
   await Promise.all(locks.map((lock) => lock.release()));
   await many((key) => client.register(key, ""));
   await clientOf(t).register(`${prefix}/on the second page`, "");

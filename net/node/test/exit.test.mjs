@@ -86,7 +86,7 @@ describe("a program", { concurrency: true }, () => {
   test("is told if it has replaced Node's own timers before it has loaded the client", async () => {
     const source = `(await import("node:test")).mock.timers.enable();
       new (await import("palisade-client")).Client({ logger: { ...console, error: console.log } });`;
-    assert.match(await program(source), /fake timers .* Load it first/);
+    assert.match(await program(source), /fake timers .* load palisade-client first/);
   });
 
   test("is told when no proxy answers", async (t) => {

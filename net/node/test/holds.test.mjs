@@ -114,7 +114,7 @@ describe("the longest hold", () => {
       await other.lock(key, ADVISORY);
       assert.equal(signal.reason.reason, "max_hold");
     };
-    await assert.rejects(client.lock(key, { ...ADVISORY, maxHoldMs: 50 }, hang), { message: /longest hold/ });
+    await assert.rejects(client.lock(key, { ...ADVISORY, maxHoldMs: 50 }, hang), { message: /maximum hold time/ });
     assert.ok(kept.valid && (await other.isLocked(spared)));
   });
 

@@ -23,7 +23,7 @@ test("an outage that endangers no lock is one line of information, however many 
   for (const outages of [1, 2]) {
     failures = 12;
     await Promise.all(["a", "b", "c"].map((key) => client.get(key)));
-    assert.equal(logger.lines.info.filter((line) => /^retrying.*no leader/.test(line)).length, outages);
+    assert.equal(logger.lines.info.filter((line) => /, retrying: .*no leader/.test(line)).length, outages);
   }
   assert.deepEqual(logger.lines.warn, []);
 });

@@ -21,10 +21,13 @@ test("a proxy that accepts and never answers is passed, with the same secret", a
 test("another kind of port is named as such", async (t) => {
   const binary = net.createServer((socket) => socket.write("\x10\0\0\0no HTTP"));
   const admin = http.createServer((_, response) => response.writeHead(404).end());
-  for (const server of [binary, admin]) {
+  for (const [server, message] of [
+    [binary, /binary port/],
+    [admin, /admin port/],
+  ]) {
     const client = clientOf(t, await listen(t, server));
     const calls = [() => client.get("k"), () => client.lock("k", ADVISORY), () => client.follow("").next()];
-    for (const call of calls) await assert.rejects(call, { code: "misconfigured", message: /binary port/ });
+    for (const call of calls) await assert.rejects(call, { code: "misconfigured", message });
   }
 });
 

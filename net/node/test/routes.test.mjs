@@ -25,5 +25,5 @@ test("each address of a name is a route, and the last addresses serve while DNS 
 test("a name that DNS does not know is named as the cause", async (t) => {
   t.mock.method(dns.promises, "lookup", () => Promise.reject(new Error("no such name")));
   const lock = clientOf(t, { url: "proxy.invalid:1", logger: recorder() }).lock("k", { ...ADVISORY, timeoutMs: 0 });
-  await assert.rejects(lock, { code: "unavailable", message: /DNS gives no address: no such name/ });
+  await assert.rejects(lock, { code: "unavailable", message: /cannot resolve the host name: no such name/ });
 });

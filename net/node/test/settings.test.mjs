@@ -49,7 +49,7 @@ test("what is no URL is refused with the forms that are", () => {
 test("a token goes only over TLS, to loopback or into a Unix socket", () => {
   new Client({ url: "https://a:1,localhost:1,127.0.0.2:1,[::1]:1,unix:/p", token: "t" });
   for (const url of ["a.invalid:1", "localhost:1,127.0.0.1.invalid:1", "192.0.2.1:1"]) {
-    assert.throws(() => new Client({ url, token: "t" }), /in the clear/);
+    assert.throws(() => new Client({ url, token: "t" }), /unencrypted/);
   }
 });
 
@@ -74,7 +74,7 @@ test("the token's file is read as editors save it, and again when it changes", a
 test("the CAs are read as editors save and join them, and the last good ones stay", (t) => {
   const [path, logger, [first, second]] = [join(folder(t), "ca.crt"), recorder(), rootCertificates];
   writeFileSync(path, "no PEM");
-  assert.throws(() => new Client({ authorities: path }), /holds no certificate/);
+  assert.throws(() => new Client({ authorities: path }), /has no valid certificate/);
   writeFileSync(path, `\ufeff${first}\n\ufeff${second}`, "utf16le");
   const { authorities } = resolveSettings({ authorities: path, logger });
   const trusted = authorities.read();

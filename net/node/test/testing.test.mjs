@@ -53,7 +53,7 @@ describe("a test cluster", { concurrency: 2 }, () => {
       return program(`${START} await startCluster().catch((e) => console.log(e.code, e.message));`, { PALISADE_BIN });
     };
     assert.match(await failure(), /^misconfigured .*ENOENT.*set PALISADE_BIN/);
-    assert.match(await failure("echo unknown option >&2; exit 2"), /status 2.*It said: unknown option/);
-    assert.match(await failure("echo hello; read line"), /has printed "hello/);
+    assert.match(await failure("echo unknown option >&2; exit 2"), /status 2: unknown option/);
+    assert.match(await failure("echo hello; read line"), /printed "hello/);
   });
 });

@@ -28,7 +28,7 @@ WAIT = "/v1/wait"
 CLOSE = "/v1/sessions/close"
 FREES = (RELEASE, CLOSE, "/v1/keys/delete", "/v1/jobs/finish")
 
-WHICH_PORT = "The HTTP API has a port of its own, 7701 to 7703 under `palisade dev`"
+WHICH_PORT = "use the HTTP port (7701 under `palisade dev`)"
 # A maintenance page may ask for a pause of hours, and be gone in a minute.
 PAUSE_MAX = 60.0
 
@@ -136,7 +136,7 @@ def check_envelope(response: Response, request_id: str) -> bool:
     """Says whether the answer names its request. Proxies of older releases do not."""
     named = response.fields.get(b"palisade-answer")
     if named not in (None, request_id.encode()):
-        raise Failure("sent the answer to another request: is there a cache in between?")
+        raise Failure("the response belongs to another request; hint: disable any cache in front of the proxy")
     return named is not None
 
 
@@ -212,14 +212,12 @@ def _answers_claim(path: str, request: Json, status: int, answer: Json) -> bool:
 
 def failure_of_stranger(status: int) -> Failure:
     """Describes an answer that is not real."""
-    if status in (408, 421, 429) or status >= 500:
-        return Failure(f"answered with status {status}")
-    if status < 300:
-        return Failure(f"answered with status {status}, but not as Palisade does")
+    what = f"the response (status {status}) is not from Palisade's HTTP API"
+    if status in (408, 421, 429) or status >= 500 or status < 300:
+        return Failure(what)
     if status < 400:
-        return Unusable(f"redirects (status {status}), which is not followed: give the proxy's own URL")
-    advice = f"Is it a balancer without a route to Palisade, or a node's administration port? {WHICH_PORT}"
-    return Unusable(f"answered with status {status}. {advice}")
+        return Unusable(f"{what}; hint: use the proxy's own URL, because the client does not follow redirects")
+    return Unusable(f"{what}; hint: check the URL's path, and {WHICH_PORT}, not the admin port")
 
 
 def error_of(problem: Json, path: str) -> Exception:
@@ -231,11 +229,11 @@ def error_of(problem: Json, path: str) -> Exception:
     if (path, code) == (WRITE, "not_yet"):
         return refusal(problem)
     if (path, code) == (WRITE, "no_route"):
-        too_old = Failure("is too old for lasting keys")
-        too_old.refusal = refusal({**problem, "detail": "the proxy is too old for lasting keys: upgrade it"})
+        too_old = Failure("the proxy is too old for lasting keys")
+        too_old.refusal = refusal({**problem, "detail": str(too_old)})
         return too_old
     if code == "no_route":
-        return Unusable("has no such route: does the URL have a path too many, or is the proxy too old?")
+        return Unusable(str(refusal({**problem, "detail": "the proxy does not serve this path"})))
     failure = Failure(str(problem.get("detail") or code))
     if status in (408, 421, 429) or status >= 500:
         failure.is_real = True

@@ -93,7 +93,7 @@ class Attempt:
         if response.status == 408 and self.is_reused and b"palisade-answer" not in response.fields:
             raise Unanswered
         if len(self.body) > BODY_MAX and (response.status != 200 or len(self.body) > self._body_max()):
-            raise Malformed("sent an answer that is too long")
+            raise Malformed("the response is too large")
         return bool(response.status) and self._check(response)
 
     def _body_max(self) -> int:
@@ -152,7 +152,7 @@ class Attempt:
         is_final = self._path != TIE if status < 400 else isinstance(error_of(self.answer, self._path), Refused)
         if not (named or is_named) and is_final and self._key and (cluster.id or cluster.pin):
             if not cluster.id:
-                cluster.warn_unchecked(route.url, "only a cluster ID of 16 digits can be checked at an older proxy")
+                cluster.warn_unchecked(route.url, "use the 16-digit cluster ID that `palisade status` prints")
             elif self._path != OPEN and route.cluster in (cluster.id, ""):
                 named = route.cluster or None
             else:
@@ -166,7 +166,8 @@ class Attempt:
                 return False
             self.route.cluster = named
         except Refused as error:
-            self._sender.cluster.warn_unchecked(self.route.url, f"the watch of {self._key!r} was refused ({error})")
+            remedy = f"allow this client to watch {self._key!r} (the watch failed with {error.code})"
+            self._sender.cluster.warn_unchecked(self.route.url, remedy)
             named, self.route.cluster = None, "" if error.code == "not_allowed" else None
         inquiry.watch.close()
         self._inquiry = None
@@ -211,7 +212,7 @@ class _Inquiry:
                 problem = parse(message.data) or {}
                 if problem.get("code") == "not_allowed":
                     raise refusal(problem)
-                raise Failure(f"ended the watch that was to show its cluster ID ({problem.get('code')})")
+                raise Failure(f"the proxy ended the watch before it showed its cluster ID ({problem.get('code')})")
         if watch.connection.response.done:
-            raise Failure("ended the watch that was to show its cluster ID")
+            raise Failure("the proxy ended the watch before it showed its cluster ID")
         return None

@@ -127,7 +127,10 @@ class Claim:
             return self._reenter(holder, fields)
         self._fields = fields
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
-            raise RuntimeError(f"{self.key!r} is not re-entrant, and this thread or task has it already")
+            raise RuntimeError(
+                f"this thread or task already holds {self.key!r}, which is not re-entrant; "
+                "hint: release it first, or take the lock with reentrant=True"
+            )
         self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
         queues, is_shared = self.core.queues, "of" in fields or bool(fields.get("shared"))
         self._place = place = Place((is_put, self.key), is_shared, loop, self.abandon)
@@ -150,9 +153,14 @@ class Claim:
         """A grant that is lost is not replaced, because the outer hold's work depends on it."""
         held = holder._fields
         if holder._path != self._path or held.get("resource") != fields.get("resource"):
-            raise RuntimeError(f"cannot re-enter {self.key!r}: it is held for another resource, or is not a lock")
+            raise RuntimeError(
+                f"cannot re-enter {self.key!r}: the outer hold has different options or is not a lock; "
+                "hint: use the same resource as for the outer lock"
+            )
         if held["shared"] and not fields["shared"]:
-            raise RuntimeError(f"cannot re-enter {self.key!r} exclusively: release the shared lock first")
+            raise RuntimeError(
+                f"cannot re-enter the shared lock {self.key!r} exclusively; hint: take the outer lock exclusively"
+            )
         self.levels = holder.levels = holder.levels or [holder]
         ticket = holder.check()
         self._fields, self._place, self.grant = held, holder._place, holder.grant
@@ -191,7 +199,7 @@ class Claim:
     def _check_wanted(self) -> None:
         self.core.check_open()
         if self._interruption:
-            raise LockLost(f"the wait for {self.key!r} is over: {self._interruption}")
+            raise LockLost(f"stopped waiting for {self.key!r}: {self._interruption}")
 
     async def _until_admitted(self, io: Io, place: Place) -> None:
         """A caller whose time or patience ends here leaves the queue and asks, so that its error names the cause."""
@@ -280,7 +288,7 @@ class Claim:
                 elif session.remaining() or not (was_ready or session.has_lapsed):
                     raise
                 elif self._queued and not session.has_lapsed:
-                    why = f"the wait for {self.key!r} is over: {session.end_reason}"
+                    why = f"stopped waiting for {self.key!r}: {session.end_reason}"
                     if self._place:
                         self.core.queues.fail(self._place, why)
                     raise LockLost(why) from None
@@ -303,9 +311,9 @@ class Claim:
                     core.registered[self.key] = ticket
                 return ticket
         if now() >= deadline and not rival.given_up:
-            raise Busy(f"{self.key!r} is registered by this client already")
+            raise Busy(f"this client has already registered {self.key!r}; hint: call set() on that registration")
         if now() >= max(deadline + GRACE, self.began_at + LEAST_TIME):
-            raise Unavailable(f"the earlier registration of {self.key!r} could not be removed")
+            raise Unavailable(f"cannot remove the earlier registration of {self.key!r} in time")
         await io.wait(Signal(), now() + 0.02)
         return None
 
@@ -392,7 +400,7 @@ class Claim:
             if now() >= deadline:
                 raise Busy(taken) from None
             if not self._queued:
-                log(WARNING, "%s; waiting for it to go", taken)
+                log(WARNING, "%s, waiting for that registration to end", taken)
             self._queued = error.problem
             await io.wait(self.core.closed, min(deadline, now() + jitter(1.0)))
             return None
@@ -413,7 +421,7 @@ class Claim:
 
     def _busy(self, answer: Json) -> Busy:
         holder = holder_of(answer["holder"]) if answer.get("holder") else None
-        busy = Busy(f"{self.key!r} is held by {holder or answer.get('owner') or 'somebody else'}")
+        busy = Busy(f"{self.key!r} is held by {holder or answer.get('owner') or 'another session'}")
         busy.holder = holder
         return busy
 
@@ -455,7 +463,7 @@ class Claim:
             try:
                 run(finish(BLOCKING, NEVER))
             except Error as cause:
-                log(INFO, "the failure of %r is not on record: %s", self.key, cause)
+                log(INFO, "cannot record the failure of job %r: %s", self.key, cause)
             finally:
                 done.set()
 
@@ -487,7 +495,7 @@ class Claim:
             if isinstance(error, Refused) and error.status == 410 and not self.core.closed.is_set:
                 ticket.record_loss(ticket.session.end_reason)
             else:
-                log(INFO, "%r is released in the background, or by the TTL: %s", self.key, error)
+                log(INFO, "cannot release %r, retrying in the background: %s", self.key, error)
             ticket.abandon()
         if ticket.loss:
             raise self._lost(ticket.loss)
@@ -520,7 +528,8 @@ class Claim:
     def warn_if_orphaned(self) -> None:
         if self._user() is None and not self.thread.is_alive():
             self._user = object
-            log(WARNING, "%r stays held: its thread has ended, and its object was dropped without a release", self.key)
+            problem = f"{self.key!r} stays held because its thread ended without releasing it"
+            log(WARNING, "%s; hint: use a `with` block, or call release()", problem)
 
     def _forget(self) -> None:
         for name in self._names:

@@ -18,7 +18,7 @@ KEYS_MAX = 64
 def fields_of_all(keys: Mapping[str, str] | Iterable[str], advisory: bool, shared: bool) -> tuple[str, Json]:
     """A name for messages, and the fields of each key's claim in the order in which all clients take the keys."""
     if isinstance(keys, (str, bytes)) or isinstance(keys, Mapping) == bool(advisory):
-        raise TypeError("give either a dict of each key and the resource that it protects, or a list and advisory=True")
+        raise TypeError("lock_all needs either a dict of keys and their resources, or a list of keys and advisory=True")
     resources: Mapping[str, str | None] = keys if isinstance(keys, Mapping) else dict.fromkeys(keys)
     # The order of code points is that of the bytes in UTF-8.
     ordered = sorted(map(checked_key, resources))
@@ -26,7 +26,7 @@ def fields_of_all(keys: Mapping[str, str] | Iterable[str], advisory: bool, share
         raise ValueError(f"lock_all takes 1 to {KEYS_MAX} keys, not {len(ordered)}")
     fields = {key: lock_fields(resources[key], advisory, shared, None) for key in ordered}
     if not advisory and len(set(resources.values())) < len(ordered):
-        raise ValueError("two keys name the same resource, but a fence covers only one key: give each its own resource")
+        raise ValueError("two keys cannot protect the same resource; hint: give each key its own resource")
     return ", ".join(ordered[:3] + ["..."] * (len(ordered) > 3)), fields
 
 
@@ -66,7 +66,7 @@ class Claims(Claim):
                 break
             await self._release_each(io)
             if now() >= deadline:
-                raise Busy(f"the timeout has ended before all keys were held together ({why})")
+                raise Busy(f"timed out before all keys were held together: {why}")
         expires = NEVER if self.max_hold is None else now() + self.max_hold
         self.grant = {"state": "granted"}
         for part in self.parts:
@@ -122,7 +122,8 @@ class Claims(Claim):
 
 
 def _first_loss(parts: list[Claim]) -> str:
-    return next((f"{part.key!r} is lost: {why}" for part in parts if part.grant and (why := part.why_lost())), "")
+    losses = (f"{part.key!r} was lost because {why}" for part in parts if part.grant and (why := part.why_lost()))
+    return next(losses, "")
 
 
 def _interrupt_last(parts: list[Claim]) -> None:

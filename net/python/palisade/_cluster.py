@@ -53,14 +53,16 @@ class Cluster:
                 return is_news
         raise self.reject(url, named)
 
-    def warn_unchecked(self, url: Url, why: str) -> None:
+    def warn_unchecked(self, url: Url, remedy: str) -> None:
         if not self._has_warned:
             self._has_warned = True
-            log(WARNING, "cannot check that %s leads to cluster %s: %s", url, self.pin or self.id, why)
+            problem = f"cannot check the cluster ID at {url} because the proxy runs an older release"
+            log(WARNING, "%s; hint: upgrade the proxy, or %s", problem, remedy)
 
     def reject(self, url: Url, named: str | None) -> OtherCluster:
         ours = self.pin or self.id
-        failure = OtherCluster(f"leads to cluster {named or 'of another ID'}, but this client belongs to {ours}")
+        problem = f"the proxy belongs to cluster {named or '(unknown)'}, not to cluster {ours}"
+        failure = OtherCluster(f"{problem}; hint: check the URLs and the cluster ID")
         with self._mutex:
             # The request may have been sent before a move.
             if named and named == self.id and not self.pin:
@@ -74,9 +76,9 @@ class Cluster:
                 for known in (self._served, self._others, self._reported):
                     known.clear()
         if is_new:
-            log(ERROR, "%s %s: correct the URL, or the cluster ID", url, str(failure))
+            log(ERROR, "ignoring %s: %s", url, str(failure))
         if moves:
-            log(ERROR, "cluster %s was restored or replaced: all locks are lost, and the client uses %s", ours, named)
+            log(ERROR, "cluster %s was restored or replaced by cluster %s, so all sessions have ended", ours, named)
         return failure
 
     def _is_replaced(self, url: Url, named: str) -> bool:

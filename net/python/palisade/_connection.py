@@ -148,11 +148,13 @@ class _Tls:
         except ssl.SSLZeroReturnError:
             self.is_closed = True
         except ssl.SSLCertVerificationError as error:
-            advice = "PALISADE_AUTHORITIES or authorities= names the authority, and the URL a name in the certificate"
-            raise Unusable(f"its certificate is not trusted: {error.verify_message} ({advice})") from None
+            advice = "set PALISADE_AUTHORITIES to the CA file, and use a host name that is in the certificate"
+            raise Unusable(
+                f"the server's certificate is not trusted ({error.verify_message}); hint: {advice}"
+            ) from None
         except ssl.SSLError as error:
             if error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
-                raise Unusable("does not speak TLS: is it http://?") from None
+                raise Unusable("the server does not speak TLS; hint: use http://, or check the port") from None
             raise Failure(str(error)) from None
         return self._outgoing.read(), plain
 

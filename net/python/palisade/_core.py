@@ -76,7 +76,7 @@ class Core:
             session.start()
         except BaseException:
             if begun := self.shards.sessions.get(shard):
-                begun.end("its opening was interrupted", has_lapsed=True)
+                begun.end("opening the session was interrupted", has_lapsed=True)
             raise
         return session
 

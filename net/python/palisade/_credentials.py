@@ -26,7 +26,7 @@ PIPE_TIME = 0.5
 def authorization(token: str, source: str) -> str:
     token = token.lstrip("\ufeff").strip()
     if not re.fullmatch(r"[!-~]{1,8192}", token):
-        raise ValueError(f"{source} is no token: a token is one line of ASCII without blanks")
+        raise ValueError(f"cannot use {source}: a token must be one word of printable ASCII")
     return f"Authorization: Bearer {token}\r\n"
 
 
@@ -38,11 +38,12 @@ def tls_context(authorities: Path | None) -> Callable[[], SSLContext]:
         try:
             context.load_verify_locations(cadata=text.encode("ascii", "ignore").decode())
         except (ssl.SSLError, ValueError) as error:
-            raise ValueError(f"{source} has no PEM certificates of authorities: {error}") from None
+            problem = f"cannot use {source}: the file has no valid certificate ({error})"
+            raise ValueError(f"{problem}; hint: use a PEM file such as the cluster's ca.crt") from None
         return context
 
     if authorities is not None:
-        return Reloading(authorities, "file of authorities", trusting, False).get
+        return Reloading(authorities, "CA file", trusting, False).get
     system = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     system.load_default_certs()
     return lambda: system
@@ -100,7 +101,8 @@ class Reloading(Generic[T]):
                 self._pipe = _pipes[name] = _pipes.get(name) or _Pipe(self._path)
                 run(BLOCKING.wait(self._pipe.done, now() + PIPE_TIME))
             elif is_secret and stat.S_ISREG(status.st_mode) and _is_left_open(self._path, status):
-                log(WARNING, "%s is open to others: run `chmod 600` on it", self._name)
+                advice = "run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes"
+                log(WARNING, "other users can access %s; hint: %s", self._name, advice)
             self._load()
         except OSError as error:
             raise_if_foreign(error)
@@ -125,5 +127,5 @@ class Reloading(Generic[T]):
             if self._content is None:
                 raise Unusable(str(error)) from None
         if self._content is None:
-            raise Failure(f"{self._name} is a pipe, and its writer has not finished")
+            raise Failure(f"cannot read {self._name}: no program has written to the pipe and closed it")
         return self._content

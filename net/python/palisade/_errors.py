@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from ._records import Holder, Json, RunRecord
 
+HINT = "; hint: "
+
 
 class Error(Exception):
     """The base of all exceptions of this package."""
@@ -87,15 +89,24 @@ class OtherCluster(Unusable):
     """The URL leads to another cluster."""
 
 
+def with_hint(message: str, hint: str) -> str:
+    """Replaces the message's hint, if it has one, so that the message ends with a single hint."""
+    return message.partition(HINT)[0] + HINT + hint
+
+
 def refusal(problem: Json) -> Refused:
     code = str(problem["code"])
     detail = str(problem.get("detail") or code)
     if code == "limit_reached" and "held, awaited or put" in detail:
-        detail += " (one session keeps all keys of a client: release some, or use a further client)"
+        detail = with_hint(detail, "release some keys, or use an additional client")
     if code == "not_yet":
-        detail += " (finish the upgrade of the cluster first)"
+        detail = with_hint(detail, "finish the upgrade of the cluster")
+    if code == "no_route":
+        detail = with_hint(detail, "check the URL, and upgrade the proxy if it runs an older release")
     if code == "unauthenticated":
-        error: Refused = Unauthenticated(f"{detail} (the token comes from token=, token_file= or PALISADE_TOKEN_FILE)")
+        error: Refused = Unauthenticated(
+            with_hint(detail, "check the token in token=, token_file= or PALISADE_TOKEN_FILE")
+        )
     else:
         error = NotAllowed(detail) if code == "not_allowed" else Refused(detail)
     error.code, error.status, error.problem = code, problem.get("status", 0), problem

@@ -117,7 +117,7 @@ class Explainer:
         try:
             while not attempt.advance():
                 if session.ended.is_set or now() >= attempt.sent + ANSWER_TIME:
-                    raise Failure("gave no answer in time")
+                    raise Failure("no response in time")
                 # DNS has no socket to wait for.
                 sockets = [awaited.interest] if (awaited := attempt.awaited) else []
                 await BLOCKING.wait(session.ended, now() + (DELAY if sockets else 0.005), sockets)

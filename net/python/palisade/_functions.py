@@ -14,7 +14,7 @@ F = TypeVar("F", bound=Callable[..., object])
 T = TypeVar("T")
 
 _LAZY = (Iterator, AsyncIterable, AbstractContextManager, AbstractAsyncContextManager)
-_USAGE = "the function of a job takes the run as its first argument, or after `self`: def job(run): ..."
+_USAGE = "a job function must take the run as its first argument (after `self` in a method); hint: use def job(run)"
 
 
 class Deferred(TypeError):
@@ -30,9 +30,12 @@ def check_function(function: Callable[..., object], is_async: bool) -> None:
     import inspect
 
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{_name(function)} is a generator, which would run after the key is released")
+        raise TypeError(
+            f"{_name(function)} is a generator, which would run after the key is released; "
+            "hint: take the lock inside the generator"
+        )
     if inspect.iscoroutinefunction(function) and not is_async:
-        raise TypeError(f"{_name(function)} is async: use palisade.aio")
+        raise TypeError(f"{_name(function)} is async; hint: use palisade.aio")
 
 
 def check_result(function: Callable[..., object], result: T, was_awaited: bool = False) -> T:
@@ -42,9 +45,9 @@ def check_result(function: Callable[..., object], result: T, was_awaited: bool =
             result.close()
         elif cancel := getattr(result, "cancel", None):
             cancel()
-        advice = "await it under palisade.aio" if isinstance(result, Awaitable) else "take the lock inside of it"
+        advice = "await it under palisade.aio" if isinstance(result, Awaitable) else "take the lock inside it"
         kind = type(result).__name__
-        raise Deferred(f"{_name(function)} returns a {kind}, which would run after the key is released: {advice}")
+        raise Deferred(f"{_name(function)} returns a {kind}, which would run after the key is released; hint: {advice}")
     return result
 
 
@@ -110,7 +113,7 @@ class JobFunction(Generic[T]):
         def checked(run: object) -> T:
             result = check_result(self._function, call(run))
             if isinstance(result, Awaitable):
-                raise TypeError(f"the work of {_name(self._function)} must be awaited: use palisade.aio")
+                raise TypeError(f"{_name(self._function)} returns an awaitable; hint: use palisade.aio")
             return result
 
         return checked
@@ -129,5 +132,7 @@ class JobFunction(Generic[T]):
         except ValueError:  # Some functions of C have no signature.
             pass
         except TypeError as error:
-            raise TypeError(f"the function of a job takes the run as its first argument, then yours: {error}") from None
+            raise TypeError(
+                f"a job function must take the run as its first argument, then your arguments: {error}"
+            ) from None
         return lambda run: self._function(*before, run, *after, **kwargs)

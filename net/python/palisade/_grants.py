@@ -79,9 +79,9 @@ class Grants:
         # Each of those two callers releases once, so the later grant stays held until both have finished.
         is_unclear |= claim is self._after_loss and not is_release
         if must_be_sure and is_unclear:
-            advice = "pass on what `with` or `acquire` has returned"
+            advice = "use the object that `with` or acquire() returned"
             raise RuntimeError(
-                f"several callers use this object for {claim.key!r}, and this one is none of them: {advice}"
+                f"several callers hold {claim.key!r} through this object, but this caller does not; hint: {advice}"
             )
         return claim
 

@@ -47,7 +47,8 @@ class Guard:
                 if self._claim.why_lost():
                     self._fire()
                 return
-        log(WARNING, "the task that took %r has ended, so a loss will cancel no task: watch `lost`", self._claim.key)
+        problem = f"the task that acquired {self._claim.key!r} has ended, so losing the key will not cancel any task"
+        log(WARNING, "%s; hint: check `lost` to detect a loss", problem)
 
     def _fire(self) -> None:
         if self._is_armed and not self._has_fired:

@@ -96,9 +96,11 @@ class Handle:
         reentrant: bool = False,
     ) -> None:
         if max_hold is not None and not seconds("max_hold", max_hold):
-            raise ValueError("max_hold must be above 0: leave it out for a hold without a limit")
+            raise ValueError("max_hold must be greater than 0; hint: omit it for no limit")
         if reentrant and "of" in fields and self._claim_type is Claim:
-            raise ValueError("a pool cannot be reentrant, because one caller may hold several of its places")
+            raise ValueError(
+                "a pool cannot be re-entrant, because one caller may hold several places; hint: omit reentrant="
+            )
         self.key = checked_key(key)
         self._max_hold = max_hold
         self._is_reentrant = reentrant
@@ -169,7 +171,7 @@ class Handle:
         if isinstance(timeout, Default):
             return self._timeout if blocking else 0.0
         if not blocking:
-            raise ValueError("a call that does not block takes no timeout")
+            raise ValueError("a non-blocking call cannot have a timeout")
         return checked_timeout(timeout)
 
     async def _take(self, claim: Claim, timeout: float | None) -> Self:
@@ -180,7 +182,7 @@ class Handle:
         origin = self._origin or self
         answer = await claim.take(self._io, origin._fields, timeout)
         if size := answer.get("of"):
-            log(WARNING, "the pool %r has the size %s, not %s", self.key, size, self._fields.get("of"))
+            log(WARNING, "pool %r has size %s, not the requested %s", self.key, size, self._fields.get("of"))
         self._grants.add(claim)
         handle = object.__new__(type(self))
         handle.__dict__.update(self.__dict__, _origin=origin, _grants=Grants(claim), _is_acquired=not claim.is_block)
@@ -199,7 +201,7 @@ class Handle:
     async def _release(self) -> None:
         claim = self._claim(is_release=True)
         if claim.is_over:
-            raise RuntimeError(f"{self.key!r} was released already")
+            raise RuntimeError(f"{self.key!r} was already released")
         if claim.block and claim.block.is_statement and claim is not self._grants.own:
             caller = Caller.current()
             if claim.caller is not caller and claim.caller not in caller.ancestors:
@@ -260,7 +262,7 @@ def guard_of(held: Granted | str | None) -> Claim | Fence | None:
         claim.check()
         return claim
     if not (held is None or isinstance(held, str)):
-        raise TypeError(f"if_held= takes one lock, leadership or run, or its fence, not {type(held).__name__}")
+        raise TypeError(f"if_held= must be a lock, a leadership, a run or a fence, not {type(held).__name__}")
     return None if held is None else Fence(held)
 
 
@@ -314,8 +316,11 @@ class BaseRun(Granted):
             self._fields["tries"] = last["tries"] + 1
             answer = await claim.take(self._io, self._fields, None if deadline == NEVER else max(deadline - now(), 0.0))
         if answer["state"] == "given_up":
-            error = GivenUp(f"slot {self.slot!r} of {self.key!r} has had the tries that this call waits for")
-            error.last = run_of(answer["run"]) if answer.get("run") else None
+            record = run_of(answer["run"]) if answer.get("run") else None
+            after = f" after attempt {record.tries}" if record else ""
+            advice = "to run the slot again, allow more attempts or wait for the retry delay"
+            error = GivenUp(f"gave up on slot {self.slot!r} of job {self.key!r}{after}; hint: {advice}")
+            error.last = record
             raise error
         if claim.grant:
             self._grants.own = claim
@@ -326,7 +331,9 @@ class BaseRun(Granted):
         try:
             await claim.finish_run(self._io, 0, stopped=False)
         except Error as cause:
-            error = NotRecorded(f"slot {self.slot!r} has succeeded, but may not be on record and run again: {cause}")
+            error = NotRecorded(
+                f"slot {self.slot!r} succeeded, but may run again because recording the result failed: {cause}"
+            )
             error.result = result
             raise error from cause
 
@@ -341,7 +348,7 @@ class BaseRun(Granted):
         try:
             await claim.finish_run(self._io, status, stopped, is_cancelled or isinstance(error, TimeoutError))
         except Error as cause:
-            log(INFO, "the failure of %r is not on record: %s", self.key, cause)
+            log(INFO, "cannot record the failure of job %r: %s", self.key, cause)
 
 
 class BaseJob:
@@ -359,11 +366,11 @@ class BaseJob:
         on_lost: Callable[[Any], object] | None,
     ) -> None:
         if (slot is None) == (schedule is None) or (schedule is None) != (zone is None):
-            raise TypeError('give either slot=, or schedule= and its zone=, such as "Europe/Berlin" or "UTC"')
+            raise TypeError("a job needs either slot=, or schedule= with a zone= such as Europe/Berlin or UTC")
         if slot is not None and not callable(slot):
             _slots.check(slot)
         if tries < 1:
-            raise ValueError(f"tries is at least 1, not {tries}")
+            raise ValueError(f"tries must be at least 1, not {tries}")
         self.key = key
         self._core = core
         self._io = io

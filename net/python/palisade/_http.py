@@ -53,7 +53,9 @@ class Response:
         """No bytes mean that the peer has closed the connection."""
         if not data:
             if self._step is not Response._until_close:
-                raise Failure("closed in the middle of its answer") if self.status else Unanswered("closed unanswered")
+                if self.status:
+                    raise Failure("the response was cut off")
+                raise Unanswered("the connection closed without a response")
             self.done = True
         self._rest += data
         body = []
@@ -67,18 +69,18 @@ class Response:
         at = self._rest.find(end, 0, HEAD_MAX)
         if at < 0:
             if len(self._rest) >= HEAD_MAX:
-                raise Malformed("sent headers that are too long")
+                raise Malformed("the response headers are too large")
             return None
         taken, self._rest = self._rest[:at], self._rest[at + len(end) :]
         return taken
 
     def _head(self) -> bytes | None:
         if not b"HTTP/1.".startswith(self._rest[:7]):
-            raise NotHttp("does not speak HTTP")
+            raise NotHttp("the server does not speak HTTP")
         if (head := self._up_to(b"\r\n\r\n")) is None:
             return None
         if not (line := _STATUS.match(head.partition(b"\r\n")[0])):
-            raise Malformed("sent a malformed status line")
+            raise Malformed("the response has a malformed status line")
         if (status := int(line[2])) < 200:
             return b""
         fields = self.fields
@@ -95,14 +97,14 @@ class Response:
         elif encoding == b"chunked":
             self._step = Response._chunk_size
         elif encoding is not None:
-            raise Malformed("sent an unknown Transfer-Encoding")
+            raise Malformed("the response has an unknown Transfer-Encoding")
         elif length is None:
             self._step, self.reusable = Response._until_close, False
         elif length.isdigit() and len(length) < 16:
             self._step, self._left = Response._counted, int(length)
             self.done = not self._left
         else:
-            raise Malformed("sent a malformed Content-Length")
+            raise Malformed("the response has a malformed Content-Length")
 
     def _take(self) -> bytes:
         taken, self._rest = self._rest[: self._left], self._rest[self._left :]
@@ -122,7 +124,7 @@ class Response:
         if (line := self._up_to(b"\r\n")) is None:
             return None
         if not (size := _CHUNK.match(line)):
-            raise Malformed("sent a malformed chunk")
+            raise Malformed("the response has a malformed chunk")
         self._left = int(size[1], 16)
         self._step = Response._chunk if self._left else Response._trailer
         return b""
@@ -135,7 +137,7 @@ class Response:
 
     def _chunk_end(self) -> bytes | None:
         if line := self._up_to(b"\r\n"):
-            raise Malformed("sent a chunk that is longer than it said")
+            raise Malformed("a chunk of the response is longer than its declared size")
         if line is not None:
             self._step = Response._chunk_size
         return line
@@ -175,7 +177,7 @@ class EventStream:
                 if message := self._line(line):
                     messages.append(message)
         if len(self._rest) + len(self._data) > EVENT_MAX:
-            raise Malformed("sent an event that is too long")
+            raise Malformed("an event is too large")
         return messages
 
     def _line(self, line: bytes) -> Message | None:

@@ -48,7 +48,7 @@ class Campaign:
             try:
                 await call_back(self._io, self._on_leader, leader)
             except Exception as error:
-                log(ERROR, "exception in on_leader of %r", self._key, error=error)
+                log(ERROR, "the on_leader callback for %r raised an exception", self._key, error=error)
             leader = await self._next_leader()
 
     async def _next_leader(self) -> Leader | None:
@@ -56,7 +56,7 @@ class Campaign:
             try:
                 return await self._leaders.next(self._io)
             except Error as error:
-                log(WARNING, "cannot observe the leader of %r, and will retry: %s", self._key, error)
+                log(WARNING, "cannot observe the leader of %r, retrying: %s", self._key, error)
                 await self._pause()
 
     def outlasts(self, error: Exception, was_elected: bool, is_lost: bool) -> bool:
@@ -72,7 +72,7 @@ class Campaign:
         if error is None or is_lost:
             self._has_warned = False
         elif self.goes_on:
-            log(INFO if self._has_warned else WARNING, "the campaign for %r will be retried: %s", self._key, error)
+            log(INFO if self._has_warned else WARNING, "cannot campaign for %r, retrying: %s", self._key, error)
             self._has_warned = True
             await self._pause()
 

@@ -32,7 +32,7 @@ class Current(Generic[L]):
         try:
             return self._variable.get()
         except LookupError:
-            raise RuntimeError("current_lock() works only inside a function that has the decorator `locked`") from None
+            raise RuntimeError("current_lock() works only inside a function that is decorated with `locked`") from None
 
 
 class BaseLocked(Generic[L]):
@@ -41,7 +41,7 @@ class BaseLocked(Generic[L]):
     ) -> None:
         for name in (key, "" if resource is None else resource):
             if not (isinstance(name, str) or callable(name)):
-                raise TypeError(f"a key or resource is a format string or a function, not {type(name).__name__}")
+                raise TypeError(f"a key or resource must be a format string or a function, not {type(name).__name__}")
         self._lock = lock
         self._key = key
         self._resource = resource
@@ -65,8 +65,10 @@ def _namer(name: Name, function: Callable[..., object]) -> Callable[[Arguments],
     signature = inspect.signature(function)
     for _, field, _, _ in string.Formatter().parse(name):
         if field is not None and (parameter := re.split(r"[.\[]", field)[0]) not in signature.parameters:
-            problem = f"{name!r} names {parameter!r}, which is not a parameter of the function"
-            raise ValueError(f"{problem}: use one of {list(signature.parameters)}, or write a shard tag as {{{{tag}}}}")
+            problem = f"{name!r} refers to {parameter!r}, which is not a parameter of the function"
+            raise ValueError(
+                f"{problem}; hint: use one of {list(signature.parameters)}, or write a shard tag as {{{{tag}}}}"
+            )
 
     def format_name(call: Arguments) -> str:
         bound = signature.bind(*call[0], **call[1])

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from ._answers import FREES, OPEN, RENEW, WHICH_PORT, Request
 from ._attempt import Attempt
 from ._cluster import Cluster
-from ._errors import Error, Failure, OtherCluster, Refused, Unavailable, Unusable
+from ._errors import HINT, Error, Failure, OtherCluster, Refused, Unavailable, Unusable
 from ._http import NotHttp, Unanswered
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._records import Json
@@ -70,21 +70,25 @@ class Proxies:
         with suppress(Error):
             run(Race(self, Request("/v1/cluster/id", {}), Terms(Signal(), now()), only=url).finish(BLOCKING))
 
-    def describe(self, failures: Iterable[tuple[object, Failure]]) -> str:
-        return "; ".join(f"{where}: {self._explain(failure)}" for where, failure in failures)
+    def describe(self, failures: Iterable[tuple[object, Failure]]) -> tuple[str, str]:
+        """Returns the list of failures without their hints, and the first of those hints."""
+        parts = [f"{where}: {self._explain(failure)}".partition(HINT) for where, failure in failures]
+        return "; ".join(text for text, _, _ in parts), next((hint for _, _, hint in parts if hint), "")
 
     def unavailable(self, failures: dict[Route, Failure]) -> Unavailable:
         each = {str(route): failure for route, failure in failures.copy().items()}
         each = each or {str(url): url.failure for url in self.routes.urls if url.failure}
-        text = self.describe(each.items())
+        text, hint = self.describe(each.items())
         is_absent = each and all(failure.errno == errno.ECONNREFUSED for failure in each.values())
-        advice = ". Start `palisade dev`, or set PALISADE_URL" if is_absent and not self.settings.has_url else ""
-        return Unavailable(f"no answer from the cluster ({text or 'no proxy has answered in time'}){advice}")
+        if is_absent and not self.settings.has_url:
+            hint = "start `palisade dev`, or set PALISADE_URL"
+        hint = hint or "check that the cluster is running, and check the client's URL or PALISADE_URL"
+        return Unavailable(f"the cluster is unavailable ({text or 'no response in time'}); hint: {hint}")
 
     def _explain(self, failure: Failure) -> str:
         text = failure.strerror or str(failure)
         if isinstance(failure, (NotHttp, Unanswered)) and not self.cluster.is_reached:
-            return f"{text}. Does it need https://, or is it a node's binary port? {WHICH_PORT}"
+            return f"{text}; hint: {WHICH_PORT}, not the binary port, with https:// if the port has TLS"
         return text
 
 
@@ -158,7 +162,7 @@ class Race:
 
     def time_out(self) -> None:
         if self._latest:
-            self.fail(self._latest, Failure("gave no answer in time"))
+            self.fail(self._latest, Failure("no response in time"))
 
     @property
     def is_open(self) -> bool:
@@ -227,7 +231,7 @@ class Race:
             if self._latest:
                 if time < self._due:
                     return self._due
-                self._note(self._latest.route, Failure("gave no answer in time"))
+                self._note(self._latest.route, Failure("no response in time"))
                 self._latest = None
             routes = self._routes()
             free = [route for route in routes if self._free_at(route) <= time]
@@ -299,10 +303,10 @@ class Race:
         if self._failed:
             proxies.routes.preferred = attempt.route
             done = "retried at" if self.failures.keys() == {attempt.route} else "failed over to"
-            log(INFO, "%s %s (%s)", done, attempt.route, proxies.describe(self.failures.items()))
+            log(INFO, "%s %s (%s)", done, attempt.route, proxies.describe(self.failures.items())[0])
         elif self._shard in proxies.outages:
             proxies.outages.pop(self._shard, None)
-            log(INFO, "the cluster answers again, at %s", attempt.route)
+            log(INFO, "the cluster is available again at %s", attempt.route)
 
     def fail(self, attempt: Attempt, failure: Failure) -> None:
         attempt.close()
@@ -325,8 +329,8 @@ class Race:
         level = WARNING if self.is_urgent() else INFO
         if is_outage and not self._only and level > proxies.outages.get(self._shard, 0):
             proxies.outages[self._shard] = level
-            doing = "renewing the session" if self._path == RENEW else f"the request {self._path}"
-            log(level, "%s fails, and is retried: %s", doing, proxies.unavailable(self.failures))
+            doing = "renew the session" if self._path == RENEW else f"complete the request {self._path}"
+            log(level, "cannot %s, retrying: %s", doing, proxies.unavailable(self.failures))
 
     def _give_up_if_due(self) -> None:
         _, patience, limit, is_wait = self.terms

@@ -21,7 +21,7 @@ class Fence(str):
 
     def __new__(cls, text: str) -> Fence:
         if not isinstance(text, str):
-            raise TypeError(f"a fence is a str, such as lock.fence, not {type(text).__name__}")
+            raise TypeError(f"a fence must be a str, such as lock.fence, not {type(text).__name__}")
         fence = super().__new__(cls, text)
         if "@" not in text:
             from urllib.parse import unquote
@@ -33,7 +33,7 @@ class Fence(str):
             fence.epoch, fence.barrier = int(epoch), int(barrier)
             if 1 <= fence.barrier <= fence.epoch < 2**63:
                 return fence
-        raise ValueError(f"{text!r} is no fence: a fence reads key@epoch/barrier")
+        raise ValueError(f"invalid fence {text!r}; hint: a fence has the form key@epoch/barrier")
 
 
 class Holder(NamedTuple):
@@ -115,13 +115,13 @@ class Event(NamedTuple):
 
 def checked_key(key: object) -> str:
     if not isinstance(key, str):
-        raise TypeError(f"a key is a str, not {type(key).__name__}")
+        raise TypeError(f"a key must be a str, not {type(key).__name__}")
     return key
 
 
 def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | None) -> Json:
     if (resource is None) != bool(advisory):
-        raise ValueError("give either resource=, the name of what the lock protects, or advisory=True")
+        raise ValueError("a lock needs either resource= (the name of what it protects) or advisory=True")
     purpose: Json = {"advisory": True} if advisory else {"resource": resource}
     return {**purpose, "shared": bool(shared), **({} if of is None else {"of": of})}
 
@@ -130,7 +130,7 @@ def value_field(value: object) -> Json:
     if isinstance(value, bytes):
         return {"value_hex": value.hex()}
     if not isinstance(value, str):
-        raise TypeError(f"a value is str or bytes, not {type(value).__name__}")
+        raise TypeError(f"a value must be str or bytes, not {type(value).__name__}")
     try:
         value.encode()
     except UnicodeEncodeError:

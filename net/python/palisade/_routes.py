@@ -74,7 +74,7 @@ class Url:
         if (route := self.routes[0]).address:
             return route
         if is_over:
-            raise Failure(f"DNS gives no address for its name: {self._lookup_failure}")
+            raise Failure(f"cannot resolve the host name: {self._lookup_failure}")
         return None
 
     def _resolve(self, done: Signal) -> None:

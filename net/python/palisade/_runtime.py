@@ -114,7 +114,7 @@ def _report(name: str, work: Callable[[], object]) -> None:
     try:
         work()
     except BaseException as error:
-        log(ERROR, "exception in the thread palisade-%s", name, error=error)
+        log(ERROR, "unexpected exception in the thread palisade-%s", name, error=error)
 
 
 def raise_if_foreign(error: BaseException) -> None:

@@ -16,11 +16,20 @@ from ._records import Json
 from ._runtime import INFO, WARNING, Worker, log, spawn
 from ._waits import Waits
 
-FORCED = "an operator has released it by force; `palisade describe KEY` says who and why"
-FORKED = "it belongs to the process that this one was forked from"
+_WHO = "; hint: run `palisade describe` with the key to see who did it and why"
+FORCED = "an operator released the lock by force" + _WHO
+FORKED = "this process was forked, and the session belongs to the parent process"
 CLOSED = "the client was closed"
-OVERHELD = "the longest hold (max_hold) has passed"
+OVERHELD = "the maximum hold time was exceeded; hint: finish the work sooner, or raise max_hold"
 RESET = "the cluster was restored or replaced"
+# The message for each cause of a session's end that the HTTP API reports.
+_ENDINGS = {
+    "closed": "the session was closed",
+    "expired": "the session expired",
+    "reported_dead": "the session was reported dead" + _WHO,
+    "evicted": "an operator evicted the session" + _WHO,
+    "unknown": "the cluster no longer recognizes the session",
+}
 
 
 class Owner(Protocol):
@@ -86,7 +95,7 @@ class Ticket:
         is_news, self.loss = not self.loss, self.loss or why
         try:
             if is_news and self.holds and why != CLOSED:
-                log(WARNING, "%r is lost: %s", self.holds, why)
+                log(WARNING, "lost %r: %s", self.holds, why)
         finally:
             self.lost.set()
 
@@ -225,8 +234,9 @@ class Session:
         left = self._deadline() - now()
         if left > 0:
             return left
-        cause = self.proxies.unavailable(self._race.failures) if self._race.failures else "this process did not run"
-        self.end(f"its session was not renewed within the TTL of {self._ttl:g} s: {cause}", has_lapsed=True)
+        advice = "; hint: if this process was paused or the cluster was slow, use a longer TTL"
+        cause = f" because {self.proxies.unavailable(self._race.failures)}" if self._race.failures else advice
+        self.end(f"the session was not renewed in time{cause}", has_lapsed=True)
         return 0.0
 
     @property
@@ -257,8 +267,8 @@ class Session:
             self.end(RESET, has_lapsed=True)
         elif error.status == 410:
             cause = error.problem.get("cause")
-            hint = "; `palisade describe KEY` says who and why" if cause in ("evicted", "reported_dead") else ""
-            self.end(f"its session has ended ({cause}){hint}", has_lapsed=cause in ("expired", "unknown"))
+            why = _ENDINGS.get(str(cause), f"the session ended ({cause})")
+            self.end(why, has_lapsed=cause in ("expired", "unknown"))
 
     async def until_ready(self, io: Io, terms: Terms) -> bool:
         """Says whether the session can be used. Only a timeout ends the wait, since the cluster has been reached."""
@@ -276,7 +286,8 @@ class Session:
 
             return copy.copy(self._error)
         if self.end_reason or (self.handle and self.proxies.settings.tied):
-            return Unavailable(self.end_reason or "no proxy on a Unix socket has tied the session")
+            untied = "cannot tie the session; hint: check that the proxy on the Unix socket is running"
+            return Unavailable(self.end_reason or untied)
         return self.proxies.unavailable(self._race.failures)
 
     async def _keep(self) -> None:
@@ -284,7 +295,7 @@ class Session:
             if await self._open(NEVER):
                 await self._renew()
         finally:
-            self.end("the thread that renews its session has failed")
+            self.end("the thread that renews the session failed")
 
     async def _open(self, patience: float) -> bool:
         race = self._race
@@ -299,7 +310,7 @@ class Session:
         if opened.answer.get("shard") != self.shard:
             # It is not closed, because its secret may have found a session that is in use.
             self.is_misplaced = True
-            self.end("the cluster has other shards than before", has_lapsed=True)
+            self.end("the cluster's shards have changed", has_lapsed=True)
         self._ttl = min(self._ttl, min(opened.answer["ttl_ms"], 2**32) / 1000)
         self.handle = opened.answer["session"]
         return self.remaining() > 0
@@ -367,5 +378,5 @@ async def close(io: Io, sessions: list[Session], limit: float) -> None:
                 races.append(race)
                 continue
         except Error as error:
-            log(INFO, "the session is left to expire: %s", error)
+            log(INFO, "cannot close the session, so it will expire: %s", error)
         race.close()

@@ -47,7 +47,7 @@ def endpoints(urls: str | Iterable[str]) -> tuple[Endpoint, ...]:
     text = urls if isinstance(urls, str) else ",".join(urls)
     found = tuple(dict.fromkeys(_endpoint(url.strip()) for url in text.split(",") if url.strip()))
     if not found:
-        raise ValueError("no URL is given: name a proxy, such as http://127.0.0.1:7701")
+        raise ValueError("the list of URLs is empty; hint: pass a URL such as http://127.0.0.1:7701")
     return found
 
 
@@ -55,13 +55,14 @@ def _endpoint(url: str) -> Endpoint:
     if url[:6].lower() == "unix:/":
         return Endpoint("unix", "/" + url[6:].strip("/"))
     if "@" in url:
-        raise ValueError("a URL of Palisade has no user or password: give token=, token_file= or PALISADE_TOKEN_FILE")
+        raise ValueError("a URL cannot contain a user name or password; hint: pass a token, or set PALISADE_TOKEN_FILE")
     if parts := re.fullmatch(_URL, url):
         scheme = (parts[1] or "http").lower()
         port = int(parts[3] or (443 if scheme == "https" else 80))
         if 0 < port < 65536:
             return Endpoint(scheme, parts[2].strip("[]").lower(), port, parts[4])
-    raise ValueError(f"{url!r} is no URL of a proxy: give http://HOST:PORT, https://HOST:PORT or unix:/PATH, by commas")
+    advice = "use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas"
+    raise ValueError(f"invalid URL {url!r}; hint: {advice}")
 
 
 def seconds(name: str, value: float) -> float:
@@ -69,16 +70,18 @@ def seconds(name: str, value: float) -> float:
         if value >= 0:
             return value
     except TypeError:
-        advice = ": call its total_seconds()" if hasattr(value, "total_seconds") else ""
-        raise TypeError(f"{name} is a number of seconds, not a {type(value).__name__}{advice}") from None
-    raise ValueError(f"{name} is in seconds and at least 0, not {value}")
+        advice = "; hint: call total_seconds() on the value" if hasattr(value, "total_seconds") else ""
+        raise TypeError(f"{name} must be a number of seconds, not {type(value).__name__}{advice}") from None
+    raise ValueError(f"{name} must be at least 0 seconds, not {value}")
 
 
 def _pin(given: str | None, variable: str | None) -> str | None:
     source, text = ("cluster_id", given) if given else ("PALISADE_CLUSTER_ID", variable or "")
     pin = str(text).strip().lower()
     if pin and not re.fullmatch(r"[0-9a-f]{16}|[0-9a-f]{32}(-[0-9a-f]{16})?", pin):
-        raise ValueError(f"invalid {source} {text!r}: use the 16 hexadecimal digits that `palisade status` prints")
+        raise ValueError(
+            f"invalid {source} {text!r}; hint: use the 16 hexadecimal digits that `palisade status` prints"
+        )
     return pin or None
 
 
@@ -113,23 +116,23 @@ class Settings:
         self.holding = _fences(variable("PALISADE_HOLDING") or "")
         schemes = {endpoint.scheme for endpoint in self.endpoints}
         if not 0.5 <= seconds("ttl", ttl) <= 3600:
-            raise ValueError(f"ttl is in seconds and lies between 0.5 and 3600, not {ttl}")
+            raise ValueError(f"ttl must be between 0.5 and 3600 seconds, not {ttl}")
         if tied and "unix" not in schemes:
-            raise ValueError("tied=True needs a unix:/PATH among the URLs: over TCP a close proves no death")
+            raise ValueError("a tied client needs a proxy on this host; hint: add the proxy's unix:/PATH URL")
         if token is not None and token_file is not None:
-            raise ValueError("give token or token_file, not both")
+            raise ValueError("token= and token_file= cannot be used together")
         if token is None and token_file is None:
             token_file = variable("PALISADE_TOKEN_FILE")
-        self._token = "" if token is None else authorization(token, "the argument token")
+        self._token = "" if token is None else authorization(token, "the token argument")
         if token is None and token_file is None and (text := variable("PALISADE_TOKEN")):
             self._token = authorization(text, "PALISADE_TOKEN")
         self._token_file = None if token_file is None else Reloading(token_file, "token file", authorization, True)
         authorities = authorities or variable("PALISADE_AUTHORITIES")
         for endpoint in self.endpoints:
             if (self._token or self._token_file) and not endpoint.is_private:
-                raise ValueError(f"the token would go to {endpoint} unencrypted: use https://")
+                raise ValueError(f"cannot send the token unencrypted to {endpoint}; hint: use https:// or unix:")
             if authorities and not endpoint.is_private:
-                log(WARNING, "a CA file is set, but %s is not encrypted: use https://", endpoint)
+                log(WARNING, "a CA file is set, but %s is not encrypted; hint: use https://", endpoint)
         self.tls = tls_context(authorities) if "https" in schemes else None
 
     def authorization(self) -> str:

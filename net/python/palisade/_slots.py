@@ -22,22 +22,20 @@ _FILELESS = r"(Etc/)?(UTC|GMT)|/etc/localtime|(<[^>]+>|[A-Za-z]{3,})[+-]?[0-9].*
 
 def check(slot: str) -> None:
     if not isinstance(slot, str):
-        raise TypeError(f"a slot is a str, not {type(slot).__name__}")
+        raise TypeError(f"a slot must be a str, not {type(slot).__name__}")
     if slot in _PERIODS:
         return
     if not slot.strip():
-        raise ValueError("the slot is empty: give day, hour, week or a name")
-    if re.search(r"[%$`]", slot):
-        advice = "nothing has expanded it. Give day, hour or week, or a function such as lambda: time.strftime('%Y-%m')"
-    elif re.search(r"\{\{|#\{|\{date\}|YYYY", slot) or slot.strip() in _NOTHING:
-        advice = "a template has not filled in its value"
+        raise ValueError("the slot is empty; hint: use day, hour, week or a name")
+    if re.search(r"[%$`]|\{\{|#\{|\{date\}|YYYY", slot) or slot.strip() in _NOTHING:
+        advice = "fill in the placeholder in the name, or use day, hour or week"
     elif re.search(r"^(@every|rate\(|cron\()|\*-\*", slot) or ("*" in slot and len(slot.split()) >= 5):
-        advice = "give a schedule as schedule=, with its zone="
+        advice = "pass a schedule as schedule=, with zone="
     elif re.fullmatch(_NEAR_MISS, slot.strip().lower()):
-        advice = "the periods are day, hour and week. For others, give a function: lambda: time.strftime('%Y-%m')"
+        advice = "use day, hour or week, or a name that changes, such as lambda: time.strftime('%Y-%m')"
     else:
         return
-    raise ValueError(f"slot={slot!r} would run the job once and never again: {advice}")
+    raise ValueError(f"invalid slot {slot!r}: the name never changes, so the job would run only once; hint: {advice}")
 
 
 def resolve(slot: str, at: float | None = None) -> str:
@@ -53,4 +51,5 @@ def _check_zone() -> None:
     zone = os.environ.get("TZ", "").removeprefix(":")
     file = os.path.join(os.environ.get("TZDIR") or "/usr/share/zoneinfo", zone)
     if not (re.fullmatch(_FILELESS, zone) or os.path.isfile(file)):
-        raise ValueError(f"the time zone TZ={zone} cannot be loaded: correct it, or install the package tzdata")
+        advice = "use a name such as Europe/Berlin or UTC, and install the tzdata package"
+        raise ValueError(f"cannot load the time zone TZ={zone}; hint: {advice}")

@@ -52,7 +52,7 @@ class Tie:
                 except (Refused, Failure) as error:
                     self._hear(route, session, error)
                     if (failed := failed + 1) == 5:
-                        log(WARNING, "cannot tie the session at %s, and keeps trying: %s", route, error)
+                        log(WARNING, "cannot tie the session at %s, retrying: %s", route, error)
             run(BLOCKING.wait(Signal(), now() + jitter(min(0.02 * 2 ** min(failed, 5), 0.5) if usable else 0.5)))
 
     def _hear(self, route: Route, session: Session, error: Refused | Failure) -> None:

@@ -40,7 +40,7 @@ class Source(Protocol[T_co]):
 class Stream:
     def __init__(self, core: Callable[[], Core], key: str | None, prefix: str | None, cursor: str | None) -> None:
         if (key is None) == (prefix is None):
-            raise ValueError('give either key or prefix; prefix="" is all keys')
+            raise ValueError('a watch needs either a key or a prefix; hint: use prefix="" to watch all keys')
         self.events: deque[Event] = deque()
         self._core = core
         self._selector = {"key": key, "prefix": prefix}
@@ -97,7 +97,7 @@ class Stream:
         except Failure as failure:
             if link and not self._closed.is_set:
                 core.proxies.routes.fail(link[0].route, failure)
-                log(INFO, "the watch at %s has broken, and is resumed: %s", link[0].route, str(failure))
+                log(INFO, "the watch at %s was interrupted, resuming: %s", link[0].route, str(failure))
         except Unavailable:
             if not self._closed.is_set:
                 raise
@@ -128,15 +128,15 @@ class Stream:
         for message in parser.feed(body):
             self._hear(message)
         if connection.response.done:
-            raise Failure("ended the watch")
+            raise Failure("the proxy ended the watch")
         if now() >= self._heard_at + SILENCE:
-            raise Failure("fell silent")
+            raise Failure("the watch was silent for too long")
 
     def _hear(self, message: Message) -> None:
         if (data := parse(message.data)) is None:
-            raise Malformed("sent an event that is not JSON")
+            raise Malformed("an event is not valid JSON")
         if message.event == "error":
-            raise error_of(data, WATCH) if is_problem(data) else Malformed("sent a malformed error")
+            raise error_of(data, WATCH) if is_problem(data) else Malformed("an error event is malformed")
         if message.event == "listing":
             self._is_listing, self._cursor = True, None
             self._since_cursor.clear()
@@ -146,7 +146,7 @@ class Stream:
             self.events.append(Event("listed", cursor=message.id))
         elif message.event in ("row", "change"):
             if not CHANGE.fits(data):
-                raise Malformed("sent a malformed change")
+                raise Malformed("a change event is malformed")
             event = _event_of(message.event, data)
             if (digest := hash(repr(event))) not in self._since_cursor:
                 self.events.append(event if self._is_listing else event._replace(cursor=message.id))

@@ -9,7 +9,7 @@ from . import _reads
 from ._answers import WRITE
 from ._claim import LEAST_TIME, Claim
 from ._core import Core
-from ._errors import Conflict, Error, LockLost, Refused, Unavailable
+from ._errors import Conflict, Error, LockLost, Refused, Unavailable, with_hint
 from ._functions import call_back
 from ._io import NEVER, Io, jitter, now
 from ._proxies import Terms
@@ -19,20 +19,22 @@ from ._session import Ticket
 CHANGES_MAX = GUARDS_MAX = 8
 # The pauses of `update` after its first conflict, and after many.
 BACKOFF_MIN, BACKOFF_MAX = 0.004, 0.25
-GUARD_FAILED = "the cluster has refused a write under its fence"
+GUARD_FAILED = "the cluster rejected a write with the fence"
 
 
 def _pairs(name: str, given: Mapping[str, object] | None) -> Mapping[str, object]:
     if not isinstance(given, (Mapping, type(None))):
-        raise TypeError(f"{name}= is a dict with an entry for each key, not {type(given).__name__}")
+        raise TypeError(f"{name}= must be a dict with an entry for each key, not {type(given).__name__}")
     return given or {}
 
 
 def _revision(key: str, revision: object) -> str:
     if type(revision) is not int:
-        raise TypeError(f"the revision of {key!r} is an int, such as item.modified, not {type(revision).__name__}")
+        raise TypeError(f"the revision of {key!r} must be an int, such as item.modified, not {type(revision).__name__}")
     if not 0 <= revision < 2**64:
-        raise ValueError(f"invalid revision {revision} of {key!r}: give item.modified, or 0 for an absent key")
+        raise ValueError(
+            f"invalid revision {revision} for {key!r}; hint: use item.modified, or 0 if the key must not exist"
+        )
     return str(revision)
 
 
@@ -52,7 +54,7 @@ class Write:
         held: Claim | Fence | None,
     ) -> None:
         if isinstance(deleted, (str, bytes)):
-            raise TypeError(f"delete= is a list of keys: give [{deleted!r}]")
+            raise TypeError(f"delete= must be a list of keys; hint: use [{deleted!r}]")
         changes = [{"key": key, **value_field(value)} for key, value in _pairs("set", lasting).items()]
         for key, value in _pairs("ephemeral", ephemeral).items():
             changes.append({"key": key, **value_field(value), "ephemeral": True})
@@ -63,9 +65,11 @@ class Write:
             guards.append({"key": checked_key(key), "modified": _revision(key, revision)})
         self._keys = frozenset(checked_key(change["key"]) for change in changes)
         if not 1 <= len(changes) <= CHANGES_MAX:
-            raise ValueError(f"a write changes 1 to {CHANGES_MAX} keys, not {len(changes)}")
+            raise ValueError(f"a write must change 1 to {CHANGES_MAX} keys, not {len(changes)}")
         if len(self._keys) < len(changes):
-            raise ValueError("a write can change each key only once: name it in one of set=, ephemeral= and delete=")
+            raise ValueError(
+                "a write can change each key only once; hint: put the key in only one of set=, ephemeral= and delete="
+            )
         if len(guards) > GUARDS_MAX:
             raise ValueError(f"a write can have at most {GUARDS_MAX} guards, including if_held=, not {len(guards)}")
         self._key: str = changes[0]["key"]
@@ -78,7 +82,7 @@ class Write:
         patience, misses = core.patience(), 0
         while (revision := await self._try(core, io, patience)) is None:
             if misses and now() >= patience:
-                raise Unavailable(f"the write of {self._key!r} was not applied: no attempt has succeeded in time")
+                raise Unavailable(f"the write of {self._key!r} was not applied: no attempt succeeded in time")
             await io.wait(core.closed, now() + jitter(0.02 * min(misses, 25)))
             misses += 1
         return revision
@@ -145,7 +149,7 @@ class Write:
             ticket.finish()
             if error.problem.get("outcome") in ("refused", "cancelled"):
                 return
-            raise self._uncertain("the cluster no longer knows its outcome") from None
+            raise self._uncertain("the cluster no longer knows the outcome") from None
         if error.code == "other_shard":
             core.shards.forget()
             return
@@ -154,21 +158,23 @@ class Write:
         raise error
 
     def _uncertain(self, cause: object) -> Unavailable:
-        return Unavailable(f"the write of {self._key!r} may have been applied, so read the key to find out: {cause}")
+        problem = f"the write of {self._key!r} was not confirmed but may have been applied: {cause}"
+        return Unavailable(with_hint(problem, "read the key before you retry"))
 
     def _false_guard(self, core: Core, problem: Json) -> Error:
         guard, held = self._guards[problem["guard"]], self._held
         if "key" in guard:
             key, modified = guard["key"], int(problem["modified"])
-            found = f"has revision {modified}" if modified else "is absent"
-            wanted = "it to be absent" if guard["modified"] == "0" else f"revision {guard['modified']}"
-            conflict = Conflict(f"{key!r} {found}, but the write expected {wanted}")
+            found = f"has revision {modified}" if modified else "does not exist"
+            wanted = "no such key" if guard["modified"] == "0" else f"revision {guard['modified']}"
+            what = f"nothing was written, because {key!r} {found} (expected {wanted})"
+            conflict = Conflict(f"{what}; hint: read the key again and retry")
             conflict.key, conflict.modified = key, modified
             return conflict
         # The grant of another client may belong to another cluster.
         if isinstance(held, Claim) and held.core is core:
-            return held.refuted(GUARD_FAILED)
-        return LockLost(f"{guard['fence']} is no longer held")
+            return held.refuted(f"{GUARD_FAILED} {guard['fence']}")
+        return LockLost(f"the key is no longer held: {GUARD_FAILED} {guard['fence']}")
 
 
 async def _may_be_done(core: Core, io: Io, ticket: Ticket) -> bool:

@@ -38,7 +38,7 @@ class _Lease(_session.Session):
 
     def check(self) -> None:
         if not self.remaining():
-            raise LockLost(f"the keys of the session are lost: {self.end_reason or _session.FORKED}")
+            raise LockLost(f"the session's keys are no longer held: {self.end_reason or _session.FORKED}")
 
     async def open(self, ttl: float, limit: float) -> None:
         self._ttl = ttl
@@ -81,7 +81,9 @@ class _Call(Core):
         assert self._lease is not None
         self._lease.check()
         if shard != self._lease.shard:
-            raise ValueError(f"{key!r} is not in the shard of {self._lease.key!r}: give both keys the same {{tag}}")
+            raise ValueError(
+                f"{key!r} is not in the same shard as {self._lease.key!r}; hint: give both keys the same {{tag}}"
+            )
         return self._lease
 
     async def read(self, io: Io, path: str, body: Json) -> Json:
@@ -102,7 +104,7 @@ class Session:
     def __init__(self, client: Client, key: str, *, ttl: float, timeout: float) -> None:
         """Opens the session in the shard of `key`. It can write only keys of that shard."""
         if not 0.5 <= seconds("ttl", ttl) <= 3600:
-            raise ValueError(f"ttl is in seconds and lies between 0.5 and 3600, not {ttl}")
+            raise ValueError(f"ttl must be between 0.5 and 3600 seconds, not {ttl}")
         call = _Call(client, timeout)
         shard = call.shard_of(checked_key(key))
         owner = call.settings.owner or f"{socket.gethostname()}:{os.getpid()}"

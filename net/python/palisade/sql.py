@@ -100,7 +100,9 @@ async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
     """`palisade.fenced` for an `AsyncConnection` of psycopg 3."""
     shown = Fence(fence)
     if not hasattr(connection, "__aenter__") or not hasattr(connection, "pgconn"):
-        raise TypeError("palisade.aio.fenced takes an AsyncConnection of psycopg 3; for others, use palisade.fenced")
+        raise TypeError(
+            "palisade.aio.fenced needs a psycopg 3 AsyncConnection; hint: use palisade.fenced for other connections"
+        )
     _check_idle(connection)
     async with connection.transaction(), connection.cursor() as cursor:
         await cursor.execute(_POSTGRES.admit, (shown.key, shown.barrier, shown.epoch))
@@ -111,12 +113,12 @@ async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
 
 def _dialect(connection: Any) -> _Dialect:
     if hasattr(connection, "__aenter__"):
-        raise TypeError("this connection is async: use palisade.aio.fenced")
+        raise TypeError("the connection is async; hint: use palisade.aio.fenced")
     if hasattr(connection, "in_transaction"):
         return _SQLITE
     if hasattr(getattr(connection, "info", None), "transaction_status"):
         return _POSTGRES
-    raise TypeError(f"expected a connection of psycopg, psycopg2 or sqlite3, not {type(connection).__name__}")
+    raise TypeError(f"expected a psycopg, psycopg2 or sqlite3 connection, not {type(connection).__name__}")
 
 
 def _is_open(connection: Any) -> bool:
@@ -127,7 +129,9 @@ def _is_open(connection: Any) -> bool:
 
 def _check_idle(connection: Any) -> None:
     if _is_open(connection):
-        raise RuntimeError("a transaction is open: commit it first, or check the fence in it by palisade.sql.admit")
+        raise RuntimeError(
+            "a transaction is already open; hint: commit it first, or check the fence inside it with palisade.sql.admit"
+        )
 
 
 def _check_transaction(connection: Any) -> None:
@@ -135,18 +139,21 @@ def _check_transaction(connection: Any) -> None:
         _dialect(connection) is _SQLITE and connection.isolation_level is None
     )
     if commits_each and not _is_open(connection):
-        raise RuntimeError("outside of a transaction a fence protects nothing: use palisade.fenced")
+        raise RuntimeError("cannot check a fence outside a transaction; hint: use palisade.fenced")
 
 
 def _check_admitted(cursor: Any, fence: Fence) -> None:
     if cursor.rowcount != 1:
-        raise Superseded(f"{fence} is superseded: {fence.key!r} was granted anew. Stop; do not repeat the write")
+        raise Superseded(
+            f"the fence {fence} is superseded: the database has seen a newer grant of {fence.key!r}; "
+            "hint: stop the work, and do not retry the write"
+        )
 
 
 def _check_sound(connection: Any) -> None:
     """PostgreSQL answers the COMMIT of a failed transaction by rolling back, without an error."""
     if not hasattr(connection, "in_transaction") and connection.info.transaction_status == _FAILED:
-        raise Error("a statement of the fenced transaction has failed, so nothing is written")
+        raise Error("nothing was written, because a statement in the fenced transaction failed")
 
 
 @contextmanager

@@ -57,7 +57,9 @@ class Cluster:
     def __init__(self) -> None:
         name = os.environ.get("PALISADE_BIN") or "palisade"
         if (program := shutil.which(name)) is None:
-            raise Error(f"cannot find the program {name!r}: put `palisade` in PATH, or set PALISADE_BIN to its path")
+            raise Error(
+                f"cannot find {name!r}; hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path"
+            )
         self._clients: weakref.WeakSet[PerProcess] = weakref.WeakSet()
         environment = {variable: value for variable, value in os.environ.items() if not _is_setting(variable)}
         with tempfile.TemporaryFile() as errors:
@@ -77,7 +79,8 @@ class Cluster:
                 self.stop()
                 errors.seek(0)
                 said = errors.read().decode(errors="replace").strip() or "no message"
-                raise Error(f"`{program} dev --temporary` did not start a cluster ({said})") from None
+                advice = "put a current `palisade` in PATH, or set PALISADE_BIN to its path"
+                raise Error(f"`{program} dev --temporary` did not start a cluster ({said}); hint: {advice}") from None
             except BaseException:
                 self.stop()
                 raise

@@ -122,7 +122,7 @@ class Tasks(WithCluster, unittest.TestCase):
             threads, sockets = threading.active_count(), len(os.listdir("/dev/fd"))
             async with palisade.aio.Client(ttl=HOUR, patience=PATIENCE) as first:
                 await asyncio.gather(*(first.lock(key, advisory=True).acquire() for key in keys))
-                with self.assertRaisesRegex(palisade.Refused, "a further client"):
+                with self.assertRaisesRegex(palisade.Refused, "an additional client"):
                     await self.lock(first).acquire()
                 waiters = asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in keys))
                 while not (await first.describe(keys[-1])).waiting:

@@ -29,7 +29,7 @@ class Locks(WithCluster, unittest.TestCase):
             self.assertTrue(0 < lock.remaining < HOUR)
         self.assertEqual((lock.valid, lock.lost.is_set(), self.claims()), (False, False, (0, 0)))
         self.assertRaisesRegex(palisade.LockLost, "was released", lambda: lock.fence)
-        self.assertRaisesRegex(RuntimeError, "released already", lock.release)
+        self.assertRaisesRegex(RuntimeError, "already released", lock.release)
 
     def test_it_is_not_re_entrant(self):
         with self.lock() as lock:

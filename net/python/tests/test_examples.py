@@ -43,7 +43,7 @@ class Examples(WithCluster, unittest.TestCase):
         until(lambda: int(self.client.get("{import}/checkpoint")) >= part)
         second.send_signal(signal.SIGSTOP)
         first.send_signal(signal.SIGCONT)
-        self.assertIn("is lost", first.stderr.readline())
+        self.assertIn("lost '", first.stderr.readline())
         self.assertEqual(self.client.get_item("{import}/checkpoint").owner.rpartition(":")[2], str(second.pid))
         second.send_signal(signal.SIGCONT)
         self.stop(first)
@@ -75,7 +75,9 @@ class Examples(WithCluster, unittest.TestCase):
 class Manual(unittest.TestCase):
     def test_its_code_is_that_of_the_examples(self):
         examples = [path.read_text() for path in EXAMPLES.glob("*.py")]
-        pages = "".join((ROOT.parents[1] / "docs/clients" / page).read_text() for page in ("python.md", "schedulers.md"))
+        pages = "".join(
+            (ROOT.parents[1] / "docs/clients" / page).read_text() for page in ("python.md", "schedulers.md")
+        )
         blocks = re.findall(r"```python\n(.*?)```", pages, re.DOTALL)
         self.assertGreater(len(blocks), 5)
         for block in blocks:

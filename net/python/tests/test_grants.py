@@ -35,7 +35,7 @@ class SharedObjects(WithCluster, unittest.TestCase):
             with shared as current:
                 for stale in (entered, acquired):
                     self.assertEqual((stale.valid, elsewhere(getattr, stale, "valid")), (False, False))
-                    self.assertRaisesRegex(RuntimeError, "released already", stale.release)
+                    self.assertRaisesRegex(RuntimeError, "already released", stale.release)
                 self.assertTrue(current.valid and elsewhere(getattr, current, "valid"))
 
     def test_one_object_serves_one_acquire_after_another_on_any_threads(self):

@@ -69,7 +69,7 @@ class Greenlets(WithCluster):
         program = self.patched(source)
         self.assertEqual(program.stdout.readline(), "True\n")
         operate("force-release", self.key, "--epoch", 1)
-        self.assertEqual(self.output(program, ".* is lost: .*"), "True True\n")
+        self.assertEqual(self.output(program, "lost .*: .*"), "True True\n")
 
     def test_the_longest_hold_ends_the_lock_of_a_greenlet_that_never_yields(self):
         source = """
@@ -84,7 +84,7 @@ class Greenlets(WithCluster):
         program = self.patched(source)
         self.assertEqual(program.stdout.readline(), "taken\n")
         self.until_claims(0, 0)
-        self.assertEqual(self.output(program, ".* longest hold .*"), "False True\n")
+        self.assertEqual(self.output(program, ".* maximum hold time .*"), "False True\n")
 
     def test_each_greenlet_reenters_only_its_own_locks(self):
         source = """

@@ -1,4 +1,4 @@
-"""The longest hold, re-entrance, and the decorator `locked`."""
+"""The maximum hold time, re-entrance, and the decorator `locked`."""
 
 import asyncio
 import gc
@@ -22,7 +22,7 @@ class LongestHold(WithCluster, unittest.TestCase):
             self.assertLessEqual(hung.remaining, 0.05)
             until(lambda hung=hung: not self.rival.is_locked(hung.key))
             self.assertIs(told.get(timeout=PATIENCE), hung)
-            self.assertRaisesRegex(palisade.LockLost, "longest hold", hung.release)
+            self.assertRaisesRegex(palisade.LockLost, "maximum hold time", hung.release)
         self.assertTrue(other.valid and self.rival.is_locked(self.a))
 
     def test_the_holder_is_told_before_the_release_is_sent(self):
@@ -63,7 +63,7 @@ class LongestHold(WithCluster, unittest.TestCase):
                 print(lock.valid, client.is_locked(KEY))
         """
         self.assertEqual(
-            self.output(self.script(source), "(.* longest hold .*)?"), "False False False True\nTrue True\n"
+            self.output(self.script(source), "(.* maximum hold time .*)?"), "False False False True\nTrue True\n"
         )
 
 
@@ -92,7 +92,7 @@ class Reentrance(WithCluster, unittest.TestCase):
             self.assertTrue(lock.valid and self.client.holds(self.key) and self.client.is_locked(self.key))
             lock.release()
         self.assertFalse(lock.valid or self.client.holds(self.key) or self.client.is_locked(self.key))
-        self.assertRaisesRegex(RuntimeError, "released already", lock.release)
+        self.assertRaisesRegex(RuntimeError, "already released", lock.release)
 
     def test_holds_that_end_in_another_order_keep_the_key_until_the_last(self):
         first, second = self.again().acquire(), self.again().acquire()

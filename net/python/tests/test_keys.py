@@ -33,7 +33,7 @@ class Keys(WithCluster, unittest.TestCase):
             self.client.write(set={self.a: "2"}, delete=[self.b], if_revision={self.a: 0, self.b: 0})
         conflict = pickle.loads(pickle.dumps(caught.exception))
         self.assertEqual((conflict.key, conflict.modified), (self.b, revision))
-        self.assertRaisesRegex(palisade.Conflict, "is absent", self.client.delete, self.a, if_revision=revision)
+        self.assertRaisesRegex(palisade.Conflict, "does not exist", self.client.delete, self.a, if_revision=revision)
         self.assertEqual(self.client.list_keys(self.a[:-1]), {self.b: "1"})
 
     def test_every_kind_of_grant_writes_until_it_is_released(self):

@@ -74,7 +74,7 @@ class Lead(WithCluster, unittest.TestCase):
         client = self.new_client(Server(self, answer).url, patience=0)
         with mock.patch("palisade._leading.PAUSE", 0.01), self.assertLogs("palisade", "INFO") as logged:
             leading = in_thread(client.lead, self.key, "v", lambda _: client.close())
-            until(lambda: sum("will be retried" in line for line in logged.output) > 1)
+            until(lambda: sum("cannot campaign" in line for line in logged.output) > 1)
             is_up.set()
             leading.result(PATIENCE)
         self.assertEqual(sum(line.startswith("WARNING") for line in logged.output), 1)

@@ -121,7 +121,7 @@ class LockAll(WithCluster, unittest.TestCase):
 
     def test_the_loss_of_one_key_is_the_loss_of_all_but_frees_the_others_only_at_the_end(self):
         told = queue.Queue()
-        with self.assertRaisesRegex(palisade.LockLost, "/b' is lost"):  # noqa: SIM117
+        with self.assertRaisesRegex(palisade.LockLost, "/b' was lost"):  # noqa: SIM117
             with self.all(self.new_client(ttl=3), on_lost=told.put) as locks:
                 self.force(locks[self.b])
                 self.assertTrue(locks.lost.wait(PATIENCE))
@@ -145,7 +145,7 @@ class LockAll(WithCluster, unittest.TestCase):
             timer = await client.lock(self.key, advisory=True, max_hold=0.1).acquire()
             await timer.lost.wait()
             blocker.release()
-            with self.assertRaisesRegex(palisade.LockLost, "longest hold"):
+            with self.assertRaisesRegex(palisade.LockLost, "maximum hold time"):
                 await task
             await asyncio.to_thread(self.until_states, (0, 0), (0, 0), (0, 0))
 

@@ -296,4 +296,4 @@ class Exit(WithCluster, unittest.TestCase):
         program = self.script(source)
         self.assertEqual(program.stdout.readline(), "True\n")
         with self.lock(palisade.Client(ttl=HOUR)):
-            self.assertEqual(self.output(program, ".* is lost: .*|"), "False\n")
+            self.assertEqual(self.output(program, "lost .*: .*|"), "False\n")

@@ -74,7 +74,7 @@ class Recipe:
             cursor = self.observer.cursor()
             self.assertRaisesRegex(RuntimeError, "outside", sql.admit, cursor, "k@2/2")
             cursor.execute("BEGIN")
-            self.assertRaisesRegex(RuntimeError, "is open", self.write, self.observer, "k@2/2", "x")
+            self.assertRaisesRegex(RuntimeError, "is already open", self.write, self.observer, "k@2/2", "x")
             sql.admit(cursor, "k@2/2")
             self.assertRaises(palisade.Superseded, sql.admit, cursor, "k@1/1")
 
@@ -143,7 +143,7 @@ class Postgres(Recipe, Programs, unittest.TestCase):
 
     def test_an_error_that_was_caught_is_not_taken_for_a_commit(self):
         for connection in self.each_connection():
-            failed = self.assertRaisesRegex(palisade.Error, "nothing is written")
+            failed = self.assertRaisesRegex(palisade.Error, "nothing was written")
             with failed, palisade.fenced(connection, "k@1/1") as cursor, suppress(Exception):
                 cursor.execute("SELECT 1 / 0")
 

@@ -62,7 +62,7 @@ class Transport(Programs, unittest.TestCase):
     def test_a_wrong_port_is_named_without_waiting(self):
         for answer, words in [
             (b"\x10\0\0\0frame", "binary port"),
-            (b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "administration port"),
+            (b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "admin port"),
         ]:
             client = palisade.Client(Server(self, lambda *_, answer=answer: answer).url, ttl=HOUR, patience=HOUR)
             with self.assertRaisesRegex(palisade.Unavailable, words):
@@ -72,7 +72,7 @@ class Transport(Programs, unittest.TestCase):
         with socket.socket() as nobody, mock.patch.dict(os.environ, PALISADE_URL=""):
             nobody.bind(("127.0.0.1", 0))
             url = f"127.0.0.1:{nobody.getsockname()[1]}"
-            for given, words in [(url, r"refused\)$"), (None, "refused.*palisade dev")]:
+            for given, words in [(url, r"refused\); hint: check [^`]*$"), (None, "refused.*palisade dev")]:
                 with mock.patch("palisade._settings.DEFAULT_URL", url):
                     client = palisade.Client(given, patience=0)
                 with client, self.assertRaisesRegex(palisade.Unavailable, words):
@@ -234,7 +234,7 @@ class Transport(Programs, unittest.TestCase):
             palisade.Client("localhost:1", token_file=file, authorities=file)
             palisade.Client("proxy.invalid:1", authorities=file)
         self.assertRegex(
-            "|".join(logged.output), "^[^|]*open to others[^|]*.[^|]*proxy.invalid:1 is not encrypted[^|]*$"
+            "|".join(logged.output), "^[^|]*other users can access[^|]*.[^|]*proxy.invalid:1 is not encrypted[^|]*$"
         )
 
     def test_a_token_file_is_read_as_editors_save_it(self):

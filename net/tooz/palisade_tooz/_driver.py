@@ -45,7 +45,7 @@ def _seconds(options: dict[str, Any], name: str, default: float) -> float:
     try:
         return float(options.get(name, default))
     except ValueError:
-        raise ValueError(f"{name} is a number of seconds, not {options[name]!r}") from None
+        raise ValueError(f"{name} must be a number of seconds, not {options[name]!r}") from None
 
 
 def _submitted(
@@ -85,14 +85,18 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
         options = self._options
         # A service may pass options that are meant for other drivers.
         if unknown := sorted(options.keys() - OPTIONS):
-            logger.warning("ignoring %s: the options are %s", ", ".join(unknown), ", ".join(OPTIONS))
+            logger.warning(
+                "ignoring unknown options: %s; hint: the valid options are %s", ", ".join(unknown), ", ".join(OPTIONS)
+            )
         scheme = "https" if parsed_url.scheme.endswith("https") else "http"
         urls = [f"{scheme}://{host}{parsed_url.path}" for host in parsed_url.netloc.split(",") if host]
         self._namespace = options.get("namespace", "tooz")
         self._leaderships: dict[str, palisade.Election] = {}
         try:
             if scheme == "https" and not urls:
-                raise ValueError("palisade+https:// needs a host, such as palisade+https://proxy.example:7701")
+                raise ValueError(
+                    "palisade+https:// needs a host; hint: use a URL such as palisade+https://proxy.example:7701"
+                )
             self._new_client = functools.partial(
                 palisade.Client,
                 urls or None,
@@ -104,7 +108,7 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
             )
             self._client = self._new_client()
         except (ValueError, OSError) as error:
-            raise tooz.ToozError(f"invalid URL for Palisade: {error}") from error
+            raise tooz.ToozError(f"invalid Palisade URL: {error}") from error
 
     def _start(self) -> None:
         with translated():

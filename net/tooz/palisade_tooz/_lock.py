@@ -74,6 +74,6 @@ class Lock(locking.Lock):
     def fence(self) -> palisade.Fence:
         """Send it with every write to the protected resource. Raises `ToozError` unless the lock is held."""
         if (grant := self._grant()) is None:
-            raise tooz.ToozError(f"{self._key!r} has no fence: acquire the lock first")
+            raise tooz.ToozError(f"{self._key!r} has no fence; hint: acquire the lock first")
         with translated():
             return grant.fence

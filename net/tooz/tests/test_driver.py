@@ -190,9 +190,9 @@ def test_another_cluster_or_a_proxy_without_tls_is_not_used(start, url, scheme, 
 @pytest.mark.parametrize(
     ("bad", "cause"),
     [
-        ("palisade://127.0.0.1:7701?timeout=soon", "timeout is a number of seconds"),
+        ("palisade://127.0.0.1:7701?timeout=soon", "timeout must be a number of seconds"),
         ("palisade://127.0.0.1:7701?timeout=7200", "between 0.5 and 3600"),
-        ("palisade://user:secret@127.0.0.1:7701", "no user or password"),
+        ("palisade://user:secret@127.0.0.1:7701", "cannot contain a user name or password"),
         ("palisade://127.0.0.1:7701?token_file=/no/such/file", "/no/such/file"),
         ("palisade+https://", "needs a host"),
     ],

@@ -63,7 +63,7 @@ fn it_queues_holds_and_notices_a_forced_release(example: &Example) {
     has(&second.line(), "k@3/3");
     scene.force_release(&key, epoch_of(&scene.describe(&key)));
     assert_eq!(second.wait().code(), Some(84));
-    has(&second.last_words(), "released it by force");
+    has(&second.last_words(), "released the lock by force");
 }
 
 fn it_keeps_its_pin_and_its_path_prefix(example: &Example) {

@@ -62,7 +62,7 @@ def _json(text: str | None) -> dict[str, Any] | None:
 
 def _ttl_problem(ttl: object) -> str | None:
     is_too_long = (parse_int(ttl) or 0) > TTL_MAX
-    return f"ttl {ttl} is too long for Palisade: set it to at most {TTL_MAX}" if is_too_long else None
+    return f"ttl {ttl} is too long for Palisade; hint: set it to at most {TTL_MAX}" if is_too_long else None
 
 
 class _Lease:
@@ -90,14 +90,16 @@ class Palisade(AbstractDCS):
         # The tag keeps all keys of a scope in one shard, so that one key can guard another.
         super().__init__({**config, "scope": f"{{{config['scope']}}}"}, mpp)
         if unknown := sorted(config.keys() - {*OPTIONS, *INHERITED}):
-            raise PatroniFatalException(f"unknown option palisade.{unknown[0]}: use {', '.join(OPTIONS)}")
+            raise PatroniFatalException(
+                f"unknown option palisade.{unknown[0]}; hint: the valid options are {', '.join(OPTIONS)}"
+            )
         options = {name: config[name] for name in OPTIONS if name in config}
         if not isinstance(options.get("cluster_id", ""), str):
-            raise PatroniFatalException("palisade.cluster_id is not a string: put it in quotes")
+            raise PatroniFatalException("palisade.cluster_id must be a string; hint: put it in quotes")
         try:
             self._client = palisade.Client(owner=self._name, **options)
         except (TypeError, ValueError, OSError) as error:
-            raise PatroniFatalException(f"invalid section `palisade`: {error}") from error
+            raise PatroniFatalException(f"invalid `palisade` section in the configuration: {error}") from error
         self._ttl = 0
         self.set_ttl(config.get("ttl") or 30)
         self.set_retry_timeout(config.get("retry_timeout") or 10)

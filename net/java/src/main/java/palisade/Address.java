@@ -31,7 +31,8 @@ record Address(boolean isSecure, String authority, String prefix, String socket,
             }
         }
         if (addresses.isEmpty()) {
-            throw new IllegalArgumentException("`" + list + "` names no URL: give one such as http://127.0.0.1:7701");
+            throw new IllegalArgumentException(
+                    "the list of URLs `" + list + "` is empty; hint: pass a URL such as http://127.0.0.1:7701");
         }
         return addresses;
     }
@@ -69,8 +70,8 @@ record Address(boolean isSecure, String authority, String prefix, String socket,
     private static IllegalArgumentException invalid(String typed) {
         // What comes before an @ may be a password.
         String shown = typed.contains("@") ? "..." + typed.substring(typed.lastIndexOf('@')) : typed;
-        return new IllegalArgumentException("`" + shown + "` is not a URL: give http://HOST:PORT, https://HOST:PORT "
-                + "or unix:/PATH, and commas between several");
+        return new IllegalArgumentException("invalid URL `" + shown + "`; "
+                + "hint: use http://HOST:PORT, https://HOST:PORT or unix:/PATH, and separate URLs with commas");
     }
 
     /** Whether the host has to be looked up. */

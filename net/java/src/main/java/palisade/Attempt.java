@@ -108,13 +108,14 @@ final class Attempt {
         if (e instanceof Failure failure) {
             return failure;
         } else if (e instanceof ProtocolException) {
-            return new Failure(Failure.Kind.MISFIT, "it does not speak HTTP. Is this the binary port, or does it need "
-                    + "https://? " + Failure.PORT_ADVICE);
+            return new Failure(Failure.Kind.MISFIT, "the server does not speak HTTP; hint: " + Failure.PORT_ADVICE
+                    + ", not the binary port, with https:// if the port has TLS");
         } else if (e instanceof SSLException && e.getCause() instanceof CertificateException) {
-            return new Failure(Failure.Kind.MISFIT, "its certificate is not trusted (" + e.getMessage()
-                    + "). Check the host's name, and PALISADE_AUTHORITIES");
+            return new Failure(Failure.Kind.MISFIT, "the server's certificate is not trusted (" + e.getMessage() + "); "
+                    + "hint: set PALISADE_AUTHORITIES to the CA file, and use a host name that is in the certificate");
         } else if (e instanceof SSLException && String.valueOf(e.getMessage()).contains("ecognized SSL message")) {
-            return new Failure(Failure.Kind.MISFIT, "it does not speak TLS. Try http://");
+            return new Failure(Failure.Kind.MISFIT,
+                    "the server does not speak TLS; hint: use http://, or check the port");
         }
         return new Failure(Failure.Kind.BROKEN, e.getMessage() != null ? e.getMessage() : e.toString());
     }
@@ -127,7 +128,8 @@ final class Attempt {
         reply.attempt = this;
         reply.cluster = response.header("palisade-cluster").toLowerCase(Locale.ROOT);
         if (reply.isEchoed && !response.header("palisade-answer").equals(id)) {
-            throw new IOException("the answer belongs to another request. Is there a cache in between?");
+            throw new IOException(
+                    "the response belongs to another request; hint: disable any cache in front of the proxy");
         }
         int status = response.status();
         try {
@@ -159,7 +161,7 @@ final class Attempt {
         int most = request.answerSize();
         byte[] body = response.readNBytes(most + 1);
         if (body.length > most) {
-            throw new IOException("the answer has more than " + most + " bytes");
+            throw new IOException("the response is too large (more than " + most + " bytes)");
         }
         hub.run(() -> {
             if (!over.isSet() && !response.isLast() && connection.isDrained()
@@ -209,7 +211,7 @@ final class Attempt {
         try {
             made.connect(to);
         } catch (IOException e) {
-            throw new Failure(Failure.Kind.UNREACHABLE, "cannot connect (" + explain(e).getMessage() + ")");
+            throw new Failure(Failure.Kind.UNREACHABLE, "cannot connect: " + explain(e).getMessage());
         } finally {
             if (stagger != null) {
                 stagger.cancel(false);

@@ -48,7 +48,7 @@ public final class Candidate implements AutoCloseable {
             hub.run(() -> {
                 if (!stopped.isSet()) {
                     failure = e;
-                    hub.log(Level.ERROR, "the candidate for `" + key + "` has stopped: " + e);
+                    hub.log(Level.ERROR, "the candidate for `" + key + "` stopped: " + e);
                     stopped.set(Failure.CANCELLED);
                 }
             });
@@ -56,7 +56,7 @@ public final class Candidate implements AutoCloseable {
     }
 
     private void waitOut(UnavailableException outage) throws InterruptedException {
-        hub.log(Level.WARNING, "cannot reach the election `" + key + "`, retrying: " + outage.getMessage());
+        hub.log(Level.WARNING, "cannot campaign for `" + key + "`, retrying: " + outage.getMessage());
         hub.perform(() -> new Limit(client.proxies, stopped).awaitUntil(Clock.now() + 5 * Clock.SECOND));
     }
 

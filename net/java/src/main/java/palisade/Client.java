@@ -227,7 +227,8 @@ public final class Client extends Reads implements AutoCloseable {
             with.checkGrants();
             var old = hub.call(() -> get(key, limit));
             if (old.isPresent() && !old.get().valueHex().isEmpty()) {
-                throw new PalisadeException("the value of `" + key + "` is not text: use get and write");
+                throw new PalisadeException(
+                        "cannot update `" + key + "` as text: the value is not UTF-8; hint: use get and write");
             }
             String value = Objects.requireNonNull(change.apply(old.map(Item::value)), "the new value");
             try {
@@ -336,7 +337,7 @@ public final class Client extends Reads implements AutoCloseable {
         /** Says how long the session outlives its last renewal: 500 ms to 1 h, and 30 s by default. */
         public Builder ttl(Duration span) {
             if (span.compareTo(Duration.ofMillis(500)) < 0 || span.compareTo(Duration.ofHours(1)) > 0) {
-                throw new IllegalArgumentException("the TTL is " + span + ": give 500 ms to 1 h");
+                throw new IllegalArgumentException("the TTL must be between 500 ms and 1 h, not " + span);
             }
             ttl = span;
             return this;
@@ -392,7 +393,8 @@ public final class Client extends Reads implements AutoCloseable {
             var proxies = new Proxies(hub, setting(url, "PALISADE_URL"), setting(clusterId, "PALISADE_CLUSTER_ID"),
                     token(hub), trusted);
             if (isTied && proxies.sockets().isEmpty()) {
-                throw new IllegalArgumentException("a tied client needs a proxy on this host: give it as unix:/PATH");
+                throw new IllegalArgumentException(
+                        "a tied client needs a proxy on this host; hint: add the proxy's unix:/PATH URL");
             }
             String name = owner != null ? owner : host() + ":" + ProcessHandle.current().pid();
             return new Client(new Sessions(proxies, ttl.toMillis() * Clock.MILLISECOND, name, isTied,
@@ -416,7 +418,7 @@ public final class Client extends Reads implements AutoCloseable {
             if (!List.of("yes", "true", "on", "1").contains(setting(null, "PALISADE_OPEN_SECRETS"))
                     && Credential.isLeftOpen(file)) {
                 hub.logger().log(System.Logger.Level.WARNING, "other users can access the token file `" + file
-                        + "`: run chmod 600, or set PALISADE_OPEN_SECRETS=yes");
+                        + "`; hint: run `chmod 600` on the file, or set PALISADE_OPEN_SECRETS=yes");
             }
             return new Credential<>(file, Credential::token);
         }

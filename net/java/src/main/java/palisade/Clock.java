@@ -61,13 +61,13 @@ final class Clock {
     /** Null stands for no limit. */
     static void checkMaxHold(Duration longest) {
         if (longest != null && (longest.isNegative() || longest.isZero())) {
-            throw new IllegalArgumentException("the longest hold is " + longest + ": give more than zero");
+            throw new IllegalArgumentException("the maximum hold time must be greater than 0, not " + longest);
         }
     }
 
     static Duration notNegative(Duration span, String what) {
         if (span.isNegative()) {
-            throw new IllegalArgumentException(what + " is " + span + ": give zero or more");
+            throw new IllegalArgumentException(what + " must be at least 0, not " + span);
         }
         return span;
     }

@@ -8,8 +8,9 @@ public final class ConflictException extends PalisadeException {
     private final long modified;
 
     ConflictException(String key, long modified) {
-        super("`" + key + "` " + (modified == 0 ? "is absent" : "has revision " + Long.toUnsignedString(modified))
-                + ", so nothing was written: read the key again");
+        super("nothing was written, because `" + key + "` "
+                + (modified == 0 ? "does not exist" : "has revision " + Long.toUnsignedString(modified))
+                + "; hint: read the key again and retry");
         this.key = key;
         this.modified = modified;
     }

@@ -40,7 +40,7 @@ final class Connection {
         private static final long serialVersionUID = 1;
 
         HungUp(IOException cause) {
-            super("the connection was closed without an answer", cause);
+            super("the connection closed without a response", cause);
         }
     }
 

@@ -99,7 +99,7 @@ final class Credential<T> {
         try (var in = new BufferedInputStream(new FileInputStream(file.toFile()))) {
             byte[] saved = in.readNBytes(BYTES_MAX + 1);
             if (saved.length > BYTES_MAX) {
-                throw new IOException("it has more than " + BYTES_MAX + " bytes");
+                throw new IOException("the file is larger than " + BYTES_MAX + " bytes");
             }
             boolean isWide = saved.length >= 2 && saved[0] == (byte) 0xff && saved[1] == (byte) 0xfe;
             return new String(saved, isWide ? StandardCharsets.UTF_16LE : StandardCharsets.UTF_8).replace("\ufeff", "");
@@ -114,13 +114,13 @@ final class Credential<T> {
     static String token(String text) {
         String token = trim(text);
         if (token.isEmpty() || token.chars().anyMatch(c -> c <= ' ' || c > '~')) {
-            throw new IllegalArgumentException("a token must be one word of ASCII");
+            throw new IllegalArgumentException("a token must be one word of printable ASCII");
         }
         return token;
     }
 
     static SSLSocketFactory authorities(String text) {
-        String advice = "it holds no valid certificate, so give a PEM file such as ca.crt";
+        String advice = "the file has no valid certificate; hint: use a PEM file such as the cluster's ca.crt";
         try {
             var store = KeyStore.getInstance(KeyStore.getDefaultType());
             store.load(null, null);

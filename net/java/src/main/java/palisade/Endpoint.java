@@ -49,7 +49,7 @@ final class Endpoint {
         }
         limit.awaitUntil(route.ip == null ? Clock.NEVER : lookupBegan + HEAD_START, lookup);
         if (route.ip == null) {
-            throw new Failure(Failure.Kind.UNREACHABLE, "DNS gives no address for " + address.host());
+            throw new Failure(Failure.Kind.UNREACHABLE, "cannot resolve the host name " + address.host());
         }
     }
 
@@ -58,7 +58,7 @@ final class Endpoint {
             var ips = List.of(InetAddress.getAllByName(address.host()));
             hub.run(() -> readdress(ips));
         } catch (UnknownHostException e) {
-            hub.log(System.Logger.Level.DEBUG, "a look-up has failed: " + e.getMessage());
+            hub.log(System.Logger.Level.DEBUG, "cannot resolve the host name: " + e.getMessage());
         } finally {
             hub.run(() -> lookup.set());
         }

@@ -37,7 +37,7 @@ final class Entry extends Tenure {
         for (var old = session.entries.get(key); old != null; old = session.entries.get(key)) {
             if (old.cause() == null) {
                 throw new RefusedException("owned_by_other",
-                        "this client has registered `" + key + "` already: use Registration.set to change it");
+                        "this client has already registered `" + key + "`; hint: call set on that registration");
             }
             new Limit(session.proxies, session.over).await(old.stop(Failure.RELEASED));
             session.over.throwCause();

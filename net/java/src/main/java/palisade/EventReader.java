@@ -58,7 +58,7 @@ final class EventReader {
             int before = last;
             last = in.read();
             if (last < 0) {
-                throw new EOFException("the stream has ended");
+                throw new EOFException("the proxy ended the stream");
             } else if (++size > BYTES_MAX) {
                 throw new IOException("an event is too large");
             } else if (last == '\r' || (last == '\n' && before != '\r')) {

@@ -2,16 +2,17 @@ package palisade;
 
 /** What has gone wrong, inside the client. Threads share failures, so the application gets {@link #toPublic}. */
 final class Failure extends RuntimeException {
+    /** Separates a message from its hint, which comes last. */
+    static final String HINT = "; hint: ";
     static final Failure CLOSED = new Failure(Kind.CLOSED, "the client is closed");
     static final Failure RELEASED = new Failure(Kind.OTHER, "it was released");
-    static final Failure CANCELLED = new Failure(Kind.OTHER, "the call was cancelled");
+    static final Failure CANCELLED = new Failure(Kind.OTHER, "the call was canceled");
     /** Ends a wait for many claims, each of which then has to wait on a request of its own. */
-    static final Failure FALLBACK = new Failure(Kind.OTHER, "the proxy cannot wait for many claims");
-    static final Failure FORCED =
-            lost("an operator has released the key by force; `palisade describe KEY` says who and why");
-    static final Failure NO_ANSWER = new Failure(Kind.BROKEN, "no answer in time");
-    static final String PORT_ADVICE =
-            "Give the address of `palisade proxy` or a node's HTTP port, 7701 under `palisade dev`";
+    static final Failure FALLBACK = new Failure(Kind.OTHER, "the proxy cannot wait for several keys in one request");
+    static final Failure FORCED = lost("an operator released the lock by force; "
+            + "hint: run `palisade describe` with the key to see who did it and why");
+    static final Failure NO_ANSWER = new Failure(Kind.BROKEN, "no response in time");
+    static final String PORT_ADVICE = "use the HTTP port (7701 under `palisade dev`)";
 
     private static final long serialVersionUID = 1;
 
@@ -54,6 +55,11 @@ final class Failure extends RuntimeException {
         return new Failure(Kind.LOST, why);
     }
 
+    /** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
+    static String withHint(String message, String hint) {
+        return message.split(HINT, 2)[0] + HINT + hint;
+    }
+
     /** Reads a problem. The header's pause counts only if the body names none. */
     static Failure refusal(Json problem, long retryAfter) {
         String code = problem.get("code").text();
@@ -74,11 +80,11 @@ final class Failure extends RuntimeException {
 
     /** An answer that is not real. */
     static Failure page(int status, long retryAfter) {
-        String message = "the answer with status " + status + " is not from Palisade's HTTP API";
+        String message = "the response (status " + status + ") is not from Palisade's HTTP API";
         if (status < 300 || isPassing(status)) {
             return new Failure(Kind.BROKEN, message, status, Json.ABSENT, retryAfter);
         }
-        message += ". Is this the administration port, or a wrong path? " + PORT_ADVICE;
+        message += "; hint: check the URL's path, and " + PORT_ADVICE + ", not the admin port";
         return new Failure(Kind.MISFIT, message, status, Json.ABSENT, retryAfter);
     }
 
@@ -123,11 +129,13 @@ final class Failure extends RuntimeException {
         } else if (kind != Kind.REFUSED) {
             return new PalisadeException(message);
         } else if (is("unauthenticated")) {
-            message += ". This client takes it from its builder or PALISADE_TOKEN_FILE";
-        } else if (is("no_route") || is("not_yet")) {
-            message += ". Upgrade the proxies and the cluster, and check the URL";
+            message = withHint(message, "check the token in the client's builder or PALISADE_TOKEN_FILE");
+        } else if (is("no_route")) {
+            message = withHint(message, "check the URL, and upgrade the proxy if it runs an older release");
+        } else if (is("not_yet")) {
+            message = withHint(message, "finish the upgrade of the cluster");
         } else if (message.startsWith("limit_reached: the session is full")) {
-            message += ". Release some, or use a further Client";
+            message = withHint(message, "release some keys, or use an additional client");
         }
         return new RefusedException(problem.get("code").text(), message);
     }

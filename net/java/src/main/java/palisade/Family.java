@@ -132,7 +132,7 @@ final class Family {
             try {
                 reply.stream.transferTo(OutputStream.nullOutputStream());
             } catch (IOException e) {
-                proxies.hub.log(System.Logger.Level.DEBUG, "the tie at " + socket + " has ended: " + e);
+                proxies.hub.log(System.Logger.Level.DEBUG, "the tie at " + socket + " ended: " + e);
             }
             proxies.hub.run(() -> {
                 attempt.cancel();

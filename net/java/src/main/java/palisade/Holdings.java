@@ -109,7 +109,8 @@ final class Holdings {
         var claim = add(wish.obtain(client.sessions), mode);
         if (claim.answer.poolSize != 0) {
             client.hub.log(System.Logger.Level.WARNING,
-                    "the pool `" + key + "` has the size " + claim.answer.poolSize + ", not " + settings.poolSize);
+                    "pool `" + key + "` has size " + claim.answer.poolSize + ", not the requested "
+                            + settings.poolSize);
         }
         return new Lock(client, claim, claim);
     }
@@ -118,8 +119,8 @@ final class Holdings {
         var had = held.mode;
         if (had == null || !Objects.equals(had.resource, wanted.resource) || had.isPool != wanted.isPool
                 || (had.isShared && !wanted.isShared)) {
-            throw new IllegalStateException("this thread holds `" + held.claim.key + "` in another mode or for another "
-                    + "resource, so it cannot enter the lock again: release it first");
+            throw new IllegalStateException("cannot re-enter `" + held.claim.key + "`: the outer lock has different "
+                    + "options; hint: use the same resource and mode as for the outer lock");
         }
         held.claim.check();
         return new Lock(client, held.claim, new Level(held.claim));
@@ -132,11 +133,11 @@ final class Holdings {
             Json.members("key", key); // Invalid Unicode has no place in the order.
         }
         if (resources.isEmpty() || resources.size() > KEYS_MAX || options.settings.poolSize != null) {
-            throw new IllegalArgumentException("lockAll takes 1 to " + KEYS_MAX + " keys and no pool, and has got "
-                    + (options.settings.poolSize != null ? "a pool" : resources.size() + " keys"));
+            throw new IllegalArgumentException("lockAll takes 1 to " + KEYS_MAX + " keys, not "
+                    + (options.settings.poolSize != null ? "a pool" : resources.size()));
         } else if (options.resourceOf != null && new HashSet<>(resources.values()).size() < resources.size()) {
-            throw new IllegalArgumentException("two keys cannot protect one resource: "
-                    + "give each key its own with LockOptions.resourceOf");
+            throw new IllegalArgumentException("two keys cannot protect the same resource; "
+                    + "hint: give each key its own resource with LockOptions.resourceOf");
         }
         return client.hub.call(() -> {
             var limit = client.proxies.limit().until(options.deadline());

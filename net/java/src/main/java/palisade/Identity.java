@@ -25,7 +25,7 @@ final class Identity {
         this.proxies = proxies;
         pin = given.toLowerCase(Locale.ROOT);
         if (!pin.isEmpty() && !isId(pin) && !pin.matches("[0-9a-f]{32}(-[0-9a-f]{16})?")) {
-            throw new IllegalArgumentException("`" + given + "` is not a cluster ID: set clusterId or "
+            throw new IllegalArgumentException("invalid cluster ID `" + given + "`; hint: set clusterId or "
                     + "PALISADE_CLUSTER_ID to the 16 hexadecimal digits that `palisade status` prints");
         }
         id = isId(pin) ? pin : pin.substring(Math.min(33, pin.length()));
@@ -52,10 +52,11 @@ final class Identity {
             return; // The attempt was sent before the client moved.
         }
         if (isRefused || (!named.isEmpty() && !id.isEmpty() && !named.equals(id))) {
-            String why = "it leads to the cluster " + (named.isEmpty() ? "(unnamed)" : named) + ", not to " + name();
+            String why = "the proxy belongs to cluster " + (named.isEmpty() ? "(unknown)" : named)
+                    + ", not to cluster " + name() + "; hint: check the URLs and the cluster ID";
             if (!from.hasStrayed) {
                 from.hasStrayed = true;
-                proxies.hub.log(Level.ERROR, from.address + ": " + why + ". Check the URLs and PALISADE_CLUSTER_ID");
+                proxies.hub.log(Level.ERROR, "ignoring " + from.address + ": " + why);
             }
             followRestore(from, named);
             throw new Failure(Failure.Kind.OTHER_CLUSTER, why);
@@ -82,7 +83,7 @@ final class Identity {
                 || proxies.endpoints.stream().anyMatch(other -> other.failedAt < from.namedSince)) {
             return;
         }
-        proxies.hub.log(Level.ERROR, "the cluster " + id + " was restored or replaced by " + named
+        proxies.hub.log(Level.ERROR, "cluster " + id + " was restored or replaced by cluster " + named
                 + ", so all sessions have ended");
         id = named;
         for (var other : proxies.endpoints) {
@@ -138,8 +139,9 @@ final class Identity {
             route.isVetted = isVetted;
             if (isUnknown && !hasWarned) {
                 hasWarned = true;
-                hub.log(Level.WARNING, "cannot check the cluster ID at " + route + ", a proxy of the previous release: "
-                        + "upgrade the proxy, or pin the 16-digit ID and allow this client to watch its keys");
+                hub.log(Level.WARNING, "cannot check the cluster ID at " + route
+                    + " because the proxy runs an older release; hint: upgrade the proxy, "
+                    + "or use the 16-digit cluster ID and allow this client to watch its keys");
             }
         });
         return found;

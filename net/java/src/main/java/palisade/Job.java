@@ -20,7 +20,7 @@ public final class Job {
         this.when = Objects.requireNonNull(when);
         this.zone = zone;
         this.tries = tries;
-        this.retryAfter = Clock.notNegative(retryAfter, "the pause between tries");
+        this.retryAfter = Clock.notNegative(retryAfter, "the retry delay");
         this.timeout = Clock.notNegative(timeout, "the timeout");
     }
 
@@ -38,7 +38,7 @@ public final class Job {
     /** Says how often all hosts together may begin the slot. The default is 2. */
     public Job tries(int most) {
         if (most < 1 || most > 65_535) {
-            throw new IllegalArgumentException("a job cannot have " + most + " tries: give 1 to 65535");
+            throw new IllegalArgumentException("tries must be between 1 and 65535, not " + most);
         }
         return new Job(key, when, zone, most, retryAfter, timeout);
     }
@@ -70,8 +70,8 @@ public final class Job {
             var rest = retryAfter.minusMillis(answer.agoMs);
             long next = rest.isNegative() || rest.isZero() ? 0 : Clock.after(rest);
             if (answer.tries >= tries || next > (waits ? limit.deadline() : 0)) {
-                throw new GivenUpException("the slot `" + slot + "` of `" + key + "` has had " + answer.tries
-                        + " tries, and this call waits for no more");
+                throw new GivenUpException("gave up on slot `" + slot + "` of job `" + key + "` after attempt "
+                    + answer.tries + "; hint: to run the slot again, allow more attempts or wait for the retry delay");
             }
             limit.awaitUntil(next);
             allowed = answer.tries + 1;

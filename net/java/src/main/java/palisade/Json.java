@@ -24,7 +24,7 @@ record Json(Object value) {
         private static final long serialVersionUID = 1;
 
         Mismatch() {
-            super("the JSON is not that of Palisade's HTTP API", null, false, false);
+            super("the response is not from Palisade's HTTP API", null, false, false);
         }
     }
 
@@ -169,8 +169,8 @@ record Json(Object value) {
             int c = text.codePointAt(at);
             if (c >= Character.MIN_SURROGATE && c <= Character.MAX_SURROGATE) {
                 // UTF-8 would turn it into a question mark, so two keys could become one.
-                throw new IllegalArgumentException("a text has half of a surrogate pair at index " + at
-                        + ": give valid Unicode, or bytes");
+                throw new IllegalArgumentException("a string has an unpaired surrogate at index " + at
+                        + "; hint: use valid Unicode, or pass bytes");
             } else if (c < ' ') {
                 out.append("\\u00").append(HexFormat.of().toHexDigits((byte) c));
             } else {

@@ -66,7 +66,7 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
     Failure failure() {
         var stop = firstSet(stops);
         return stop != null ? stop.cause()
-                : new Failure(Failure.Kind.UNAVAILABLE, "the cluster has not answered in time" + proxies.failures());
+                : new Failure(Failure.Kind.UNAVAILABLE, proxies.unavailable());
     }
 
     /** Tells whether one of the signals was set before the limit was over or the time had come. */

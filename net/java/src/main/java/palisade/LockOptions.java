@@ -103,7 +103,7 @@ public final class LockOptions {
         String resource = resourceOf == null ? null : resourceOf.apply(key);
         if (resourceOf != null && (resource == null || resource.isEmpty())) {
             throw new IllegalArgumentException(
-                    "`" + key + "` has no resource: name what the lock protects, or use LockOptions.advisory()");
+                    "`" + key + "` has no resource; hint: name what the lock protects, or use LockOptions.advisory()");
         }
         return resource;
     }

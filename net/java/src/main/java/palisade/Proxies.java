@@ -3,6 +3,7 @@ package palisade;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.StringJoiner;
 import javax.net.ssl.SSLSocketFactory;
 
 /** All places that the client may ask, and what it knows about them. */
@@ -36,9 +37,10 @@ final class Proxies {
         for (var address : Address.parseAll(urls)) {
             if (!address.isPrivate() && token.get() != null) {
                 throw new IllegalArgumentException(
-                        "the token would travel unencrypted to " + address + ": use https:// or unix:");
+                        "cannot send the token unencrypted to " + address + "; hint: use https:// or unix:");
             } else if (!address.isPrivate() && authorities.get() != null) {
-                hub.logger().log(Level.WARNING, "a CA file is set, but " + address + " is not encrypted: use https://");
+                hub.logger().log(Level.WARNING,
+                        "a CA file is set, but " + address + " is not encrypted; hint: use https://");
             }
             endpoints.add(new Endpoint(address));
         }
@@ -100,7 +102,7 @@ final class Proxies {
     void answered(Route route) {
         var from = last != null ? last : endpoints.get(0).routes.get(0);
         if (isInOutage) {
-            hub.log(Level.DEBUG, "the cluster answers again at " + route);
+            hub.log(Level.DEBUG, "the cluster is available again at " + route);
         } else if (from != route && from.failure != null) {
             hub.log(Level.DEBUG, "failed over from " + from + " to " + route + ": " + from.failure.getMessage());
         }
@@ -130,17 +132,32 @@ final class Proxies {
         route.hangUp();
     }
 
-    /** What is wrong with each route, for the end of a message. */
+    boolean hasFailures() {
+        return routes().stream().anyMatch(route -> route.failure != null);
+    }
+
+    String unavailable() {
+        return "the cluster is unavailable" + failures();
+    }
+
+    /** What is wrong with each route, for the end of a message. A single hint comes last. */
     String failures() {
-        var text = new StringBuilder();
+        var text = new StringJoiner("; ", " (", ")").setEmptyValue("");
+        String hint = null;
         boolean isAnyListening = false;
         for (var route : routes()) {
             if (route.failure != null) {
-                text.append("; ").append(route).append(": ").append(route.failure.getMessage());
+                var parts = route.failure.getMessage().split(Failure.HINT, 2);
+                text.add(route + ": " + parts[0]);
+                hint = hint == null && parts.length > 1 ? parts[1] : hint;
             }
             isAnyListening |= route.failure == null || route.failure.kind != Failure.Kind.UNREACHABLE;
         }
-        return text + (isDefault && !isAnyListening ? ". Start `palisade dev`, or set PALISADE_URL" : "");
+        if (hint == null) {
+            hint = isDefault && !isAnyListening ? "start `palisade dev`, or set PALISADE_URL"
+                    : "check that the cluster is running, and check the client's URL or PALISADE_URL";
+        }
+        return text + Failure.HINT + hint;
     }
 
     int batchBytesMax() {

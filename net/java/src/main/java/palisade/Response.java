@@ -36,7 +36,7 @@ final class Response extends InputStream {
         String length = header("content-length");
         isChunked = header("transfer-encoding").equalsIgnoreCase("chunked");
         if (!isChunked && headers.containsKey("transfer-encoding")) {
-            throw new IOException("the answer has an unknown transfer encoding");
+            throw new IOException("the response has an unknown Transfer-Encoding");
         } else if (status == 204 || status == 304) {
             isChunked = false;
         } else if (!isChunked) {
@@ -49,12 +49,12 @@ final class Response extends InputStream {
         // Another protocol may never send the end of a line.
         for (char expected : "HTTP/1.".toCharArray()) {
             if (next() != expected) {
-                throw new ProtocolException("it does not speak HTTP");
+                throw new ProtocolException("the server does not speak HTTP");
             }
         }
         String rest = line() + " ";
         if (rest.length() < 6 || rest.charAt(1) != ' ' || rest.charAt(5) != ' ') {
-            throw new ProtocolException("it does not speak HTTP");
+            throw new ProtocolException("the server does not speak HTTP");
         }
         isLast = rest.charAt(0) != '1';
         status = (int) number(rest.substring(2, 5), 10);
@@ -62,7 +62,7 @@ final class Response extends InputStream {
         for (String line = line(); !line.isEmpty(); line = line()) {
             int colon = line.indexOf(':');
             if (colon <= 0) {
-                throw new IOException("the answer has a malformed header");
+                throw new IOException("the response has a malformed header");
             }
             String name = line.substring(0, colon).toLowerCase(Locale.ROOT);
             String value = line.substring(colon + 1).trim();
@@ -72,7 +72,7 @@ final class Response extends InputStream {
 
     private static long number(String digits, int radix) throws IOException {
         if (digits.isEmpty() || digits.length() > 15 || digits.chars().anyMatch(c -> Character.digit(c, radix) < 0)) {
-            throw new IOException("the answer has a malformed number");
+            throw new IOException("the response has a malformed number");
         }
         return Long.parseLong(digits, radix);
     }
@@ -80,9 +80,9 @@ final class Response extends InputStream {
     private char next() throws IOException {
         int next = in.read();
         if (next < 0) {
-            throw new EOFException("the answer is cut off");
+            throw new EOFException("the response was cut off");
         } else if (--allowance < 0) {
-            throw new IOException("the head of the answer is too large");
+            throw new IOException("the response headers are too large");
         }
         return (char) next;
     }
@@ -150,7 +150,7 @@ final class Response extends InputStream {
         }
         int count = in.read(buffer, offset, (int) Math.min(length, left));
         if (count < 0) {
-            throw new EOFException("the answer is cut off");
+            throw new EOFException("the response was cut off");
         }
         left -= count;
         return count;
@@ -159,7 +159,7 @@ final class Response extends InputStream {
     private void beginChunk() throws IOException {
         allowance = HEAD_BYTES_MAX;
         if (isWithinChunks && !line().isEmpty()) {
-            throw new IOException("a chunk of the answer is longer than its size");
+            throw new IOException("a chunk of the response is longer than its declared size");
         }
         isWithinChunks = true;
         left = number(line().split(";", -1)[0].trim(), 16);

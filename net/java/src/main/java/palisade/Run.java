@@ -69,7 +69,7 @@ public final class Run extends Grant {
             // Nothing but an earlier attempt of this write can have released the grant.
             if (!failure.is("ticket_finished") || !failure.problem.get("outcome").is("released")) {
                 claim.stop(Failure.RELEASED);
-                throw failure.is("ticket_finished") ? Failure.lost("the run had ended before its result came")
+                throw failure.is("ticket_finished") ? Failure.lost("the run ended before its result was recorded")
                         : failure;
             }
         }

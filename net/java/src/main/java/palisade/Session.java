@@ -61,7 +61,9 @@ final class Session {
     long remaining() {
         long left = over.isSet() ? 0 : leaseLeft();
         if (left <= 0 && !over.isSet()) {
-            end(Failure.lost("the session is lost, because no renewal was answered in time" + proxies.failures()));
+            String why = proxies.hasFailures() ? " because " + proxies.unavailable()
+                    : "; hint: if this process was paused or the cluster was slow, use a longer TTL";
+            end(Failure.lost("the session was not renewed in time" + why));
         }
         return Math.max(left, 0);
     }
@@ -73,7 +75,7 @@ final class Session {
     /** Tells the cluster nothing, because the work may still be stopping. */
     void end(Failure cause) {
         if (!over.isSet()) {
-            warn("locks or keys are lost", ": " + cause.getMessage());
+            warn("lost", ": " + cause.getMessage());
             over.set(cause);
         }
     }
@@ -83,7 +85,7 @@ final class Session {
         var keys = Stream.<Tenure>concat(claims.values().stream(), entries.values().stream())
                 .filter(held -> held.isGiven && !held.over.isSet()).map(held -> held.key).distinct().limit(10).toList();
         if (!keys.isEmpty()) {
-            proxies.hub.log(Level.WARNING, what + " " + keys + why);
+            proxies.hub.log(Level.WARNING, what + " " + String.join(", ", keys) + why);
         }
     }
 
@@ -120,7 +122,7 @@ final class Session {
     private void begin(Opened opened, Sessions.Shard expected) {
         if (opened.shard != (expected.count() > 1 ? expected.number() : -1)) {
             all.forgetShards();
-            end(Failure.lost("the shards of the cluster have changed"));
+            end(Failure.lost("the cluster's shards have changed"));
             return;
         }
         handle = opened.handle;
@@ -141,7 +143,7 @@ final class Session {
         var renewal = call(Request.RENEW, "");
         renewal.lease = this::leaseLeft;
         renewal.due = () -> renewed + ttl / 3;
-        renewal.failing = () -> warn("renewals are failing, retrying for", proxies.failures());
+        renewal.failing = () -> warn("cannot renew the session for", ", retrying: " + proxies.unavailable());
         renewal.decode = body -> {
             var lost = new ArrayList<Long>();
             body.get("lost_tickets").list().forEach(ticket -> lost.add(ticket.number()));

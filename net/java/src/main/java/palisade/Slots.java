@@ -34,18 +34,17 @@ final class Slots {
     private static String name(String given) {
         String advice;
         if (given.isBlank()) {
-            throw new IllegalArgumentException("the slot is empty: give day, hour, week or a name");
+            throw new IllegalArgumentException("the slot is empty; hint: use day, hour, week or a name");
         } else if (UNFILLED.matcher(given).find()) {
-            advice = "nothing has filled in its value. Use day, hour or week, or format the name first";
+            advice = "fill in the placeholder in the name, or use day, hour or week";
         } else if (SCHEDULE.matcher(given).find() || (given.contains("*") && given.strip().split("\\s+").length >= 5)) {
-            advice = "give a schedule to Job.scheduled";
+            advice = "pass a schedule to Job.scheduled";
         } else if (PERIOD.matcher(given.strip()).matches()) {
-            advice = "the periods are day, hour and week. For others, give a name that changes, "
-                    + "such as YearMonth.now().toString()";
+            advice = "use day, hour or week, or a name that changes, such as YearMonth.now().toString()";
         } else {
             return given;
         }
-        throw new IllegalArgumentException(
-                "the slot `" + given + "` would run the job once and never again: " + advice);
+        throw new IllegalArgumentException("invalid slot `" + given
+                + "`: the name never changes, so the job would run only once; hint: " + advice);
     }
 }

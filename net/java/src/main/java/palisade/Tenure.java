@@ -36,7 +36,8 @@ abstract class Tenure {
         long lease = lease();
         long left = end - Clock.now();
         if (left <= 0 && !over.isSet()) {
-            lose(Failure.lost("the longest hold of " + maxHold.toMillis() + " ms has passed"));
+            lose(Failure.lost("the maximum hold time of " + maxHold.toMillis() + " ms was exceeded; "
+                    + "hint: finish the work sooner, or raise maxHold"));
         }
         return over.isSet() ? 0 : Math.min(lease, left);
     }
@@ -83,7 +84,7 @@ abstract class Tenure {
 
     private void lose(Failure why) {
         if (isGiven && !over.isSet()) {
-            session.proxies.hub.log(System.Logger.Level.WARNING, "`" + key + "` is lost: " + why.getMessage());
+            session.proxies.hub.log(System.Logger.Level.WARNING, "lost `" + key + "`: " + why.getMessage());
         }
         over.set(why);
         tell();

@@ -37,8 +37,8 @@ public final class TestCluster implements AutoCloseable {
         try {
             process = command.start();
         } catch (IOException e) {
-            throw new UncheckedIOException("cannot start `" + program + "`: install Palisade on the PATH, or set "
-                    + "PALISADE_BIN to the program", e);
+            throw new UncheckedIOException("cannot run `" + program + "`; "
+                    + "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path", e);
         }
         var ready = new FutureTask<>(
                 () -> Json.parse(process.inputReader(StandardCharsets.UTF_8).readLine()).get("url").text());
@@ -48,8 +48,8 @@ public final class TestCluster implements AutoCloseable {
             url = ready.get(PATIENCE_SECONDS, TimeUnit.SECONDS);
             return new TestCluster(process, url);
         } catch (ExecutionException | TimeoutException e) {
-            throw new PalisadeException("`" + program + " dev --temporary` has not reported its URL: see its messages "
-                    + "on stderr, and check that the program is as new as this client");
+            throw new PalisadeException("`" + program + " dev --temporary` did not start a cluster (see stderr); "
+                    + "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path");
         } finally {
             if (url == null) {
                 process.destroy();

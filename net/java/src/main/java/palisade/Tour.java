@@ -73,7 +73,7 @@ final class Tour {
         if (isEverywhere(why -> why.kind == Failure.Kind.MISFIT ? isNew
                 : trustsPin && why.kind == Failure.Kind.OTHER_CLUSTER)) {
             return new Failure(Failure.Kind.UNAVAILABLE,
-                    "no URL serves the HTTP API of the cluster" + proxies.failures());
+                    "no URL serves the cluster's HTTP API" + proxies.failures());
         }
         return null;
     }

@@ -103,7 +103,7 @@ public final class Write {
 
     long send(Sessions sessions, long deadline) throws InterruptedException {
         if (changes.isEmpty()) {
-            throw new IllegalArgumentException("the write changes no key: call set, ephemeral or delete");
+            throw new IllegalArgumentException("the write changes nothing; hint: call set, delete or ephemeral");
         }
         checkGrants();
         // The server reports the first false guard, and a lost lock matters more than a conflict.
@@ -130,8 +130,9 @@ public final class Write {
                 throw falseGuard(failure.problem, session);
             } else if (failure.is("ticket_finished") ? !outcome.is("refused") && !outcome.is("cancelled")
                     : call.unheard > 0 && failure.status != 409) {
-                throw new UnavailableException("the write may have been applied, so read the key before you repeat it: "
-                        + failure.getMessage());
+                throw new UnavailableException(Failure.withHint(
+                        "the write was not confirmed but may have been applied: " + failure.getMessage(),
+                        "read the key before you retry"));
             }
             throw failure;
         } finally {
@@ -147,11 +148,11 @@ public final class Write {
         if (index >= fences.size()) {
             return new ConflictException(problem.get("key").text(), problem.get("modified").digits(0));
         }
-        String why = "the fence " + fences.get((int) index).get("fence") + " is no longer held";
+        String why = "the cluster rejected a write with the fence " + fences.get((int) index).get("fence");
         var grant = grants.get((int) index);
         if (grant != null && grant.hub == session.proxies.hub) {
             grant.claim.force(Failure.lost(why));
         }
-        return new LostException(why + ", so nothing was written");
+        return new LostException("the key is no longer held: " + why);
     }
 }

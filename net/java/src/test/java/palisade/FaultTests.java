@@ -81,7 +81,7 @@ final class FaultTests {
     void aClusterWithoutLastingKeysIsReportedAsSuch() throws Exception {
         for (String refusal : List.of(problem(503, "not_yet", ""), problem(404, "no_route", ""))) {
             try (var proxy = new FakeProxy().script(Request.WRITE, refusal); var client = proxy.builder().build()) {
-                has(fails(RefusedException.class, () -> client.set("k", "v")), "Upgrade");
+                has(fails(RefusedException.class, () -> client.set("k", "v")), "upgrade");
             }
         }
     }
@@ -91,7 +91,7 @@ final class FaultTests {
                 var right = proxy.builder().clusterId("0123456789ABCDEF").build();
                 var wrong = proxy.builder().clusterId("efcdab8967452301").build()) {
             proxy.script(Request.WATCH, LISTED.formatted("01efcdab896745230100"));
-            has(fails(UnavailableException.class, () -> wrong.set("k", "v")), "the cluster 0123456789abcdef");
+            has(fails(UnavailableException.class, () -> wrong.set("k", "v")), "cluster 0123456789abcdef");
             equal(proxy.sent(Request.WRITE, "ticket"), List.of());
             equal(right.set("k", "v"), 58L);
         }
@@ -121,7 +121,7 @@ final class FaultTests {
 
     void aWrongPortIsAnErrorWithAdvice() throws Exception {
         try (var proxy = new FakeProxy().script("/v1/keys/shard", "404 <html>"); var client = proxy.builder().build()) {
-            has(fails(UnavailableException.class, () -> client.lock("k", LockOptions.advisory())), "wrong path");
+            has(fails(UnavailableException.class, () -> client.lock("k", LockOptions.advisory())), "URL's path");
         }
     }
 

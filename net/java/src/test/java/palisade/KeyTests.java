@@ -38,7 +38,7 @@ final class KeyTests {
         try (var client = client()) {
             byte[] bytes = {0, (byte) 0xff};
             client.write(new Write().set(a, bytes));
-            has(fails(PalisadeException.class, () -> client.update(a, old -> "")), "not text");
+            has(fails(PalisadeException.class, () -> client.update(a, old -> "")), "not UTF-8");
             equal(client.get(a).orElseThrow().bytes(), bytes);
         }
     }

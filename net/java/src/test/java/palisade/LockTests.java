@@ -57,7 +57,7 @@ final class LockTests {
 
     void aSharedLockIsNotEnteredAsAnExclusiveOne() throws Exception {
         try (var client = client(); var shared = client.lock(key, ADVISORY.shared())) {
-            has(fails(IllegalStateException.class, () -> client.lock(key, ADVISORY.reentrant())), "another mode");
+            has(fails(IllegalStateException.class, () -> client.lock(key, ADVISORY.reentrant())), "different options");
             equal(client.lock(key, ADVISORY.shared().reentrant()).fence(), shared.fence());
         }
     }
@@ -86,7 +86,7 @@ final class LockTests {
             try (var next = client.lock(key, ADVISORY)) {
                 check(!lock.isValid() && next.isValid() && other.isValid(), "only the first is lost");
             }
-            has(lossOf(lock), "longest hold");
+            has(lossOf(lock), "maximum hold time");
             fails(LostException.class, lock::close);
         }
     }
@@ -178,11 +178,11 @@ final class LockTests {
         var losses = new LinkedBlockingQueue<LostException>();
         try (var client = client()) {
             fails(IllegalArgumentException.class, () -> client.campaign(key, "me", null, Duration.ZERO));
-            has(lossOf(client.campaign(key, "me", null, longest)), "longest hold");
+            has(lossOf(client.campaign(key, "me", null, longest)), "maximum hold time");
             var candidate = client.lead(key, "me", longest, leadership -> Thread.sleep(Long.MAX_VALUE), losses::add,
                     null);
             for (int term = 0; term < 2; term++) {
-                has(losses.take(), "longest hold");
+                has(losses.take(), "maximum hold time");
             }
             candidate.close();
         }

@@ -61,6 +61,6 @@ final class ManualTests {
 
     void aTestClusterSaysWhatIsWrongWithItsProgram() {
         has(fails(UncheckedIOException.class, () -> TestCluster.start("no-such-program")), "PALISADE_BIN");
-        has(fails(PalisadeException.class, () -> TestCluster.start("true")), "has not reported its URL");
+        has(fails(PalisadeException.class, () -> TestCluster.start("true")), "did not start a cluster");
     }
 }

@@ -31,10 +31,10 @@ final class SettingsTests {
 
     void aWrongSettingIsRefusedWithItsRemedy() {
         for (String url : List.of("ftp://h", "h:65536", "http://", "unix:", "a;b", "h/?q", "h/\r\nA: b", "[:]")) {
-            has(refusal(Map.of("PALISADE_URL", url)), "give http://HOST:PORT");
+            has(refusal(Map.of("PALISADE_URL", url)), "use http://HOST:PORT");
         }
         check(!refusal(Map.of("PALISADE_URL", "http://me:secret@h")).contains("secret"), "it shows a password");
-        has(refusal(Map.of("PALISADE_URL", ",")), "names no URL");
+        has(refusal(Map.of("PALISADE_URL", ",")), "list of URLs `,` is empty");
         has(refusal(Map.of("PALISADE_CLUSTER_ID", "prod")), "palisade status");
         has(refusal(Map.of("PALISADE_TOKEN", "two\r\nlines")), "one word");
         has(refusal(Map.of("PALISADE_TOKEN", "t", "PALISADE_URL", "localhost.invalid")), "unencrypted");

@@ -1,0 +1,43 @@
+# The checks are in .ci/. This file only gives them what they need: Debian, root, Rust and micromamba.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+    inputs:
+      script:
+        description: The script to run
+        type: choice
+        options: [.ci/run, .ci/long]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}-${{ inputs.script }}
+  cancel-in-progress: true
+
+jobs:
+  checks:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container:
+      image: rust:1.95-bookworm
+      # The tests use io_uring, namespaces, FUSE, loop devices and runc. They need an init process to reap orphans.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup component add clippy rustfmt
+      - run: '"$SCRIPT"'
+        env:
+          SCRIPT: ${{ inputs.script || '.ci/run' }}

@@ -25,7 +25,10 @@ impl Health {
     /// Adds a warning. If there is a warning already, its reason is kept and the new text is appended to its text.
     pub fn warn(&mut self, trouble: Trouble) {
         self.warning = Some(match self.warning.take() {
-            Some(first) => first.reason.because(format!("{first}; {trouble}")),
+            Some(Trouble { reason, text }) => {
+                let (cause, hints) = text.split_at(text.find("; hint: ").unwrap_or(text.len()));
+                reason.because(format!("{cause}; {trouble}{hints}"))
+            }
             None => trouble,
         });
     }

@@ -100,8 +100,8 @@ reasons! {
     DiskFull = 9, "disk_full", "a disk is full";
     LogFull = 10, "log_full", "the log has reached its limit";
     Certificate = 11, "certificate", "clients cannot accept the node's certificate";
-    Clock = 12, "clock", "the node is not getting enough CPU time";
-    Starved = 13, "starved", "the node gets too little CPU";
+    Clock = 12, "clock", "the node's clock is wrong";
+    Starved = 13, "starved", "the node is not getting enough CPU time";
     Degraded = 14, "degraded", "a voter is missing or behind";
     Settings = 15, "settings", "a setting differs between members";
     Tokens = 17, "tokens", "the changed token file was rejected";

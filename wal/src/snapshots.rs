@@ -40,7 +40,7 @@ pub enum SnapshotLost {
     #[error("not enough disk space for the snapshot")]
     NoSpace,
     /// What was written reads back as something else.
-    #[error("the snapshot failed verification after it was written: {0} does not match")]
+    #[error("the snapshot failed verification after it was written: {0}")]
     Unverified(String),
 }
 
@@ -386,7 +386,7 @@ impl Snapshots {
                 if read == w.header {
                     w.step = Step::CheckChunk;
                 } else {
-                    self.unverified("the header".into());
+                    self.unverified("the header does not match".into());
                 }
             }
             Step::CheckChunk => {
@@ -397,7 +397,7 @@ impl Snapshots {
                 }
                 w.check_bytes = SLOT_START;
                 let Some(chunk) = open_chunk(bytes, &owner, w.salt, number) else {
-                    self.unverified(alloc::format!("chunk {number}"));
+                    self.unverified(alloc::format!("chunk {number} does not match"));
                     return;
                 };
                 w.checked.add(chunk);
@@ -406,7 +406,7 @@ impl Snapshots {
                 }
                 let id = w.checked.id(w.edge);
                 if w.header.is_none_or(|h| h.id != id) {
-                    self.unverified("the digest".into());
+                    self.unverified("the digest does not match".into());
                     return;
                 }
                 if !early {

@@ -237,7 +237,7 @@ impl Files {
             let is_own = own_root.as_ref() == Some(one);
             if !is_own && one.not_after() < unix_now() {
                 warn(
-                    "has expired, so clients with certificates from this CA are rejected; hint: remove it, \
+                    "has expired, so all certificates from this CA are rejected; hint: remove it, \
                      or reissue it with the same key and subject",
                 );
             }

@@ -143,7 +143,7 @@ pub(crate) fn holder_text(h: &HolderInfo) -> String {
         Standing::Live => "",
         Standing::Ending => ", its session has ended",
         Standing::Quarantined => {
-            ", in quarantine: its session has ended, and the key stays locked until the session is reported dead"
+            ", in quarantine: its session has ended, and nobody gets the key until it is reported dead"
         }
     };
     format!("{owner}session {}, epoch {}{shared}, for {}{standing}", h.session, h.epoch, span(h.held_ms))

@@ -193,7 +193,7 @@ metrics! {
     voters_up, "gauge", "palisade_voters_up";
     /// Maximum size of the state, in bytes.
     state_limit, "gauge", "palisade_state_limit_bytes";
-    /// Lock and election keys on record, whether held or free.
+    /// Keys of locks, elections, jobs and pools on record, whether held or free.
     keys, "gauge", "palisade_keys";
     /// Ephemeral keys.
     values, "gauge", "palisade_ephemeral_keys";

@@ -35,11 +35,11 @@ pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure
     Ok(status)
 }
 
-/// Says whether an access policy is in force.
+/// Says whether an access policy is in force. Scripts may match these words, so they still call it a document.
 pub(crate) fn in_force(revision: LogIndex) -> String {
     match revision.0 {
-        0 => "no access policy: every client has all permissions".to_owned(),
-        _ => format!("access policy at revision {revision}"),
+        0 => "no access document: every client may do everything".to_owned(),
+        _ => format!("access document of revision {revision}"),
     }
 }
 

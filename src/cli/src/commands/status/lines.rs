@@ -1,11 +1,12 @@
 //! `palisade status` for scripts: a line for each shard and endpoint.
 
-use palisade_client::{HostStatus, LogIndex, NodeStatus, TlsStatus};
+use palisade_client::{HostStatus, NodeStatus, TlsStatus};
 use palisade_server::status;
 use palisade_tls::expiry;
 use serde_json::{Value, json};
 
 use crate::args::Global;
+use crate::commands::access;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
 use crate::exit::Failure;
 use crate::output::Output;
@@ -49,7 +50,7 @@ pub(super) fn print(
                 &|| {
                     host.iter()
                         .flat_map(host_texts)
-                        .chain(access.map(access_text))
+                        .chain(access.map(access::in_force))
                         .chain(seen.troubles())
                         .chain(link_texts(seen))
                         .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
@@ -66,14 +67,6 @@ pub(super) fn print(
         }
     }
     out.flush()
-}
-
-/// Scripts may match these words, so they still call the access policy a document.
-fn access_text(revision: LogIndex) -> String {
-    match revision.0 {
-        0 => "no access document: every client may do everything".to_owned(),
-        _ => format!("access document of revision {revision}"),
-    }
 }
 
 /// How a node reaches its disk, and its TLS unless that is off.
@@ -136,6 +129,7 @@ fn as_text(endpoint: &str, s: &NodeStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use palisade_types::LogIndex;
 
     #[test]
     fn a_node_that_applies_its_log_says_so() {

@@ -114,24 +114,27 @@ fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
+/// Pages in docs/ that only forward a path that released programs print.
+const FORWARDING: [&str; 6] = ["cli", "containers", "fencing", "http", "monitoring", "tuning"];
+
 #[test]
-fn every_page_is_in_a_table_of_contents() {
-    let (readme, development) = (read("README.md"), read("docs/internals/development.md"));
-    for page in manual() {
-        let page = page.strip_prefix(root().join("docs")).expect("below docs/");
-        let link = page.display();
-        if page.starts_with("internals") {
-            assert!(
-                development.contains(&format!("]({link}) |")),
-                "docs/internals/development.md lacks {link}"
-            );
-        } else {
-            let mut first_cells = readme.lines().filter_map(|line| line.strip_prefix('|')?.split('|').next());
-            assert!(
-                first_cells.any(|cell| cell.contains(&format!("](docs/{link})"))),
-                "README.md lacks {link}"
-            );
-        }
+fn every_page_is_in_the_table_of_contents() {
+    let (docs, listed) = (root().join("docs"), links(&read("docs/SUMMARY.md")));
+    let mut expected: Vec<PathBuf> = listed.iter().map(|link| docs.join(link)).collect();
+    expected.extend(FORWARDING.map(|name| docs.join(format!("{name}.md"))));
+    expected.push(docs.join("SUMMARY.md"));
+    let missing: Vec<_> = manual().into_iter().filter(|page| !expected.contains(page)).collect();
+    assert!(missing.is_empty(), "docs/SUMMARY.md lacks {missing:#?}");
+}
+
+#[test]
+fn every_forwarding_page_is_a_redirect_on_the_site() {
+    let book = read("site/book.toml");
+    for name in FORWARDING {
+        let targets = links(&read(format!("docs/{name}.md")));
+        let target = targets.first().expect("a link").replace(".md", ".html");
+        let redirect = format!("\"/{name}.html\" = \"{target}\"");
+        assert!(book.contains(&redirect), "site/book.toml lacks {redirect}");
     }
 }
 
@@ -145,10 +148,11 @@ fn names_a_version(text: &str) -> bool {
 }
 
 #[test]
-fn only_the_page_on_upgrades_names_a_cluster_version() {
+fn only_the_pages_on_upgrades_and_compatibility_name_a_cluster_version() {
     assert!(names_a_version("It needs [cluster\nversion 6](upgrade.md)."));
-    let is_for_users = |page: &PathBuf| page.parent() == Some(&root().join("docs"));
-    let pages = manual().into_iter().filter(is_for_users).filter(|page| !page.ends_with("upgrade.md"));
+    let exempt = ["docs/internals", "docs/operate/upgrade.md", "docs/reference/compatibility.md"];
+    let exempt = exempt.map(|path| root().join(path));
+    let pages = manual().into_iter().filter(|page| !exempt.iter().any(|path| page.starts_with(path)));
     let naming: Vec<_> = pages.filter(|page| names_a_version(&read(page))).collect();
     assert!(naming.is_empty(), "{naming:#?}");
 }
@@ -158,6 +162,12 @@ fn anchor(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = text.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
+}
+
+/// Whether the text has a heading or an `<a id="…">` with this name.
+fn has_anchor(text: &str, name: &str) -> bool {
+    let tag = format!("<a id=\"{name}\">");
+    prose(text).iter().any(|(_, line)| line.contains(&tag) || (line.starts_with('#') && anchor(line) == name))
 }
 
 /// Where the links of a text lead.
@@ -181,9 +191,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
                 "" => file.clone(),
                 path => file.parent().expect("a folder").join(path),
             };
-            let is_there = target.exists()
-                && (heading.is_empty()
-                    || prose(&read(&target)).iter().any(|(_, l)| l.starts_with('#') && anchor(l) == heading));
+            let is_there = target.exists() && (heading.is_empty() || has_anchor(&read(&target), heading));
             if !is_there {
                 wrong.push(format!("{}: {link}", file.display()));
             }

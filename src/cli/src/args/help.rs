@@ -9,7 +9,7 @@ use crate::connect::credentials;
 /// The end of `palisade --help`. Its paths are those of the release archive and the Debian package.
 const FURTHER_HELP: &str = "\
 For options and examples, run `palisade help COMMAND` or `man palisade-COMMAND`.
-The manual is in share/doc/palisade/docs, next to this program's bin directory
+The manual is in the docs directory of the release archive or the source
 (Debian package: /usr/share/doc/palisade/docs). Begin with start/quickstart.md.";
 
 /// The argument tree with its help. Parser, completions and man pages all use it.

@@ -130,6 +130,21 @@ fn without_proc_no_command_is_run_and_the_cause_is_named() {
 }
 
 #[test]
+fn a_command_runs_when_the_process_group_leader_is_outside_the_pid_namespace() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let lock = "echo apart && \"$0\" lock --advisory k -- sh -c 'echo ran; exit 3'";
+    let mut apart = Command::new("unshare");
+    apart.args(["--pid", "--kill-child", "--mount-proc", "sh", "-c", lock, env!("CARGO_BIN_EXE_palisade")]);
+    let end = finish(apart.env("PALISADE_ENDPOINTS", cluster.endpoints().join(",")));
+    if !end.stdout.contains("apart") {
+        return note(&format!("SKIPPED: no PID namespaces: {}", end.stderr));
+    }
+    is(&end, 3, &"lock");
+    assert!(end.stdout.ends_with("ran"), "{}", end.stderr);
+}
+
+#[test]
 fn a_loss_is_84_whatever_the_command_makes_of_it() {
     let _one = one_cluster();
     let cluster = Cluster::start();

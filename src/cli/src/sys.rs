@@ -14,6 +14,13 @@ use palisade_os::sys::is_ignored;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal};
 
+/// The process group of a process, or of this one. It is `None` if the group's leader is outside this PID namespace, as
+/// under `unshare --pid`. The kernel then returns 0, which rustix does not expect.
+pub(crate) fn group_of(process: Option<Pid>) -> Option<Pid> {
+    // SAFETY: the call takes and returns plain numbers.
+    Pid::from_raw(unsafe { libc::getpgid(Pid::as_raw(process)) }.max(0))
+}
+
 /// Binds the child's life to the thread that spawns it: when that thread ends, for whatever
 /// reason, the kernel kills the child. Spawn from the main thread only.
 pub(crate) fn die_with_parent(command: &mut Command) {

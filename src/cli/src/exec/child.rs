@@ -150,7 +150,7 @@ impl<'a> Job<'a> {
                 self.gone = true;
                 if self.lent {
                     // The command may have taken the terminal before its exec failed.
-                    self.terminal.give(rustix::process::getpgrp());
+                    self.terminal.take();
                 }
             }
             Report::Gone => self.gone = true,

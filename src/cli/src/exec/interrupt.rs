@@ -78,8 +78,8 @@ pub(crate) fn pass_on(code: u8) {
     take_ctrl_c();
     with_record(|record| {
         if code == exit::of_signal(libc::SIGINT) && (record.reached_us || record.reached_command) {
-            if !record.reached_us {
-                relay(rustix::process::getpgrp());
+            if let Some(ours) = crate::sys::group_of(None).filter(|_| !record.reached_us) {
+                relay(ours);
             }
             let _ = signal_hook::low_level::emulate_default_handler(libc::SIGINT);
         }

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use rustix::process::{Pid, getpgid, getpgrp, getppid};
+use rustix::process::{Pid, getppid};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
@@ -24,7 +24,7 @@ impl Senders {
     /// Whether a signal since the last call was meant for this process itself: it is from the parent, or from a terminal
     /// that has not sent it to the parent too.
     pub(super) fn take_own(&mut self) -> bool {
-        let is_apart = self.parent.is_none_or(|parent| getpgid(Some(parent)) != Ok(getpgrp()));
+        let is_apart = self.parent.is_none() || sys::group_of(self.parent) != sys::group_of(None);
         let parent = Pid::as_raw(self.parent);
         let is_own = |info: &libc::siginfo_t| sys::sender(info).map_or(is_apart, |sender| sender == parent);
         self.caught.pending().filter(is_own).count() > 0

@@ -23,7 +23,7 @@ pub(crate) fn is_piped() -> bool {
 /// down to `<(one)`, but not to `<(one; two)`, so the leader of the group is looked at too.
 pub(crate) fn is_in_shells_group() -> bool {
     let ignored_by_leader = || {
-        let leader = rustix::process::getpgrp().as_raw_pid();
+        let leader = sys::group_of(None)?.as_raw_pid();
         let status = std::fs::read_to_string(format!("/proc/{leader}/status")).ok()?;
         let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
         u128::from_str_radix(mask.trim(), 16).ok()
@@ -45,14 +45,14 @@ pub(crate) fn shows_stdout() -> bool {
 /// The terminal, if this process has one.
 pub(crate) struct Terminal {
     tty: Option<File>,
-    ours: Pid,
+    ours: Option<Pid>,
 }
 
 impl Terminal {
     /// Looks for the controlling terminal.
     pub(crate) fn open() -> Terminal {
         let tty = File::options().read(true).write(true).open("/dev/tty").ok();
-        Terminal { tty, ours: rustix::process::getpgrp() }
+        Terminal { tty, ours: sys::group_of(None) }
     }
 
     /// Whether this process has a terminal.
@@ -62,15 +62,16 @@ impl Terminal {
 
     /// Whether our own process group has the keyboard.
     pub(crate) fn is_ours(&self) -> bool {
-        self.foreground_group() == Some(self.ours)
+        self.ours.is_some() && self.foreground_group() == self.ours
     }
 
     /// Whether another job of the shell has the keyboard: neither our group, nor a command to which a wrapper in our
     /// group has lent it.
     pub(crate) fn is_another_jobs(&self) -> bool {
-        let Some(group) = self.foreground_group().filter(|group| *group != self.ours) else { return false };
+        let Some(ours) = self.ours else { return false };
+        let Some(group) = self.foreground_group().filter(|group| *group != ours) else { return false };
         // A command that has just ended is not found, and its wrapper is about to take the keyboard back.
-        !tree::is_run_from(group, self.ours)
+        !tree::is_run_from(group, ours)
             && rustix::process::test_kill_process_group(group) != Err(rustix::io::Errno::SRCH)
             && self.foreground_group() == Some(group)
     }
@@ -94,7 +95,12 @@ impl Terminal {
     /// Takes the keyboard back from a group we gave it to; leaves it alone if somebody else has it.
     pub(crate) fn take_back(&self, from: Pid) {
         if self.foreground_group() == Some(from) {
-            self.give(self.ours);
+            self.take();
         }
+    }
+
+    /// Gives the keyboard to our own group.
+    pub(crate) fn take(&self) {
+        self.ours.into_iter().for_each(|ours| self.give(ours));
     }
 }

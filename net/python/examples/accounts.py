@@ -1,3 +1,5 @@
+"""Locks two keys together, and then locks a key that is computed from a function's argument."""
+
 import palisade
 
 with palisade.lock_all({"account/a": "bank://a", "account/b": "bank://b"}, timeout=10, max_hold=60) as locks:

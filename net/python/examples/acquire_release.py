@@ -1,4 +1,4 @@
-"""The other ways to hold a lock."""
+"""Holds a lock with `acquire` and `release`, and then with a decorator."""
 
 import palisade
 

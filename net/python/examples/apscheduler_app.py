@@ -1,4 +1,4 @@
-"""Start several. Each night one of them runs the report."""
+"""A nightly APScheduler job. Start this program on several hosts, and only one host runs the report each night."""
 
 from apscheduler.schedulers.blocking import BlockingScheduler
 

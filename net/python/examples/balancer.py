@@ -1,4 +1,4 @@
-"""Prints the services that run, anew at each change."""
+"""Prints the services that service.py has registered, and prints them again after each change."""
 
 import palisade
 

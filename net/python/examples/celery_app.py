@@ -1,4 +1,7 @@
-"""`celery -A celery_app worker`, with CELERY_BROKER_URL and DATABASE_URL set."""
+"""A Celery task that writes to PostgreSQL under a lock.
+
+Set CELERY_BROKER_URL and DATABASE_URL, and run `celery -A celery_app worker`.
+"""
 
 import os
 

@@ -1,4 +1,4 @@
-"""A schedule for Celery beat, with CELERY_BROKER_URL set. docs/clients/schedulers.md has the command."""
+"""A schedule for Celery beat. Set CELERY_BROKER_URL, and run the command in docs/clients/schedulers.md."""
 
 from celery import Celery
 

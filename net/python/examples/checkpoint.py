@@ -1,4 +1,7 @@
-"""checkpoint.py NAME: start several. The leader imports, and its successor continues where it stopped."""
+"""Saves a checkpoint that only the current leader can write.
+
+Start `python checkpoint.py NAME` several times. The leader imports, and the next leader resumes at the checkpoint.
+"""
 
 import sys
 

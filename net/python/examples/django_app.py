@@ -1,4 +1,4 @@
-"""The model and the service function of a Django application."""
+"""A Django model, and a function that updates the model under a lock and checks the fencing token."""
 
 from django.db import models, transaction
 

@@ -1,4 +1,7 @@
-"""election.py ADDRESS: start several. One leads, and the next takes over when it ends."""
+"""Elects a leader.
+
+Start `python election.py ADDRESS` several times. One process leads, and another takes over when the leader exits.
+"""
 
 import sys
 

@@ -1,4 +1,7 @@
-"""`uvicorn fastapi_app:app`, with DATABASE_URL set. Requests for one account take turns, on all hosts."""
+"""A FastAPI application that handles one request at a time for each account, across all hosts.
+
+Set DATABASE_URL, and run `uvicorn fastapi_app:app`.
+"""
 
 import os
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Holds a lock, and shows the fence that goes with each write."""
+"""Takes a lock, and prints the fencing token that you would send with each write."""
 
 import palisade
 

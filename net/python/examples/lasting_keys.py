@@ -1,3 +1,5 @@
+"""Writes lasting (persistent) keys, with and without compare-and-set."""
+
 import palisade
 
 revision = palisade.set("{shop}/mode", "open")

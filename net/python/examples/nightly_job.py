@@ -1,4 +1,4 @@
-"""Start it on every host. One makes today's backup, and the others return when that is done."""
+"""A job that runs once a day. Start it on every host: one host makes the backup, and the others wait for that."""
 
 import palisade
 

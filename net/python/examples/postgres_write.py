@@ -1,4 +1,4 @@
-"""postgres_write.py DSN: a write that PostgreSQL refuses once a later holder has written."""
+"""A fenced write, which PostgreSQL rejects if a newer holder has written. Run `python postgres_write.py DSN`."""
 
 import sys
 

@@ -1,4 +1,7 @@
-"""service.py NAME ADDRESS: is listed for as long as it runs, and again after an outage."""
+"""Keeps a service registered while it runs, and registers it again after an outage.
+
+Run `python service.py NAME ADDRESS`. balancer.py prints the registered services.
+"""
 
 import sys
 import time

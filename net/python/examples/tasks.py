@@ -1,4 +1,4 @@
-"""Three tasks take turns under one lock."""
+"""Three asyncio tasks take the same lock, one after another."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Tests of code that takes locks, for pytest. They need the program `palisade`."""
+"""A pytest test for code that takes locks. The test needs `palisade` in PATH, or PALISADE_BIN."""
 
 import palisade
 

@@ -1,11 +1,21 @@
-"""Locks with fences, elections, jobs that run once, and service discovery, from a Palisade cluster.
+"""The Python client for Palisade: locks with fencing tokens, elections, jobs that run once, and service discovery.
 
     with palisade.lock("report", resource="s3://reports/daily", timeout=10) as lock:
         upload(data, fence=lock.fence)
 
-The functions of this module are the methods of a `Client` that takes its settings from the environment.
-`palisade.aio` has the same for asyncio, and `palisade.sql` checks fences in PostgreSQL and SQLite.
-`palisade.testing` starts a cluster for tests.
+Functions such as `lock` are the methods of a default `Client`, which reads its settings from the environment on first
+use. To change these settings, call `configure`. The function `palisade.set` exists too (see `Client.set`), but
+`import *` omits it so that the built-in `set` stays visible.
+
+All durations are in seconds. Keys are `str`. You can write a value as `str` or `bytes`, and reads return `str`. To get
+the original bytes, use `value.encode(errors="surrogateescape")`.
+
+Related modules:
+
+- `palisade.aio` provides this API for asyncio.
+- `palisade.sql` checks fencing tokens (fences) in PostgreSQL and SQLite.
+- `palisade.testing` starts a temporary cluster for your tests.
+- `palisade.manual` provides a session that you renew from your own loop.
 """
 
 from typing import TYPE_CHECKING

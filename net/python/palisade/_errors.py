@@ -8,52 +8,86 @@ HINT = "; hint: "
 
 
 class Error(Exception):
-    """The base of all exceptions of this package."""
+    """The base class of all Palisade exceptions.
+
+    Invalid arguments and misuse of the API raise `ValueError`, `TypeError` or `RuntimeError` instead.
+    """
 
 
 class Busy(Error):
-    """Somebody else had the key for as long as the caller would wait."""
+    """The key was still held by another caller when the timeout expired.
+
+    Attributes:
+        holder: The current holder, or `None` if the holder is unknown.
+    """
 
     holder: Holder | None = None
 
 
 class LockLost(Error):
-    """The lock, leadership or key is gone, or may be. Stop the work that it protected."""
+    """The lock, leadership or registration is no longer held, or may no longer be held.
+
+    Stop the work that it protected. Another client may already hold the key.
+    """
 
 
 class NotRecorded(LockLost):
-    """A job has succeeded with `result`, but the cluster may not know. Its slot can run again."""
+    """A job's function succeeded, but the cluster may not have recorded the success. The slot can run again.
+
+    Attributes:
+        result: The function's return value.
+    """
 
     result: object = None
 
 
 class GivenUp(Error):
-    """A slot has had its tries without a success."""
+    """A job's slot has not succeeded, and this call cannot start another attempt.
+
+    Either the slot has used all its attempts, or the delay `retry_after` would end after the call's timeout.
+
+    Attributes:
+        last: The slot's last run, or `None` if the cluster did not report that run.
+    """
 
     last: RunRecord | None = None
 
 
 class Conflict(Error):
-    """A write has changed nothing, because `key` has the revision `modified`, which is 0 if the key is absent."""
+    """A write changed nothing, because a key did not have the revision that `if_revision` required.
+
+    Attributes:
+        key: The key whose revision did not match.
+        modified: The key's current revision, or 0 if the key does not exist.
+    """
 
     key: str = ""
     modified: int = 0
 
 
 class Superseded(Error):
-    """The database has seen a newer fence. Do not repeat the write."""
+    """The database rejected a fence, because a newer holder has already written. Do not retry the write."""
 
 
 class Unavailable(Error):
-    """No proxy has brought an answer of the cluster. A write may have taken effect."""
+    """The cluster did not respond in time through any proxy.
+
+    If the call was a write, the write may have been applied. Read the key before you retry.
+    """
 
 
 class Closed(Error):
-    """The client was closed."""
+    """The call failed because the client is closed."""
 
 
 class Refused(Error):
-    """The cluster has said no. `code` is that of the HTTP API, and `problem` the whole answer."""
+    """The cluster or a proxy rejected the request.
+
+    Attributes:
+        code: The error code of the HTTP API, such as `limit_reached`. Codes never change.
+        status: The HTTP status.
+        problem: The complete error response, as a dict.
+    """
 
     code: str = ""
     status: int = 0
@@ -61,11 +95,11 @@ class Refused(Error):
 
 
 class Unauthenticated(Refused):
-    """The token is missing or wrong."""
+    """The request was rejected because the authentication token is missing or invalid."""
 
 
 class NotAllowed(Refused):
-    """The access document does not give this right."""
+    """The request was rejected because the access policy does not give this client the required permission."""
 
 
 class Failure(OSError):

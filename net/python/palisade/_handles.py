@@ -54,24 +54,35 @@ class BaseClient:
         patience: float = 10.0,
         cluster_id: str | None = None,
     ) -> None:
-        """Checks the arguments, and connects at first use.
+        """Creates a client and validates the settings. The client connects on first use.
 
         Args:
-            url: One or more proxies. By default `PALISADE_URL`, or those of `palisade dev`.
-            ttl: For how many seconds the locks outlive a client that has fallen silent.
-            owner: What others see as the holder. By default `HOST:PID`.
-            tied: Free the locks at once if this process dies. It needs a `unix:` URL.
-            token: A bearer token.
-            token_file: A file with one, read again when it changes. By default `PALISADE_TOKEN_FILE`.
-            authorities: A PEM file for `https:`, read again when it changes. By default `PALISADE_AUTHORITIES`.
-            patience: For how many seconds a read, a write or the first call retries if the cluster does not answer.
-            cluster_id: Use only the cluster with this ID. By default `PALISADE_CLUSTER_ID`.
+            url: The URL of a proxy, or several URLs as a list or separated by commas. Defaults to `PALISADE_URL`, or
+                else to the addresses of `palisade dev`.
+            ttl: How long the client's locks stay held after its last renewal, from 0.5 to 3,600 seconds.
+            owner: The name that other clients see for this client. Defaults to `HOST:PID`.
+            tied: Free the locks immediately if this process dies. This needs a `unix:` URL.
+            token: A bearer token for authentication. Cannot be combined with `token_file`.
+            token_file: A file that contains the token, and is read again when it changes. Defaults to
+                `PALISADE_TOKEN_FILE`. Without any token or file, the client uses `PALISADE_TOKEN`.
+            authorities: A CA file in PEM format for `https:` URLs, which is read again when it changes. Defaults to
+                `PALISADE_AUTHORITIES`, or else to the system's CAs.
+            patience: How many seconds a read, a write or the client's first call retries when the cluster does not
+                respond. The call then raises `Unavailable`.
+            cluster_id: Use only the cluster with this ID. Defaults to `PALISADE_CLUSTER_ID`, or else to the first
+                cluster that responds.
+
+        Raises:
+            ValueError: A setting is invalid, or the token would be sent unencrypted to another host.
         """
         settings = Settings(url, ttl, owner, tied, token, token_file, authorities, patience, cluster_id)
         self._core = PerProcess(lambda: settings)
 
     def holds(self, key: str) -> bool:
-        """Whether this thread or task holds the lock, leadership or job through this client. It sends nothing."""
+        """Returns whether this thread or task holds the lock, leadership or job `key` through this client.
+
+        This method does not send a request.
+        """
         return self._core().holds(checked_key(key))
 
 
@@ -102,6 +113,7 @@ class Handle:
                 "a pool cannot be re-entrant, because one caller may hold several places; hint: omit reentrant="
             )
         self.key = checked_key(key)
+        """The name of the key. For `Locks`, this is a summary of the keys for use in messages."""
         self._max_hold = max_hold
         self._is_reentrant = reentrant
         self._core = core
@@ -130,13 +142,13 @@ class Handle:
 
     @property
     def remaining(self) -> float:
-        """For how many seconds it is held even if no further renewal succeeds. 0 if it is not held."""
+        """How many seconds the key stays held if no further renewal succeeds, or 0 if the key is not held."""
         claim = self._grants.find(must_be_sure=False)
         return claim.remaining() if claim else 0.0
 
     @property
     def valid(self) -> bool:
-        """Whether it is held at this moment, by the clock."""
+        """Whether the key is held at this moment. This checks the local clock, and does not send a request."""
         return self.remaining > 0
 
     def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
@@ -234,24 +246,27 @@ class Granted(Handle):
 
     @property
     def fence(self) -> Fence:
-        """Send it with every write to the protected resource. Raises `LockLost` unless the key is held."""
+        """The grant's fencing token. Send it with every write to the protected resource.
+
+        Raises `LockLost` if the key was lost or released, and `RuntimeError` if the key was never acquired.
+        """
         claim = self._claim()
         claim.check()
         return Fence(claim.grant["fence"])
 
     @property
     def epoch(self) -> int:
-        """The number of this grant among those of its key."""
+        """The number of this grant, which is also part of the fence. It increases with every grant of the key."""
         return int(self._claim().grant["epoch"])
 
     @property
     def signature(self) -> str | None:
-        """The cluster's signature of the fence, if it signs fences."""
+        """The cluster's signature of the fence, or `None` if the cluster does not sign fences."""
         return self._claim().grant.get("signature")
 
     @property
     def note(self) -> str | None:
-        """What this or an earlier holder has left with `set_note`."""
+        """The note that this holder or an earlier holder saved with `set_note`, or `None` if there is no note."""
         return value_of(self._claim().grant.get("note"))
 
 
@@ -269,7 +284,7 @@ def guard_of(held: Granted | str | None) -> Claim | Fence | None:
 class BaseLock(Granted):
     @property
     def place(self) -> int | None:
-        """Which place of its pool this is, from 0. None unless it was asked for with `of`."""
+        """The number of the granted place in a pool, starting at 0. `None` unless the lock was created with `of`."""
         return self._claim().grant.get("place")
 
 
@@ -277,12 +292,12 @@ class BaseLocks(Handle):
     _claim_type = Claims
 
     def __iter__(self) -> Iterator[str]:
-        """The keys, in the order in which they are taken."""
+        """Iterates over the keys, in the order in which they are acquired."""
         return iter(self._fields)
 
     @property
     def fences(self) -> dict[str, Fence]:
-        """The fence of each key. Raises `LockLost` unless all are held."""
+        """The fencing token of each key. Raises `LockLost` unless all keys are held."""
         self._claim().check()
         return {key: Fence(part.grant["fence"]) for key, part in self._parts().items()}
 
@@ -299,6 +314,7 @@ class BaseLocks(Handle):
 
 class BaseRun(Granted):
     slot: str
+    """The name of the slot that is running, such as `2026-10-25` for `slot="day"`."""
     _may_repeat: bool
 
     async def _begin(self, claim: Claim, pause: float) -> bool:
@@ -372,6 +388,7 @@ class BaseJob:
         if tries < 1:
             raise ValueError(f"tries must be at least 1, not {tries}")
         self.key = key
+        """The name of the job."""
         self._core = core
         self._io = io
         self._slot = slot

@@ -47,25 +47,26 @@ Skipped = TypeVar("Skipped")
 
 
 class Lost:
-    """Reads like a `threading.Event`, and asks the clock each time. A release does not set it."""
+    """A flag that is set when a key is lost, with the read methods of `threading.Event`. A release does not set it."""
 
     def __init__(self, claim: Claim) -> None:
         self._claim = claim
 
     def is_set(self) -> bool:
+        """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
         return bool(self._claim.why_lost())
 
     __bool__ = is_set
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Returns True as soon as the key is lost, and False after `timeout` seconds."""
+        """Waits until the key is lost, and returns `True`. Returns `False` if `timeout` seconds pass first."""
         return run(self._claim.until_lost(BLOCKING, timeout))
 
 
 class _Handle(Handle):
     @property
     def lost(self) -> Lost:
-        """Is set when the key is lost."""
+        """A flag that is set when the key is lost. Check `lost.is_set()`, or block in `lost.wait()`."""
         return Lost(self._claim(must_be_sure=False))
 
     def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
@@ -76,9 +77,17 @@ class _Held(_Handle):
     def acquire(
         self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT
     ) -> Self | Literal[False]:
-        """Returns the handle of the grant, which is true, and also serves for `with`.
+        """Waits for the key, and returns a handle for this grant. Returns `False` if the key stays busy.
 
-        Returns False if somebody else has the key for longer than `timeout` seconds, or at all unless `blocking`.
+        The handle is truthy. Release it with `release`, or use it in a `with` statement.
+
+        Args:
+            blocking: With `False`, do not wait. Such a call cannot have a `timeout`.
+            timeout: How many seconds to wait, or `None` for no limit. Defaults to this object's own timeout.
+
+        Raises:
+            Unavailable: The cluster did not respond before the timeout, or has never responded to this client.
+            RuntimeError: This thread already holds the key, and the lock is not re-entrant.
         """
         wait, claim = self._wait_of(blocking, timeout), self._new_claim(is_block=False)
         try:
@@ -90,11 +99,11 @@ class _Held(_Handle):
             raise
 
     def release(self) -> None:
-        """Gives the key up. Raises `LockLost` if it was lost before."""
+        """Releases the key. Raises `LockLost` if the key was lost, and `RuntimeError` if it was already released."""
         run(self._release())
 
     def __enter__(self) -> Self:
-        """Returns the handle of the grant."""
+        """Waits for the key, and returns a handle for this grant. Raises `Busy` at the timeout."""
         claim = self._enter()
         try:
             return run(self._take(claim, self._timeout))
@@ -119,7 +128,7 @@ class _Held(_Handle):
             raise
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        """As a decorator, it holds the key during each call."""
+        """Decorates a function so that each call holds the key."""
         check_function(function, is_async=False)
 
         @functools.wraps(function)
@@ -132,7 +141,7 @@ class _Held(_Handle):
 
 class _Noting(Granted):
     def set_note(self, value: str | bytes) -> None:
-        """Leaves up to 16 KiB for later holders, durably. An empty value removes the note."""
+        """Saves a durable note of at most 16 KiB for later holders of the key. An empty value removes the note."""
         run(self._set("/v1/notes/set", value))
 
     def write(
@@ -143,26 +152,37 @@ class _Noting(Granted):
         ephemeral: Mapping[str, Value] | None = None,
         if_revision: Mapping[str, int] | None = None,
     ) -> int:
-        """`Client.write` with `if_held` set to this grant."""
+        """Changes up to 8 keys atomically if this grant is still held, and returns their new revision.
+
+        Raises `LockLost` otherwise. The keys must be in this grant's shard. See `Client.write` for the arguments.
+        """
         return run(Write(set, delete, ephemeral, if_revision, guard_of(self)).send(self._core(), BLOCKING))
 
     def set(self, key: str, value: Value, *, if_revision: int | None = None) -> int:
-        """`Client.set` with `if_held` set to this grant."""
+        """Sets a lasting key if this grant is still held, and returns the revision. Raises `LockLost` otherwise."""
         return self.write(set={key: value}, if_revision=revision_of(key, if_revision))
 
 
 class Lock(_Held, _Noting, BaseLock):
-    """A lock: a context manager, a decorator, or `acquire` and `release`. See `Client.lock`."""
+    """A lock, created by `Client.lock`. Use it in `with`, as a decorator, or through `acquire` and `release`.
+
+    `with` and `acquire` return a *handle*: a `Lock` that refers to only one grant. Pass the handle, not the original
+    object, to other threads. `with` raises `Busy` at the timeout, and `LockLost` at the end if the lock was lost.
+    """
 
 
 class Grant(_Handle, _Noting):
-    """One key of `Locks`, with its `fence`, `note` and `lost`. It is released with the others."""
+    """One lock within `Locks`, with its own `fence`, `note` and `lost`. All the locks are released together."""
 
 
 class Locks(_Held, BaseLocks):
-    """Several locks that are taken, lost and released as one. See `Client.lock_all`."""
+    """Several locks that are acquired and released together, created by `Client.lock_all`.
+
+    `locks[key]` returns the `Grant` for a key. If any key is lost, `lost` is set, but the other keys stay held.
+    """
 
     def __getitem__(self, key: str) -> Grant:
+        """Returns the grant for one of the keys."""
         return self._grant_of(key, Grant)
 
 
@@ -170,12 +190,12 @@ _current: Current[Lock] = Current("palisade.current_lock")
 
 
 def current_lock() -> Lock:
-    """The lock of the innermost call that has the decorator `locked`."""
+    """Returns the lock of the innermost call that is decorated with `locked`, or raises `RuntimeError` outside one."""
     return _current.get()
 
 
 class Locked(BaseLocked[Lock], Generic[Skipped]):
-    """The decorator that `Client.locked` returns."""
+    """A decorator that holds a lock during each call of a function, created by `Client.locked`."""
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T | Skipped]:
         check_function(function, is_async=False)
@@ -196,30 +216,35 @@ class Locked(BaseLocked[Lock], Generic[Skipped]):
 
 
 class Election(_Held, _Noting):
-    """A candidacy, which leads while it is held. See `Client.elect`."""
+    """A candidacy in an election, created by `Client.elect`. The client is the leader while it holds the key."""
 
     def proclaim(self, value: str | bytes) -> None:
-        """Changes what `leader` tells others."""
+        """Replaces the value that this leader publishes. Raises `LockLost` if the leadership is no longer held."""
         run(self._set("/v1/elections/proclaim", value))
 
 
 class Registration(_Held):
-    """An ephemeral key, which exists while it is held. See `Client.register`."""
+    """An ephemeral key, created by `Client.register`. The key exists until it is released or the session ends."""
 
     def update(self, value: str | bytes) -> None:
-        """Changes the value."""
+        """Replaces the key's value. Raises `LockLost` if the registration is no longer held."""
         run(self._set(PUT, value))
 
 
 class Run(_Handle, _Noting, BaseRun):
-    """What the function of a job is given: its `slot`, `fence`, `note` and `lost`."""
+    """One run of a job, which the job's function receives. It provides the `slot`, `fence`, `note` and `lost`."""
 
 
 class Job(BaseJob):
-    """Work that succeeds once in each slot, however many hosts ask. See `Client.once`."""
+    """A job that succeeds once for each slot across all hosts, created by `Client.once`.
+
+    Use the job as a decorator, or call `run`. The function receives a `Run` as its first argument (after `self` in a
+    method). A decorated function returns its result, or `None` if the slot is already done. An exception from the
+    function counts as a failed attempt, and propagates. A call can also raise `Busy`, `GivenUp` or `NotRecorded`.
+    """
 
     def run(self, function: Callable[Concatenate[Run, P], object], /, *args: P.args, **kwargs: P.kwargs) -> bool:
-        """Calls `function(run, ...)` unless the slot is done, and says whether it did."""
+        """Calls `function(run, *args, **kwargs)` unless the slot is already done. Returns whether the function ran."""
         return bool(self._run(JobFunction(function, is_async=False).bind(args, kwargs, is_method=False)))
 
     @overload
@@ -229,10 +254,7 @@ class Job(BaseJob):
     def __call__(self, function: Callable[Concatenate[S, Run, P], T]) -> Callable[Concatenate[S, P], T | None]: ...
 
     def __call__(self, function: Callable[..., T]) -> Callable[..., T | None]:
-        """As a decorator: a call returns what the function does, or None if the slot is done.
-
-        A method takes the run after `self`.
-        """
+        """Decorates a function to run once for each slot. A call returns `None` if the slot is already done."""
         job = JobFunction(function, is_async=False)
 
         def once(*args: object, **kwargs: object) -> T | None:
@@ -259,7 +281,10 @@ class Job(BaseJob):
 
 
 class Watch(Generic[T]):
-    """An iterator that outlasts proxies and leaders. It ends when it or its client is closed."""
+    """An iterator over changes, which continues when a proxy fails or the cluster's leader changes.
+
+    The iteration ends when the watch or its client is closed. A `with` block closes the watch at the end.
+    """
 
     def __init__(self, source: Source[T]) -> None:
         self._source = source
@@ -273,7 +298,7 @@ class Watch(Generic[T]):
         return cast(T, item)
 
     def close(self) -> None:
-        """Ends the iteration, from any thread."""
+        """Closes the watch and ends the iteration. You can call this method from any thread."""
         self._source.close()
 
     def __enter__(self) -> Self:
@@ -284,7 +309,17 @@ class Watch(Generic[T]):
 
 
 class Client(BaseClient):
-    """A client of one cluster, for any number of threads. A session in each shard keeps its locks."""
+    """A thread-safe client for one cluster. Share one client among all threads, which then exclude each other.
+
+    The client opens a session in each shard that it uses, and renews the sessions in the background. A `with` block
+    closes the client at the end. Any request can raise `Unavailable`, `Refused` or `Closed`.
+
+    The read methods take a `consistency`:
+
+    - `"linearizable"` (the default) reflects every change that was acknowledged before the read began.
+    - `"lease"` is linearizable if the nodes' clocks can be trusted. The nodes need the setting `lease_reads`.
+    - `"stale"` can be out of date, but works without a leader.
+    """
 
     def lock(
         self,
@@ -299,20 +334,21 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
     ) -> Lock:
-        """A lock that is not yet acquired. The cluster serves its queue in order.
+        """Creates a lock without acquiring it. Use `with` or `Lock.acquire` to wait in the lock's queue.
 
-        `with` and `acquire` return the handle of one grant, which is what to pass to other threads.
+        The cluster serves the queue in order. You must give either `resource` or `advisory=True`.
 
         Args:
-            key: The lock's name.
-            resource: What it protects. That resource should check `lock.fence` at each write.
-            advisory: In the place of `resource`, if nothing checks the fence.
-            shared: Hold it together with other shared holders.
-            of: Hold any free one of so many places of the pool `key`. `lock.place` says which.
-            timeout: How many seconds to wait before `with` raises `Busy`. None is for ever.
-            on_lost: Is called with the handle of the grant, on a thread of the client, if it is lost.
-            max_hold: So many seconds after the grant, the lock is lost and then released.
-            reentrant: If this thread holds the key, use that grant again. The last hold to end releases it.
+            key: The name of the lock.
+            resource: The name of what the lock protects. The resource should check `lock.fence` on every write.
+            advisory: Declare that no resource checks the fence.
+            shared: Allow other shared holders at the same time.
+            of: Treat `key` as a pool with this many places, and take any free place. See `Lock.place`.
+            timeout: How many seconds `with` waits before it raises `Busy`. `None` waits indefinitely.
+            on_lost: Called with the grant's handle, on a background thread, if the lock is lost.
+            max_hold: Treat the lock as lost this many seconds after the grant, and then release the key.
+            reentrant: Reuse the grant if this thread already holds the key, instead of raising `RuntimeError`. The key
+                is released when the last hold ends. A pool cannot be re-entrant.
         """
         fields = lock_fields(resource, advisory, shared, of)
         return Lock(self._core, BLOCKING, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
@@ -328,10 +364,11 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
     ) -> Locks:
-        """Locks on up to 64 keys, all or none. Every client takes them in the same order, so they cannot deadlock.
+        """Creates a group of up to 64 locks, which `with` or `Locks.acquire` takes all or none.
 
-        `keys` is a dict of each key and its resource, or a list if `advisory`. The other arguments are those of `lock`.
-        `timeout` covers all keys, and `max_hold` begins when all are held.
+        Every client takes the keys in the same order, so two such calls cannot deadlock. `keys` is a dict that maps
+        each key to its own resource, or a list of keys with `advisory=True`. `timeout` covers all keys together, and
+        `max_hold` starts when all keys are held. See `Client.lock` for the other arguments.
         """
         name, fields = fields_of_all(keys, advisory, shared)
         return Locks(self._core, BLOCKING, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
@@ -349,13 +386,14 @@ class Client(BaseClient):
     def locked(
         self, key: Name, *, resource: Name | None = None, skip_if_busy: bool = False, **options: Any
     ) -> Locked[Any]:
-        """A decorator that holds a lock during each call. Inside, `current_lock()` returns that lock.
+        """Creates a decorator that locks a key during each call. In the function, `current_lock` returns the lock.
 
         Args:
-            key: A format string over the parameters, such as "account/{account.id}", or a function of the arguments.
-            resource: The same for the resource.
-            skip_if_busy: Return None instead of raising `Busy`. The call then waits only if it has a `timeout`.
-            options: Those of `lock`.
+            key: A format string that refers to the function's parameters, such as `"account/{account.id}"`, or a
+                callable that takes the function's arguments. In a format string, write a shard tag as `{{tag}}`.
+            resource: The name of what the lock protects, also as a format string or a callable.
+            skip_if_busy: Return `None` instead of raising `Busy`. The call then waits only if you give a `timeout`.
+            options: Other arguments for `Client.lock`.
         """
         return Locked(self.lock, key, resource, skip_if_busy, options)
 
@@ -368,7 +406,10 @@ class Client(BaseClient):
         on_lost: Callable[[Election], object] | None = None,
         max_hold: float | None = None,
     ) -> Election:
-        """A candidacy: `with` waits until it leads. Others read `value` by `leader`."""
+        """Creates a candidacy for one term of leadership. `with` waits until this client leads, and resigns on exit.
+
+        Other clients read `value` with `Client.leader`. See `Client.lock` for `timeout`, `on_lost` and `max_hold`.
+        """
         return Election(self._core, BLOCKING, CAMPAIGN, key, value_field(value), timeout, on_lost, max_hold)
 
     def lead(
@@ -381,15 +422,18 @@ class Client(BaseClient):
         on_leader: OnLeader | None = None,
         max_hold: float | None = None,
     ) -> None:
-        """Campaigns again and again, until an exception or `close` ends it. It waits out losses and outages.
+        """Campaigns repeatedly, and calls `on_elected` whenever this client is the leader.
+
+        The call continues through lost leaderships and outages. It returns when the client is closed. A rejected
+        request, or any other exception from `on_elected`, ends the call and propagates.
 
         Args:
-            key: The election's name.
-            value: What `leader` tells others.
+            key: The name of the election.
+            value: The value to publish while leading, which other clients read with `Client.leader`.
             on_elected: Does the leader's work, and must return when `lost` is set. The client then resigns.
-            on_lost: Is called with a lost leadership, after its work has ended.
-            on_leader: Is called on a thread of its own with each leader or None, as `observe` gives them.
-            max_hold: After so many seconds a leadership is lost.
+            on_lost: Called with a lost leadership, after `on_elected` has ended.
+            on_leader: Called on a separate thread with the current leader or `None`, and again after each change.
+            max_hold: Treat each leadership as lost after this many seconds.
         """
         check_function(on_elected, is_async=False)
         election = self.elect(key, value, max_hold=max_hold)
@@ -414,7 +458,7 @@ class Client(BaseClient):
             campaign.close()
 
     def observe(self, key: str) -> Watch[Leader | None]:
-        """The leader of an election, or None: now, and again after each change."""
+        """Returns an iterator that yields an election's current leader (or `None`), and again after each change."""
         return Watch(Leaders(self._core, key))
 
     def register(
@@ -425,7 +469,10 @@ class Client(BaseClient):
         timeout: float | None = None,
         on_lost: Callable[[Registration], object] | None = None,
     ) -> Registration:
-        """An ephemeral key: `with` puts it, as soon as nobody else has it, and deletes it."""
+        """Prepares an ephemeral key. `with` creates the key with `value` on entry, and deletes the key on exit.
+
+        While another caller has registered the key, `with` waits. See `Client.lock` for `timeout` and `on_lost`.
+        """
         return Registration(self._core, BLOCKING, PUT, key, value_field(value), timeout, on_lost)
 
     def once(
@@ -440,26 +487,33 @@ class Client(BaseClient):
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
     ) -> Job:
-        """A job, to decorate a function with or to `run` one. An exception of the function is a failed try.
+        """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
 
         Args:
-            key: The job's name.
-            slot: What runs once: "day", "hour" or "week" in local time, a name, or a function that returns a name.
-            schedule: In the place of `slot`, a line of cron. The slot is its instant that is nearest to now.
-            zone: The time zone of `schedule`, such as "Europe/Berlin".
-            tries: How often the slot may start, on all hosts together, before `GivenUp`.
-            retry_after: How many seconds must lie between the end of a try and the next.
-            timeout: How many seconds to wait while the job runs elsewhere, before `Busy`.
-            on_lost: Is called with the run, on a thread of the client, if it is lost.
+            key: The name of the job.
+            slot: `"day"`, `"hour"` or `"week"` in local time, a fixed name, or a callable that returns a name.
+            schedule: A cron expression, instead of `slot`. The slot is the scheduled time that is nearest to now.
+            zone: The time zone of `schedule`, such as `"Europe/Berlin"`. Required with `schedule`.
+            tries: How many attempts the slot gets across all hosts. After that, calls raise `GivenUp`.
+            retry_after: The minimum number of seconds between the end of one attempt and the start of the next.
+            timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
+            on_lost: Called with the run, on a background thread, if the run's lock is lost.
         """
         return Job(self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
-        """The lasting and ephemeral keys with this prefix and their values: now, and again after each change."""
+        """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.
+
+        The dict maps both lasting and ephemeral keys to their values. Changes that arrive together yield one dict.
+        """
         return Watch(Members(self._core, prefix))
 
     def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
-        """The present state of locks, keys and notes and then each change, or only the changes behind a `cursor`."""
+        """Returns an iterator of events for the locks, keys and notes that match `key` or `prefix`.
+
+        Give either `key` or `prefix`, where `""` matches everything. The watch reports the current state, and then each
+        change. To resume an earlier watch instead, pass the `Event.cursor` of the last event that you handled.
+        """
         return Watch(Stream(self._core, key, prefix, cursor))
 
     def write(
@@ -471,27 +525,28 @@ class Client(BaseClient):
         if_revision: Mapping[str, int] | None = None,
         if_held: Granted | str | None = None,
     ) -> int:
-        """Changes up to 8 keys of one shard, all or none, and returns their new revision.
+        """Changes up to 8 keys in one shard atomically, and returns their new revision.
 
-        If it raises `Unavailable`, the write may have been applied.
+        If the call raises `Unavailable` or is interrupted, the write may have been applied. A write can have at most 8
+        guards: each entry of `if_revision` is a guard, and so is `if_held`.
 
         Args:
-            set: Lasting keys and their values, of at most 16 KiB each.
-            delete: Keys to delete. They need not exist.
-            ephemeral: Keys that vanish with this client's session, and their values.
-            if_revision: Raise `Conflict` unless each of these keys has this `modified`. 0 means that it is absent.
-            if_held: Raise `LockLost` unless this lock, leadership or run is held. It can also be anybody's fence.
+            set: Lasting (persistent) keys and their new values. A value can be at most 16 KiB.
+            delete: Keys to delete. A missing key is not an error.
+            ephemeral: Ephemeral keys and their new values. These keys are deleted when this client's session ends.
+            if_revision: Raise `Conflict` unless each key has this `Item.modified`. 0 means that the key is absent.
+            if_held: Raise `LockLost` unless this lock, leadership or run is still held. Any client's fence works too.
         """
         return run(Write(set, delete, ephemeral, if_revision, guard_of(if_held)).send(self._core(), BLOCKING))
 
     def set(
         self, key: str, value: Value, *, if_revision: int | None = None, if_held: Granted | str | None = None
     ) -> int:
-        """Sets one lasting key as `write` does."""
+        """Sets a lasting key, and returns its new revision. See `Client.write` for the guards and errors."""
         return self.write(set={key: value}, if_revision=revision_of(key, if_revision), if_held=if_held)
 
     def delete(self, key: str, *, if_revision: int | None = None, if_held: Granted | str | None = None) -> int:
-        """Deletes one key as `write` does."""
+        """Deletes a key if it exists, and returns the revision. See `Client.write` for the guards and errors."""
         return self.write(delete=[key], if_revision=revision_of(key, if_revision), if_held=if_held)
 
     def update(
@@ -502,52 +557,54 @@ class Client(BaseClient):
         if_held: Granted | str | None = None,
         timeout: float | None = None,
     ) -> V:
-        """Sets a lasting key to `function(its value or None)`, and returns the new value.
+        """Updates a lasting key by compare-and-set, and returns the new value.
 
-        If the key changes meanwhile, the function is called again. After `timeout` seconds that raises `Conflict`.
+        `function` receives the current value, or `None` if the key is absent, and returns the new value. If the key
+        changes in the meantime, `function` is called again. A conflict after `timeout` seconds raises `Conflict`. See
+        `Client.write` for `if_held` and other errors.
         """
         held, timeout = guard_of(if_held), checked_timeout(timeout)
         value: V = run(update_key(self._core(), BLOCKING, key, function, held, timeout))
         return value
 
     def get_item(self, key: str, *, consistency: Consistency = "linearizable") -> Item | None:
-        """A key with its value, its revision `modified`, and whether it is `lasting`."""
+        """Returns a lasting or ephemeral key with its value and revisions, or `None` if the key does not exist."""
         return run(_reads.get_item(self._core(), BLOCKING, key, consistency))
 
     def list_items(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> list[Item]:
-        """The items with this prefix, ordered by key. Each 1,000 are one read."""
+        """Returns the items whose keys begin with `prefix`, ordered by key. Each 1,000 items are a separate read."""
         return run(_reads.list_items(self._core(), BLOCKING, prefix, consistency))
 
     def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
-        """The value of a lasting or ephemeral key."""
+        """Returns the value of a lasting or ephemeral key, or `None` if the key does not exist."""
         return run(_reads.get(self._core(), BLOCKING, key, consistency))
 
     def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
-        """The lasting and ephemeral keys with this prefix and their values. Each 1,000 are one read."""
+        """Returns the lasting and ephemeral keys under `prefix` with their values. Each 1,000 are a separate read."""
         return run(_reads.list_keys(self._core(), BLOCKING, prefix, consistency))
 
     def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:
-        """Who leads an election."""
+        """Returns the leader of an election, or `None` if there is no leader."""
         return run(_reads.leader(self._core(), BLOCKING, key, consistency))
 
     def describe(self, key: str, *, consistency: Consistency = "linearizable") -> Description:
-        """Who holds a lock, and how many wait."""
+        """Returns the state of a lock, election or job, including the holders and the number of waiters."""
         return run(_reads.describe(self._core(), BLOCKING, key, consistency))
 
     def is_locked(self, key: str) -> bool:
-        """Whether anybody holds the lock. That can change as soon as it is read."""
+        """Returns whether any client holds the lock. The result can be out of date by the time you use it."""
         return self.describe(key).holding > 0
 
     def get_note(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
-        """The note of a lock, election or job."""
+        """Returns the note of a lock, election or job, or `None` if there is no note."""
         return run(_reads.get_note(self._core(), BLOCKING, key, consistency))
 
     def runs(self, key: str, *, consistency: Consistency = "linearizable") -> list[RunRecord]:
-        """The slots of a job, newest first."""
+        """Returns the latest run of each recorded slot of a job, newest first."""
         return run(_reads.runs(self._core(), BLOCKING, key, consistency))
 
     def close(self) -> None:
-        """Gives up all that the client holds, and ends its waits and watches. The end of the program does so too."""
+        """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too."""
         run(self._core().close(BLOCKING))
 
     def __enter__(self) -> Self:
@@ -565,9 +622,9 @@ class DefaultClient(Client):
 
 
 def configure(url: str | Iterable[str] | None = None, **options: Any) -> None:
-    """Closes the client behind the functions of `palisade` and `palisade.aio`, and gives them a new one.
+    """Replaces the default client, which the functions of `palisade` and `palisade.aio` use.
 
-    It takes the arguments of `Client`, and reads the environment again.
+    The previous default client is closed. The arguments are passed to `Client`, and the environment is read again.
     """
     settings = Settings(url, **options)
     DEFAULT.replace(lambda: settings)

@@ -1,10 +1,13 @@
-"""The same API for asyncio.
+"""The Palisade client for asyncio, with the same functions and classes as the blocking API in `palisade`.
 
     async with palisade.aio.lock("report", resource="s3://reports/daily") as lock:
         await upload(data, fence=lock.fence)
 
-A loss cancels the task inside the block, which then raises `LockLost`. The session is renewed by a thread, so an event
-loop that is held up loses nothing.
+If a lock is lost, the task inside the block is cancelled, and the block raises `LockLost`. A background thread renews
+the session, so a blocked event loop does not lose its locks.
+
+Functions such as `lock` are the methods of a default `Client`, which shares its session with the functions of
+`palisade`. The function `palisade.aio.set` exists too, but `import *` omits it. The exceptions are in `palisade`.
 """
 
 from __future__ import annotations
@@ -69,26 +72,27 @@ _callbacks: builtins.set[asyncio.Future[object]] = builtins.set()
 
 
 class Lost:
-    """Reads like an `asyncio.Event`, and asks the clock each time. A release does not set it."""
+    """A flag that is set when a key is lost, with the read methods of `asyncio.Event`. A release does not set it."""
 
     def __init__(self, claim: Claim, io: Io) -> None:
         self._claim = claim
         self._io = io
 
     def is_set(self) -> bool:
+        """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
         return bool(self._claim.why_lost())
 
     __bool__ = is_set
 
     async def wait(self, timeout: float | None = None) -> bool:
-        """Returns True as soon as the key is lost, and False after `timeout` seconds."""
+        """Waits until the key is lost, and returns `True`. Returns `False` if `timeout` seconds pass first."""
         return await self._claim.until_lost(self._io, timeout)
 
 
 class _Handle(Handle):
     @property
     def lost(self) -> Lost:
-        """Is set when the key is lost."""
+        """A flag that is set when the key is lost. Check `lost.is_set()`, or await `lost.wait()`."""
         return Lost(self._claim(must_be_sure=False), self._io)
 
     def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
@@ -104,10 +108,11 @@ class _Held(_Handle):
     async def acquire(
         self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT
     ) -> Self | Literal[False]:
-        """Returns the handle of the grant, which is true, and also serves for `async with`.
+        """Waits for the key, and returns a handle for this grant. Returns `False` if the key stays busy.
 
-        Returns False if somebody else has the key for longer than `timeout` seconds, or at all unless `blocking`.
-        Without a block there is no task to cancel: watch `lost`.
+        The handle is truthy. Release it with `release`, or use it in `async with`. `timeout` is in seconds, and
+        defaults to this object's timeout. With `blocking=False`, the call does not wait and cannot have a timeout.
+        Outside an `async with` block, a loss does not cancel your task, so check `lost`.
         """
         wait, claim = self._wait_of(blocking, timeout), self._new_claim(is_block=False)
         try:
@@ -119,11 +124,11 @@ class _Held(_Handle):
             raise
 
     async def release(self) -> None:
-        """Gives the key up. Raises `LockLost` if it was lost before."""
+        """Releases the key. Raises `LockLost` if the key was lost, and `RuntimeError` if it was already released."""
         await self._release()
 
     async def __aenter__(self) -> Self:
-        """Returns the handle of the grant."""
+        """Waits for the key, and returns a handle for this grant. Raises `Busy` at the timeout."""
         claim = self._enter()
         try:
             handle = await self._take(claim, self._timeout)
@@ -159,7 +164,7 @@ class _Held(_Handle):
             self._drop(claim)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
-        """As a decorator, it holds the key during each call."""
+        """Decorates an async function so that each call holds the key."""
         check_function(function, is_async=True)
 
         @functools.wraps(function)
@@ -173,7 +178,7 @@ class _Held(_Handle):
 
 class _Noting(Granted):
     async def set_note(self, value: str | bytes) -> None:
-        """Leaves up to 16 KiB for later holders, durably. An empty value removes the note."""
+        """Saves a durable note of at most 16 KiB for later holders of the key. An empty value removes the note."""
         await self._set("/v1/notes/set", value)
 
     async def write(
@@ -184,26 +189,37 @@ class _Noting(Granted):
         ephemeral: Mapping[str, Value] | None = None,
         if_revision: Mapping[str, int] | None = None,
     ) -> int:
-        """`Client.write` with `if_held` set to this grant."""
+        """Changes up to 8 keys atomically if this grant is still held, and returns their new revision.
+
+        Raises `LockLost` otherwise. The keys must be in this grant's shard. See `palisade.write` for the arguments.
+        """
         return await Write(set, delete, ephemeral, if_revision, guard_of(self)).send(self._core(), self._io)
 
     async def set(self, key: str, value: Value, *, if_revision: int | None = None) -> int:
-        """`Client.set` with `if_held` set to this grant."""
+        """Sets a lasting key if this grant is still held, and returns the revision. Raises `LockLost` otherwise."""
         return await self.write(set={key: value}, if_revision=revision_of(key, if_revision))
 
 
 class Lock(_Held, _Noting, BaseLock):
-    """A lock: a context manager, a decorator, or `acquire` and `release`."""
+    """A lock, created by `Client.lock`. Use it in `async with`, as a decorator, or through `acquire` and `release`.
+
+    `async with` and `acquire` return a *handle*: a `Lock` that refers to only one grant. Pass the handle to other
+    tasks. `async with` raises `Busy` at the timeout. A loss cancels the task, and the block then raises `LockLost`.
+    """
 
 
 class Grant(_Handle, _Noting):
-    """One key of `Locks`, with its `fence`, `note` and `lost`. It is released with the others."""
+    """One lock within `Locks`, with its own `fence`, `note` and `lost`. All the locks are released together."""
 
 
 class Locks(_Held, BaseLocks):
-    """Several locks that are taken, lost and released as one. See `Client.lock_all`."""
+    """Several locks that are acquired and released together, created by `Client.lock_all`.
+
+    `locks[key]` returns the `Grant` for a key. The loss of any key counts as the loss of the whole group.
+    """
 
     def __getitem__(self, key: str) -> Grant:
+        """Returns the grant for one of the keys."""
         return self._grant_of(key, Grant)
 
 
@@ -211,12 +227,12 @@ _current: Current[Lock] = Current("palisade.aio.current_lock")
 
 
 def current_lock() -> Lock:
-    """The lock of the innermost call that has the decorator `locked`."""
+    """Returns the lock of the innermost call that is decorated with `locked`, or raises `RuntimeError` outside one."""
     return _current.get()
 
 
 class Locked(BaseLocked[Lock], Generic[Skipped]):
-    """The decorator that `Client.locked` returns."""
+    """A decorator that holds a lock during each call of an async function, created by `Client.locked`."""
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T | Skipped]]:
         check_function(function, is_async=True)
@@ -238,32 +254,37 @@ class Locked(BaseLocked[Lock], Generic[Skipped]):
 
 
 class Election(_Held, _Noting):
-    """A candidacy, which leads while it is held."""
+    """A candidacy in an election, created by `Client.elect`. The client is the leader while it holds the key."""
 
     async def proclaim(self, value: str | bytes) -> None:
-        """Changes what `leader` tells others."""
+        """Replaces the value that this leader publishes. Raises `LockLost` if the leadership is no longer held."""
         await self._set("/v1/elections/proclaim", value)
 
 
 class Registration(_Held):
-    """An ephemeral key, which exists while it is held."""
+    """An ephemeral key, created by `Client.register`. The key exists until it is released or the session ends."""
 
     async def update(self, value: str | bytes) -> None:
-        """Changes the value."""
+        """Replaces the key's value. Raises `LockLost` if the registration is no longer held."""
         await self._set(PUT, value)
 
 
 class Run(_Handle, _Noting, BaseRun):
-    """What the function of a job is given: its `slot`, `fence`, `note` and `lost`."""
+    """One run of a job, which the job's function receives. It provides the `slot`, `fence`, `note` and `lost`."""
 
 
 class Job(BaseJob):
-    """Work that succeeds once in each slot, however many hosts ask."""
+    """A job that succeeds once for each slot across all hosts, created by `Client.once`.
+
+    Use the job as a decorator, or call `run`. The async function receives a `Run` as its first argument (after `self`
+    in a method). A decorated function returns its result, or `None` if the slot is already done. An exception from the
+    function counts as a failed attempt, and propagates. A call can also raise `Busy`, `GivenUp` or `NotRecorded`.
+    """
 
     async def run(
         self, function: Callable[Concatenate[Run, P], Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs
     ) -> bool:
-        """Awaits `function(run, ...)` unless the slot is done, and says whether it did."""
+        """Awaits `function(run, *args, **kwargs)` unless the slot is already done. Returns whether the function ran."""
         return bool(await self._run(JobFunction(function, is_async=True).bind_async(args, kwargs, is_method=False)))
 
     @overload
@@ -277,10 +298,7 @@ class Job(BaseJob):
     ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T | None]]: ...
 
     def __call__(self, function: Callable[..., Awaitable[T]]) -> Callable[..., Coroutine[Any, Any, T | None]]:
-        """As a decorator: a call returns what the function does, or None if the slot is done.
-
-        A method takes the run after `self`.
-        """
+        """Decorates an async function to run once for each slot. A call returns `None` if the slot is already done."""
         job = JobFunction(function, is_async=True)
 
         async def once(*args: object, **kwargs: object) -> T | None:
@@ -311,7 +329,10 @@ class Job(BaseJob):
 
 
 class Watch(Generic[T]):
-    """An iterator that outlasts proxies and leaders. It ends when it or its client is closed."""
+    """An async iterator over changes, which continues when a proxy fails or the cluster's leader changes.
+
+    The iteration ends when the watch or its client is closed. An `async with` block closes the watch at the end.
+    """
 
     def __init__(self, source: Source[T], io: Io) -> None:
         self._source = source
@@ -326,7 +347,7 @@ class Watch(Generic[T]):
         return cast(T, item)
 
     async def aclose(self) -> None:
-        """Ends the iteration, from any task."""
+        """Closes the watch and ends the iteration. You can call this method from any task."""
         self._source.close()
 
     async def __aenter__(self) -> Self:
@@ -337,7 +358,11 @@ class Watch(Generic[T]):
 
 
 class Client(BaseClient):
-    """`palisade.Client` for any number of tasks and event loops. `on_lost` runs on the loop, and may be async."""
+    """An asyncio client for one cluster. Any number of tasks and event loops can share one client.
+
+    `on_lost` callbacks run on the event loop, and can be async. An `async with` block closes the client at the end. Any
+    request can raise `Unavailable`, `Refused` or `Closed`. See `palisade.Client` for the values of `consistency`.
+    """
 
     _io = ASYNCIO
 
@@ -354,7 +379,22 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
     ) -> Lock:
-        """A lock that is not yet acquired. It protects a `resource`, or is `advisory`."""
+        """Creates a lock without acquiring it. Use `async with` or `Lock.acquire` to wait in the lock's queue.
+
+        The cluster serves the queue in order. You must give either `resource` or `advisory=True`.
+
+        Args:
+            key: The name of the lock.
+            resource: The name of what the lock protects. The resource should check `lock.fence` on every write.
+            advisory: Declare that no resource checks the fence.
+            shared: Allow other shared holders at the same time.
+            of: Treat `key` as a pool with this many places, and take any free place. See `Lock.place`.
+            timeout: How many seconds `async with` waits before it raises `Busy`. `None` waits indefinitely.
+            on_lost: Called with the grant's handle, on the event loop, if the lock is lost.
+            max_hold: Treat the lock as lost this many seconds after the grant, and then release the key.
+            reentrant: Reuse the grant if this task already holds the key, instead of raising `RuntimeError`. The key is
+                released when the last hold ends. A pool cannot be re-entrant.
+        """
         fields = lock_fields(resource, advisory, shared, of)
         return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
 
@@ -369,10 +409,11 @@ class Client(BaseClient):
         max_hold: float | None = None,
         reentrant: bool = False,
     ) -> Locks:
-        """Locks on up to 64 keys, all or none. Every client takes them in the same order, so they cannot deadlock.
+        """Creates a group of up to 64 locks, which `async with` or `Locks.acquire` takes all or none.
 
-        `keys` is a dict of each key and its resource, or a list if `advisory`. The other arguments are those of `lock`.
-        `timeout` covers all keys, and `max_hold` begins when all are held.
+        Every client takes the keys in the same order, so two such calls cannot deadlock. `keys` is a dict that maps
+        each key to its own resource, or a list of keys with `advisory=True`. `timeout` covers all keys together, and
+        `max_hold` starts when all keys are held. See `palisade.lock` for the other arguments.
         """
         name, fields = fields_of_all(keys, advisory, shared)
         return Locks(self._core, self._io, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
@@ -390,7 +431,10 @@ class Client(BaseClient):
     def locked(
         self, key: Name, *, resource: Name | None = None, skip_if_busy: bool = False, **options: Any
     ) -> Locked[Any]:
-        """A decorator that holds a lock during each call. Inside, `current_lock()` returns that lock."""
+        """Creates a decorator that locks a key during each call. In the function, `current_lock` returns the lock.
+
+        `key` and `resource` are computed from the call's arguments. See `palisade.locked` for details.
+        """
         return Locked(self.lock, key, resource, skip_if_busy, options)
 
     def elect(
@@ -402,7 +446,10 @@ class Client(BaseClient):
         on_lost: Callable[[Election], object] | None = None,
         max_hold: float | None = None,
     ) -> Election:
-        """A candidacy: `async with` waits until it leads. Others read `value` by `leader`."""
+        """Creates a candidacy for one term of leadership. `async with` waits until this client leads.
+
+        Other clients read `value` with `Client.leader`. See `palisade.lock` for `timeout`, `on_lost` and `max_hold`.
+        """
         return Election(self._core, self._io, CAMPAIGN, key, value_field(value), timeout, on_lost, max_hold)
 
     async def lead(
@@ -415,9 +462,11 @@ class Client(BaseClient):
         on_leader: OnLeader | None = None,
         max_hold: float | None = None,
     ) -> None:
-        """Campaigns again and again, until it is cancelled or the client is closed. See `palisade.lead`.
+        """Campaigns repeatedly, and awaits `on_elected` whenever this client is the leader.
 
-        A loss cancels `on_elected`. `on_leader` runs in a task of its own.
+        The call continues through lost leaderships and outages, until it is cancelled or the client is closed. A
+        rejected request, or any other exception from `on_elected`, ends the call and propagates. A loss cancels
+        `on_elected`. `on_leader` runs in a separate task. See `palisade.lead` for the arguments.
         """
         check_function(on_elected, is_async=True)
         election = self.elect(key, value, max_hold=max_hold)
@@ -445,7 +494,7 @@ class Client(BaseClient):
                 observer.cancel()
 
     def observe(self, key: str) -> Watch[Leader | None]:
-        """The leader of an election, or None: now, and again after each change."""
+        """Returns an iterator that yields an election's current leader (or `None`), and again after each change."""
         return Watch(Leaders(self._core, key), self._io)
 
     def register(
@@ -456,7 +505,10 @@ class Client(BaseClient):
         timeout: float | None = None,
         on_lost: Callable[[Registration], object] | None = None,
     ) -> Registration:
-        """An ephemeral key: `async with` puts it, as soon as nobody else has it, and deletes it."""
+        """Prepares an ephemeral key. `async with` creates the key with `value` on entry, and deletes the key on exit.
+
+        While another caller has registered the key, the entry waits. See `palisade.lock` for `timeout` and `on_lost`.
+        """
         return Registration(self._core, self._io, PUT, key, value_field(value), timeout, on_lost)
 
     def once(
@@ -471,15 +523,33 @@ class Client(BaseClient):
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
     ) -> Job:
-        """A job, to decorate a function with or to `run` one. The arguments are those of `palisade.once`."""
+        """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
+
+        Args:
+            key: The name of the job.
+            slot: `"day"`, `"hour"` or `"week"` in local time, a fixed name, or a callable that returns a name.
+            schedule: A cron expression, instead of `slot`. The slot is the scheduled time that is nearest to now.
+            zone: The time zone of `schedule`, such as `"Europe/Berlin"`. Required with `schedule`.
+            tries: How many attempts the slot gets across all hosts. After that, calls raise `GivenUp`.
+            retry_after: The minimum number of seconds between the end of one attempt and the start of the next.
+            timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
+            on_lost: Called with the run, on the event loop, if the run's lock is lost.
+        """
         return Job(self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
-        """The lasting and ephemeral keys with this prefix and their values: now, and again after each change."""
+        """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.
+
+        The dict maps both lasting and ephemeral keys to their values. Changes that arrive together yield one dict.
+        """
         return Watch(Members(self._core, prefix), self._io)
 
     def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
-        """The present state of locks, keys and notes and then each change, or only the changes behind a `cursor`."""
+        """Returns an iterator of events for the locks, keys and notes that match `key` or `prefix`.
+
+        Give either `key` or `prefix`, where `""` matches everything. The watch reports the current state, and then each
+        change. To resume an earlier watch instead, pass the `cursor` of the last event that you handled.
+        """
         return Watch(Stream(self._core, key, prefix, cursor), self._io)
 
     async def write(
@@ -491,17 +561,28 @@ class Client(BaseClient):
         if_revision: Mapping[str, int] | None = None,
         if_held: Granted | str | None = None,
     ) -> int:
-        """Changes up to 8 keys of one shard, all or none, and returns their new revision. See `palisade.write`."""
+        """Changes up to 8 keys in one shard atomically, and returns their new revision.
+
+        If the call raises `Unavailable` or is cancelled, the write may have been applied. A write can have at most 8
+        guards: each entry of `if_revision` is a guard, and so is `if_held`.
+
+        Args:
+            set: Lasting (persistent) keys and their new values. A value can be at most 16 KiB.
+            delete: Keys to delete. A missing key is not an error.
+            ephemeral: Ephemeral keys and their new values. These keys are deleted when this client's session ends.
+            if_revision: Raise `Conflict` unless each key has this `Item.modified`. 0 means that the key is absent.
+            if_held: Raise `LockLost` unless this lock, leadership or run is still held. Any client's fence works too.
+        """
         return await Write(set, delete, ephemeral, if_revision, guard_of(if_held)).send(self._core(), self._io)
 
     async def set(
         self, key: str, value: Value, *, if_revision: int | None = None, if_held: Granted | str | None = None
     ) -> int:
-        """Sets one lasting key as `write` does."""
+        """Sets a lasting key, and returns its new revision. See `palisade.write` for the guards and errors."""
         return await self.write(set={key: value}, if_revision=revision_of(key, if_revision), if_held=if_held)
 
     async def delete(self, key: str, *, if_revision: int | None = None, if_held: Granted | str | None = None) -> int:
-        """Deletes one key as `write` does."""
+        """Deletes a key if it exists, and returns the revision. See `palisade.write` for the guards and errors."""
         return await self.write(delete=[key], if_revision=revision_of(key, if_revision), if_held=if_held)
 
     async def update(
@@ -512,52 +593,53 @@ class Client(BaseClient):
         if_held: Granted | str | None = None,
         timeout: float | None = None,
     ) -> V:
-        """Sets a lasting key to `function(its value or None)`, and returns the new value.
+        """Updates a lasting key by compare-and-set, and returns the new value.
 
-        If the key changes meanwhile, the function is called again. After `timeout` seconds that raises `Conflict`.
+        `function` receives the current value or `None`, returns the new value, and can be async. If the key changes in
+        the meantime, `function` is called again. A conflict after `timeout` seconds raises `Conflict`.
         """
         held, timeout = guard_of(if_held), checked_timeout(timeout)
         value: V = await update_key(self._core(), self._io, key, function, held, timeout)
         return value
 
     async def get_item(self, key: str, *, consistency: Consistency = "linearizable") -> Item | None:
-        """A key with its value, its revision `modified`, and whether it is `lasting`."""
+        """Returns a lasting or ephemeral key with its value and revisions, or `None` if the key does not exist."""
         return await _reads.get_item(self._core(), self._io, key, consistency)
 
     async def list_items(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> list[Item]:
-        """The items with this prefix, ordered by key. Each 1,000 are one read."""
+        """Returns the items whose keys begin with `prefix`, ordered by key. Each 1,000 items are a separate read."""
         return await _reads.list_items(self._core(), self._io, prefix, consistency)
 
     async def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
-        """The value of a lasting or ephemeral key."""
+        """Returns the value of a lasting or ephemeral key, or `None` if the key does not exist."""
         return await _reads.get(self._core(), self._io, key, consistency)
 
     async def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
-        """The lasting and ephemeral keys with this prefix and their values. Each 1,000 are one read."""
+        """Returns the lasting and ephemeral keys under `prefix` with their values. Each 1,000 are a separate read."""
         return await _reads.list_keys(self._core(), self._io, prefix, consistency)
 
     async def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:
-        """Who leads an election."""
+        """Returns the leader of an election, or `None` if there is no leader."""
         return await _reads.leader(self._core(), self._io, key, consistency)
 
     async def describe(self, key: str, *, consistency: Consistency = "linearizable") -> Description:
-        """Who holds a lock, and how many wait."""
+        """Returns the state of a lock, election or job, including the holders and the number of waiters."""
         return await _reads.describe(self._core(), self._io, key, consistency)
 
     async def is_locked(self, key: str) -> bool:
-        """Whether anybody holds the lock. That can change as soon as it is read."""
+        """Returns whether any client holds the lock. The result can be out of date by the time you use it."""
         return (await self.describe(key)).holding > 0
 
     async def get_note(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
-        """The note of a lock, election or job."""
+        """Returns the note of a lock, election or job, or `None` if there is no note."""
         return await _reads.get_note(self._core(), self._io, key, consistency)
 
     async def runs(self, key: str, *, consistency: Consistency = "linearizable") -> list[RunRecord]:
-        """The slots of a job, newest first."""
+        """Returns the latest run of each recorded slot of a job, newest first."""
         return await _reads.runs(self._core(), self._io, key, consistency)
 
     async def aclose(self) -> None:
-        """Gives up all that the client holds, and ends its waits and watches. The end of the program does so too."""
+        """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too."""
         await self._core().close(self._io)
 
     async def __aenter__(self) -> Self:

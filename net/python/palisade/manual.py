@@ -1,4 +1,7 @@
-"""For a supervisor whose own loop must prove that it is alive, and must never wait longer than it has planned.
+"""Sessions that you renew from your own loop, and calls with a strict timeout.
+
+Use this module in a supervisor that must lose its keys if its main loop hangs, and that cannot wait longer than
+planned. A manual session can write keys, but cannot take locks.
 
     from palisade import manual
 
@@ -7,7 +10,7 @@
     while is_healthy():
         session.renew(timeout=10)
 
-Every call here raises `Unavailable` when its `timeout` in seconds has passed, however many URLs are silent.
+Every call in this module raises `Unavailable` after `timeout` seconds, however many URLs fail to respond.
 """
 
 from __future__ import annotations
@@ -91,18 +94,29 @@ class _Call(Core):
 
 
 class Session:
-    """A session that only `renew` extends. The end of this process or of the client does not end it.
+    """A session that is extended only when you call `renew`.
 
-    Its ephemeral keys vanish `ttl` seconds after the last renewal. Until then another session can take one over, with
-    a write that names the key's revision. That is how a restarted process keeps its keys, and how a TTL is changed.
+    The session's ephemeral keys are deleted `ttl` seconds after the last renewal. Closing the client or exiting the
+    process does not end the session earlier.
+
+    Until the session expires, another session can take over one of these keys, with a write that gives the key's
+    revision in `if_revision`. Use such a takeover to keep a key across a restart, or to change the TTL.
     """
 
     id: str
-    """What items show as their `session_id`."""
+    """The ID of the session. The session's ephemeral keys have this ID as `palisade.Item.session_id`."""
     ttl: float
+    """How many seconds the session lasts without a renewal."""
 
     def __init__(self, client: Client, key: str, *, ttl: float, timeout: float) -> None:
-        """Opens the session in the shard of `key`. It can write only keys of that shard."""
+        """Opens a session.
+
+        Args:
+            client: The client whose connections and settings the session uses.
+            key: A key that selects the shard. The session can write only keys in that shard.
+            ttl: How long the session lasts without a renewal, from 0.5 to 3,600 seconds.
+            timeout: How many seconds to wait for the cluster. The call then raises `Unavailable`.
+        """
         if not 0.5 <= seconds("ttl", ttl) <= 3600:
             raise ValueError(f"ttl must be between 0.5 and 3600 seconds, not {ttl}")
         call = _Call(client, timeout)
@@ -119,7 +133,10 @@ class Session:
         self.id, self.ttl = lease.handle.partition(".")[0], ttl
 
     def renew(self, *, timeout: float) -> None:
-        """Keeps the session for `ttl` seconds from the start of this call. Raises `LockLost` if it is too late."""
+        """Extends the session until `ttl` seconds after the start of this call.
+
+        Raises `LockLost` if the session has already ended, and `Unavailable` after `timeout` seconds.
+        """
         run(self._lease.renew(_Call(self._client, timeout).limit))
 
     def write(
@@ -131,7 +148,15 @@ class Session:
         if_revision: Mapping[str, int] | None = None,
         timeout: float,
     ) -> int:
-        """Writes as `Client.write` does, and renews nothing. Raises `LockLost` if the session is known to be over."""
+        """Changes up to 8 keys atomically in this session, and returns their new revision.
+
+        A write does not renew the session. See `palisade.write` for `set`, `delete`, `ephemeral` and `if_revision`.
+
+        Raises:
+            Conflict: A key does not have the revision that `if_revision` requires.
+            LockLost: The session is known to have ended.
+            Unavailable: `timeout` seconds have passed. The write may have been applied.
+        """
         write, call = Write(set, delete, ephemeral, if_revision, None), _Call(self._client, timeout, self._lease)
         # The write's own lookup has no time limit, so it must find the answer ready.
         call.shard_of(write._key)
@@ -139,10 +164,16 @@ class Session:
 
 
 def get_item(client: Client, key: str, *, timeout: float) -> Item | None:
-    """A linearizable `Client.get_item`."""
+    """Returns a key with its value and revisions, or `None` if the key does not exist.
+
+    The read is linearizable, and raises `Unavailable` after `timeout` seconds.
+    """
     return run(_reads.get_item(_Call(client, timeout), BLOCKING, key, "linearizable"))
 
 
 def list_items(client: Client, prefix: str, *, timeout: float) -> list[Item]:
-    """A linearizable `Client.list_items`."""
+    """Returns the items whose keys begin with `prefix`, ordered by key.
+
+    Each 1,000 items are a separate linearizable read. The call raises `Unavailable` after `timeout` seconds in total.
+    """
     return run(_reads.list_items(_Call(client, timeout), BLOCKING, prefix, "linearizable"))

@@ -1,4 +1,4 @@
-"""The fixtures that pytest finds by this package's entry point. Nothing else imports this module."""
+"""Fixtures for pytest. pytest loads this module through the package's entry point, so you need not import it."""
 
 from collections.abc import Iterator
 
@@ -10,12 +10,15 @@ from .testing import Cluster
 
 @pytest.fixture
 def palisade_cluster() -> Iterator[Cluster]:
-    """An empty Palisade cluster for this test. The functions of `palisade`, new clients and child processes use it."""
+    """Starts an empty Palisade cluster for this test.
+
+    During the test, the functions of `palisade`, new clients and child processes all use this cluster.
+    """
     with Cluster() as cluster, cluster.as_default():
         yield cluster
 
 
 @pytest.fixture
 def palisade_client(palisade_cluster: Cluster) -> Client:
-    """A client of `palisade_cluster`, with a session of its own."""
+    """Returns a client for `palisade_cluster`. The client has its own session."""
     return palisade_cluster.client()

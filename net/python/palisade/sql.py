@@ -1,6 +1,10 @@
-"""Fenced writes to PostgreSQL (psycopg 2 and 3) and SQLite.
+"""Fenced writes to PostgreSQL (with psycopg 2 or 3) and SQLite.
 
-The tables and statements are those of the crate `palisade-fence`, so writers in any language fence each other.
+The database checks the writer's fencing token (fence), and rejects the write if a newer holder has already written.
+Call `create_tables` once, and then write inside `fenced`.
+
+This module uses the same tables and statements as the Rust crate `palisade-fence`, so writers in different languages
+can share one database.
 """
 
 from __future__ import annotations
@@ -19,6 +23,8 @@ Cursor = TypeVar("Cursor")
 
 
 class Connection(Protocol[Cursor_co]):
+    """A psycopg, psycopg2 or sqlite3 connection."""
+
     def cursor(self) -> Cursor_co: ...
 
 
@@ -62,7 +68,7 @@ _IDLE, _FAILED = 0, 3
 
 
 def create_tables(connection: Connection[Any]) -> None:
-    """Creates `palisade_floor` and `palisade_operation`, unless the database has them, and commits."""
+    """Creates the tables `palisade_floor` and `palisade_operation` if they do not exist, and commits."""
     with _transaction(connection) as cursor:
         for statement in _dialect(connection).tables:
             cursor.execute(statement)
@@ -70,9 +76,20 @@ def create_tables(connection: Connection[Any]) -> None:
 
 @contextmanager
 def fenced(connection: Connection[Cursor], fence: str) -> Iterator[Cursor]:
-    """A transaction that begins by checking the fence. It commits at the end of the block, or rolls back.
+    """Runs a `with` block in a transaction that first checks the fence. The block receives a cursor.
 
-    Raises `Superseded`, without running the block, if a later holder has written.
+    The transaction commits at the end of the block, and rolls back if the block raises an exception. The database needs
+    the tables from `palisade.sql.create_tables`.
+
+    Args:
+        connection: A psycopg, psycopg2 or sqlite3 connection. With sqlite3 and `autocommit=False`, set
+            `PRAGMA synchronous = EXTRA` yourself.
+        fence: The fencing token, such as `lock.fence`.
+
+    Raises:
+        Superseded: A newer holder has already written. The block does not run.
+        RuntimeError: The connection already has an open transaction.
+        Error: A PostgreSQL statement failed and the block caught the exception, so nothing was committed.
     """
     with _transaction(connection) as cursor:
         admit(cursor, fence)
@@ -80,7 +97,12 @@ def fenced(connection: Connection[Cursor], fence: str) -> Iterator[Cursor]:
 
 
 def admit(cursor: Any, fence: str) -> None:
-    """Checks the fence in a transaction of your own, before anything else. At `Superseded`, roll that back."""
+    """Checks a fence inside a transaction that you manage yourself. Call this function before any other statement.
+
+    Raises:
+        Superseded: A newer holder has already written. Roll the transaction back.
+        RuntimeError: The connection is in autocommit mode, and has no open transaction.
+    """
     shown, dialect = Fence(fence), _dialect(cursor.connection)
     _check_transaction(cursor.connection)
     cursor.execute(dialect.admit, (shown.key, shown.barrier, shown.epoch))
@@ -88,7 +110,16 @@ def admit(cursor: Any, fence: str) -> None:
 
 
 def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
-    """Puts an operation on record in a fenced transaction. False means that it was done before: skip the write."""
+    """Records an operation in a fenced transaction, and returns whether the operation is new.
+
+    If the result is `False`, the operation was already done, so skip your write.
+
+    Args:
+        cursor: The cursor of the fenced transaction.
+        fence: The fencing token with which the transaction began.
+        resource: The name of the resource that the operation changes.
+        operation: An ID that is the same for every holder and every retry, such as an order number.
+    """
     dialect = _dialect(cursor.connection)
     _check_transaction(cursor.connection)
     cursor.execute(dialect.record, (resource, operation, Fence(fence).epoch))
@@ -97,7 +128,20 @@ def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
 
 @asynccontextmanager
 async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
-    """`palisade.fenced` for an `AsyncConnection` of psycopg 3."""
+    """Runs an `async with` block in a PostgreSQL transaction that first checks the fence. The block receives a cursor.
+
+    The transaction commits at the end of the block, and rolls back if the block raises an exception. The database needs
+    the tables from `palisade.sql.create_tables`.
+
+    Args:
+        connection: A psycopg 3 `AsyncConnection`.
+        fence: The fencing token, such as `lock.fence`.
+
+    Raises:
+        Superseded: A newer holder has already written. The block does not run.
+        RuntimeError: The connection already has an open transaction.
+        Error: A statement failed and the block caught the exception, so nothing was committed.
+    """
     shown = Fence(fence)
     if not hasattr(connection, "__aenter__") or not hasattr(connection, "pgconn"):
         raise TypeError(

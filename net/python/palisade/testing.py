@@ -1,9 +1,9 @@
-"""A real cluster of one node for your own tests.
+"""A real, temporary cluster with one node, for testing your own code.
 
     with palisade.testing.Cluster() as cluster:
         client = cluster.client()
 
-Under pytest, ask for the fixture `palisade_cluster` or `palisade_client` instead.
+With pytest, use the fixture `palisade_cluster` or `palisade_client` instead.
 """
 
 from __future__ import annotations
@@ -44,17 +44,22 @@ def _is_setting(variable: str) -> bool:
 
 
 class Cluster:
-    """Runs `palisade dev --temporary`, which ends and deletes its data at `stop`, or when this process dies.
+    """A temporary cluster that runs in a child process, `palisade dev --temporary`.
 
-    The program is the one that `PALISADE_BIN` names, or else `palisade` in `PATH`.
+    The cluster stops and deletes its data when you call `stop`, when a `with` block ends, or when this process dies.
     """
 
     url: str
-    """The address of the HTTP API, for `PALISADE_URL`."""
+    """The URL of the cluster's HTTP API, suitable for `PALISADE_URL`."""
     endpoints: str
-    """The address of the node, for `PALISADE_ENDPOINTS`."""
+    """The address of the node, suitable for `PALISADE_ENDPOINTS`."""
 
     def __init__(self) -> None:
+        """Starts the cluster, and waits until it is ready.
+
+        The program is `PALISADE_BIN` if that variable is set, or else `palisade` in `PATH`. Raises `palisade.Error` if
+        the program is missing or does not start a cluster.
+        """
         name = os.environ.get("PALISADE_BIN") or "palisade"
         if (program := shutil.which(name)) is None:
             raise Error(
@@ -98,11 +103,17 @@ class Cluster:
         return line
 
     def client(self, **options: Any) -> Client:
-        """A new client with the options of `Client`. It ignores the environment, and `stop` closes it."""
+        """Returns a new blocking client for this cluster. `options` are passed to `palisade.Client`.
+
+        The client ignores the environment variables. `stop` closes the client.
+        """
         return self._client(Client, options)
 
     def aio_client(self, **options: Any) -> aio.Client:
-        """The same for asyncio."""
+        """Returns a new asyncio client for this cluster. `options` are passed to `palisade.aio.Client`.
+
+        The client ignores the environment variables. `stop` closes the client.
+        """
         from . import aio
 
         return self._client(aio.Client, options)
@@ -115,7 +126,11 @@ class Cluster:
 
     @contextmanager
     def as_default(self) -> Iterator[None]:
-        """Points the functions of `palisade`, new clients and child processes to this cluster during the block."""
+        """Makes this cluster the default for the duration of a `with` block.
+
+        In the block, the functions of `palisade`, new clients and child processes all use this cluster. A client that
+        was created earlier keeps its own URL.
+        """
 
         def set_variables(variables: dict[str, str]) -> None:
             for variable in [variable for variable in os.environ if _is_setting(variable)]:
@@ -129,7 +144,7 @@ class Cluster:
             yield
 
     def stop(self) -> None:
-        """Closes the clients, and waits until the cluster has ended and deleted its data."""
+        """Closes the cluster's clients, stops the cluster, and waits until its data is deleted."""
         with self._process as process:
             try:
                 if process.poll() is None:

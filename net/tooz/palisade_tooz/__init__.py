@@ -1,4 +1,4 @@
-"""A driver of OpenStack's tooz for Palisade. tooz finds it by the URL `palisade://HOST:PORT`."""
+"""A Palisade driver for OpenStack's tooz. tooz loads this driver for URLs such as `palisade://HOST:PORT`."""
 
 from ._driver import Driver
 from ._lock import Lock

@@ -1,7 +1,8 @@
-"""Groups and elections.
+"""The tooz driver, with groups and elections.
 
-A group is a lasting key, a member an ephemeral key with its capabilities, and a group's leader holds an election. The
-keys of a group have its name as their tag, so they are in one shard and can guard each other.
+A group is a lasting key. A member is an ephemeral key whose value is the member's capabilities. A group's leader is the
+holder of an election. All keys of a group use the group's name as their tag, so they are in the same shard and can
+guard each other in a write.
 """
 
 import functools
@@ -69,7 +70,12 @@ def _submitted(
 
 
 class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.CoordinationDriverWithExecutor):
-    """The driver for `palisade://HOST:PORT,HOST:PORT?OPTION=VALUE`, and `palisade+https://` for TLS."""
+    """The tooz driver for `palisade://HOST:PORT,HOST:PORT?OPTION=VALUE`. Use `palisade+https://` for TLS.
+
+    The driver renews its session in the background, so you need not call `heartbeat`. An outage raises
+    `ToozConnectionError`, and other Palisade errors raise `ToozError`. The methods for groups and members return a
+    future, whose `get` returns the result or raises the error.
+    """
 
     CHARACTERISTICS = (
         # As with ZooKeeper, the client renews its session without the application's heartbeat.
@@ -81,6 +87,11 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
     )
 
     def __init__(self, member_id: bytes, parsed_url: netutils.SplitResult, options: dict[str, Any]) -> None:
+        """Validates the URL and options, and raises `ToozError` if they are invalid.
+
+        The options are `timeout` (the TTL in seconds), `patience`, `namespace`, `token_file`, `authorities` and
+        `cluster_id`. An unknown option causes a warning.
+        """
         super().__init__(member_id, parsed_url, options)
         options = self._options
         # A service may pass options that are meant for other drivers.
@@ -119,6 +130,7 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
         client.close()
 
     def get_lock(self, name: bytes) -> Lock:
+        """Returns a lock with this name, without acquiring the lock."""
         return Lock(name, f"{self._namespace}/locks/{_quoted(name)}", lambda: self._client)
 
     def _key(self, kind: str, group_id: bytes) -> str:
@@ -146,6 +158,7 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
 
     @_submitted
     def create_group(self, group_id: bytes) -> None:
+        """Creates a group, which exists until it is deleted. Raises `GroupAlreadyExist` if the group exists."""
         try:
             self._client.set(self._key("groups", group_id), "", if_revision=0)
         except palisade.Conflict:
@@ -153,6 +166,7 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
 
     @_submitted
     def delete_group(self, group_id: bytes) -> None:
+        """Deletes an empty group. Raises `GroupNotEmpty` if it has members, and `GroupNotCreated` if it is missing."""
         group = self._group(group_id)
         if self._members(group_id):
             raise coordination.GroupNotEmpty(group_id)
@@ -160,11 +174,17 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
 
     @_submitted
     def get_groups(self) -> list[bytes]:
+        """Returns the IDs of all groups in the namespace."""
         prefix = f"{self._namespace}/groups/"
         return [unquote_to_bytes(key.removeprefix(prefix)[1:-1]) for key in self._client.list_keys(prefix)]
 
     @_submitted
     def join_group(self, group_id: bytes, capabilities: Capabilities | None = None) -> None:
+        """Adds this member to a group, until the member leaves or its session ends.
+
+        The serialized capabilities can be at most 16 KiB. Raises `GroupNotCreated` if the group does not exist, and
+        `MemberAlreadyExist` if the group already has this member.
+        """
         group, key = self._group(group_id), self._member_key(group_id, self._member_id)
         try:
             # The group gets a new revision, which stops a deletion that has seen it empty.
@@ -181,39 +201,51 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
 
     @_submitted
     def leave_group(self, group_id: bytes) -> None:
+        """Removes this member from a group. Raises `MemberNotJoined` if the member is not in the group."""
         self._joined_groups.discard(group_id)
         member = self._member(group_id, self._member_id)
         self._client.delete(member.key, if_revision=member.modified)
 
     @_submitted
     def update_capabilities(self, group_id: bytes, capabilities: Capabilities) -> None:
+        """Replaces this member's capabilities in a group. Raises `MemberNotJoined` if it is not in the group."""
         member = self._member(group_id, self._member_id)
         self._client.write(ephemeral={member.key: utils.dumps(capabilities)}, if_revision={member.key: member.modified})
 
     @_submitted
     def get_members(self, group_id: bytes) -> set[bytes]:
+        """Returns the IDs of a group's members. Raises `GroupNotCreated` if the group does not exist."""
         return set(self._members(group_id))
 
     @_submitted
     def get_members_with_capabilities(self, group_id: bytes) -> dict[bytes, Capabilities | None]:
+        """Returns the capabilities of each member of a group. Raises `GroupNotCreated` if the group does not exist."""
         return {member_id: _capabilities(member) for member_id, member in self._members(group_id).items()}
 
     @_submitted
     def get_member_capabilities(self, group_id: bytes, member_id: bytes) -> Capabilities | None:
+        """Returns a member's capabilities. Raises `MemberNotJoined` if the member is not in the group."""
         return _capabilities(self._member(group_id, member_id))
 
     @_submitted
     def get_member_info(self, group_id: bytes, member_id: bytes) -> dict[str, Any]:
-        """Has only `capabilities`, because Palisade keeps no times."""
+        """Returns a dict with a member's `capabilities`. It has no timestamps, because Palisade does not store them."""
         return {"capabilities": _capabilities(self._member(group_id, member_id))}
 
     @_submitted
     def get_leader(self, group_id: bytes) -> Any:
-        """The member ID, or None. The annotation of tooz omits the None that its tests demand."""
+        """Returns the member ID of the group's leader, or `None` if there is no leader.
+
+        The return type is `Any` because tooz's own annotation omits the `None` that tooz's tests require.
+        """
         leader = self._client.leader(self._key("leaders", group_id))
         return None if leader is None else unquote_to_bytes(leader.value)
 
     def run_elect_coordinator(self) -> None:
+        """Tries, without waiting, to become the leader of each group that has an `elected_as_leader` callback.
+
+        If this member becomes a group's leader, the group's callbacks run.
+        """
         for group_id, hooks in list(self._hooks_elected_leader.items()):
             key = self._key("leaders", group_id)
             if not hooks or ((held := self._leaderships.get(key)) and held.valid):
@@ -225,6 +257,7 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
                 hooks.run(coordination.LeaderElected(group_id, self._member_id))
 
     def stand_down_group_leader(self, group_id: bytes) -> bool:
+        """Resigns as the leader of a group. Returns `False` if this member was not the leader."""
         if leadership := self._leaderships.pop(self._key("leaders", group_id), None):
             with suppress(palisade.LockLost):
                 leadership.release()
@@ -232,6 +265,7 @@ class Driver(coordination.CoordinationDriverCachedRunWatchers, coordination.Coor
         return False
 
     def run_watchers(self, timeout: float | None = None) -> list[Any]:
+        """Runs the callbacks for members that have joined or left since the last call, and then runs the elections."""
         results = super().run_watchers(timeout)
         self.run_elect_coordinator()
         return results

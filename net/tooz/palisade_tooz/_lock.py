@@ -1,4 +1,4 @@
-"""A tooz lock with a fence."""
+"""A tooz lock that also provides a fencing token."""
 
 import contextvars
 import threading
@@ -18,7 +18,11 @@ class _Hold(NamedTuple):
 
 
 class Lock(locking.Lock):
-    """Threads may share one object. Each sees its own grant, and a thread without one sees the oldest."""
+    """An exclusive or shared tooz lock with a fencing token, created by `Driver.get_lock`.
+
+    Several threads can share one object. Each thread's calls refer to that thread's own grant. If a thread has no
+    grant, its calls refer to the oldest grant that was acquired through this object.
+    """
 
     def __init__(self, name: bytes, key: str, client: Callable[[], palisade.Client]) -> None:
         super().__init__(name)
@@ -28,6 +32,16 @@ class Lock(locking.Lock):
         self._mutex = threading.Lock()
 
     def acquire(self, blocking: bool | float = True, shared: bool = False, timeout: float | None = None) -> bool:
+        """Waits for the lock, and returns whether the lock was acquired.
+
+        Args:
+            blocking: `True` to wait, `False` to return immediately, or the number of seconds to wait.
+            shared: Allow other shared holders at the same time.
+            timeout: How many seconds to wait. A wait without a timeout continues through an outage.
+
+        Raises:
+            ToozConnectionError: The cluster did not respond in time.
+        """
         blocking, timeout = utils.convert_blocking(blocking, timeout)
         lock = self._client().lock(self._key, advisory=True, shared=shared, timeout=timeout if blocking else 0)
         with translated():
@@ -51,7 +65,7 @@ class Lock(locking.Lock):
             return (self._holds.pop(index) if remove else self._holds[index]).grant
 
     def release(self) -> bool:
-        """Returns False if the lock was not held, or was lost."""
+        """Releases the lock. Returns `False` if the lock was not held or was already lost, and otherwise `True`."""
         if (grant := self._grant(remove=True)) is None:
             return False
         try:
@@ -61,18 +75,21 @@ class Lock(locking.Lock):
         return True
 
     def is_still_owner(self) -> bool:
-        """Reads the clock, and sends no request."""
+        """Returns whether the lock is still held. This checks the local clock, and does not send a request."""
         grant = self._grant()
         return grant is not None and grant.valid
 
     @property
     def acquired(self) -> bool:
-        """The same as `is_still_owner`. Other drivers have it, and their users rely on it."""
+        """Whether the lock is still held. This alias for `is_still_owner` exists because other drivers provide it."""
         return self.is_still_owner()
 
     @property
     def fence(self) -> palisade.Fence:
-        """Send it with every write to the protected resource. Raises `ToozError` unless the lock is held."""
+        """The grant's fencing token. Send it with every write to the protected resource.
+
+        Raises `ToozError` unless the lock is held.
+        """
         if (grant := self._grant()) is None:
             raise tooz.ToozError(f"{self._key!r} has no fence; hint: acquire the lock first")
         with translated():

@@ -1,7 +1,8 @@
-"""Palisade as Patroni's distributed configuration store (DCS). Patroni finds this file by its folder and its name.
+"""Palisade as Patroni's distributed configuration store (DCS). Patroni finds this module by its folder and file name.
 
-The leader key and the member key are ephemeral keys, each in a session of its own that only Patroni's calls renew. The
-other keys are lasting. After a restart or a change of the TTL, a new session takes the keys over by compare-and-set.
+The leader key and the member key are ephemeral keys. Each has its own session, which is renewed only by calls from
+Patroni's loop. All other keys are lasting (persistent) keys. After a restart or a change of the TTL, a new session
+takes over the ephemeral keys by compare-and-set.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ Clusters = Cluster | dict[int, Cluster]
 
 
 class PalisadeError(DCSError):
-    """Palisade did not answer in time, or has refused the request."""
+    """Palisade did not respond in time, or rejected the request."""
 
 
 def _json(text: str | None) -> dict[str, Any] | None:
@@ -84,9 +85,17 @@ class _Lease:
 
 
 class Palisade(AbstractDCS):
-    """The store for the section `palisade` of Patroni's configuration."""
+    """The store that Patroni uses when its configuration has a `palisade` section.
+
+    The methods that write a key return `False` if the write fails, and log the cause. A failure to read the cluster, or
+    to acquire or renew the leader key, raises `PalisadeError`.
+    """
 
     def __init__(self, config: dict[str, Any], mpp: AbstractMPP) -> None:
+        """Creates the store. Raises `PatroniFatalException` if an option is unknown or invalid.
+
+        The options are `url`, `token`, `token_file`, `authorities` and `cluster_id`.
+        """
         # The tag keeps all keys of a scope in one shard, so that one key can guard another.
         super().__init__({**config, "scope": f"{{{config['scope']}}}"}, mpp)
         if unknown := sorted(config.keys() - {*OPTIONS, *INHERITED}):
@@ -113,9 +122,11 @@ class Palisade(AbstractDCS):
 
     @property
     def ttl(self) -> int:
+        """How many seconds the leader key and the member key last without a renewal."""
         return self._ttl
 
     def set_ttl(self, ttl: int) -> None:
+        """Sets the TTL for the next renewal. Raises `PatroniFatalException` if the TTL is over 3,600 seconds."""
         if problem := _ttl_problem(ttl):
             raise PatroniFatalException(problem)
         earlier, self._ttl = self._ttl, int(ttl)
@@ -124,6 +135,7 @@ class Palisade(AbstractDCS):
             self.event.set()
 
     def set_retry_timeout(self, retry_timeout: int) -> None:
+        """Sets how many seconds an operation retries before it fails."""
         self._retry_timeout = retry_timeout
 
     def _timer(self, part: float = 1.0) -> Timer:
@@ -201,12 +213,17 @@ class Palisade(AbstractDCS):
         return self._leadership != 0
 
     def attempt_to_acquire_leader(self) -> bool:
+        """Creates the leader key if it does not exist, and returns whether this process holds the key."""
         return self._hold_leader(may_take_over=False)
 
     def _update_leader(self, leader: Leader) -> bool:
         return self._hold_leader(may_take_over=True)
 
     def take_leader(self) -> bool:
+        """Creates the leader key, or takes it over from an earlier session of this member.
+
+        Returns `False` if another member holds the key, or if the request fails.
+        """
         try:
             return self._hold_leader(may_take_over=True)
         except PalisadeError:
@@ -222,6 +239,7 @@ class Palisade(AbstractDCS):
         return bool(item and item.value == self._name and self._write(self.leader_path, None, item.modified))
 
     def touch_member(self, data: dict[str, Any]) -> bool:
+        """Renews the member key, and stores `data` in the key if the data has changed."""
         left, value = self._timer(ROUTINE), json.dumps(data, separators=(",", ":"))
         try:
             session = self._member_lease.renew(self._ttl, left)
@@ -257,27 +275,43 @@ class Palisade(AbstractDCS):
         return 0
 
     def initialize(self, create_new: bool = True, sysid: str = "") -> bool:
+        """Stores the system ID in the `initialize` key. With `create_new`, the key must not exist yet."""
         return bool(self._write(self.initialize_path, sysid, 0 if create_new else None))
 
     def cancel_initialization(self) -> bool:
+        """Deletes the `initialize` key."""
         return bool(self._write(self.initialize_path, None))
 
     def set_config_value(self, value: str, version: int | None = None) -> bool:
+        """Writes the dynamic configuration. If `version` is given, the key must have that revision.
+
+        The write fails if the configuration has a `ttl` of more than 3,600 seconds.
+        """
         if problem := _ttl_problem((_json(value) or {}).get("ttl")):
             logger.error("cannot write %s: %s", self.config_path, problem)
             return False
         return bool(self._write(self.config_path, value, version))
 
     def set_failover_value(self, value: str, version: int | None = None) -> bool:
+        """Writes the `failover` key. If `version` is given, the key must have that revision."""
         return bool(self._write(self.failover_path, value, version))
 
     def set_sync_state_value(self, value: str, version: int | None = None) -> int | bool:
+        """Writes the `sync` key, and returns the new revision, or `False` after a failure.
+
+        This process must hold the leader key. If `version` is given, the `sync` key must have that revision.
+        """
         return self._write(self.sync_path, value, version, as_leader=True) or False
 
     def delete_sync_state(self, version: int | None = None) -> bool:
+        """Deletes the `sync` key.
+
+        This process must hold the leader key. If `version` is given, the `sync` key must have that revision.
+        """
         return bool(self._write(self.sync_path, None, version, as_leader=True))
 
     def set_history_value(self, value: str) -> bool:
+        """Writes the timeline history. This process must hold the leader key."""
         return bool(self._write(self.history_path, value, as_leader=True, part=ROUTINE))
 
     def _write_leader_optime(self, last_lsn: str) -> bool:
@@ -290,6 +324,7 @@ class Palisade(AbstractDCS):
         return bool(self._write(self.failsafe_path, value, as_leader=True, part=ROUTINE))
 
     def delete_cluster(self) -> bool:
+        """Deletes the keys of this Patroni cluster one by one, and returns whether all keys were deleted."""
         try:
             items = self._items(self.client_path("")).values()
         except palisade.Error as error:
@@ -300,6 +335,10 @@ class Palisade(AbstractDCS):
         return all(deleted)
 
     def watch(self, leader_version: int | None, timeout: float) -> bool:
+        """Waits for about `timeout` seconds, and returns `True` early if Patroni's loop should run.
+
+        A change of the leader or the configuration ends the wait. On a replica, so does a change of the status.
+        """
         # A replica waits a little longer, so that the leader's next write starts its cycle.
         try:
             return super().watch(None, timeout + (0.5 if leader_version else 0))

@@ -23,8 +23,12 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Predicate;
 import java.util.regex.Pattern;
 
-/** One fenced lock in a session of its own, by Palisade's HTTP API. See docs/clients/java.md. */
+/**
+ * A minimal Palisade client in one file. Each object takes one exclusive lock with a fencing token, in its own session,
+ * through the HTTP API. See docs/clients/java.md for the settings and limitations.
+ */
 public final class FencedLock {
+    /** Holds the lock KEY for SECONDS. Exits with 64 for bad usage, 84 for a lost lock, and 69 for other errors. */
     public static void main(String[] args) throws InterruptedException {
         if (args.length != 3 || !args[2].matches("[0-9]{1,8}")) {
             System.err.println("usage: java FencedLock.java KEY RESOURCE SECONDS");
@@ -46,7 +50,7 @@ public final class FencedLock {
         }
     }
 
-    /** The lock may be another's by now. */
+    /** Thrown when the lock is no longer held. Another client may already hold the lock. */
     public static final class LostException extends IOException {
         private static final long serialVersionUID = 1;
 
@@ -120,7 +124,7 @@ public final class FencedLock {
     private String lost;
     private boolean released;
 
-    /** Opens a session in the shard of the key, and begins to renew it. */
+    /** Opens a session in the key's shard, and starts a daemon thread that renews the session. */
     public FencedLock(String key, Duration ttl) throws IOException, InterruptedException {
         var given = System.getenv().getOrDefault("PALISADE_URL", "");
         for (var url : (given.isBlank() ? "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703" : given).split(",")) {
@@ -157,7 +161,7 @@ public final class FencedLock {
         renewer.start();
     }
 
-    /** Waits in the key's queue, and returns the fence. Call it once. */
+    /** Waits in the key's queue until the lock is granted, and returns the fencing token. Call this only once. */
     public String acquire(String resource) throws IOException, InterruptedException {
         long waitMs = Math.min(ttlMs / 3, 60_000);
         var request = "{\"session\":" + quote(session) + ",\"ticket\":1,\"key\":" + quote(key)
@@ -178,7 +182,12 @@ public final class FencedLock {
         }
     }
 
-    /** How long the lock may be relied on without a further renewal. It reads the clock, so it sees a pause. */
+    /**
+     * Returns how many milliseconds the lock stays valid if no further renewal succeeds. This method checks the clock,
+     * so it detects a pause of the JVM.
+     *
+     * @throws LostException if the lock was lost or released
+     */
     public synchronized long remainingMs() throws LostException {
         if (released) {
             throw new LostException("it was released");
@@ -186,14 +195,22 @@ public final class FencedLock {
         return leaseMs();
     }
 
-    /** Returns after this time, or throws as soon as the lock is lost. */
+    /**
+     * Waits for the given time.
+     *
+     * @throws LostException as soon as the lock is lost
+     */
     public synchronized void holdFor(Duration time) throws LostException, InterruptedException {
         for (var began = Moment.now(); began.agoMs() < time.toMillis(); ) {
             wait(Math.min(remainingMs(), 100));
         }
     }
 
-    /** Call it when the work has stopped. It throws if the lock was lost before. */
+    /**
+     * Releases the lock and closes the session. Call this method after your work has stopped.
+     *
+     * @throws LostException if the lock was already lost
+     */
     public void release() throws IOException, InterruptedException {
         synchronized (this) {
             released = true;

@@ -1,6 +1,6 @@
 package palisade;
 
-/** Somebody else holds the key, and the call has waited for as long as it may. */
+/** Thrown when a key is still held by another caller at the end of the call's timeout. */
 public final class BusyException extends PalisadeException {
     private static final long serialVersionUID = 1;
 
@@ -12,7 +12,7 @@ public final class BusyException extends PalisadeException {
         this.holder = holder;
     }
 
-    /** {@return who held the key when the client last heard} */
+    /** {@return the most recent holder of the key that the client knew of} */
     public Holder holder() {
         return holder;
     }

@@ -8,7 +8,7 @@ import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.function.Consumer;
 
-/** Campaigns again and again until it is closed. {@link Client#lead} makes one. */
+/** A candidate that campaigns repeatedly in an election until it is closed. {@link Client#lead} creates a candidate. */
 public final class Candidate implements AutoCloseable {
     private final Client client;
     private final Hub hub;
@@ -139,9 +139,11 @@ public final class Candidate implements AutoCloseable {
     }
 
     /**
-     * Waits until the candidate or its client is closed, and the work has returned.
+     * Waits until the candidate has stopped and the leader's work has returned. A candidate stops when it or its client
+     * is closed, or after a failure.
      *
-     * @throws ExecutionException if a refusal of the cluster or an exception of a callback has stopped the candidate
+     * @throws ExecutionException if the candidate stopped because the cluster rejected a request or a callback threw an
+     *     exception
      */
     public void await() throws InterruptedException, ExecutionException {
         for (var thread : threads) {
@@ -153,8 +155,9 @@ public final class Candidate implements AutoCloseable {
     }
 
     /**
-     * Interrupts the work, waits until it has returned, and resigns. In a callback, or if this thread is interrupted,
-     * it does not wait.
+     * Stops the candidate. If the candidate is leading, this method interrupts the work, and waits until the work has
+     * returned and the client has resigned. The method does not wait if you call it from a callback, or if the calling
+     * thread is interrupted.
      */
     @Override
     public void close() {

@@ -17,7 +17,8 @@ import java.util.function.Function;
 import javax.net.ssl.SSLSocketFactory;
 
 /**
- * Talks to one cluster. A program needs only one client, because its threads exclude each other as processes do.
+ * A client for one cluster. A program needs only one client, because threads that share a client exclude each other
+ * just as separate processes do.
  *
  * <pre>{@code
  * try (var client = Client.create();
@@ -26,8 +27,11 @@ import javax.net.ssl.SSLSocketFactory;
  * }
  * }</pre>
  *
- * <p>The client keeps what it holds in one session for each shard, which it opens at first use and renews in daemon
- * threads. Its own reads are linearizable.
+ * <p>The client's locks and ephemeral keys belong to a session. The client opens one session in each shard on first
+ * use, and renews the sessions in daemon threads.
+ *
+ * <p>The read methods that the client inherits from {@link Reads} are linearizable. For another consistency, use
+ * {@link #reads}.
  */
 public final class Client extends Reads implements AutoCloseable {
     final Holdings holdings = new Holdings(this);
@@ -39,28 +43,41 @@ public final class Client extends Reads implements AutoCloseable {
         super(sessions, Consistency.LINEARIZABLE);
     }
 
-    /** Makes a client with the settings of the environment. It does not connect yet. */
+    /**
+     * Creates a client with the settings from the environment, such as {@code PALISADE_URL}. The client connects on
+     * first use.
+     *
+     * @throws IllegalArgumentException if a setting is invalid
+     */
     public static Client create() {
         return builder().build();
     }
 
-    /** Begins a client whose settings go before those of the environment. */
+    /** Returns a builder for a client. Settings on the builder take precedence over environment variables. */
     public static Builder builder() {
         return new Builder(System.getenv());
     }
 
     /**
-     * Waits in the key's queue until the lock is granted. Once the cluster has answered this client, no outage ends the
-     * wait. Unless the lock is {@link LockOptions#reentrant reentrant}, a thread that holds the key waits for itself.
+     * Acquires a lock, waiting in the key's queue if necessary. Once the cluster has responded to this client for the
+     * first time, the wait continues through any outage, until the timeout if there is one.
      *
-     * @throws BusyException if somebody else holds the key at the {@link LockOptions#timeout timeout}
-     * @throws UnavailableException if the cluster has not answered by then
+     * <p>If this thread already holds the key, the thread waits for itself, unless the lock is
+     * {@linkplain LockOptions#reentrant re-entrant}.
+     *
+     * @throws BusyException if the key is still held when the {@linkplain LockOptions#timeout timeout} expires
+     * @throws UnavailableException if the cluster has not responded by the timeout, or has never responded
      */
     public Lock lock(String key, LockOptions options) throws InterruptedException {
         return holdings.lock(key, options);
     }
 
-    /** Does {@link #lock}, but returns nothing if the key is busy. It waits only if the options have a timeout. */
+    /**
+     * Acquires a lock if the key is available, and returns an empty {@code Optional} if the key is busy. The call waits
+     * only if the options have a {@linkplain LockOptions#timeout timeout}.
+     *
+     * @throws UnavailableException if the cluster does not respond in time
+     */
     public Optional<Lock> tryLock(String key, LockOptions options) throws InterruptedException {
         try {
             return Optional.of(lock(key, options.hasty()));
@@ -70,38 +87,63 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Takes the locks of up to 64 keys, or none. All clients take keys in the order of their UTF-8 bytes, so such calls
-     * cannot deadlock. The timeout is for all keys together, and the longest hold counts from the last grant. Fenced
-     * locks need a {@link LockOptions#resourceOf resource for each key}.
+     * Acquires the locks for up to 64 keys, all or none. Every client takes the keys in the order of their UTF-8 bytes,
+     * so two such calls cannot deadlock.
+     *
+     * <p>The timeout covers all keys together, and the maximum hold time starts at the last grant. For fenced locks,
+     * give each key its own resource with {@link LockOptions#resourceOf(Function)}.
+     *
+     * @throws BusyException if a key is still held when the timeout expires
+     * @throws IllegalArgumentException if there are no keys or more than 64, two keys have the same resource, or the
+     *     options ask for a pool
      */
     public Locks lockAll(Collection<String> keys, LockOptions options) throws InterruptedException {
         return holdings.lockAll(keys, options);
     }
 
-    /** Tells whether this thread has taken a grant of the key that is still valid. It sends no request. */
+    /** Returns whether this thread has acquired the key and the grant is still valid. This sends no request. */
     public boolean holds(String key) {
         return hub.get(() -> holdings.holds(key));
     }
 
-    /** Wraps a function so that each call holds a lock, whose key and options come from the argument. */
+    /**
+     * Wraps a function so that each call holds a lock. The lock's key and options are computed from the call's
+     * argument.
+     *
+     * @param keyOf computes the key from the argument
+     * @param optionsOf computes the lock's options from the argument
+     * @param body the function to run under the lock
+     */
     public <A, R, E extends Exception> Locked<A, R, E> locked(Function<A, String> keyOf,
             Function<A, LockOptions> optionsOf, Locked.Body<A, R, E> body) {
         return new Locked<>(this, keyOf, optionsOf, body);
     }
 
-    /** Waits until this client leads the election. Others read the value with {@link #leader} or {@link #observe}. */
+    /**
+     * Waits until this client is the leader of an election, for one term. Other clients read {@code value} with
+     * {@link #leader} or {@link #observe}. To resign, close the leadership.
+     */
     public Leadership campaign(String key, String value) throws InterruptedException {
         return hub.call(() -> campaign(key, value, true, proxies.limit(), null));
     }
 
-    /** Does {@link #campaign(String, String)}, but throws {@link BusyException} if another leads at the timeout. */
+    /**
+     * Waits until this client is the leader of an election, but no longer than {@code timeout}. Other clients read
+     * {@code value} with {@link #leader} or {@link #observe}. To resign, close the leadership.
+     *
+     * @throws BusyException if another candidate is still the leader when the timeout expires
+     */
     public Leadership campaign(String key, String value, Duration timeout) throws InterruptedException {
         return campaign(key, value, Objects.requireNonNull(timeout, "timeout"), null);
     }
 
     /**
-     * Does {@link #campaign(String, String, Duration)}, and makes the leadership lost after a
-     * {@link LockOptions#maxHold longest hold}. Each of the two durations may be null, for no limit.
+     * Waits until this client is the leader of an election, and limits the length of the term.
+     *
+     * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
+     * @param timeout how long to wait, or null for no limit
+     * @param maxHold how long after the grant the leadership is lost and released, or null for no limit
+     * @throws BusyException if another candidate is still the leader when the timeout expires
      */
     public Leadership campaign(String key, String value, Duration timeout, Duration maxHold)
             throws InterruptedException {
@@ -121,18 +163,29 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Campaigns again and again in a daemon thread, which does the work whenever this client leads. When the work
-     * returns, the client resigns and campaigns again. A loss interrupts the work. Outages are waited out. A refusal
-     * stops the candidate, and so does an exception of the work while the leadership is valid.
+     * Starts a daemon thread that campaigns repeatedly, and runs {@code onElected} whenever this client is the leader.
+     * When {@code onElected} returns, the client resigns and campaigns again. If the leadership is lost, the thread
+     * that runs {@code onElected} is interrupted.
+     *
+     * <p>The candidate continues through outages. It stops when you close it, when the cluster rejects a request, or
+     * when {@code onElected} throws an exception while the leadership is valid. {@link Candidate#await} reports such a
+     * failure.
+     *
+     * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
      */
     public Candidate lead(String key, String value, Work<Leadership, Exception> onElected) {
         return lead(key, value, onElected, null, null);
     }
 
     /**
-     * Does {@link #lead(String, String, Work)} with further callbacks, each of which may be null. After a loss,
-     * {@code onLost} is called when the work has returned. Another thread gives {@code onLeader} what {@link #observe}
-     * shows.
+     * Starts a daemon thread that campaigns repeatedly, with callbacks for a lost leadership and for changes of leader.
+     * {@link #lead(String, String, Work)} describes when the candidate resigns and stops.
+     *
+     * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
+     * @param onElected runs whenever this client is the leader, and is interrupted if the leadership is lost
+     * @param onLost is called after a loss, once {@code onElected} has returned. May be null
+     * @param onLeader is called in a separate thread with the current leader (empty if there is none), and again after
+     *     each change. May be null
      */
     public Candidate lead(String key, String value, Work<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
@@ -140,8 +193,15 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Does {@link #lead(String, String, Work, Consumer, Consumer)}, and makes each leadership lost after a
-     * {@link LockOptions#maxHold longest hold}, unless that is null.
+     * Starts a daemon thread that campaigns repeatedly, and limits the length of each term.
+     * {@link #lead(String, String, Work)} describes when the candidate resigns and stops.
+     *
+     * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
+     * @param maxHold how long after the grant each leadership is lost and released, or null for no limit
+     * @param onElected runs whenever this client is the leader, and is interrupted if the leadership is lost
+     * @param onLost is called after a loss, once {@code onElected} has returned. May be null
+     * @param onLeader is called in a separate thread with the current leader (empty if there is none), and again after
+     *     each change. May be null
      */
     public Candidate lead(String key, String value, Duration maxHold, Work<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
@@ -150,19 +210,27 @@ public final class Client extends Reads implements AutoCloseable {
                 Objects.requireNonNull(onElected), onLost, onLeader);
     }
 
-    /** Shows the present leader of an election or none, and then each change. */
+    /**
+     * Opens a feed that returns the current leader of an election, and then each change of leader or value. An empty
+     * {@code Optional} means that there is no leader.
+     */
     public Feed<Optional<Leader>> observe(String key) {
         return Feed.leaders(proxies, key);
     }
 
     /**
-     * Does the work in this thread unless a success of the slot is on record, and tells whether it did. An exception of
-     * the work is recorded as a failed try, and passed on. If the thread was interrupted by then, the run was stopped,
-     * which is not a try. An interrupted thread waits at most 2 s for the result to be recorded.
+     * Runs a job in this thread, unless the job's slot has already succeeded. If the job is running on another host,
+     * the call first waits for that run.
      *
-     * @throws GivenUpException if the slot has had its tries
-     * @throws BusyException if the job still runs elsewhere at the {@link Job#timeout timeout}
-     * @throws LostException if the work was done but its result may not be on record, so the slot may run again
+     * <p>If {@code work} throws an exception, the run is recorded as a failed attempt and the exception is rethrown. If
+     * the thread has been interrupted by then, the run counts as stopped and does not use an attempt, unless the job
+     * allows only one attempt. An interrupted thread waits at most 2 s for the result to be recorded.
+     *
+     * @return true if this call ran the work, or false if the slot was already done
+     * @throws GivenUpException if the slot has used all its attempts
+     * @throws BusyException if the job is still running elsewhere when the {@linkplain Job#timeout(Duration) timeout}
+     *     expires
+     * @throws LostException if the work finished but the result may not have been recorded, so the slot may run again
      */
     public <E extends Exception> boolean once(Job job, Work<Run, E> work) throws E, InterruptedException {
         Objects.requireNonNull(work);
@@ -174,9 +242,10 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Puts an ephemeral key with a value of up to 16 KiB.
+     * Creates an ephemeral key with a value of at most 16 KiB. The key exists until you close the registration or the
+     * session ends.
      *
-     * @throws RefusedException with the code {@code owned_by_other} if the key is registered already
+     * @throws RefusedException with the code {@code owned_by_other} if the key is already registered
      */
     public Registration register(String key, String value) throws InterruptedException {
         Objects.requireNonNull(key);
@@ -186,39 +255,59 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Makes all changes of the write or none, and returns their revision.
+     * Applies all changes of a write atomically, and returns their revision.
      *
      * @throws ConflictException if a key does not have the required revision
      * @throws LostException if a required grant is no longer held
-     * @throws UnavailableException if there was no answer. The message says whether the write may have been applied
+     * @throws UnavailableException if the cluster did not confirm the write. The message says whether the write may
+     *     have been applied
      */
     public long write(Write write) throws InterruptedException {
         return write.send(sessions, write.deadline());
     }
 
-    /** Sets a lasting key, and returns its revision. For guards, use {@link #write}. */
+    /**
+     * Sets a lasting (persistent) key to a value of at most 16 KiB, and returns the key's new revision. For a
+     * conditional write, use {@link #write}.
+     *
+     * @throws UnavailableException if the cluster did not confirm the write, which may have been applied
+     */
     public long set(String key, String value) throws InterruptedException {
         return write(new Write().set(key, value));
     }
 
-    /** Deletes a key if it exists, and returns the revision. For guards, use {@link #write}. */
+    /**
+     * Deletes a key if it exists, and returns the revision of the write. For a conditional write, use {@link #write}.
+     *
+     * @throws UnavailableException if the cluster did not confirm the write, which may have been applied
+     */
     public long delete(String key) throws InterruptedException {
         return write(new Write().delete(key));
     }
 
     /**
-     * Replaces the text of a lasting key by compare-and-set, and returns the new value. After a conflict it reads the
-     * key and calls the function again, so the function should have no other effect.
+     * Updates a lasting key by compare-and-set, and returns the new value. After a conflict, the client reads the key
+     * and calls {@code change} again, so {@code change} should have no side effects.
+     *
+     * @param change receives the current value (empty if the key does not exist), and returns the new value
+     * @throws PalisadeException if the current value is not UTF-8 text
+     * @throws UnavailableException if the cluster did not respond in time. The write may have been applied
      */
     public String update(String key, Function<Optional<String>, String> change) throws InterruptedException {
         return update(key, change, new Write());
     }
 
     /**
-     * Does {@link #update(String, Function)} together with the guards and changes of another write, and within its
-     * timeout.
+     * Updates a lasting key by compare-and-set as part of a larger write, and returns the new value. After a conflict
+     * on {@code key}, the client reads the key and calls {@code change} again, so {@code change} should have no side
+     * effects.
      *
-     * @throws ConflictException if the key still conflicts at the timeout, or another key does
+     * @param change receives the current value (empty if the key does not exist), and returns the new value
+     * @param with the guards and changes to apply together with the update. Its timeout covers the whole call
+     * @throws ConflictException if {@code key} still conflicts when the timeout expires, or a revision guard in
+     *     {@code with} fails
+     * @throws LostException if {@code with} requires a grant that is no longer held
+     * @throws UnavailableException if the cluster did not respond in time. The write may have been applied
      */
     public String update(String key, Function<Optional<String>, String> change, Write with)
             throws InterruptedException {
@@ -245,39 +334,59 @@ public final class Client extends Reads implements AutoCloseable {
         }
     }
 
-    /** Returns reads of another consistency. */
+    /** Returns an object whose reads use this client, but with the given consistency. */
     public Reads reads(Consistency consistency) {
         return new Reads(sessions, consistency);
     }
 
     /**
-     * Shows the lasting and ephemeral keys with a prefix: first the present ones, then after each change. Changes that
-     * have arrived together give one map, and no map shows half of a write.
+     * Opens a feed that returns a map of the lasting and ephemeral keys with a prefix, first for the current state and
+     * then after each change. Changes that arrive together produce one map. If all keys with the prefix are in one
+     * shard, a map never shows only part of a write.
      */
     public Feed<SortedMap<String, String>> follow(String prefix) {
         return Feed.members(proxies, prefix);
     }
 
-    /** Shows the state of all that has the prefix, and then every change. A break may repeat the last revision. */
+    /**
+     * Opens a feed of events for the locks, keys and notes with a prefix. The feed reports the current state, and then
+     * every change. After a broken connection, the events of the last revision may be repeated.
+     */
     public Feed<Event> watch(String prefix) {
         return watch(prefix, "");
     }
 
-    /** Does {@link #watch(String)}, but goes on after the {@link Event#cursor cursor} unless that is empty. */
+    /**
+     * Opens a feed of events for the locks, keys and notes with a prefix, resuming after a cursor. After a broken
+     * connection, the events of the last revision may be repeated.
+     *
+     * @param cursor the {@link Event#cursor} of the last event that you handled, or empty to start with the current
+     *     state
+     */
     public Feed<Event> watch(String prefix, String cursor) {
         return Feed.events(proxies, "prefix", prefix, Objects.requireNonNull(cursor));
     }
 
-    /** Does {@link #watch(String, String)} for one key. */
+    /**
+     * Opens a feed of events for exactly one key. After a broken connection, the events of the last revision may be
+     * repeated.
+     *
+     * @param cursor the {@link Event#cursor} of the last event that you handled, or empty to start with the current
+     *     state
+     */
     public Feed<Event> watchKey(String key, String cursor) {
         return Feed.events(proxies, "key", key, Objects.requireNonNull(cursor));
     }
 
     /**
-     * Ends all calls and holds, and releases all that the client holds. So stop your work first. An interrupt does not
-     * end this call. Later calls of other methods throw {@link IllegalStateException}.
+     * Closes the client, which ends all calls in progress and releases everything that the client holds. Stop the work
+     * that your locks protect before you call this method.
      *
-     * @throws UnavailableException if the cluster was not told, and frees the keys only when the session expires
+     * <p>An interrupt does not end this call. Afterward, the client's other methods throw
+     * {@link IllegalStateException}.
+     *
+     * @throws UnavailableException if the cluster could not be notified. The keys are then freed when the session
+     *     expires
      */
     @Override
     public void close() {
@@ -302,7 +411,7 @@ public final class Client extends Reads implements AutoCloseable {
         });
     }
 
-    /** The settings of a client. */
+    /** A builder for the settings of a {@link Client}, returned by {@link Client#builder}. */
     public static final class Builder {
         private final Map<String, String> environment;
         private String url;
@@ -320,21 +429,29 @@ public final class Client extends Reads implements AutoCloseable {
         }
 
         /**
-         * Lists proxies or nodes, with commas: http://HOST:PORT, https://HOST:PORT or unix:/PATH. The first two may end
-         * with a path prefix. The default is PALISADE_URL, or else the ports of {@code palisade dev}.
+         * Sets the URLs of one or more proxies or nodes, separated by commas. Each URL has the form
+         * {@code http://HOST:PORT}, {@code https://HOST:PORT} or {@code unix:/PATH}. An HTTP or HTTPS URL can end with
+         * a path prefix. The default is {@code PALISADE_URL}, or else the addresses of {@code palisade dev}.
          */
         public Builder url(String urls) {
             url = urls;
             return this;
         }
 
-        /** Refuses every other cluster. The default is PALISADE_CLUSTER_ID, or else the first cluster that answers. */
+        /**
+         * Restricts the client to the cluster with this ID. The default is {@code PALISADE_CLUSTER_ID}, or else the
+         * first cluster that responds.
+         */
         public Builder clusterId(String id) {
             clusterId = id;
             return this;
         }
 
-        /** Says how long the session outlives its last renewal: 500 ms to 1 h, and 30 s by default. */
+        /**
+         * Sets how long the session, and therefore each lock, lasts after the last renewal. The default is 30 s.
+         *
+         * @throws IllegalArgumentException unless the TTL is between 500 ms and 1 h
+         */
         public Builder ttl(Duration span) {
             if (span.compareTo(Duration.ofMillis(500)) < 0 || span.compareTo(Duration.ofHours(1)) > 0) {
                 throw new IllegalArgumentException("the TTL must be between 500 ms and 1 h, not " + span);
@@ -343,45 +460,55 @@ public final class Client extends Reads implements AutoCloseable {
             return this;
         }
 
-        /** Sets the name that others see. The default is HOST:PID. */
+        /** Sets the name that other clients see for this client. The default is {@code HOST:PID}. */
         public Builder owner(String name) {
             Json.members("owner", name);
             owner = name;
             return this;
         }
 
-        /** Sets a bearer token, which goes before the token file. */
+        /** Sets a bearer token for authentication. This token takes precedence over a token file. */
         public Builder token(String bearer) {
             token = bearer;
             return this;
         }
 
-        /** Names a file with a token, which may change. The default is PALISADE_TOKEN_FILE, or else PALISADE_TOKEN. */
+        /**
+         * Sets a file that contains the bearer token. The client reads the file again when it changes. The default is
+         * {@code PALISADE_TOKEN_FILE}. Without a file, the client uses the token in {@code PALISADE_TOKEN}.
+         */
         public Builder tokenFile(Path file) {
             tokenFile = file;
             return this;
         }
 
-        /** Names a PEM file of CAs, which may change. The default is PALISADE_AUTHORITIES, or else the JVM's CAs. */
+        /**
+         * Sets a CA file in PEM format for HTTPS URLs. The client reads the file again when it changes. The default is
+         * {@code PALISADE_AUTHORITIES}, or else the JVM's CAs.
+         */
         public Builder authorities(Path file) {
             authorities = file;
             return this;
         }
 
-        /** Frees all that the client holds as soon as this process ends. It needs a unix: URL. */
+        /**
+         * Sets whether the client's locks and ephemeral keys are freed as soon as this process ends, instead of after
+         * the TTL. A tied client needs the {@code unix:} URL of a proxy on this host. The default is false.
+         */
         public Builder tied(boolean tied) {
             isTied = tied;
             return this;
         }
 
-        /** Sets the logger. The default is the {@link System.Logger} with the name {@code palisade}. */
+        /** Sets the logger. The default is the {@link System.Logger} named {@code palisade}. */
         public Builder logger(System.Logger output) {
             logger = output;
             return this;
         }
 
         /**
-         * Makes the client. It reads the files, but does not connect yet.
+         * Creates the client. This method reads the token file and the CA file, but the client connects only on first
+         * use.
          *
          * @throws IllegalArgumentException if a setting is invalid
          */

@@ -1,6 +1,6 @@
 package palisade;
 
-/** A key does not have the revision that a write has required. Nothing was changed. */
+/** Thrown when a key does not have the revision that a write requires. The write changed nothing. */
 public final class ConflictException extends PalisadeException {
     private static final long serialVersionUID = 1;
 
@@ -15,12 +15,12 @@ public final class ConflictException extends PalisadeException {
         this.modified = modified;
     }
 
-    /** {@return the first key whose guard was false} */
+    /** {@return the first key whose revision did not match} */
     public String key() {
         return key;
     }
 
-    /** {@return the present revision of that key, or 0 if it is absent} */
+    /** {@return the current revision of the conflicting key, or 0 if the key does not exist} */
     public long modified() {
         return modified;
     }

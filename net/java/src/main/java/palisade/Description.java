@@ -3,14 +3,14 @@ package palisade;
 import java.util.List;
 
 /**
- * The state of a lock, an election or a job.
+ * The state of a lock, an election or a job, as returned by {@link Reads#describe}.
  *
- * @param keyClass the class of the key, or empty if the key has no record
- * @param resource what a fenced lock protects, or empty
- * @param epoch the last epoch that was granted
- * @param holding how many hold the key
- * @param holders the first of those
- * @param waiting how many claims wait in the cluster
+ * @param keyClass {@code fenced}, {@code advisory}, {@code election} or {@code once}, or empty if the key has no record
+ * @param resource the resource that a fenced lock protects, or empty
+ * @param epoch the epoch of the latest grant
+ * @param holding the number of holders
+ * @param holders the first 100 holders
+ * @param waiting the number of waiters in the cluster's queue, without callers that are still queued inside a client
  */
 public record Description(String keyClass, String resource, long epoch, long holding, List<Holder> holders,
         long waiting) {

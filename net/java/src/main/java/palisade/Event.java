@@ -1,33 +1,35 @@
 package palisade;
 
 /**
- * One step of a watch. The manual's page on the HTTP API lists the words. An absent field is empty or 0.
+ * An event from a watch. A field that does not apply to the event is empty or 0. The manual's page on the HTTP API
+ * lists all values of {@code what} and {@code cause}.
  *
- * @param kind what the event is
- * @param cursor where a watch can go on once this event is handled, or empty within a listing
- * @param space {@code lock}, {@code ephemeral}, {@code lasting} or {@code note}
- * @param what such as {@code granted} or {@code put}
- * @param key the key
- * @param value the value as text, in which bytes that are not UTF-8 are replaced
- * @param valueHex the value in hexadecimal if it is not UTF-8, and otherwise empty
+ * @param kind the type of the event
+ * @param cursor the position from which a new watch can resume after you have handled this event. Empty during a
+ *     listing
+ * @param space what a row or change refers to: {@code lock}, {@code ephemeral}, {@code lasting} or {@code note}
+ * @param what the state of a row, such as {@code held}, or the type of a change, such as {@code granted} or {@code put}
+ * @param key the key of a row or change
+ * @param value the value as text. Bytes that are not valid UTF-8 are replaced
+ * @param valueHex the value in hexadecimal if the value is not valid UTF-8, and otherwise empty
  * @param revision the revision of the change
  * @param epoch the epoch of a grant or a note
- * @param owner the name of the client that it is about
- * @param cause why a lock was released or a key has vanished
+ * @param owner the name of the client that the event refers to
+ * @param cause why a lock was released, or why an ephemeral key was removed
  */
 public record Event(Kind kind, String cursor, String space, String what, String key, String value, String valueHex,
         long revision, long epoch, String owner, String cause) {
-    /** What an event is. */
+    /** The type of an event. A watch first lists the current state, and then reports changes. */
     public enum Kind {
-        /** Forget all that you know, because the present state follows. Changes may have been missed. */
+        /** A listing of the current state begins. Discard your own state, because changes may have been missed. */
         LISTING,
-        /** A part of the present state. */
+        /** One lock, key or note in the listing of the current state. */
         ROW,
-        /** The present state is complete. */
+        /** The listing of the current state is complete. */
         LISTED,
-        /** A change. Changes of rows that were shown may come before {@link #LISTED}. */
+        /** A change. Changes to rows that were already reported can arrive before {@link #LISTED}. */
         CHANGE,
-        /** Nothing has changed, but the cursor is newer. */
+        /** A heartbeat. Nothing has changed, but the event has a newer cursor. */
         PROGRESS
     }
 

@@ -9,10 +9,10 @@ import java.util.TreeMap;
 import java.util.function.Function;
 
 /**
- * What a watch shows, step by step. It outlasts broken streams and outages, and keeps a connection and a thread until
- * it is closed.
+ * A stream of updates from a watch. A feed continues through broken connections and outages. Each feed uses one
+ * connection and one thread until you close it.
  *
- * @param <T> what a step is
+ * @param <T> the type of an update
  */
 public final class Feed<T> implements AutoCloseable {
     private static final Failure CLOSED = new Failure(Failure.Kind.CLOSED, "the feed is closed");
@@ -72,17 +72,24 @@ public final class Feed<T> implements AutoCloseable {
     }
 
     /**
-     * Waits for the next step.
+     * Waits for the next update, and returns it.
      *
      * @throws RefusedException if the watch is not allowed
-     * @throws UnavailableException if the cluster has never answered this client
+     * @throws UnavailableException if the cluster has never responded to this client
      * @throws IllegalStateException if the feed or the client is closed
      */
     public T next() throws InterruptedException {
         return next(Clock.NEVER);
     }
 
-    /** Does {@link #next()}, but returns nothing after the timeout. */
+    /**
+     * Waits for the next update, but no longer than {@code timeout}.
+     *
+     * @return the update, or an empty {@code Optional} if the timeout expired first
+     * @throws RefusedException if the watch is not allowed
+     * @throws UnavailableException if the cluster has never responded to this client
+     * @throws IllegalStateException if the feed or the client is closed
+     */
     public Optional<T> next(Duration timeout) throws InterruptedException {
         return Optional.ofNullable(next(Clock.after(Clock.notNegative(timeout, "the timeout"))));
     }
@@ -99,7 +106,7 @@ public final class Feed<T> implements AutoCloseable {
         });
     }
 
-    /** Ends the watch, and the calls of {@link #next()} that wait. */
+    /** Closes the feed. Calls that are waiting in {@link #next()} throw {@link IllegalStateException}. */
     @Override
     public void close() {
         watcher.proxies.hub.run(() -> watcher.over.set(CLOSED));

@@ -1,6 +1,9 @@
 package palisade;
 
-/** The slot of a job has had all the tries that the call waits for, and none has succeeded. */
+/**
+ * Thrown when a job's slot has not succeeded, and the call cannot start another attempt. Either the slot has used all
+ * its attempts, or the {@linkplain Job#retryAfter(java.time.Duration) retry delay} would end after the call's timeout.
+ */
 public final class GivenUpException extends PalisadeException {
     private static final long serialVersionUID = 1;
 

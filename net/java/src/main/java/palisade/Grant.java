@@ -5,7 +5,10 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Function;
 
-/** A key that the cluster has given to this client. */
+/**
+ * One acquisition of a key by this client: a lock, a leadership or a run of a job. Each grant has its own fencing
+ * token.
+ */
 public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
     final Claim claim;
     /** The claim itself, or an inner level of it. */
@@ -17,37 +20,47 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
         this.tenure = tenure;
     }
 
-    /** {@return the key that was asked for} */
+    /** {@return the key that was requested} */
     public final String key() {
         return claim.key;
     }
 
-    /** {@return the fencing token, in ASCII} Send it with every write to the resource. */
+    /**
+     * {@return the fencing token, as ASCII text} Send the fence with every write to the protected resource. This method
+     * does not check the grant, so it still returns the fence after a loss.
+     */
     public final String fence() {
         return claim.answer.fence;
     }
 
-    /** {@return a number that rises with every grant of the key} */
+    /** {@return the number of this grant, which increases with every grant of the key} */
     public final long epoch() {
         return claim.answer.epoch;
     }
 
-    /** {@return the epoch below which nobody holds the key any more} */
+    /** {@return the epoch below which every grant of the key has ended} */
     public final long barrier() {
         return claim.answer.barrier;
     }
 
-    /** {@return the proof of the fence, if the cluster signs fences} */
+    /** {@return the cluster's signature of the fence, or empty if the cluster does not sign fences} */
     public final Optional<String> signature() {
         return Optional.ofNullable(claim.answer.signature);
     }
 
-    /** {@return what an earlier holder had left at the time of the grant} */
+    /**
+     * {@return the note that an earlier holder saved, as it was at the time of this grant, or empty if there was none}
+     */
     public final Optional<String> note() {
         return Optional.ofNullable(claim.answer.note);
     }
 
-    /** Leaves up to 16 KiB for later holders. An empty note removes it. A shared lock cannot write it. */
+    /**
+     * Saves a durable note of at most 16 KiB for later holders of the key. An empty value removes the note. The holder
+     * of a shared lock cannot write the note.
+     *
+     * @throws LostException if this grant is no longer held
+     */
     public final void setNote(String note) throws InterruptedException {
         writeAsHolder("/v1/notes/set", note);
     }
@@ -60,17 +73,38 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
         });
     }
 
-    /** Does {@link Client#write} only if this grant is still held. The keys must be in the shard of its key. */
+    /**
+     * Applies a write atomically if this grant is still held, and returns the write's revision. The write's keys must
+     * be in the same shard as this grant's key.
+     *
+     * @throws LostException if this grant is no longer held. Nothing was changed
+     * @throws ConflictException if a key does not have the required revision
+     * @throws UnavailableException if the cluster did not confirm the write, which may have been applied
+     */
     public final long write(Write write) throws InterruptedException {
         return client.write(write.ifHeld(this));
     }
 
-    /** Does {@link Client#set} only if this grant is still held. */
+    /**
+     * Sets a lasting key if this grant is still held, and returns the key's new revision. The key must be in the same
+     * shard as this grant's key.
+     *
+     * @throws LostException if this grant is no longer held. Nothing was changed
+     * @throws UnavailableException if the cluster did not confirm the write, which may have been applied
+     */
     public final long set(String key, String value) throws InterruptedException {
         return write(new Write().set(key, value));
     }
 
-    /** Does {@link Client#update(String, Function)} only if this grant is still held. */
+    /**
+     * Updates a lasting key by compare-and-set if this grant is still held, and returns the new value. The key must be
+     * in the same shard as this grant's key. After a conflict, {@code change} is called again, so it should have no
+     * side effects.
+     *
+     * @param change receives the current value (empty if the key does not exist), and returns the new value
+     * @throws LostException if this grant is no longer held. Nothing was changed
+     * @throws UnavailableException if the cluster did not respond in time. The write may have been applied
+     */
     public final String update(String key, Function<Optional<String>, String> change) throws InterruptedException {
         return client.update(key, change, new Write().ifHeld(this));
     }

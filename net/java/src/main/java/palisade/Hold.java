@@ -7,9 +7,11 @@ import java.util.Objects;
 import java.util.function.Consumer;
 
 /**
- * What locks, leaderships, runs and registrations have in common: they last until they are given up or lost. A hold is
- * lost before anybody else can be granted its key, unless an operator steps in. A JVM that pauses notices that too
- * late, so send the fence with every write.
+ * Something that the client holds until it is released or lost: a lock, a leadership, a run or a registration.
+ *
+ * <p>The client treats a hold as lost before the cluster can grant the key to another client, unless an operator takes
+ * the key away. However, a paused JVM notices the loss too late. Therefore, send the fencing token with every write to
+ * the protected resource.
  */
 public abstract sealed class Hold permits Grant, Locks, Registration {
     final Client client;
@@ -23,24 +25,32 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
         hub = client.hub;
     }
 
-    /** Reads the clock, and tells whether the hold has been neither lost nor given up. */
+    /** Returns whether the hold is neither lost nor released. This checks the local clock, and sends no request. */
     public final boolean isValid() {
         return !remaining().isZero();
     }
 
-    /** Tells how long the hold stays valid without a further renewal, or zero. Use it as the timeout of a write. */
+    /**
+     * Returns how long the hold stays valid if no further renewal succeeds, or zero if the hold has ended. Use this
+     * duration as the timeout of a write to the protected resource.
+     */
     public final Duration remaining() {
         return Duration.ofNanos(hub.get(() -> tenures.stream().mapToLong(Tenure::remaining).min().orElseThrow()));
     }
 
-    /** Throws {@link LostException} unless the hold is valid. */
+    /**
+     * Checks that the hold is still valid. This uses the local clock, and sends no request.
+     *
+     * @throws LostException if the hold was lost or released
+     */
     public final void check() {
         hub.run(() -> tenures.forEach(Tenure::check));
     }
 
     /**
-     * Calls the listener once, in a thread of the client, when the hold is lost or the client is closed. It is also
-     * called if that has happened already, but not if you give up the hold first.
+     * Adds a listener that is called once, in one of the client's threads, when the hold is lost or the client is
+     * closed. The listener is also called if that has already happened. The listener is not called if you release the
+     * hold first.
      */
     public final void onLost(Consumer<? super LostException> listener) {
         Objects.requireNonNull(listener);

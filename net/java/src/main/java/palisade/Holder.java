@@ -5,9 +5,9 @@ import java.io.Serializable;
 /**
  * A session that holds a key.
  *
- * @param sessionId the public name of the session
- * @param owner the name of its client, or empty
- * @param epoch the epoch of its grant
+ * @param sessionId the ID of the session
+ * @param owner the name of the session's client, or empty
+ * @param epoch the epoch of the session's grant
  * @param shared whether the grant is shared
  */
 public record Holder(String sessionId, String owner, long epoch, boolean shared) implements Serializable {

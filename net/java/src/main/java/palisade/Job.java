@@ -5,7 +5,12 @@ import java.time.ZoneId;
 import java.time.ZonedDateTime;
 import java.util.Objects;
 
-/** A piece of work that runs once, however many hosts ask. A job is immutable: each method returns a changed copy. */
+/**
+ * The definition of a job that succeeds once for each slot across all hosts. A slot is one occurrence of the job, such
+ * as one day. Run the job with {@link Client#once}.
+ *
+ * <p>A job is immutable. Each method returns a modified copy.
+ */
 public final class Job {
     private final String key;
     /** A slot, or a schedule if there is a zone. */
@@ -24,18 +29,35 @@ public final class Job {
         this.timeout = Clock.notNegative(timeout, "the timeout");
     }
 
-    /** Names a job by its slot: {@code day}, {@code hour} or {@code week} in the JVM's time zone, or any name. */
+    /**
+     * Defines a job with a calendar slot or a named slot.
+     *
+     * @param key the name of the job
+     * @param slot {@code day}, {@code hour} or {@code week} in the JVM's time zone, or a name. A slot with a fixed name
+     *     runs only once, so {@link Client#once} rejects names that look like mistakes, such as {@code daily}
+     */
     public static Job of(String key, String slot) {
         return new Job(key, slot, null, 2, Duration.ZERO, Duration.ofHours(1));
     }
 
-    /** Names a job by a line of cron, in a zone such as Europe/Berlin. The slot is its instant nearest to now. */
+    /**
+     * Defines a job with a cron schedule. The slot is the scheduled time that is nearest to the time of the call to
+     * {@link Client#once}.
+     *
+     * @param key the name of the job
+     * @param schedule a cron expression, such as {@code 0 4 * * *}
+     * @param zone the time zone of the schedule, such as Europe/Berlin
+     */
     public static Job scheduled(String key, String schedule, ZoneId zone) {
         return new Job(key, schedule, zone.getId().equals("Z") ? "UTC" : zone.getId(), 2, Duration.ZERO,
                 Duration.ofHours(1));
     }
 
-    /** Says how often all hosts together may begin the slot. The default is 2. */
+    /**
+     * Returns a copy that allows this many attempts for each slot, counted across all hosts. The default is 2.
+     *
+     * @throws IllegalArgumentException unless the number is between 1 and 65,535
+     */
     public Job tries(int most) {
         if (most < 1 || most > 65_535) {
             throw new IllegalArgumentException("tries must be between 1 and 65535, not " + most);
@@ -43,12 +65,15 @@ public final class Job {
         return new Job(key, when, zone, most, retryAfter, timeout);
     }
 
-    /** Says how long after the end of a try the next may begin. The default is immediately. */
+    /** Returns a copy with a minimum delay between the end of one attempt and the next attempt. The default is zero. */
     public Job retryAfter(Duration pause) {
         return new Job(key, when, zone, tries, pause, timeout);
     }
 
-    /** Says how long to wait while the job runs elsewhere. The default is an hour, and zero does not queue. */
+    /**
+     * Returns a copy that waits at most this long while the job is running elsewhere. The default is one hour. With
+     * zero, the call does not join the queue.
+     */
     public Job timeout(Duration longest) {
         return new Job(key, when, zone, tries, retryAfter, longest);
     }

@@ -1,17 +1,27 @@
 package palisade;
 
-/** The lead of an election, until it is closed or lost. */
+/** One term as the leader of an election. The term lasts until the leadership is closed or lost. */
 public final class Leadership extends Grant implements AutoCloseable {
     Leadership(Client client, Claim claim) {
         super(client, claim, claim);
     }
 
-    /** Replaces the leader's value. */
+    /**
+     * Replaces the value that this leader publishes.
+     *
+     * @throws LostException if the leadership is no longer held
+     */
     public void proclaim(String value) throws InterruptedException {
         writeAsHolder("/v1/elections/proclaim", value);
     }
 
-    /** Resigns, so that the next candidate leads. It behaves as {@link Lock#close} does. */
+    /**
+     * Resigns, so that the next candidate can lead, and waits for the cluster's confirmation. If the thread is
+     * interrupted, the resignation continues in the background and the thread keeps its interrupt status. A second call
+     * releases nothing.
+     *
+     * @throws LostException if the leadership was already lost, so your work may have overlapped with another leader's
+     */
     @Override
     public void close() {
         release();

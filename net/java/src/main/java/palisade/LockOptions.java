@@ -6,8 +6,10 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * What a lock protects, and how it is taken. By default it is exclusive, and the wait has no end. Options are
- * immutable: each method returns a changed copy.
+ * The options for acquiring a lock. Start with {@link #resource}, {@link #resourceOf(Function)} or {@link #advisory}.
+ * By default, a lock is exclusive and the wait has no timeout.
+ *
+ * <p>Options are immutable. Each method returns a modified copy.
  */
 public final class LockOptions {
     /** Null for an advisory lock. */
@@ -27,18 +29,27 @@ public final class LockOptions {
         this.settings = settings;
     }
 
-    /** Begins the options of a fenced lock. The resource is what the lock protects, and what checks its fence. */
+    /**
+     * Returns options for a fenced lock. The resource is the thing that the lock protects, such as a database or a
+     * file. The resource should check the lock's fencing token on every write.
+     */
     public static LockOptions resource(String resource) {
         Objects.requireNonNull(resource);
         return resourceOf(key -> resource);
     }
 
-    /** Begins the options of fenced locks with a resource for each key, such as {@code resourceOf(map::get)}. */
+    /**
+     * Returns options for fenced locks whose resource is computed from the key, for example with
+     * {@code resourceOf(map::get)}. {@link Client#lockAll} needs a different resource for each key.
+     */
     public static LockOptions resourceOf(Function<String, String> resourceOfKey) {
         return new LockOptions(Objects.requireNonNull(resourceOfKey), new Settings());
     }
 
-    /** Begins the options of a lock whose fence nobody checks, because running twice only wastes work. */
+    /**
+     * Returns options for an advisory lock, whose fencing token no resource checks. Use an advisory lock if running
+     * twice would only waste work.
+     */
     public static LockOptions advisory() {
         return new LockOptions(null, new Settings());
     }
@@ -54,30 +65,37 @@ public final class LockOptions {
         return new LockOptions(resourceOf, copy);
     }
 
-    /** Admits other shared holders at the same time. */
+    /** Returns a copy for a shared lock, which several shared holders can hold at the same time. */
     public LockOptions shared() {
         return with(copy -> copy.isShared = true);
     }
 
-    /** Asks for any free place of a pool with so many. A pool that exists keeps its size, and the client warns. */
+    /**
+     * Returns a copy that takes any free place in a pool with this many places. If the pool already exists with a
+     * different size, the pool keeps that size and the client logs a warning.
+     */
     public LockOptions poolOf(int places) {
         return with(copy -> copy.poolSize = places);
     }
 
-    /** Ends the wait after this time. With zero, the call does not queue. */
+    /** Returns a copy that waits at most this long for the lock. With zero, the call does not join the queue. */
     public LockOptions timeout(Duration timeout) {
         return with(copy -> copy.timeout = Clock.notNegative(timeout, "the timeout"));
     }
 
-    /** Makes the lock lost this long after the grant, and then releases the key. Other locks are not affected. */
+    /**
+     * Returns a copy with a maximum hold time. This long after the grant, the client treats the lock as lost, and then
+     * releases the key. Other locks are not affected.
+     */
     public LockOptions maxHold(Duration longest) {
         Clock.checkMaxHold(Objects.requireNonNull(longest));
         return with(copy -> copy.maxHold = longest);
     }
 
     /**
-     * Gives a thread that holds the key the same grant again. The key is released when the outermost lock is closed.
-     * If that lock is lost and not yet closed, the call throws {@link LostException}.
+     * Returns a copy for a re-entrant lock. If the calling thread already holds the key, the thread gets the same grant
+     * again. The key is released when the outermost lock is closed. If the outermost lock is lost but not yet closed,
+     * re-entering throws {@link LostException}.
      */
     public LockOptions reentrant() {
         return with(copy -> copy.isReentrant = true);

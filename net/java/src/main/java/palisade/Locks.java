@@ -3,7 +3,7 @@ package palisade;
 import java.util.List;
 import java.util.NoSuchElementException;
 
-/** The locks of {@link Client#lockAll}. They are lost as soon as one of them is. */
+/** A group of locks that {@link Client#lockAll} acquired together. The group is lost as soon as any lock is lost. */
 public final class Locks extends Hold implements AutoCloseable {
     private final List<Lock> locks;
 
@@ -12,18 +12,27 @@ public final class Locks extends Hold implements AutoCloseable {
         this.locks = List.copyOf(locks);
     }
 
-    /** {@return the grants in the order in which they were taken} */
+    /** {@return the grants, in the order in which they were acquired} */
     public List<Grant> grants() {
         return List.copyOf(locks);
     }
 
-    /** Returns the grant of one of the keys. */
+    /**
+     * Returns the grant for one of the keys.
+     *
+     * @throws NoSuchElementException if the key is not in this group
+     */
     public Grant get(String key) {
         return locks.stream().filter(lock -> lock.key().equals(key)).findAny()
                 .orElseThrow(() -> new NoSuchElementException("`" + key + "` is not one of the locked keys"));
     }
 
-    /** Releases all keys, as {@link Lock#close} does. */
+    /**
+     * Releases all locks, and waits for the cluster's confirmation. If the thread is interrupted, the releases continue
+     * in the background and the thread keeps its interrupt status. A second call releases nothing.
+     *
+     * @throws LostException if any lock was already lost, so your work may have overlapped with another holder's
+     */
     @Override
     public void close() {
         release();

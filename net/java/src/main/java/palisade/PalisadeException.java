@@ -1,6 +1,6 @@
 package palisade;
 
-/** A call has failed. The subclasses tell the usual reasons apart. */
+/** The base class of Palisade's exceptions, which are all unchecked. The subclasses identify the common causes. */
 public class PalisadeException extends RuntimeException {
     private static final long serialVersionUID = 1;
 

@@ -8,8 +8,11 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * Reads at one consistency. A read needs no session. It throws {@link UnavailableException} after 5 s without an answer
- * for each address of the cluster, and at least 10 s.
+ * The read operations, at one consistency level. A {@link Client} reads linearizably, and {@link Client#reads} selects
+ * another level. A read does not need a session.
+ *
+ * <p>If the cluster does not respond, a read throws {@link UnavailableException}. The time limit is 5 s times the
+ * number of the cluster's addresses, and at least 10 s.
  */
 public sealed class Reads permits Client {
     final Sessions sessions;
@@ -18,13 +21,13 @@ public sealed class Reads permits Client {
 
     private final Consistency consistency;
 
-    /** How new the answer to a read must be. */
+    /** How recent the result of a read must be. */
     public enum Consistency {
-        /** It shows all that was acknowledged before the read. */
+        /** The read reflects every change that was acknowledged before the read began. */
         LINEARIZABLE,
-        /** It is linearizable if the clocks of the nodes can be trusted. */
+        /** The read is linearizable if the nodes' clocks can be trusted. The nodes need {@code lease_reads}. */
         LEASE,
-        /** It may be out of date, and needs no leader. */
+        /** The result can be out of date, but the read works without a leader. */
         STALE
     }
 
@@ -37,27 +40,27 @@ public sealed class Reads permits Client {
         hub = proxies.hub;
     }
 
-    /** Tells who holds a lock, an election or a job, and how many wait. */
+    /** Returns the state of a lock, an election or a job, including the holders and the number of waiters. */
     public final Description describe(String key) throws InterruptedException {
         return hub.call(() -> read("/v1/locks/describe", key, proxies.limit(), Description::of));
     }
 
-    /** Tells whether anybody holds the lock. The answer may be out of date as soon as you have it. */
+    /** Returns whether any client holds the lock. The result can be out of date by the time you use it. */
     public final boolean isLocked(String key) throws InterruptedException {
         return describe(key).holding() > 0;
     }
 
-    /** Reads the leader of an election. */
+    /** Returns the leader of an election, or an empty {@code Optional} if there is no leader. */
     public final Optional<Leader> leader(String key) throws InterruptedException {
         return hub.call(() -> read("/v1/elections/leader", key, proxies.limit(), optional("leader", Leader::of)));
     }
 
-    /** Reads the note that a holder of the key has left. */
+    /** Returns the note that a holder of the key has saved, or an empty {@code Optional} if there is no note. */
     public final Optional<String> note(String key) throws InterruptedException {
         return hub.call(() -> read("/v1/notes/get", key, proxies.limit(), optional("note", Json::content)));
     }
 
-    /** Reads a lasting or an ephemeral key. */
+    /** Returns a lasting or ephemeral key, or an empty {@code Optional} if the key does not exist. */
     public final Optional<Item> get(String key) throws InterruptedException {
         return hub.call(() -> get(key, proxies.limit()));
     }
@@ -66,12 +69,12 @@ public sealed class Reads permits Client {
         return read("/v1/keys/get", key, limit, optional("item", Item::of));
     }
 
-    /** Lists the lasting and ephemeral keys with a prefix, in order. Each 1,000 of them are a read of their own. */
+    /** Returns the lasting and ephemeral keys with a prefix, ordered by key. Each 1,000 keys are a separate read. */
     public final List<Item> list(String prefix) throws InterruptedException {
         return pages("/v1/keys/list", "prefix", prefix, Item::of, Item::key);
     }
 
-    /** Lists the slots of a job that are on record, newest first. */
+    /** Returns the latest run of each recorded slot of a job, newest first. */
     public final List<SlotRun> runs(String key) throws InterruptedException {
         return pages("/v1/jobs/runs", "key", key, SlotRun::of, run -> Long.toUnsignedString(run.epoch()));
     }

@@ -1,6 +1,9 @@
 package palisade;
 
-/** A proxy or the cluster has refused the call. The manual's page on the HTTP API lists the codes. */
+/**
+ * Thrown when a proxy or the cluster rejects a request. {@link #code()} identifies the cause. The manual's page on the
+ * HTTP API lists all codes.
+ */
 public final class RefusedException extends PalisadeException {
     private static final long serialVersionUID = 1;
 
@@ -11,7 +14,7 @@ public final class RefusedException extends PalisadeException {
         this.code = code;
     }
 
-    /** {@return a code that never changes, such as {@code not_allowed} or {@code owned_by_other}} */
+    /** {@return the error code, such as {@code not_allowed} or {@code owned_by_other}} Codes never change. */
     public String code() {
         return code;
     }

@@ -1,6 +1,6 @@
 package palisade;
 
-/** The right to run a slot of a job. */
+/** One run of a job's slot. {@link Client#once} passes the run to your work, and releases it afterward. */
 public final class Run extends Grant {
     /** How long a thread that is interrupted waits for the result to be recorded. */
     private static final long GRACE = 2 * Clock.SECOND;
@@ -14,7 +14,7 @@ public final class Run extends Grant {
         this.mayStop = mayStop;
     }
 
-    /** {@return the name of the slot, such as 2026-10-25 for {@code day}} */
+    /** {@return the name of the slot that is running, such as {@code 2026-10-25} for the slot {@code day}} */
     public String slot() {
         return slot;
     }

@@ -4,14 +4,14 @@ import java.time.Instant;
 import java.time.format.DateTimeParseException;
 
 /**
- * The last run of a slot.
+ * The latest run of one slot of a job, as returned by {@link Reads#runs}.
  *
  * @param slot the name of the slot
- * @param state {@code running}, {@code done}, {@code failed} or {@code lost}
- * @param tries how often the slot was begun
- * @param epoch the epoch of the run
- * @param owner the name of the client that ran it, or empty
- * @param time when it ended, or when it began if it still runs
+ * @param state {@code running}, {@code done}, {@code failed}, or {@code lost} if the run ended without a result
+ * @param tries the number of attempts that the slot has used
+ * @param epoch the epoch of the run's grant
+ * @param owner the name of the client that started the run, or empty
+ * @param time when the run ended, or when it started if it is still running
  */
 public record SlotRun(String slot, String state, long tries, long epoch, String owner, Instant time) {
     static SlotRun of(Json json) {

@@ -10,8 +10,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
 /**
- * A real cluster of one node for your own tests, on free ports and in a temporary folder. It ends and deletes its data
- * when it is closed, or when the JVM ends in any way.
+ * A real cluster with one node, for testing your own code. The node uses free ports and a temporary directory. The node
+ * stops and deletes its data when you close the cluster, or when the JVM ends for any reason.
  */
 public final class TestCluster implements AutoCloseable {
     private static final int PATIENCE_SECONDS = 60;
@@ -24,7 +24,13 @@ public final class TestCluster implements AutoCloseable {
         this.url = url;
     }
 
-    /** Starts {@code palisade dev --temporary}. The program is PALISADE_BIN, or else {@code palisade} on the PATH. */
+    /**
+     * Starts a cluster with {@code palisade dev --temporary}, and waits until the cluster is ready. The program is
+     * {@code PALISADE_BIN} if that variable is set, or else {@code palisade} in {@code PATH}.
+     *
+     * @throws UncheckedIOException if the program cannot be run
+     * @throws PalisadeException if the program does not start a cluster within 60 s
+     */
     public static TestCluster start() throws InterruptedException {
         String program = Credential.trim(System.getenv("PALISADE_BIN"));
         return start(program.isEmpty() ? "palisade" : program);
@@ -57,22 +63,25 @@ public final class TestCluster implements AutoCloseable {
         }
     }
 
-    /** {@return the URL of the cluster} */
+    /** {@return the URL of the cluster's HTTP API} */
     public String url() {
         return url;
     }
 
-    /** Begins a client of this cluster that ignores the URL, credentials and cluster ID of the environment. */
+    /**
+     * Returns a builder for a client of this cluster. The builder ignores the URL, credentials and cluster ID in the
+     * environment.
+     */
     public Client.Builder builder() {
         return new Client.Builder(Map.of()).url(url);
     }
 
-    /** Makes a new client of this cluster. Close it before the cluster. */
+    /** Creates a new client for this cluster. Close the client before you close the cluster. */
     public Client client() {
         return builder().build();
     }
 
-    /** Stops the cluster, and waits until it has deleted its data. */
+    /** Stops the cluster, and waits until its data is deleted. */
     @Override
     public void close() {
         try {

@@ -1,6 +1,9 @@
 package palisade;
 
-/** No proxy of the cluster has answered in time. A write may have been applied. */
+/**
+ * Thrown when the cluster does not respond in time through any proxy. If the call was a write, the write may have been
+ * applied.
+ */
 public final class UnavailableException extends PalisadeException {
     private static final long serialVersionUID = 1;
 

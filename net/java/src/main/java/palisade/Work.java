@@ -1,13 +1,13 @@
 package palisade;
 
 /**
- * What the application does while it holds a key.
+ * Your code that runs while a key is held, such as a leader's work or a job.
  *
- * @param <G> the kind of grant
- * @param <E> the checked exception of the work, if it has one
+ * @param <G> the type of the grant
+ * @param <E> the checked exception that the code throws, if any
  */
 @FunctionalInterface
 public interface Work<G extends Grant, E extends Exception> {
-    /** Does the work. */
+    /** Runs the work under {@code grant}. Send the grant's fencing token with every write to the resource. */
     void run(G grant) throws E, InterruptedException;
 }

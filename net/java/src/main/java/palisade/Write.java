@@ -8,8 +8,10 @@ import java.util.Map;
 import java.util.Objects;
 
 /**
- * Up to 8 changes of keys in one shard, with up to 8 guards. {@link Client#write} makes all changes or none. A write is
- * immutable: each method returns a changed copy.
+ * An atomic write of up to 8 keys in one shard, with up to 8 conditions, called guards. {@link Client#write} applies
+ * all changes if every guard is true, and otherwise applies none.
+ *
+ * <p>A write is immutable. Each method returns a modified copy.
  */
 public final class Write {
     private final List<Map<String, Object>> changes;
@@ -19,7 +21,7 @@ public final class Write {
     private final List<Grant> grants;
     private final Duration timeout;
 
-    /** Makes a write without changes or guards. */
+    /** Creates an empty write, without changes or guards. */
     public Write() {
         this(List.of(), List.of(), List.of(), List.of(), null);
     }
@@ -43,38 +45,49 @@ public final class Write {
         return new Write(plus(changes, change), fences, revisions, grants, timeout);
     }
 
-    /** Sets a lasting key to a value of up to 16 KiB. An empty value is a value. */
+    /**
+     * Returns a copy that also sets a lasting (persistent) key to a text of at most 16 KiB. An empty value is stored
+     * like any other value, and does not delete the key.
+     */
     public Write set(String key, String value) {
         return change(Map.of("key", key, "value", value));
     }
 
-    /** Sets a lasting key to bytes. */
+    /** Returns a copy that also sets a lasting (persistent) key to a binary value of at most 16 KiB. */
     public Write set(String key, byte[] value) {
         return change(Map.of("key", key, "value_hex", HexFormat.of().formatHex(value)));
     }
 
-    /** Sets an ephemeral key, which vanishes with the client's session. */
+    /** Returns a copy that also sets an ephemeral key, which is deleted when the client's session ends. */
     public Write ephemeral(String key, String value) {
         return change(Map.of("key", key, "value", value, "ephemeral", true));
     }
 
-    /** Deletes a key. A missing key is not an error. */
+    /** Returns a copy that also deletes a key. A missing key is not an error. */
     public Write delete(String key) {
         return change(Map.of("key", key, "delete", true));
     }
 
-    /** Requires that the key has this {@link Item#modified} revision, or is absent if that is 0. */
+    /**
+     * Returns a copy that requires a key to have this revision, as given by {@link Item#modified}. Revision 0 requires
+     * that the key does not exist. If the guard is false, the write throws {@link ConflictException}.
+     */
     public Write ifRevision(String key, long modified) {
         var guard = Map.<String, Object>of("key", key, "modified", Long.toUnsignedString(modified));
         return new Write(changes, fences, plus(revisions, guard), grants, timeout);
     }
 
-    /** Requires that the grant is still held. */
+    /**
+     * Returns a copy that requires that this grant is still held. Otherwise, the write throws {@link LostException}.
+     */
     public Write ifHeld(Grant grant) {
         return held(grant.fence(), grant);
     }
 
-    /** Requires that the grant with this fence is still held, by any client. */
+    /**
+     * Returns a copy that requires that the grant with this fencing token is still held, by any client. Otherwise, the
+     * write throws {@link LostException}.
+     */
     public Write ifHeld(String fence) {
         return held(fence, null);
     }
@@ -83,7 +96,10 @@ public final class Write {
         return new Write(changes, plus(fences, Map.of("fence", fence)), revisions, plus(grants, grant), timeout);
     }
 
-    /** Gives up after this time. By default a write is retried until the client's session is lost. */
+    /**
+     * Returns a copy that stops retrying after this time. By default, the client retries a write until the session is
+     * lost.
+     */
     public Write timeout(Duration longest) {
         return new Write(changes, fences, revisions, grants, Clock.notNegative(longest, "the timeout"));
     }

@@ -1,9 +1,11 @@
 /**
- * A client of Palisade's HTTP API: fenced locks, elections, keys, notes, jobs that run once, and watches. Begin with
- * {@link palisade.Client}.
+ * The Java client for Palisade, with locks that have fencing tokens, leader elections, keys, notes, jobs that run once,
+ * and watches. Start with {@link palisade.Client}. The client uses Palisade's HTTP API.
  *
- * <p>All types are safe for concurrent use. An interrupt ends a call that blocks, and what the call has asked for is
- * released in the background. A write that is interrupted may have been applied. Failures are subclasses of the
- * unchecked {@link palisade.PalisadeException}. Epochs and revisions are unsigned.
+ * <p>All types are thread-safe. An interrupt ends a blocking call, and the client releases whatever that call requested
+ * in the background. If you interrupt a write, the write may have been applied.
+ *
+ * <p>Failures are reported as the unchecked {@link palisade.PalisadeException} and its subclasses. Epochs and revisions
+ * are unsigned {@code long} values.
  */
 package palisade;

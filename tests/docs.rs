@@ -331,40 +331,40 @@ fn every_limit_that_can_change_has_a_row_with_its_bounds() {
 fn every_limit_of_a_cluster_is_that_of_its_row() {
     let cluster = ClusterLimits::default();
     assert_eq!(limits::KEPT_SHARE, 4, "the page says a quarter");
-    limit_is("State:", size(cluster.state_bytes));
+    limit_is("Size of the state", size(cluster.state_bytes));
     limit_is("Sessions |", count(cluster.sessions));
     limit_is("Keys held or awaited", count(cluster.claims));
-    limit_is("Clients that wait for one key", count(cluster.waiters_per_key));
+    limit_is("Waiters per key", count(cluster.waiters_per_key));
     limit_is("Records of free keys", count(cluster.idle_keys));
     limit_is("[Notes]", count(limits::NOTES_MAX));
     limit_is("[Jobs]", count(limits::JOBS_MAX));
     limit_is("[Drained places]", count(limits::DRAINED_PLACES_MAX));
-    limit_is("Slots on record", format!("{0} that are done, and {0} others", count(limits::SLOTS_KEPT)));
+    limit_is("Slots remembered", format!("{0} that are done, and {0} others", count(limits::SLOTS_KEPT)));
     let per_key = limits::RESOURCES_PER_KEY_MAX;
-    limit_is("Claims that a key", format!("{}; {per_key} of one key", count(cluster.resource_claims)));
+    limit_is("Records of [which key", format!("{}; {per_key} per key", count(cluster.resource_claims)));
     limit_is("Ended sessions", count(cluster.ended_sessions));
-    limit_is("Actions of operators", count(limits::OPERATOR_ACTS_KEPT));
-    limit_is("Transitions on record", limits::TRANSITIONS_KEPT);
+    limit_is("Operator actions", count(limits::OPERATOR_ACTS_KEPT));
+    limit_is("Transitions remembered", limits::TRANSITIONS_KEPT);
     limit_is("Members", format!("{MEMBERS_MAX}, of which {VOTERS_MAX} vote"));
-    limit_is("Commands that a learner", count(limits::BEHIND_MAX));
-    limit_is("Keys that a session", count(cluster.keys_per_session));
-    limit_is("Claims of a session", count(limits::LOST_KEPT));
+    limit_is("Commands by which a learner", count(limits::BEHIND_MAX));
+    limit_is("Keys per session", count(cluster.keys_per_session));
+    limit_is("Force-released locks", count(limits::LOST_KEPT));
     limit_is("Finished tickets", limits::OUTCOMES_KEPT);
     let (shortest, longest) = (limits::TTL_MIN.as_millis(), limits::TTL_MAX.as_secs_f64() / 3_600.0);
-    limit_is("Time to live", format!("{shortest} ms to {longest} h"));
-    limit_is("Name of a key", format!("1 to {NAME_BYTES_MAX} bytes"));
-    limit_is("Value of a key", size(limits::VALUE_BYTES_MAX as u64));
-    limit_is("[Lasting keys]", count(limits::LASTING_KEYS_DEFAULT));
+    limit_is("Session TTL", format!("{shortest} ms to {longest} h"));
+    limit_is("Length of a key", format!("1 to {NAME_BYTES_MAX} bytes"));
+    limit_is("Size of a key", size(limits::VALUE_BYTES_MAX as u64));
+    limit_is("[Lasting (persistent) keys]", count(limits::LASTING_KEYS_DEFAULT));
     limit_is(
-        "Changes of one",
+        "Changes per",
         format!("{}, and {} guards", limits::WRITE_CHANGES_MAX, limits::WRITE_GUARDS_MAX),
     );
-    limit_is("Keys and values of one write", count(limits::WRITE_BYTES_MAX));
+    limit_is("Total size of the keys and values", count(limits::WRITE_BYTES_MAX));
     limit_is("Successful writes", limits::RECEIPTS_KEPT);
-    limit_is("Rows of a page", count(limits::PAGE_ROWS_MAX));
+    limit_is("Rows per page", count(limits::PAGE_ROWS_MAX));
     limit_is("Waiters that `describe`", limits::DESCRIBE_WAITERS_MAX);
-    limit_is("Access document", size(DOCUMENT_BYTES_MAX as u64));
-    limit_is("Names of one client", format!("{NAMES_MAX}, of {} bytes", count(NAMES_BYTES_MAX)));
+    limit_is("Size of the access policy", size(DOCUMENT_BYTES_MAX as u64));
+    limit_is("Names that one client", format!("{NAMES_MAX}, with {} bytes in total", count(NAMES_BYTES_MAX)));
 }
 
 #[test]
@@ -377,7 +377,7 @@ fn every_default_limit_of_a_node_is_that_of_its_row() {
     limit_is("Client connections", count(default("connections_max")));
     limit_is("Unanswered requests", count(default("inflight_max")));
     let [all, each] = ["watches_max", "watches_per_connection"].map(|key| count(default(key)));
-    limit_is("Watches", format!("{all}; {each} of a connection"));
+    limit_is("Watches", format!("{all}; {each} per connection"));
     limit_is("Events kept", count(default("watch_history")));
     limit_is("Size of the log", size(default("log_bytes_max")));
 }

@@ -132,7 +132,7 @@ pub(crate) struct Facts {
     /// For `ticket_finished`: how the ticket finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<Outcome>,
-    /// For `class_mismatch`: the class of the existing key. Absent if the key is a job.
+    /// For `class_mismatch`: the class of the existing key. Absent if the mismatch concerns a job, a pool or a key with a value.
     #[serde(skip_serializing_if = "Option::is_none")]
     class: Option<Class>,
     /// For `owned_by_other`: the session that owns the key.

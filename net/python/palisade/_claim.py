@@ -311,7 +311,7 @@ class Claim:
                     core.registered[self.key] = ticket
                 return ticket
         if now() >= deadline and not rival.given_up:
-            raise Busy(f"this client has already registered {self.key!r}; hint: call set() on that registration")
+            raise Busy(f"this client has already registered {self.key!r}; hint: call update() on that registration")
         if now() >= max(deadline + GRACE, self.began_at + LEAST_TIME):
             raise Unavailable(f"cannot remove the earlier registration of {self.key!r} in time")
         await io.wait(Signal(), now() + 0.02)

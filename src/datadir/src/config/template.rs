@@ -66,7 +66,7 @@ pub fn template(listen: SocketAddr, insecure: bool, peers: &BTreeMap<NodeId, Str
     line(format_args!("# disk) or this many commands. Higher values save CPU but add latency."));
     line(format_args!("# batch_gap_us = {}", d.batch_gap_us));
     line(format_args!("# batch_commands = {}", d.batch_commands));
-    line(format_args!("# The maximum number of watches on this node, and on one connection."));
+    line(format_args!("# The maximum number of watches in each shard, and on one connection."));
     line(format_args!("# watches_max = {}", d.watches_max));
     line(format_args!("# watches_per_connection = {}", d.watches_per_connection));
     line(format_args!("# The number of events kept so that watches can resume, up to 640 bytes each."));

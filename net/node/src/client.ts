@@ -42,7 +42,16 @@ function complete(item: types.Item): types.Item {
   return item;
 }
 
-/** Make one for the whole program. It connects at first use. */
+/**
+ * A client for one Palisade cluster. Create one client for the whole program, and call {@link Client.close} at
+ * shutdown. The client connects on first use, and renews its sessions in the background.
+ *
+ * Tasks that share a client compete for locks just as separate processes do.
+ *
+ * A call throws `TypeError` for an invalid argument, and throws the signal's reason if its `signal` aborts. All of the
+ * client's other errors extend {@link PalisadeError}. A read throws {@link UnavailableError} if the cluster does not
+ * respond for 10 s.
+ */
 export class Client implements AsyncDisposable {
   readonly #proxies: Proxies;
   readonly #sessions: Sessions;
@@ -52,7 +61,12 @@ export class Client implements AsyncDisposable {
   readonly #closed = new Trigger();
   #closing?: Promise<void>;
 
-  /** Takes the options, or just their `url`. */
+  /**
+   * Creates a client without connecting to the cluster.
+   *
+   * @param options - The client's options, or only the value of the `url` option.
+   * @throws {@link PalisadeError} with the code `misconfigured` if the URL, credentials or cluster ID are unusable.
+   */
   constructor(options: types.ClientOptions | string | readonly string[] = {}) {
     const isUrl = typeof options === "string" || Array.isArray(options);
     const settings = resolveSettings(isUrl ? { url: options } : (options as types.ClientOptions));
@@ -63,9 +77,20 @@ export class Client implements AsyncDisposable {
     this.#callers = new Callers(settings.trackCallers);
   }
 
-  /** Waits for a lock. Unless they are `reentrant`, two calls for one key exclude each other, also in one client. */
+  /**
+   * Acquires a lock, and returns it. Release the lock with {@link Lock.release} or `await using`. Without `timeoutMs`,
+   * the call waits until the lock is granted. Two calls for the same key exclude each other, even within one client.
+   *
+   * @throws {@link BusyError} if the key is still held after `timeoutMs`.
+   */
   lock(key: string, options: types.LockOptions): Promise<Lock>;
-  /** Runs `work` under a lock, and releases it. Throws `LostError` if the lock did not last to the end. */
+  /**
+   * Acquires a lock, calls `work`, releases the lock when `work` has finished, and returns the result of `work`. Two
+   * calls for the same key exclude each other, even within one client, unless they are nested and `reentrant`.
+   *
+   * @throws {@link BusyError} if the key is still held after `timeoutMs`.
+   * @throws {@link LostError} if the lock was lost before `work` finished. An error from `work` takes precedence.
+   */
   lock<T>(key: string, options: types.LockOptions, work: (lock: Lock) => T): Promise<Awaited<T>>;
   async lock(key: string, options: types.LockOptions, work?: (lock: Lock) => unknown): Promise<unknown> {
     checkLock(options ?? {});
@@ -87,11 +112,33 @@ export class Client implements AsyncDisposable {
     return this.#callers.track([{ lock, terms: { resource, shared, of } }], () => work(lock), lock);
   }
 
-  /** Takes up to 64 locks, all or none, in an order that cannot deadlock. `keys` has the resource of each key. */
+  /**
+   * Acquires 1 to 64 locks, all or none, in an order that cannot deadlock. `keys` maps each key to its resource.
+   *
+   * @throws {@link BusyError} if a key is still held after `timeoutMs`, which limits the total wait.
+   */
   lockAll(keys: types.ByKey<string>, options?: types.LockAllOptions): Promise<LockSet>;
+  /**
+   * Acquires advisory locks on 1 to 64 keys, all or none, in an order that cannot deadlock.
+   *
+   * @throws {@link BusyError} if a key is still held after `timeoutMs`, which limits the total wait.
+   */
   lockAll(keys: readonly string[], options: types.LockAllOptions & { advisory: true }): Promise<LockSet>;
-  /** Runs `work` under those locks, and releases them. Throws `LostError` if one did not last to the end. */
+  /**
+   * Acquires 1 to 64 locks in an order that cannot deadlock, calls `work`, releases the locks, and returns the result
+   * of `work`. `keys` maps each key to its resource.
+   *
+   * @throws {@link BusyError} if a key is still held after `timeoutMs`, which limits the total wait.
+   * @throws {@link LostError} if any lock was lost before `work` finished.
+   */
   lockAll<T>(keys: types.ByKey<string>, options: types.LockAllOptions, work: (all: LockSet) => T): Promise<Awaited<T>>;
+  /**
+   * Acquires advisory locks on 1 to 64 keys in an order that cannot deadlock, calls `work`, releases the locks, and
+   * returns the result of `work`.
+   *
+   * @throws {@link BusyError} if a key is still held after `timeoutMs`, which limits the total wait.
+   * @throws {@link LostError} if any lock was lost before `work` finished.
+   */
   lockAll<T>(
     keys: readonly string[],
     options: types.LockAllOptions & { advisory: true },
@@ -120,12 +167,21 @@ export class Client implements AsyncDisposable {
     return this.#asHolder(grants, () => work(all), all);
   }
 
-  /** Wraps `work`, so that each call runs under a lock. `work` gets the lock, and then the arguments of the call. */
+  /**
+   * Wraps `work` in a function that holds a lock during each call. `work` receives the lock, followed by the call's
+   * arguments. `key` and the `resource` option can be functions of those arguments. The wrapped function throws the
+   * same errors as {@link Client.lock}.
+   */
   locked<K extends unknown[], A extends [...K, ...unknown[]], T>(
     key: types.FromArguments<K>,
     options: types.LockedOptions<K> & { skipIfBusy?: false | undefined },
     work: (lock: Lock, ...args: A) => T,
   ): (...args: A) => Promise<Awaited<T>>;
+  /**
+   * Wraps `work` in a function that holds a lock during each call, and that can skip a call. With `skipIfBusy`, a call
+   * that does not get the lock returns `undefined`. `work` receives the lock, followed by the call's arguments. `key`
+   * and the `resource` option can be functions of those arguments.
+   */
   locked<K extends unknown[], A extends [...K, ...unknown[]], T>(
     key: types.FromArguments<K>,
     options: types.LockedOptions<K>,
@@ -160,24 +216,36 @@ export class Client implements AsyncDisposable {
     };
   }
 
-  /** Whether anybody holds the key. The answer may be outdated when it arrives. */
+  /** Asks the cluster whether any caller holds the key. The result can already be out of date when it arrives. */
   async isLocked(key: string, options: types.CallOptions = {}): Promise<boolean> {
     checkOptions(options, "signal");
     return (await this.describe(key, options)).holding > 0;
   }
 
   /**
-   * Whether the caller runs inside the callback of a valid grant of this key. It asks no server.
-   * It throws `TypeError` if this client holds the key without `reentrant` or `trackCallers`, and so cannot tell.
+   * Returns whether the caller is running inside the callback of a valid grant of this key. No request is sent.
+   *
+   * @throws `TypeError` if the client holds the key but cannot tell for which caller. To avoid that, take the lock with
+   *   `reentrant`, or create the client with `trackCallers`.
    */
   holds(key: string): boolean {
     const held = [...this.#sessions.held()].filter((it) => it.key === key && it instanceof Lock && it.valid);
     return this.#callers.holds(key, held);
   }
 
-  /** Waits until this client leads the election. */
+  /**
+   * Joins an election, and waits until the caller becomes the leader. Resign with {@link Leadership.release} or
+   * `await using`.
+   *
+   * @throws {@link BusyError} if another candidate still leads after `timeoutMs`.
+   */
   elect(key: string, options?: types.ElectOptions): Promise<Leadership>;
-  /** Runs `work` as the leader, and resigns. Throws `LostError` if the leadership did not last to the end. */
+  /**
+   * Waits until the caller becomes the leader of an election, calls `work`, resigns, and returns the result of `work`.
+   *
+   * @throws {@link BusyError} if another candidate still leads after `timeoutMs`.
+   * @throws {@link LostError} if the leadership was lost before `work` finished.
+   */
   elect<T>(key: string, options: types.ElectOptions, work: (leader: Leadership) => T): Promise<Awaited<T>>;
   async elect(key: string, options: types.ElectOptions = {}, work?: (leader: Leadership) => unknown): Promise<unknown> {
     checkOptions(options, "value", "timeoutMs", "maxHoldMs", "signal");
@@ -191,8 +259,12 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Campaigns again and again, also through outages, and runs `onElected` each time it leads. When that returns, it
-   * resigns. It throws the reason of `signal`, a refusal or a callback's error, and returns if the client is closed.
+   * Takes part in an election repeatedly. Each time the caller becomes the leader, `lead` calls `onElected`. When
+   * `onElected` finishes, `lead` resigns and campaigns again. `lead` keeps retrying during an outage, and resolves only
+   * when the client is closed.
+   *
+   * @throws The reason of `signal` if the signal aborts, or the error that a callback throws.
+   * @throws {@link RefusedError} if the cluster rejects the campaign.
    */
   async lead(key: string, options: types.LeadOptions, onElected: (leader: Leadership) => unknown): Promise<void> {
     checkOptions(options, "value", "maxHoldMs", "onLost", "onLeader", "signal");
@@ -207,28 +279,57 @@ export class Client implements AsyncDisposable {
     await pending(lead(election, options, (leader) => this.#asHolder([{ lock: leader }], () => onElected(leader))));
   }
 
-  /** The leader of an election, or `undefined` if it has none: now, and again whenever that has changed. */
+  /**
+   * Follows an election without joining it. Yields the current leader first, and yields again whenever the leader or
+   * the leader's value changes. Yields `undefined` while the election has no leader.
+   */
   observe(key: string, options: types.CallOptions = {}): AsyncGenerator<types.ObservedLeader | undefined, void> {
     checkOptions(options, "signal");
     return leaders(this.watch({ key, signal: options.signal }));
   }
 
-  /** Changes up to 8 keys of one shard, all or none, if all guards are true. Returns the new `modified` of the keys. */
+  /**
+   * Changes 1 to 8 keys atomically, if all guards are true. All keys must be in the same shard. Returns the revision of
+   * the write, which becomes the {@link Item.modified} of every key that was set.
+   *
+   * @throws {@link ConflictError} if `ifRevision` does not match. Nothing was changed.
+   * @throws {@link LostError} if the grant in `ifHeld` is no longer held. Nothing was changed.
+   * @throws {@link UnavailableError} if the cluster did not respond. The write may have been applied. The same is true
+   *   if `signal` aborts.
+   */
   write(options: types.WriteOptions): Promise<bigint> {
     return this.#keys.write(options);
   }
 
-  /** Sets a lasting key, and returns its new `modified`. */
+  /**
+   * Stores a value of at most 16 KiB in a lasting (persistent) key, and returns the key's new revision.
+   *
+   * @throws {@link ConflictError} or {@link LostError} if a guard is false. Nothing was changed.
+   * @throws {@link UnavailableError} if the cluster did not respond. The write may have been applied.
+   */
   async set(key: string, value: types.Value, options: types.SetOptions = {}): Promise<bigint> {
     return this.#keys.set(key, value, options);
   }
 
-  /** A missing key is not an error. Returns the revision of the write. */
+  /**
+   * Deletes a key, and returns the revision of the write. Deleting a key that does not exist is not an error.
+   *
+   * @throws {@link ConflictError} or {@link LostError} if a guard is false. Nothing was changed.
+   * @throws {@link UnavailableError} if the cluster did not respond. The write may have been applied.
+   */
   async delete(key: string, options: types.SetOptions = {}): Promise<bigint> {
     return this.#keys.delete(key, options);
   }
 
-  /** Sets a lasting key to what `change` makes of its value, and returns that. After a conflict it begins again. */
+  /**
+   * Changes a lasting (persistent) key by compare-and-set, and returns the new value. `update` reads the key, calls
+   * `change`, and writes the result if the key has not changed in the meantime. After a conflict, `update` starts
+   * again, so `change` can be called several times.
+   *
+   * @throws {@link ConflictError} if a conflict occurs after `timeoutMs` has passed.
+   * @throws {@link LostError} if the grant in `ifHeld` is no longer held. Nothing was changed.
+   * @throws {@link UnavailableError} if the cluster did not respond. The write may have been applied.
+   */
   async update<V extends types.Value>(
     key: string,
     change: types.Updater<V>,
@@ -239,9 +340,19 @@ export class Client implements AsyncDisposable {
     return this.#keys.update(key, () => this.get(key, { signal: options.signal }), change, options);
   }
 
-  /** Puts a key that vanishes with this client. */
+  /**
+   * Creates an ephemeral key with a value of at most 16 KiB. The key exists until you release the registration, or
+   * until the client's session ends.
+   *
+   * @throws {@link RefusedError} with the code `owned_by_other` if the key is already registered.
+   */
   register(key: string, value: types.Value, options?: types.CallOptions): Promise<Registration>;
-  /** Keeps such a key while `work` runs. */
+  /**
+   * Creates an ephemeral key, calls `work`, deletes the key, and returns the result of `work`.
+   *
+   * @throws {@link RefusedError} with the code `owned_by_other` if the key is already registered.
+   * @throws {@link LostError} if the registration was lost before `work` finished.
+   */
   register<T>(
     key: string,
     value: types.Value,
@@ -262,9 +373,16 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Runs `work` unless a success of the slot is on record, and waits while it runs elsewhere, by default for an hour.
-   * If `work` throws, that is thrown on. It is a failed try, unless `signal` has aborted: the run was then stopped.
-   * `LostError` means that a success may not be on record.
+   * Runs a job once for each slot, no matter how many hosts start the job. `once` calls `work` unless the slot has
+   * already succeeded. If another caller is running the job, `once` first waits, for up to an hour by default.
+   *
+   * If `work` throws, `once` records a failed attempt and rethrows the error. If `signal` has aborted by then, the run
+   * counts as stopped and does not use an attempt, unless `tries` is 1.
+   *
+   * @throws {@link BusyError} if another caller is still running the job after `timeoutMs`.
+   * @throws {@link GivenUpError} if the slot has used all its attempts, or the retry delay would exceed the timeout.
+   * @throws {@link LostError} if the job's lock was lost. A success may not have been recorded, so the slot may run
+   *   again.
    */
   async once<T>(key: string, options: types.OnceOptions, work: (run: Run) => T): Promise<types.Once<Awaited<T>>> {
     checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "signal");
@@ -287,26 +405,31 @@ export class Client implements AsyncDisposable {
     return { ran: true, value };
   }
 
-  /** Who holds a lock, an election or a job. */
+  /** Returns the holders of a lock, an election or a job, and the number of waiters. */
   describe(key: string, options?: types.ReadOptions): Promise<types.Description> {
     return this.#read("/v1/locks/describe", { key }, options);
   }
 
+  /** Returns the current leader of an election, or `undefined` if the election has no leader. */
   async leader(key: string, options?: types.ReadOptions): Promise<types.Leader | undefined> {
     return (await this.#read<{ leader?: types.Leader }>("/v1/elections/leader", { key }, options)).leader;
   }
 
+  /** Returns the note that a holder has saved with {@link Lock.setNote}, or `undefined` if the key has no note. */
   async note(key: string, options?: types.ReadOptions): Promise<types.Note | undefined> {
     return (await this.#read<{ note?: types.Note }>("/v1/notes/get", { key }, options)).note;
   }
 
-  /** A lasting or an ephemeral key. */
+  /** Returns a lasting or ephemeral key, or `undefined` if the key does not exist. */
   async get(key: string, options?: types.ReadOptions): Promise<types.Item | undefined> {
     const { item } = await this.#read<{ item?: types.Item }>("/v1/keys/get", { key }, options);
     return item && complete(item);
   }
 
-  /** All lasting and ephemeral keys that begin so, in order. More than 1,000 are read in several steps. */
+  /**
+   * Returns all lasting and ephemeral keys that start with `prefix`, in key order. The keys are fetched in pages of
+   * 1,000. Each page is a separate read, so a longer list is not a consistent snapshot.
+   */
   async list(prefix = "", options?: types.ReadOptions): Promise<types.Item[]> {
     const items: types.Item[] = [];
     for (let more = true; more;) {
@@ -318,7 +441,10 @@ export class Client implements AsyncDisposable {
     return items;
   }
 
-  /** The present state of a key or prefix, and then every change. It resumes by itself. */
+  /**
+   * Yields the current state of a key or prefix, and then every change. If the connection breaks, the watch resumes
+   * automatically. The iteration ends without an error when the client is closed.
+   */
   async *watch(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
     checkOptions(options, "key", "prefix", "cursor", "signal");
     for await (const batch of batches(this.#proxies, options, this.#closed)) {
@@ -329,13 +455,20 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** The lasting and ephemeral keys that begin so, with their values: now, and again whenever they have changed. */
+  /**
+   * Follows the lasting and ephemeral keys that start with `prefix`. Yields a map from key to value, first for the
+   * current state and then after each change. Each map is a new object. If the prefix is in one shard, a map never
+   * shows only part of a write.
+   */
   follow(prefix: string, options: types.CallOptions = {}): AsyncGenerator<Map<string, string>, void> {
     checkOptions(options, "signal");
     return members(batches(this.#proxies, { prefix, signal: options.signal }, this.#closed));
   }
 
-  /** Loses and frees all that is held, and ends all calls and watches. In an outage it leaves the session to expire. */
+  /**
+   * Releases all locks and ephemeral keys, and ends all calls and watches. Locks that are still held count as lost, so
+   * stop your work first. If the cluster is unavailable, the keys stay held until the session expires.
+   */
   close(): Promise<void> {
     if (!this.#closed.aborted) {
       this.#closed.abort(new PalisadeError("closed", "the client is closed"));
@@ -344,6 +477,7 @@ export class Client implements AsyncDisposable {
     return this.#closing ?? Promise.resolve();
   }
 
+  /** Closes the client at the end of an `await using` block. See {@link Client.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

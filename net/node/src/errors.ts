@@ -8,12 +8,20 @@ function withHint(message: string, hint: string): string {
   return `${message.split(HINT)[0]}${HINT}${hint}`;
 }
 
-/** What all errors of the client extend, but for `TypeError` at a wrong argument and the reason of a signal. */
+/**
+ * The base class of the client's errors. There are two exceptions: an invalid argument throws `TypeError`, and an
+ * aborted call throws the reason of its signal.
+ */
 export class PalisadeError extends Error {
+  /** The name of the error's class. */
   override name = "PalisadeError";
 
+  /** Creates an error with a code and a message. */
   constructor(
-    /** It never changes, unlike the message. */
+    /**
+     * The kind of error: `busy`, `conflict`, `lost`, `unavailable`, `given_up`, `closed`, `misconfigured`, or the code
+     * of a {@link Problem}. Codes are stable across releases, but messages can change.
+     */
     readonly code: string,
     message: string,
     options?: ErrorOptions,
@@ -21,18 +29,22 @@ export class PalisadeError extends Error {
     super(message, options);
   }
 
-  /** For `JSON.stringify`, which leaves out an error's message. */
+  /** Returns the error's fields for `JSON.stringify`, including the message, which `JSON.stringify` would omit. */
   toJSON(): object {
     return { ...this, message: this.message };
   }
 }
 
-/** The key was not granted in time. */
+/** The key was not granted in time, because another caller holds it. The `code` is `busy`. */
 export class BusyError extends PalisadeError {
+  /** The name of the error's class. */
   override name = "BusyError";
 
+  /** Creates an error for a key that is held. */
   constructor(
+    /** The key that was requested. */
     readonly key: string,
+    /** The holder of the key, if known. */
     readonly holder?: Holder,
   ) {
     const session = holder ? `session ${holder.sessionId}` : "another session";
@@ -40,19 +52,26 @@ export class BusyError extends PalisadeError {
   }
 }
 
-/** A write was guarded by a revision that the key does not have. Nothing was changed. */
+/**
+ * A write was rejected because a key does not have the revision that `ifRevision` required. Nothing was changed. The
+ * `code` is `conflict`.
+ */
 export class ConflictError extends PalisadeError {
+  /** The name of the error's class. */
   override name = "ConflictError";
 
+  /** Creates an error for a key whose revision did not match. */
   constructor(
+    /** The key whose revision did not match. */
     readonly key: string,
-    /** The key's present revision, or 0 if it is absent. */
+    /** The key's current revision, or 0 if the key does not exist. */
     readonly modified: bigint,
   ) {
     const state = modified ? `has revision ${modified}` : "does not exist";
     super("conflict", `nothing was written, because "${key}" ${state}; hint: read the key again and retry`);
   }
 
+  /** Returns the error's fields for `JSON.stringify`, with `modified` as a string of digits. */
   override toJSON(): object {
     return { ...super.toJSON(), modified: String(this.modified) };
   }
@@ -75,11 +94,17 @@ const LOSSES: Record<LostReason, string> = {
   unknown: "the cluster no longer recognizes the session or the grant",
 };
 
-/** What was held or awaited is gone, and does not come back. */
+/**
+ * A lock, leadership, job run or registration is no longer held, or a wait has lost its position in the queue. The loss
+ * is permanent: to continue, acquire the key again. The `code` is `lost`.
+ */
 export class LostError extends PalisadeError {
+  /** The name of the error's class. */
   override name = "LostError";
 
+  /** Creates an error for a loss with the given reason. */
   constructor(
+    /** Why the key is no longer held. */
     readonly reason: LostReason,
     options?: ErrorOptions,
   ) {
@@ -104,10 +129,21 @@ export function withFailures(
   return `${statement} (${list})${HINT}${hint}`;
 }
 
-/** No proxy, or no leader, has answered. */
+/**
+ * No proxy responded in time, or the cluster had no leader. A write that throws this error may have been applied, so
+ * read the key before you retry. The `code` is `unavailable`.
+ */
 export class UnavailableError extends PalisadeError {
+  /** The name of the error's class. */
   override name = "UnavailableError";
 
+  /**
+   * Creates an error for a call that got no response.
+   *
+   * @param detail - The failures that occurred.
+   * @param advice - A hint that replaces the default hint.
+   * @param isWrite - Whether the call was a write that may have been applied.
+   */
   constructor(detail: string, advice?: string, isWrite = false) {
     const message = isWrite
       ? withHint(`the write was not confirmed but may have been applied: ${detail}`, "read the key before you retry")
@@ -116,11 +152,18 @@ export class UnavailableError extends PalisadeError {
   }
 }
 
-/** The cluster or a proxy has refused. `code` is that of the problem, such as `not_allowed`. */
+/**
+ * The cluster or a proxy rejected the request. The `code` is the code of the {@link Problem}, such as `not_allowed`.
+ */
 export class RefusedError extends PalisadeError {
+  /** The name of the error's class. */
   override name = "RefusedError";
 
-  constructor(readonly problem: Problem) {
+  /** Creates an error from an error response. */
+  constructor(
+    /** The complete error response. */
+    readonly problem: Problem,
+  ) {
     super(problem.code, explain(problem));
   }
 }
@@ -138,13 +181,19 @@ function explain({ code, detail = code }: Problem): string {
   return withHint(detail, "if a load balancer forwards the requests, make it send `Host: localhost`");
 }
 
-/** The slot has had all its tries, without a success. */
+/**
+ * A job's slot has not succeeded and cannot start again. Either the slot has used all its attempts, or `retryAfterMs`
+ * delays the next attempt beyond the call's timeout. The `code` is `given_up`.
+ */
 export class GivenUpError extends PalisadeError {
+  /** The name of the error's class. */
   override name = "GivenUpError";
 
+  /** Creates an error for this slot of the job `key`. */
   constructor(
     key: string,
     slot: string,
+    /** The latest run of the slot, if the cluster reported one. */
     readonly record?: RunRecord,
   ) {
     const after = record ? ` after attempt ${record.tries}` : "";

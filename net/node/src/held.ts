@@ -24,8 +24,14 @@ function unless(reason: LostReason): (error: unknown) => void {
 
 const unlessClosed = unless("closed");
 
-/** It does not keep the process alive, and is given up when the program ends. */
+/**
+ * The base class of locks, leaderships, job runs and registrations. Each object is valid until it is released or lost,
+ * and never becomes valid again.
+ *
+ * Holding a key does not keep the process alive. The client releases the key when the program has nothing left to do.
+ */
 export abstract class Held implements AsyncDisposable {
+  /** The key that is held. */
   readonly key: string;
   readonly #session: Session;
   /** The signal of the call that has asked for it. */
@@ -56,7 +62,10 @@ export abstract class Held implements AsyncDisposable {
     if (aborted?.aborted) this.#lose(aborted.reason as LostError);
   }
 
-  /** How long it is still yours without a further renewal, by the clock now. 0 once it is lost or released. */
+  /**
+   * How many milliseconds the key stays held if the session is not renewed again. The value is computed from the clock
+   * on every read, and is 0 after a loss or a release.
+   */
   get remainingMs(): number {
     if (this.#release || this.#lostBy) return 0;
     const leaseMs = this.#session.remainingMs();
@@ -66,12 +75,15 @@ export abstract class Held implements AsyncDisposable {
     return Math.max(Math.min(leaseMs, holdMs), 0);
   }
 
-  /** Whether it is still yours, by the clock now. */
+  /** Whether the key is still held. Reading this property checks the clock, and sends no request. */
   get valid(): boolean {
     return this.remainingMs > 0;
   }
 
-  /** Aborts with a `LostError` at a loss, and not at a release. */
+  /**
+   * A signal that aborts with a {@link LostError} when the key is lost. Pass the signal to your work. Releasing the key
+   * does not abort the signal.
+   */
   get signal(): AbortSignal {
     // Reading the clock may show a loss.
     void this.remainingMs;
@@ -80,30 +92,44 @@ export abstract class Held implements AsyncDisposable {
     return this.#lost.signal;
   }
 
-  /** Throws `LostError` unless it is still yours. */
+  /**
+   * Verifies that the key is still held, without sending a request.
+   *
+   * @throws {@link LostError} if the key has been lost or released.
+   */
   check(): void {
     if (this.valid) return;
     throw this.#loss() ?? new LostError("released");
   }
 
-  /** Waits until it is lost or released, and keeps the process alive until then. */
+  /** Resolves when the key is lost or released. Until then, this call keeps the process alive. */
   ended(): Promise<void> {
     return pending(this.whenEnded());
   }
 
-  /** Gives it up, and waits until the cluster knows. Throws `LostError` if it was lost before that. */
+  /**
+   * Releases the key, and waits for the cluster to confirm the release. For a leadership, this resigns. For a
+   * registration, this deletes the ephemeral key.
+   *
+   * @throws {@link LostError} if the key was lost before the release was confirmed.
+   */
   release(): Promise<void> {
     return pending(this.leave());
   }
 
-  /** As `release`, but during an outage it soon leaves the rest to the background. */
+  /**
+   * Releases the key at the end of an `await using` block. This waits at most 3 s for the cluster's confirmation, and
+   * the release then continues in the background.
+   *
+   * @throws {@link LostError} if the key was lost before the end of the block.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#release) await this.briefly(this.#release.catch(ignore));
     else if (!this.valid) await this.leave();
     else await this.briefly(this.leave().catch(unless("deadline_passed")));
   }
 
-  /** For `JSON.stringify`. It has no fence, which you must read anew for each write. */
+  /** Returns `key` and `valid` for `JSON.stringify`. */
   toJSON(): object {
     return { key: this.key, valid: this.valid };
   }
@@ -195,12 +221,18 @@ export abstract class Held implements AsyncDisposable {
   }
 }
 
+/**
+ * One grant of a lock, as returned by {@link Client.lock}. The object never shows or releases a later grant of the same
+ * key.
+ */
 export class Lock extends Held {
+  /** The first number in the fence. The epoch increases with every grant of the key. */
   readonly epoch: bigint;
+  /** The second number in the fence. Every grant whose epoch is lower than the barrier has ended. */
   readonly barrier: bigint;
-  /** Of the fence, if the cluster signs them. */
+  /** The signature that proves that the cluster issued the fence. Present only if the cluster signs fences. */
   readonly signature?: string;
-  /** Which place of its pool this is, from 0, if it was asked for with `of`. */
+  /** The number of the place in the pool, starting at 0. Present only if the lock was requested with `of`. */
   readonly place?: number;
   readonly #claim: Claim;
   readonly #keys: Keys;
@@ -216,7 +248,12 @@ export class Lock extends Held {
     ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, note: this.#note } = claim.answer);
   }
 
-  /** Send it with every write. Throws `LostError` once the lock is lost or released. */
+  /**
+   * The fencing token, a string of the form `key@epoch/barrier`. Send the fence with every write to the protected
+   * resource. Read this property again for each write, because reading it also checks that the lock is still held.
+   *
+   * @throws {@link LostError} if the lock has been lost or released.
+   */
   get fence(): string {
     this.check();
     return this.#claim.answer.fence;
@@ -227,16 +264,25 @@ export class Lock extends Held {
     return this.#claim.answer.fence;
   }
 
-  /** What an earlier holder has left, or this one has set. */
+  /** The note that an earlier holder saved, or that this holder has set since. `undefined` if there is no note. */
   get note(): Note | undefined {
     return this.#note;
   }
 
+  /**
+   * Returns `key`, `valid`, `epoch`, `barrier` and `place` for `JSON.stringify`. The fence is omitted, because you must
+   * read {@link Lock.fence} again for each write.
+   */
   override toJSON(): object {
     return { ...super.toJSON(), epoch: String(this.epoch), barrier: String(this.barrier), place: this.place };
   }
 
-  /** Saves progress for the next holder. An empty value removes the note. */
+  /**
+   * Saves a value of at most 16 KiB, such as a checkpoint, for later holders of the key. An empty value removes the
+   * note. The holder of a shared lock cannot set the note.
+   *
+   * @throws {@link LostError} if the lock has been lost or released.
+   */
   async setNote(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const [fields, bytes] = [encodeValue(value), Buffer.from(value)];
     const note = serializable({ epoch: this.epoch, value: bytes.toString(), bytes: new Uint8Array(bytes) });
@@ -246,12 +292,26 @@ export class Lock extends Held {
     }, signal);
   }
 
-  /** As `client.write` with `ifHeld`: it changes nothing unless this lock is still held. */
+  /**
+   * Changes 1 to 8 keys atomically, if this lock is still held and all other guards are true. All keys must be in the
+   * same shard as the lock. Returns the revision of the write.
+   *
+   * @throws {@link LostError} if the lock is no longer held. Nothing was changed.
+   * @throws {@link ConflictError} if `ifRevision` does not match. Nothing was changed.
+   * @throws {@link UnavailableError} if the cluster did not respond. The write may have been applied.
+   */
   async write(options: Omit<WriteOptions, "ifHeld">): Promise<bigint> {
     return this.#keys.write(this.#guarded(options));
   }
 
-  /** As `client.set` with `ifHeld`. */
+  /**
+   * Stores a value of at most 16 KiB in a lasting (persistent) key, if this lock is still held. The key must be in the
+   * same shard as the lock. Returns the key's new revision.
+   *
+   * @throws {@link LostError} if the lock is no longer held. Nothing was changed.
+   * @throws {@link ConflictError} if `ifRevision` does not match. Nothing was changed.
+   * @throws {@link UnavailableError} if the cluster did not respond. The write may have been applied.
+   */
   async set(key: string, value: Value, options: Omit<SetOptions, "ifHeld"> = {}): Promise<bigint> {
     return this.#keys.set(key, value, this.#guarded(options));
   }
@@ -294,17 +354,27 @@ export class Lock extends Held {
   }
 }
 
-/** `release` resigns. */
+/**
+ * One period as the leader of an election, from {@link Client.elect} or {@link Client.lead}. A leadership is a lock
+ * with a published value. To resign, call {@link Leadership.release}.
+ */
 export class Leadership extends Lock {
-  /** Replaces what others read of the leader. */
+  /**
+   * Replaces the value that other clients read for this leader.
+   *
+   * @throws {@link LostError} if the leadership has ended.
+   */
   async proclaim(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const fields = encodeValue(value);
     await this.inTurn(() => this.writeAsHolder("/v1/elections/proclaim", fields), signal);
   }
 }
 
+/**
+ * One attempt to run a job's slot. {@link Client.once} passes the run to your callback. The run holds the job's lock.
+ */
 export class Run extends Lock {
-  /** The slot's name, such as `2026-10-25` for `day`. */
+  /** The name of the slot, such as `2026-10-25` if the `slot` option is `day`. */
   readonly slot: string;
   readonly #claim: Claim;
 
@@ -315,6 +385,7 @@ export class Run extends Lock {
     this.slot = slot;
   }
 
+  /** Returns `key`, `valid`, `epoch`, `barrier` and `slot` for `JSON.stringify`. The fence is omitted. */
   override toJSON(): object {
     return { ...super.toJSON(), slot: this.slot };
   }
@@ -336,7 +407,10 @@ export class Run extends Lock {
   }
 }
 
-/** An ephemeral key. `release` deletes it. */
+/**
+ * An ephemeral key that {@link Client.register} has created. The key exists until you call
+ * {@link Registration.release}, or until the client's session ends.
+ */
 export class Registration extends Held {
   readonly #session: Session;
   readonly #onGone: () => void;
@@ -349,6 +423,11 @@ export class Registration extends Held {
     this.#onGone = onGone;
   }
 
+  /**
+   * Replaces the value of the ephemeral key. The value can be at most 16 KiB.
+   *
+   * @throws {@link LostError} if the registration has been lost or released.
+   */
   async set(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const fields = { key: this.key, ...encodeValue(value) };
     await this.inTurn(async () => {

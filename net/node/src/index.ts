@@ -1,3 +1,12 @@
+/**
+ * The Node client for the Palisade lock service, imported as `palisade-client`. It provides locks with fencing tokens,
+ * leader election, jobs that run once, lasting (persistent) and ephemeral keys, and watches. Start with {@link Client}.
+ *
+ * Durations are in milliseconds. Epochs and revisions are bigints, because they can exceed 2^53.
+ *
+ * @packageDocumentation
+ */
+
 /// <reference lib="es2022" preserve="true" />
 /// <reference lib="esnext.disposable" preserve="true" />
 

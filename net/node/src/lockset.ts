@@ -10,9 +10,12 @@ import { atMost, backoff, onAbort, pause, pending, throwIfAborted, Trigger } fro
 
 const KEYS_MAX = 64;
 
-/** The locks of `lockAll`. It is lost when any of them is. The others then stay held until it is released. */
+/**
+ * A set of locks that {@link Client.lockAll} has acquired together. The set is lost as soon as one of its locks is
+ * lost. The remaining locks stay held until the set is released.
+ */
 export class LockSet implements AsyncDisposable {
-  /** By key, in the order in which they were taken. */
+  /** The lock for each key, in the order in which the locks were acquired. */
   readonly locks: ReadonlyMap<string, Lock>;
   readonly #all: Lock[];
   #lost?: AbortController;
@@ -23,21 +26,31 @@ export class LockSet implements AsyncDisposable {
     this.locks = new Map(locks.map((lock) => [lock.key, lock]));
   }
 
-  /** The fence of each key. Throws `LostError` once any lock is lost or released. */
+  /**
+   * The fencing token for each key.
+   *
+   * @throws {@link LostError} if any lock has been lost or released.
+   */
   get fences(): Record<string, string> {
     return Object.fromEntries(this.#all.map((lock) => [lock.key, lock.fence]));
   }
 
-  /** How long all of them are still yours without a further renewal, by the clock now. */
+  /**
+   * How many milliseconds all locks stay held without another renewal. The value is computed from the clock on every
+   * read, and is 0 after any lock is lost or released.
+   */
   get remainingMs(): number {
     return Math.min(...this.#all.map((lock) => lock.remainingMs));
   }
 
+  /** Whether all locks are still held. Reading this property checks the clock, and sends no request. */
   get valid(): boolean {
     return this.remainingMs > 0;
   }
 
-  /** Aborts with a `LostError` at the first loss, and not at a release. */
+  /**
+   * A signal that aborts with a {@link LostError} when any lock is lost. Releasing the locks does not abort the signal.
+   */
   get signal(): AbortSignal {
     const signals = this.#all.map((lock) => lock.signal);
     if (!this.#lost) {
@@ -49,26 +62,40 @@ export class LockSet implements AsyncDisposable {
     return this.#lost.signal;
   }
 
-  /** Throws `LostError` unless all of them are still yours. */
+  /**
+   * Verifies that all locks are still held, without sending a request.
+   *
+   * @throws {@link LostError} if any lock has been lost or released.
+   */
   check(): void {
     for (const lock of this.#all) lock.check();
   }
 
-  /** Waits until any of them is lost or released, and keeps the process alive until then. */
+  /** Resolves when any lock is lost or released. Until then, this call keeps the process alive. */
   ended(): Promise<void> {
     return pending(Promise.race(this.#all.map((lock) => lock.whenEnded())));
   }
 
-  /** Gives all of them up, and waits until the cluster knows. Throws `LostError` if one was lost before that. */
+  /**
+   * Releases all locks, and waits for the cluster to confirm the releases.
+   *
+   * @throws {@link LostError} if a lock was lost before its release was confirmed.
+   */
   release(): Promise<void> {
     return afterAll(this.#all.map((lock) => lock.release()));
   }
 
-  /** As `release`, but during an outage it soon leaves the rest to the background. */
+  /**
+   * Releases all locks at the end of an `await using` block. This waits at most 3 s for the cluster's confirmation, and
+   * the releases then continue in the background.
+   *
+   * @throws {@link LostError} if a lock was lost before the end of the block.
+   */
   [Symbol.asyncDispose](): Promise<void> {
     return afterAll(this.#all.map((lock) => lock[Symbol.asyncDispose]()));
   }
 
+  /** Returns `valid` and an array of the `locks` for `JSON.stringify`. The fences are omitted. */
   toJSON(): object {
     return { valid: this.valid, locks: this.#all };
   }

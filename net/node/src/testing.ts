@@ -1,7 +1,12 @@
+/**
+ * Starts a real single-node Palisade cluster for your tests. Import {@link startCluster} from
+ * `palisade-client/testing`.
+ *
+ * @packageDocumentation
+ */
+
 /// <reference lib="es2022" preserve="true" />
 /// <reference lib="esnext.disposable" preserve="true" />
-
-// A real cluster of one node, for the tests of applications.
 
 import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 import type { Socket } from "node:net";
@@ -17,20 +22,35 @@ import { afterSilence, ignore, pending } from "./waiting.js";
 const PATIENCE_MS = 30_000;
 const STDERR_CHARS_KEPT = 2000;
 
+/**
+ * A running single-node test cluster. The node listens on free loopback ports, and keeps its data in a temporary
+ * directory. Stop the cluster with {@link TestCluster.stop} or `await using`.
+ */
 export interface TestCluster extends AsyncDisposable {
-  /** Of the HTTP API, as PALISADE_URL takes it. */
+  /** The address of the HTTP API, in the format of `PALISADE_URL`. */
   readonly url: string;
-  /** For the command line, as PALISADE_ENDPOINTS takes them. */
+  /** The address for the `palisade` command line, in the format of `PALISADE_ENDPOINTS`. */
   readonly endpoints: string;
-  /** A new client, which ignores the URL, the credentials and the cluster ID of the environment. */
+  /**
+   * Creates a client for this cluster. The client ignores the URL, the credentials and the cluster ID in the
+   * environment.
+   */
   client(options?: Omit<ClientOptions, "url">): Client;
-  /** Closes those clients, stops the node, and waits until its data is deleted. */
+  /**
+   * Closes every client that {@link TestCluster.client} created, stops the node, and waits until the node's data is
+   * deleted.
+   */
   stop(): Promise<void>;
 }
 
 /**
- * Runs `palisade dev --temporary`. The program is `PALISADE_BIN`, or else `palisade` on the PATH.
- * The cluster does not keep the process alive, and ends with the process, even if that is killed.
+ * Runs `palisade dev --temporary`, and resolves when the cluster is ready. The program is the one that `PALISADE_BIN`
+ * names or, if that variable is not set, `palisade` from `PATH`.
+ *
+ * The cluster does not keep your process alive. The cluster stops when your process ends, even if the process is
+ * killed.
+ *
+ * @throws `PalisadeError` with the code `misconfigured` if the program is missing, fails, or is not ready after 30 s.
  */
 export async function startCluster(): Promise<TestCluster> {
   const program = process.env.PALISADE_BIN?.trim() || "palisade";

@@ -1,237 +1,472 @@
-// What callers give and get. Epochs and revisions can pass 2^53, so they are bigints.
+// The options and results of the public API. Epochs and revisions can exceed 2^53, so they are bigints.
 
 import type { LostError } from "./errors.js";
 import type { Lock } from "./held.js";
 
+/** The settings of a {@link Client}. */
 export interface ClientOptions {
-  /** Proxies or nodes, in a list or with commas. By default `PALISADE_URL`, or else those of `palisade dev`. */
+  /**
+   * The URLs of proxies or nodes, as an array or a comma-separated string. Each URL is `http://HOST:PORT`,
+   * `https://HOST:PORT` or `unix:/PATH`. An HTTP or HTTPS URL can end with a path prefix. The default is `PALISADE_URL`
+   * or, if that variable is not set, the ports of `palisade dev`.
+   */
   url?: string | readonly string[] | undefined;
-  /** How long the locks of a silent client stay held: 500 to 3,600,000, and 30,000 by default. */
+  /** How long the session and its locks last without a renewal: 500 to 3,600,000 ms. The default is 30,000. */
   ttlMs?: number | undefined;
-  /** Who others see as the holder. By default `HOST:PID`. */
+  /** The name that other clients see for this client. The default is `HOST:PID`. */
   owner?: string | undefined;
-  /** Frees the locks at once when this process dies. It needs a `unix:` URL. */
+  /**
+   * Makes the proxy release the client's locks as soon as this process ends, without waiting for the TTL. A tied client
+   * needs the `unix:` URL of a proxy on the same host.
+   */
   tied?: boolean | undefined;
-  /** Lets `holds` and the search for deadlocks know the caller in every callback, not only under `reentrant` locks. */
+  /**
+   * Tracks the caller of every lock, election and job callback, for {@link Client.holds} and for deadlock detection. By
+   * default, only `reentrant` locks are tracked, because tracking can slow down every promise in the process.
+   */
   trackCallers?: boolean | undefined;
+  /**
+   * The bearer token with which the client authenticates. This option takes precedence over `tokenFile`. If neither a
+   * token nor a token file is set, the client uses `PALISADE_TOKEN`.
+   */
   token?: string | undefined;
-  /** By default `PALISADE_TOKEN_FILE`. It may be replaced while the client runs. */
+  /**
+   * The path of a file that contains the bearer token. You can replace the file while the client runs. The default is
+   * `PALISADE_TOKEN_FILE`.
+   */
   tokenFile?: string | undefined;
-  /** A PEM file with the CAs to trust, which may be replaced too. By default `PALISADE_AUTHORITIES`, or Node's CAs. */
+  /**
+   * The path of a PEM file with the CA certificates to trust. You can replace the file while the client runs. The
+   * default is `PALISADE_AUTHORITIES` or, if that variable is not set, Node's built-in CAs.
+   */
   authorities?: string | undefined;
-  /** The only cluster to use, as `palisade status` prints its ID. By default `PALISADE_CLUSTER_ID`. */
+  /**
+   * The ID of the only cluster that the client may use, as printed by `palisade status`. The default is
+   * `PALISADE_CLUSTER_ID`. Without an ID, the client stays with the first cluster that responds.
+   */
   clusterId?: string | undefined;
-  /** By default, warnings and errors go to `process.emitWarning`, and the rest is dropped. */
+  /**
+   * Receives the client's log messages. By default, warnings and errors go to `process.emitWarning`, and other messages
+   * are dropped.
+   */
   logger?: Logger | undefined;
 }
 
-/** `console` is one, and so are the loggers of pino and winston. */
+/**
+ * A destination for the client's log messages. `console` and the loggers of pino and winston all fit this interface.
+ * Messages never contain secrets.
+ */
 export interface Logger {
+  /** Logs a detail, such as a failed attempt to send a request. */
   debug(message: string): unknown;
+  /** Logs an event such as a failover, or the start or end of an outage. */
   info(message: string): unknown;
+  /** Logs a problem such as a lost lock or failing renewals. */
   warn(message: string): unknown;
+  /** Logs a serious problem, such as a URL that leads to another cluster. */
   error(message: string): unknown;
 }
 
+/** The options that every request accepts. */
 export interface CallOptions {
-  /** Ends the call, which then throws the signal's reason. It has no effect on what was already granted. */
+  /**
+   * Cancels the call, which then throws the signal's reason. The signal does not release a key that has already been
+   * granted.
+   */
   signal?: AbortSignal | undefined;
 }
 
+/** The options of a call that waits for a key. */
 export interface WaitOptions extends CallOptions {
-  /** How long to wait for the key before `BusyError`. With 0 the call does not queue. */
+  /**
+   * How many milliseconds to wait for the key before throwing {@link BusyError}. With 0, the call does not join the
+   * queue. By default, {@link Client.once} waits for an hour, and other calls wait without a limit.
+   */
   timeoutMs?: number | undefined;
 }
 
+/** The options of a call that acquires a lock or a leadership. */
 export interface HoldOptions extends WaitOptions {
-  /** This long after the grant, the holder is told of a loss, and the key is released. */
+  /**
+   * The maximum time to hold the key, in milliseconds from the grant. After that time, the key is lost with the reason
+   * `max_hold`, and the client then releases the key. By default, there is no limit.
+   */
   maxHoldMs?: number | undefined;
 }
 
+/** The options of {@link Client.lockAll}. `timeoutMs` covers all keys, and `maxHoldMs` counts from the last grant. */
 export interface LockAllOptions extends HoldOptions {
+  /** Requests a shared lock, which other shared holders can hold at the same time. */
   shared?: boolean | undefined;
 }
 
-/** A lock names the resource that its fence protects, or says that it is only advisory. */
+/** The options of {@link Client.lock}. Set either `resource` or `advisory: true`, but not both. */
 export type LockOptions<Resource = string> = LockAllOptions & {
-  /** Asks for any free one of so many places of the pool `key`. `lock.place` says which. */
+  /**
+   * Requests one free place in the pool (semaphore) that has this key, and gives the pool's size. {@link Lock.place} is
+   * the place that was granted. An existing pool keeps its size, and the client logs a warning if that size differs.
+   */
   of?: number | undefined;
-  /** Inside the callback of a `reentrant` lock of this key, gives the same lock again. It needs a callback. */
+  /**
+   * Lets a holder lock the same key again. Inside the callback of a `reentrant` lock on this key, the call gets the
+   * same lock without waiting. This option requires a callback. The nested call must use the same `resource` and `of`,
+   * and cannot be exclusive if the outer lock is shared.
+   */
   reentrant?: boolean | undefined;
-} & ({ resource: Resource; advisory?: false | undefined } | { resource?: undefined; advisory: true });
+} & (
+    | {
+        /** The name of what the lock protects, such as a database. That resource should check the lock's fence. */
+        resource: Resource;
+        /** Must be omitted or false if `resource` is set. */
+        advisory?: false | undefined;
+      }
+    | {
+        /** Must be omitted for an advisory lock. */
+        resource?: undefined;
+        /** Declares that no resource checks the fence. Use this when running twice would only waste work. */
+        advisory: true;
+      }
+  );
 
-/** A text, or a function that makes it from the arguments of each call. */
+/** A fixed string, or a function that computes the string from the arguments of each call. */
 export type FromArguments<A extends unknown[]> = string | ((...args: A) => string);
 
+/** The options of {@link Client.locked}. `resource` can be a function of each call's arguments. */
 export type LockedOptions<A extends unknown[]> = LockOptions<FromArguments<A>> & {
-  /** A call that does not get the lock returns `undefined`. It waits only if `timeoutMs` is given. */
+  /**
+   * Makes a call that does not get the lock return `undefined` instead of throwing. The call waits for the lock only if
+   * you also set `timeoutMs`.
+   */
   skipIfBusy?: boolean | undefined;
 };
 
+/** The options of {@link Client.elect}. */
 export interface ElectOptions extends HoldOptions {
-  /** What others read of the leader, such as its address. */
+  /** The value that other clients read while this candidate leads, such as an address. The default is empty. */
   value?: Value | undefined;
 }
 
+/** The options of {@link Client.lead}. `maxHoldMs` applies to each leadership. */
 export interface LeadOptions extends Omit<ElectOptions, "timeoutMs" | "signal"> {
-  /** Ends the loop. It aborts `leader.signal`, and the client resigns when the work has returned. */
+  /**
+   * Stops the candidate. If the candidate is the leader, the client aborts `leader.signal`, waits for the work to
+   * finish, and resigns. `lead` then throws this signal's reason.
+   */
   signal?: AbortSignal | undefined;
-  /** Called after a loss, when the work has returned. The next campaign waits for it. */
+  /** Called when a leadership has been lost, after the work has finished. The next campaign waits for this callback. */
   onLost?: ((error: LostError) => unknown) | undefined;
-  /** Called with what `observe` yields, one call at a time. */
+  /**
+   * Called with the current leader, and again after each change. The argument is `undefined` while the election has no
+   * leader. Calls never overlap.
+   */
   onLeader?: ((leader: ObservedLeader | undefined) => unknown) | undefined;
 }
 
+/** A plain object or a `Map` with one entry for each key. */
 export type ByKey<T> = Readonly<Record<string, T>> | ReadonlyMap<string, T>;
 
-/** The `modified` of a key. 0 stands for a key that is absent. */
+/** The revision of a key, as read from {@link Item.modified}. Revision 0 means that the key does not exist. */
 export type Revision = bigint | number | string;
 
+/** The options that every write to keys accepts. */
 export interface GuardOptions extends CallOptions {
   /**
-   * Writes only while this grant is held, and otherwise throws `LostError`. A fence may be that of any client.
-   * It must not be `undefined`.
+   * Applies the write only if this grant is still held. Otherwise, the write throws {@link LostError}. Pass a lock, a
+   * leadership, a run, or the fence of any client's grant. An explicit `undefined` throws `TypeError`, so that an unset
+   * variable cannot remove the guard.
    */
   ifHeld?: Lock | string;
 }
 
+/**
+ * The changes and guards of {@link Client.write}. A write can change 1 to 8 keys, and can have up to 8 guards. A value
+ * can be at most 16 KiB, and all keys and values together can be at most 20,000 bytes. All keys, including the key of
+ * the `ifHeld` lock, must be in the same shard. To ensure that, give the keys the same `{tag}`.
+ */
 export interface WriteOptions extends GuardOptions {
-  /** Lasting keys. */
+  /** The lasting (persistent) keys to set, with their values. A lasting key exists until it is deleted. */
   set?: ByKey<Value> | undefined;
-  /** Keys that vanish with the client's session. */
+  /** The ephemeral keys to set, with their values. These keys are deleted when the client's session ends. */
   ephemeral?: ByKey<Value> | undefined;
+  /** The keys to delete. A key that does not exist is not an error. */
   delete?: readonly string[] | undefined;
-  /** Writes only if these keys have these revisions, and otherwise throws `ConflictError`. */
+  /**
+   * Applies the write only if each key has the given revision. Otherwise, the write throws {@link ConflictError}.
+   * Revision 0 requires that the key does not exist.
+   */
   ifRevision?: ByKey<Revision> | undefined;
 }
 
+/** The options of {@link Client.set} and {@link Client.delete}. */
 export interface SetOptions extends GuardOptions {
-  /** Writes only if the key has this revision, and otherwise throws `ConflictError`. It must not be `undefined`. */
+  /**
+   * Applies the write only if the key has this revision. Otherwise, the write throws {@link ConflictError}. Revision 0
+   * requires that the key does not exist. An explicit `undefined` throws `TypeError`.
+   */
   ifRevision?: Revision;
 }
 
+/** The options of {@link Client.update}. */
 export interface UpdateOptions extends GuardOptions {
-  /** After this time, a conflict is thrown and not retried. By default there is no limit. */
+  /**
+   * For how many milliseconds conflicts are retried. After that time, a conflict throws {@link ConflictError}. By
+   * default, there is no limit.
+   */
   timeoutMs?: number | undefined;
 }
 
-/** Makes the new value of a key from the old one. Both arguments are `undefined` if the key is absent. */
+/**
+ * A function that computes a key's new value for {@link Client.update}. Both arguments are `undefined` if the key does
+ * not exist. If the old value is not UTF-8, read `item.bytes` and return a `Uint8Array`, because returning a string
+ * throws `TypeError`.
+ */
 export type Updater<V extends Value> = (value: string | undefined, item: Item | undefined) => V | PromiseLike<V>;
 
+/**
+ * The options of {@link Client.once}. A slot is one occurrence of a job, such as the backup for one day. Set either
+ * `slot`, or both `schedule` and `zone`.
+ */
 export interface OnceOptions extends WaitOptions {
-  /** `day`, `hour` or `week` of the local calendar, or a name for the piece of work. */
+  /** `day`, `hour` or `week` for the current period in this host's time zone, or a name such as `v42`. */
   slot?: string | undefined;
-  /** In the place of `slot`, a line of cron. The slot is its instant that is nearest to now. */
+  /** A cron expression, to use instead of `slot`. The slot is the scheduled time nearest to the current time. */
   schedule?: string | undefined;
-  /** The time zone of `schedule`, such as Europe/Berlin. */
+  /** The time zone of `schedule`, such as `Europe/Berlin`. */
   zone?: string | undefined;
-  /** How often all hosts together may begin the slot. By default 2. */
+  /** The maximum number of attempts for a slot, counted across all hosts. The default is 2. */
   tries?: number | undefined;
-  /** How long after the end of a try the next may begin. By default at once. */
+  /** The minimum delay between the end of one attempt and the start of the next, in milliseconds. The default is 0. */
   retryAfterMs?: number | undefined;
 }
 
+/** The options of a read, such as {@link Client.get}. */
 export interface ReadOptions extends CallOptions {
+  /**
+   * How up to date the result must be:
+   *
+   * - `linearizable`, the default, reflects every change that was acknowledged before the read began.
+   * - `lease` is linearizable only if the nodes' clocks are reliable.
+   * - `stale` can be out of date, but works even if the cluster has no leader.
+   */
   consistency?: "linearizable" | "lease" | "stale" | undefined;
 }
 
+/** The options of {@link Client.watch}. Set either `key` or `prefix`, but not both. */
 export type WatchOptions = CallOptions & {
-  /** The cursor of an earlier event: the watch goes on behind it, and does not begin with the present state. */
+  /**
+   * The cursor of the last event that you processed. The watch then continues after that event, instead of starting
+   * with the current state.
+   */
   cursor?: string | undefined;
-} & ({ key: string; prefix?: undefined } | { key?: undefined; prefix: string });
+} & (
+    | {
+        /** The single key to watch. */
+        key: string;
+        /** Must be omitted if `key` is set. */
+        prefix?: undefined;
+      }
+    | {
+        /** Must be omitted if `prefix` is set. */
+        key?: undefined;
+        /** Watches all keys that start with this text. An empty prefix matches all keys. */
+        prefix: string;
+      }
+  );
 
+/** A value to store, of at most 16 KiB. A string is stored as UTF-8. */
 export type Value = string | Uint8Array;
 
+/** A stored value, as text and as bytes. */
 export interface Contents {
-  /** As text. What is not UTF-8 is replaced, so read `bytes` for that. */
+  /** The value as text. Bytes that are not valid UTF-8 are replaced, so use `bytes` for binary data. */
   value: string;
+  /** The exact bytes of the value. */
   bytes: Uint8Array;
 }
 
+/** Identifies the session that a record belongs to. */
 export interface Owned {
+  /** The ID of the session. */
   sessionId: string;
+  /** The session's owner name, such as `HOST:PID`, if the session has one. */
   owner?: string;
 }
 
+/** A session that holds a key. */
 export interface Holder extends Owned {
+  /** A tag that distinguishes two runs of the same owner, if the holder set one. */
   incarnation?: string;
+  /** The epoch of the holder's grant. */
   epoch: bigint;
+  /** Whether the lock is held in shared mode. */
   shared: boolean;
+  /** How long the key has been held, in milliseconds. */
   heldMs: number;
+  /**
+   * The state of the holder's session:
+   *
+   * - `live`: the session is alive.
+   * - `ending`: the session has ended, and the key is about to be released.
+   * - `quarantined`: the session has ended, and the key stays locked until an operator frees it.
+   */
   standing: string;
 }
 
+/** The state of a lock, an election or a job, as returned by {@link Client.describe}. */
 export interface Description {
+  /** The kind of key, such as `fenced`, `advisory` or `election`. Absent if the cluster has no record of the key. */
   class?: string;
+  /** The resource that the key protects, if any. */
   resource?: string;
+  /** The epoch of the key's most recent grant. */
   epoch: bigint;
+  /** The number of holders. */
   holding: number;
+  /** The first 100 holders. */
   holders: Holder[];
+  /** The number of waiters in the cluster's queue. Callers that are still queued inside a client are not counted. */
   waiting: number;
 }
 
+/** The leader of an election and its published value, as yielded by {@link Client.observe}. */
 export interface ObservedLeader extends Owned, Contents {
+  /** The epoch of the leadership. Each new leader has a higher epoch. */
   epoch: bigint;
 }
 
+/** The leader of an election and its published value, as returned by {@link Client.leader}. */
 export interface Leader extends ObservedLeader {
+  /** The state of the leader's session: `live`, `ending` or `quarantined`. See {@link Holder.standing}. */
   standing: string;
 }
 
-/** A key with a value. */
+/** A lasting (persistent) or ephemeral key with its value. */
 export interface Item extends Owned, Contents {
+  /** The name of the key. */
   key: string;
+  /** The revision at which the key was created. */
   created: bigint;
+  /** The revision of the key's last change. Pass it as `ifRevision` for a compare-and-set. */
   modified: bigint;
-  /** It belongs to no session. Its `owner` is its last writer, and its `sessionId` is 0-0. */
+  /**
+   * Whether the key is lasting rather than ephemeral. A lasting key belongs to no session, so its `sessionId` is `0-0`,
+   * and its `owner` is the last writer.
+   */
   lasting: boolean;
-  /** Its session has ended, and it is about to vanish. */
+  /** Whether the key's session has ended, so that the key is about to be deleted. */
   ending: boolean;
 }
 
+/** A value that the holder of a key has saved for later holders with {@link Lock.setNote}. */
 export interface Note extends Contents {
-  /** Of the grant that wrote it. */
+  /** The epoch of the grant that wrote the note. */
   epoch: bigint;
 }
 
-/** What the cluster has on record of a slot. */
+/** The cluster's record of the latest run of one of a job's slots. */
 export interface RunRecord {
+  /** The name of the job. */
   key: string;
+  /** The name of the slot. */
   slot: string;
+  /** The state of the run. `lost` means that the run ended without a result. */
   state: "running" | "done" | "failed" | "lost";
+  /** The exit status of a run that is `done` or `failed`. Status 0 means success. */
   status?: number;
+  /** The number of attempts that the slot has used. */
   tries: number;
+  /** The epoch of the run's grant. */
   epoch: bigint;
+  /** The name of the client that started the run. */
   owner?: string;
+  /** Milliseconds since the run ended, or since it started if it is still running. */
   agoMs: number;
-  /** The same as a time of day in UTC, such as 2026-10-25T04:00:07Z. */
+  /** When the run ended, or when it started if it is still running, as a UTC time such as `2026-10-25T04:00:07Z`. */
   time: string;
 }
 
-export type Once<T> = { ran: true; value: T } | { ran: false; record?: RunRecord };
+/** The result of {@link Client.once}. Check `ran` to see whether this call ran the job. */
+export type Once<T> =
+  | {
+      /** This call ran the job, and the cluster recorded the success. */
+      ran: true;
+      /** The result of the callback. */
+      value: T;
+    }
+  | {
+      /** The slot had already succeeded, so this call did not run the job. */
+      ran: false;
+      /** The run that succeeded, if the cluster reported one. */
+      record?: RunRecord;
+    };
 
-/** A row of the present state, or a change. */
+/** A watch event about one key. The manual's HTTP API reference lists all values of `what` and `cause`. */
 export interface KeyEvent extends Partial<Owned>, Partial<Contents> {
+  /** `row` is one entry of the current state. `change` is one change. */
   type: "row" | "change";
+  /** The kind of key. Elections and jobs are in the `lock` space. */
   space: "lock" | "ephemeral" | "lasting" | "note";
+  /** The state of a row, such as `held`, or the kind of change, such as `granted`, `put` or `deleted`. */
   what: string;
+  /** The key that the event is about. */
   key: string;
+  /** The revision of the row or change. With several shards, you can compare revisions only within one shard. */
   revision: bigint;
+  /** The epoch of the grant, for a lock or a note. */
   epoch?: bigint;
+  /** The barrier of the grant, for a lock. */
   barrier?: bigint;
+  /** The revision at which a lasting or ephemeral key was created. */
   created?: bigint;
+  /** The revision of a lasting or ephemeral key's last change. */
   modified?: bigint;
+  /** Why a lock was released or an ephemeral key disappeared, such as `expired`. */
   cause?: string;
+  /** Whether the session that holds the key has ended. */
   ending?: boolean;
-  /** The watch was far behind, and older changes that this one supersedes were left out. */
+  /** True if the watch had fallen far behind, and older changes that this change supersedes were omitted. */
   coalesced?: boolean;
-  /** Of the changes of one revision, only the last has one. */
+  /**
+   * The position from which a new watch can resume after this event. Absent during a listing. If one revision has
+   * several changes, only the last change has a cursor.
+   */
   cursor?: string;
 }
 
-/** `listing`: forget all that you know, for the present state follows. `listed`: that state is whole. */
-export type WatchEvent = { type: "listing"; missed: boolean } | { type: "listed"; cursor?: string } | KeyEvent;
+/**
+ * An event from {@link Client.watch}. A watch without a cursor starts with `listing`, one `row` for each entry of the
+ * current state, and `listed`. After that, each change produces a `change` event.
+ */
+export type WatchEvent =
+  | {
+      /** A listing of the current state starts. Discard the state that you have built from earlier events. */
+      type: "listing";
+      /** Whether the watch has skipped changes. */
+      missed: boolean;
+    }
+  | {
+      /** The listing has ended: you have received the complete current state. */
+      type: "listed";
+      /** The position from which a new watch can resume after the listing. */
+      cursor?: string;
+    }
+  | KeyEvent;
 
+/**
+ * Why a key is no longer held, as given in {@link LostError.reason}:
+ *
+ * - `deadline_passed`: the client could not renew the session in time.
+ * - `forced`: an operator released the lock by force.
+ * - `released`: you released the key.
+ * - `max_hold`: `maxHoldMs` has passed.
+ * - `cancelled`: {@link Client.lead} was stopped, for example by its `signal`.
+ * - `closed`: the client or its session was closed.
+ * - `expired`: the cluster expired the session.
+ * - `reported_dead`: the session's process was reported dead.
+ * - `evicted`: an operator evicted the session.
+ * - `cluster_reset`: the cluster was restored or replaced.
+ * - `unknown`: the cluster no longer recognizes the session or the grant.
+ */
 export type LostReason =
   | "deadline_passed"
   | "forced"
@@ -245,18 +480,33 @@ export type LostReason =
   | "cluster_reset"
   | "unknown";
 
-/** A refusal as the HTTP API states it. */
+/**
+ * An error response from a proxy or the cluster, as given in {@link RefusedError.problem}. The manual's HTTP API
+ * reference lists all codes. For `owned_by_other`, `sessionId` and `owner` identify the session that owns the key.
+ */
 export interface Problem extends Partial<Owned> {
+  /** The HTTP status of the response. */
   status: number;
+  /** The kind of error, such as `not_allowed`. Codes are stable across releases. */
   code: string;
+  /** A description of the error for people. The wording can change between releases. */
   detail?: string;
+  /** For `bad_request`, the invalid field of the request. */
   field?: string;
+  /** For `held`, the holder of the key. */
   holder?: Holder;
+  /** For `ticket_finished` and `ticket_mismatch`, the number that identifies the request within its session. */
   ticket?: number;
+  /** For `ticket_finished`, how the request ended, such as `released` or `forced`. */
   outcome?: string;
+  /** For `guard_failed`, the position of the false guard, starting at 0. */
   guard?: number;
+  /** For `guard_failed`, the key of the false guard. */
   key?: string;
+  /** For `guard_failed` on a revision, the key's current revision. */
   modified?: bigint;
+  /** For `session_ended`, why the session ended, such as `expired` or `evicted`. */
   cause?: string;
+  /** For `too_many_requests`, how many milliseconds to wait before a retry. */
   retryAfterMs?: number;
 }

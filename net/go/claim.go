@@ -8,16 +8,23 @@ import (
 	"time"
 )
 
-// A Grant is a key that the cluster has given to this client.
+// A Grant is one acquisition of a key by this client. [Lock], [Leadership] and [Run] all embed a Grant. The fields keep
+// their values after the grant has ended, so use [Hold.Err] to check that the grant is still valid.
 type Grant struct {
+	// Hold provides a context that ends when the grant is lost or released.
 	*Hold
+	// Key is the key that was granted.
 	Key string
-	// Fence is key@epoch/barrier, in ASCII. Send it with every write to the resource.
-	Fence          string
+	// Fence is the fencing token, an ASCII string of the form key@epoch/barrier. Send the fence with every write to the
+	// protected resource.
+	Fence string
+	// Epoch and Barrier are the two numbers in the fence. The epoch increases with every grant of the key. Every grant
+	// whose epoch is lower than the barrier has ended.
 	Epoch, Barrier uint64
-	// Signature proves the fence, if the cluster signs fences.
+	// Signature proves that the cluster issued the fence. Signature is empty unless the cluster signs fences.
 	Signature string
-	// Note is what an earlier holder has left, or empty. It is that of the time of the grant.
+	// Note is the value that an earlier holder saved, or empty if there is none. This field shows the note at the time
+	// of the grant, and [Grant.SetNote] does not update the field.
 	Note string
 
 	ticket          uint64
@@ -25,7 +32,9 @@ type Grant struct {
 	options         *LockOptions // Nil unless it is a lock.
 }
 
-// SetNote leaves up to 16 KiB for later holders. An empty note removes it. A shared lock cannot write it.
+// SetNote saves a value of at most 16 KiB for later holders of the key, who receive the value in [Grant.Note]. An empty
+// value removes the note. The holder of a shared lock cannot set the note. The error matches [ErrLost] if the grant has
+// been lost.
 func (g *Grant) SetNote(ctx context.Context, note string) error {
 	return g.writeWhileValid(ctx, "/v1/notes/set", fields{}.with("holds", g.ticket).withValue(note))
 }

@@ -1,11 +1,28 @@
-// Package palisade is a client of Palisade's HTTP API: fenced locks, elections, lasting and ephemeral keys, notes,
-// jobs that run once, and watches.
+// Package palisade is the Go client for the Palisade lock service. It provides locks with fencing tokens, leader
+// election, jobs that run once, lasting (persistent) and ephemeral keys, notes and watches. The client uses Palisade's
+// HTTP API.
 //
-// A [Client] keeps what it holds in one session for each shard, which it opens at first use and renews automatically.
-// Whatever is held has a context that ends before anybody else can be granted the key, unless an operator steps in. A
-// paused process notices that too late, so send the fence with every write.
+// Create one [Client] for your program with [New]. Then start with [Client.Lock], [Client.Lead], [Client.Once] or
+// [Client.Register]. All types are safe for concurrent use.
 //
-// The context that a call takes bounds that call, and not what it has acquired. All types are safe for concurrent use.
+// # Sessions and fences
+//
+// Every lock belongs to a session. The client opens one session in each shard on first use, and renews the session in
+// the background. If the renewals fail for too long, the session's locks are lost.
+//
+// Every lock has a context, [Hold.Context], under which you should do your work. That context ends before the cluster
+// can grant the key to another client, unless an operator takes the key away. A paused process can notice the loss too
+// late, so send the fencing token, [Grant.Fence], with every write to the protected resource.
+//
+// # Contexts
+//
+// The context that you pass to a call limits only that call. For example, canceling the context of [Client.Lock] ends
+// the wait, but does not release a lock that the call has already returned.
+//
+// # Errors
+//
+// Use [errors.Is] to compare an error with [ErrBusy], [ErrLost], [ErrUnavailable] and the other variables of this
+// package. Use [errors.As] to get the details in a [BusyError], a [ConflictError] or a [Problem].
 package palisade
 
 import (
@@ -21,30 +38,38 @@ import (
 	"time"
 )
 
-// Config says where the cluster is and who asks. The zero value takes all from the environment.
+// Config holds the settings of a [Client]. The zero value takes the URL, the credentials and the cluster ID from the
+// environment.
 type Config struct {
-	// URL lists proxies or nodes, with commas: http://HOST:PORT, https://HOST:PORT or unix:/PATH. The first two may
-	// end with a path prefix. The default is PALISADE_URL, or else the ports of `palisade dev`.
+	// URL is a comma-separated list of proxies or nodes. Each entry is http://HOST:PORT, https://HOST:PORT or
+	// unix:/PATH. An http or https URL can end with a path prefix. The default is PALISADE_URL or, if that variable is
+	// not set, the ports of "palisade dev".
 	URL string
-	// TTL is how long the session outlives its last renewal: 500 ms to 1 h, and 30 s by default.
+	// TTL is how long a session and its locks last without a renewal. The TTL must be between 500 ms and 1 h. The
+	// default is 30 s.
 	TTL time.Duration
-	// Owner is the name that others see. The default is HOST:PID.
+	// Owner is the name that other clients see for this client. The default is HOST:PID.
 	Owner string
-	// Token is a bearer token. It goes before TokenFile.
+	// Token is the bearer token with which the client authenticates. Token takes precedence over TokenFile. If neither
+	// a token nor a token file is set, the client uses PALISADE_TOKEN.
 	Token string
-	// TokenFile holds a bearer token, and may change. The default is PALISADE_TOKEN_FILE.
+	// TokenFile is the path of a file that contains the bearer token. You can replace the file while the client runs.
+	// The default is PALISADE_TOKEN_FILE.
 	TokenFile string
-	// Authorities is a PEM file of the CAs to trust, and may change. The default is PALISADE_AUTHORITIES, or else the
-	// CAs of the system.
+	// Authorities is the path of a PEM file with the CA certificates to trust. You can replace the file while the
+	// client runs. The default is PALISADE_AUTHORITIES or, if that variable is not set, the system's CAs.
 	Authorities string
-	// Tied frees all that the client holds as soon as this process ends. It needs a unix: URL.
+	// Tied makes the proxy release the client's locks and ephemeral keys as soon as this process ends, without waiting
+	// for the TTL. A tied client needs the unix: URL of a proxy on the same host.
 	Tied bool
-	// ClusterID makes the client refuse every other cluster. `palisade status` prints it. The default is
-	// PALISADE_CLUSTER_ID, or else the first cluster that answers.
+	// ClusterID is the ID of the only cluster that the client may use, as printed by "palisade status". The default is
+	// PALISADE_CLUSTER_ID. Without an ID, the client stays with the first cluster that responds.
 	ClusterID string
-	// Logger gets failovers, outages, lost locks and URLs of other clusters. The default is [slog.Default].
+	// Logger receives messages about failovers, outages, lost locks and URLs that lead to another cluster. The default
+	// is [slog.Default].
 	Logger *slog.Logger
-	// IgnoreEnvironment takes no URL, credentials, cluster ID or fences from the environment.
+	// IgnoreEnvironment stops the client from reading the URL, the credentials, the cluster ID and the fences of
+	// enclosing palisade commands from the environment.
 	IgnoreEnvironment bool
 }
 
@@ -55,9 +80,12 @@ func (c Config) getenv(name string) string {
 	return os.Getenv(name)
 }
 
-// A Client talks to one cluster. A program needs only one: its goroutines exclude each other as processes do.
+// A Client communicates with one Palisade cluster. Create a client with [New], and close it with [Client.Close].
+//
+// A program needs only one client. Goroutines that share a client compete for locks just as separate processes do.
 type Client struct {
-	Reader // Linearizable reads.
+	// Reader provides the client's read methods, such as [Reader.Get]. These reads are linearizable.
+	Reader
 
 	proxies  *proxies
 	ttl      time.Duration
@@ -80,7 +108,8 @@ type Client struct {
 	results     map[*task]bool  // Results of jobs that are being recorded.
 }
 
-// New checks the configuration and makes a client. It does not connect yet.
+// New validates the configuration, reads the token file and the CA file, and returns a client. The client does not
+// connect until its first call.
 func New(config Config) (*Client, error) {
 	ttl := cmp.Or(config.TTL, 30*time.Second)
 	if ttl < 500*time.Millisecond || ttl > time.Hour {
@@ -118,8 +147,11 @@ func New(config Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends all calls and contexts with [ErrClosed], and releases all that the client holds. So stop your work first.
-// If it returns an error, the cluster was not told, and frees the keys when the session expires.
+// Close releases all of the client's locks and ephemeral keys. Calls in progress and the contexts of all locks end with
+// [ErrClosed], so stop your work before you call Close.
+//
+// If Close returns an error, the cluster did not confirm the release. The cluster then frees the keys when the session
+// expires. Calling Close again returns the result of the first call.
 func (c *Client) Close() error {
 	return c.closing()
 }

@@ -9,32 +9,37 @@ import (
 	"strings"
 )
 
-// Errors for [errors.Is].
+// These errors identify the kind of a failure. The client usually wraps them, so compare with [errors.Is], not with ==.
 var (
-	// ErrBusy says that somebody else holds the key. The error is a [*BusyError].
+	// ErrBusy means that another caller holds the key. The error is a [*BusyError], which names the holder.
 	ErrBusy = errors.New("palisade: the key is held")
-	// ErrLost says that the session has ended, that its lease ran out, that the longest hold has passed, or that an
-	// operator took the key. From a guarded write it says that the grant is not held, and that nothing was changed.
+	// ErrLost means that a lock, leadership, job run or registration is no longer held. The session ended, the lease
+	// ran out, the maximum hold time passed, or an operator took the key away. For a guarded write, ErrLost means that
+	// the grant in the guard is not held and that nothing was changed.
 	ErrLost = errors.New("palisade: the key is no longer held")
-	// ErrReleased is the cause of a context whose key you have given up.
+	// ErrReleased means that you released the key. It is the cause of a lock's context after Unlock.
 	ErrReleased = errors.New("palisade: the key was released")
-	// ErrClosed says that the client was closed.
+	// ErrClosed means that [Client.Close] was called.
 	ErrClosed = errors.New("palisade: the client is closed")
-	// ErrUnavailable says that no proxy of the cluster has answered in time. A write may have taken effect, as it may
-	// whenever its context has ended. A deadline that leaves a sound cluster less than 250 ms gives only the error of
-	// the context.
+	// ErrUnavailable means that the cluster did not respond in time at any URL. A write that fails with this error may
+	// have been applied. The same is true of any write whose context has ended.
+	//
+	// If a call's deadline was less than 250 ms away and the cluster was not known to be failing, the call returns only
+	// the context's error.
 	ErrUnavailable = errors.New("palisade: the cluster is unavailable")
-	// ErrUnauthenticated says that the token is missing or wrong.
+	// ErrUnauthenticated means that the bearer token is missing or invalid.
 	ErrUnauthenticated = errors.New("palisade: unauthenticated")
-	// ErrNotAllowed says that a right is missing.
+	// ErrNotAllowed means that the access policy does not give the client the required permission.
 	ErrNotAllowed = errors.New("palisade: not allowed")
-	// ErrTaken says that the ephemeral key is registered already.
+	// ErrTaken means that the ephemeral key is already registered, by this client or by another session.
 	ErrTaken = errors.New("palisade: the key is taken")
-	// ErrConflict says that a key does not have the revision that a write expected. The error is a [*ConflictError].
+	// ErrConflict means that a key does not have the revision that a write required, so nothing was changed. The error
+	// is a [*ConflictError].
 	ErrConflict = errors.New("palisade: conflict")
-	// ErrNotFound says that there is no such key, note or leader.
+	// ErrNotFound means that the key or note does not exist, or that the election has no leader.
 	ErrNotFound = errors.New("palisade: not found")
-	// ErrGivenUp says that the slot of a job has had all its tries, and none succeeded.
+	// ErrGivenUp means that a job's slot has not succeeded and cannot start again. Either the slot has used all its
+	// attempts, or [Job.RetryAfter] delays the next attempt for longer than the call can wait.
 	ErrGivenUp = errors.New("palisade: gave up")
 )
 
@@ -50,31 +55,37 @@ func withHint(message, hint string) string {
 	return message + hintMark + hint
 }
 
-// A BusyError tells who held the key when the client last heard.
+// A BusyError reports that a key was not granted because another caller holds it. The error matches [ErrBusy].
 type BusyError struct {
-	Key    string
+	// Key is the key that was requested.
+	Key string
+	// Holder is the most recent holder that the client knows of.
 	Holder Holder
 
 	cause error // What ended the wait, if there was one.
 }
 
+// Error returns a message that names the key and its holder.
 func (e *BusyError) Error() string {
 	return fmt.Sprintf("palisade: %q is held by %s", e.Key, cmp.Or(e.Holder.Owner, "session "+e.Holder.SessionID))
 }
 
-// Is matches [ErrBusy].
+// Is reports whether target is [ErrBusy].
 func (e *BusyError) Is(target error) bool { return target == ErrBusy }
 
-// Unwrap returns the error of the context that ended the wait.
+// Unwrap returns [context.DeadlineExceeded] if a deadline ended the wait, and nil otherwise.
 func (e *BusyError) Unwrap() error { return e.cause }
 
-// A ConflictError names the key whose revision has stopped a write. Nothing was changed.
+// A ConflictError reports that a write was rejected because a key does not have the required revision. Nothing was
+// changed. The error matches [ErrConflict].
 type ConflictError struct {
+	// Key is the key whose revision did not match.
 	Key string
-	// Modified is the key's present revision, or 0 if the key is absent.
+	// Modified is the key's current revision, or 0 if the key does not exist.
 	Modified uint64
 }
 
+// Error returns a message that names the key and its current revision.
 func (e *ConflictError) Error() string {
 	state := "does not exist"
 	if e.Modified != 0 {
@@ -83,18 +94,25 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("palisade: nothing was written, because %q %s; hint: read the key again and retry", e.Key, state)
 }
 
-// Is matches [ErrConflict].
+// Is reports whether target is [ErrConflict].
 func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
-// A Problem is a refusal by a proxy or the cluster. The manual's page on the HTTP API lists the codes.
+// A Problem is an error response from a proxy or the cluster. Use [errors.As] to get the Problem from an error. The
+// manual's HTTP API reference lists all codes.
 type Problem struct {
-	Status int    `json:"status"`
-	Code   string `json:"code"`
+	// Status is the HTTP status of the response.
+	Status int `json:"status"`
+	// Code identifies the kind of error, such as "not_allowed". Codes are stable across releases.
+	Code string `json:"code"`
+	// Detail describes the error for people. The wording can change between releases.
 	Detail string `json:"detail"`
-	Field  string `json:"field"` // Of bad_request: the field at fault.
-	Limit  uint64 `json:"limit"` // Of limit_reached: its value.
+	// Field names the invalid field of the request, if Code is "bad_request".
+	Field string `json:"field"`
+	// Limit is the value of the limit, if Code is "limit_reached".
+	Limit uint64 `json:"limit"`
 }
 
+// Error returns a message with the problem's code and detail, and for some codes a hint.
 func (p *Problem) Error() string {
 	text := fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail)
 	switch {
@@ -110,7 +128,8 @@ func (p *Problem) Error() string {
 	return text
 }
 
-// Is matches the error of this package that the problem stands for.
+// Is reports whether the problem corresponds to target, which can be [ErrLost], [ErrUnavailable], [ErrUnauthenticated],
+// [ErrNotAllowed] or [ErrTaken].
 func (p *Problem) Is(target error) bool {
 	switch target {
 	case ErrLost:

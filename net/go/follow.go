@@ -7,9 +7,15 @@ import (
 	"maps"
 )
 
-// Follow yields the lasting and ephemeral keys with a prefix and their values: at once, and again when they have
-// changed. Each map is yours to keep. Changes that arrive together give one map, and no map shows half of a write. It
-// ends as [Client.Watch] does.
+// Follow returns an iterator over the lasting and ephemeral keys that start with prefix, as a map from key to value.
+// The iterator yields the current keys first, and then a new map after each change. You can keep or modify each map.
+// Changes that arrive together produce a single map.
+//
+// A map never shows only part of a write, provided that the prefix is in one shard. With several shards, include a
+// whole {tag} in the prefix to ensure that.
+//
+// Follow resumes automatically if the connection breaks. The iterator yields a final error when ctx ends, the client is
+// closed, or the underlying [Client.Watch] fails.
 func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string]string, error] {
 	return func(yield func(map[string]string, error) bool) {
 		members, isNew := map[string]string{}, false
@@ -37,8 +43,12 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string
 	}
 }
 
-// Observe yields the leader of an election, or nil if there is none: at once, and again when another leads or the
-// leader's value changes. Like a stale read, it may be behind. It ends as [Client.Watch] does.
+// Observe returns an iterator over the leaders of an election, without joining the election. The iterator yields the
+// current leader first, and yields again whenever the leader or the leader's value changes. It yields nil while the
+// election has no leader. Like a stale read, the result can lag behind the cluster.
+//
+// Observe resumes automatically if the connection breaks. The iterator yields a final error when ctx ends, the client
+// is closed, or the underlying [Client.Watch] fails.
 func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		if key == "" {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A Hold is what locks, leaderships, runs and registrations have in common: they last until they are given up or lost.
+// A Hold tracks whether the client still holds a key. Locks, leaderships, job runs and registrations all embed a Hold.
+// A hold is valid until it is released or lost, and never becomes valid again.
 type Hold struct {
 	session *session
 	key     string
@@ -30,7 +31,8 @@ func (h *Hold) init(s *session, key string, giveUp func() *task) {
 	h.ctx, h.end = context.WithCancelCause(s.ctx)
 }
 
-// Context ends with the hold. Do the work under it. Its [context.Cause] is that which [Hold.Err] returns.
+// Context returns a context that ends when the hold is lost or released. Do your work under this context. After the
+// context has ended, [context.Cause] returns the same error as [Hold.Err].
 func (h *Hold) Context() context.Context {
 	return leaseContext{h.ctx, func() { h.check() }, h.grants}
 }
@@ -60,14 +62,17 @@ func (h *Hold) check() time.Duration {
 	return left
 }
 
-// Err is nil while the hold is valid, and then matches [ErrLost], [ErrReleased] or [ErrClosed]. It reads the clock.
+// Err returns nil while the hold is valid. Afterwards, the error matches [ErrLost], [ErrReleased] or [ErrClosed].
+//
+// Err sends no request. It checks the clock on every call, so it reports an expired lease even if the process has just
+// resumed from a pause.
 func (h *Hold) Err() error {
 	h.check()
 	return context.Cause(h.ctx)
 }
 
-// Remaining is how long the hold stays valid without a further renewal, and 0 if it is not valid. Use it as the
-// timeout of a write.
+// Remaining returns how long the hold stays valid if the session is not renewed again, or 0 if the hold has ended. Use
+// this duration as the timeout of a write to the protected resource.
 func (h *Hold) Remaining() time.Duration {
 	left := h.check()
 	if h.ctx.Err() != nil {

@@ -6,30 +6,46 @@ import (
 	"fmt"
 )
 
-// A Guard is a condition of [Client.Set], [Client.Delete] or [Client.Update].
+// A Guard is a condition that must be true for [Client.Set], [Client.Delete], [Client.Update] or [Grant.Set] to change
+// a key. Create a guard with [IfRevision] or [IfHeld].
 type Guard struct {
 	held       Held
 	revision   uint64
 	isRevision bool
 }
 
-// IfRevision is true if the key has this [Item.Modified]. With 0 it is true if the key is absent.
+// IfRevision returns a guard that requires the key to have this revision, as read from [Item.Modified]. Revision 0
+// requires that the key does not exist. If the guard is false, the write fails with a [*ConflictError]. A call accepts
+// at most one IfRevision guard.
 func IfRevision(revision uint64) Guard { return Guard{revision: revision, isRevision: true} }
 
-// IfHeld is true while the grant is held.
+// IfHeld returns a guard that requires a grant to still be held. If the guard is false, the error of the write matches
+// [ErrLost].
 func IfHeld(held Held) Guard { return Guard{held: held} }
 
-// Set writes a lasting key, and returns its revision. It fails as [Client.Write] does.
+// Set stores value in a lasting (persistent) key if all guards are true, and returns the key's new revision. The value
+// can be at most 16 KiB.
+//
+// If a guard is false, nothing is changed and the error matches [ErrConflict] or [ErrLost]. If the error matches
+// [ErrUnavailable], the write may have been applied. See [Client.Write].
 func (c *Client) Set(ctx context.Context, key, value string, guards ...Guard) (uint64, error) {
 	return c.writeKey(ctx, key, Write{Set: map[string]string{key: value}}, guards)
 }
 
-// Set is [Client.Set], for as long as this grant is held.
+// Set stores value in a lasting (persistent) key if this grant is still held and all guards are true, and returns the
+// key's new revision. The value can be at most 16 KiB. The key must be in the same shard as the grant's key.
+//
+// Nothing is changed if the grant has ended ([ErrLost]) or the revision does not match ([ErrConflict]). If the error
+// matches [ErrUnavailable], the write may have been applied. See [Client.Write].
 func (g *Grant) Set(ctx context.Context, key, value string, guards ...Guard) (uint64, error) {
 	return g.session.client.Set(ctx, key, value, append([]Guard{IfHeld(g)}, guards...)...)
 }
 
-// Delete removes a key if it exists, and returns the revision of the write. It fails as [Client.Write] does.
+// Delete removes a key if all guards are true, and returns the revision of the write. Deleting a key that does not
+// exist is not an error.
+//
+// If a guard is false, nothing is changed and the error matches [ErrConflict] or [ErrLost]. If the error matches
+// [ErrUnavailable], the write may have been applied. See [Client.Write].
 func (c *Client) Delete(ctx context.Context, key string, guards ...Guard) (uint64, error) {
 	return c.writeKey(ctx, key, Write{Delete: []string{key}}, guards)
 }
@@ -50,9 +66,12 @@ func (c *Client) writeKey(ctx context.Context, key string, w Write, guards []Gua
 	return c.write(ctx, w, held)
 }
 
-// Update reads a lasting key, and sets it to what change returns, unless the key has changed meanwhile. Then it begins
-// again, until ctx ends, so change may be called several times. An error of change ends Update, and nothing is written.
-// Update returns the new value. Its guards can only be [IfHeld].
+// Update changes a lasting (persistent) key by compare-and-set, and returns the new value. It reads the key, passes the
+// value to change, and writes the result if the key has not changed in the meantime. After a conflict, Update starts
+// again until ctx ends, so change can be called several times.
+//
+// If change returns an error, Update writes nothing and returns that error. If the write fails with [ErrUnavailable],
+// it may have been applied. Update accepts only [IfHeld] guards.
 func (c *Client) Update(
 	ctx context.Context, key string, change func(old string, exists bool) (string, error), guards ...Guard,
 ) (string, error) {

@@ -8,27 +8,36 @@ import (
 	"time"
 )
 
-// A Candidate says what [Client.Lead] campaigns for, and what it does as the leader.
+// A Candidate tells [Client.Lead] which election to join, and what to do as the leader.
 type Candidate struct {
-	// Key names the election. Others read Value while this candidate leads.
+	// Key names the election. Value is what other clients read while this candidate leads, such as an address.
 	Key, Value string
-	// OnElected does the leader's work. Its context ends with the leadership, and with the context of Lead.
+	// OnElected does the leader's work, and is required. Its context ends when the leadership is lost or the context of
+	// [Client.Lead] ends. When OnElected returns, the candidate resigns.
 	OnElected func(context.Context, *Leadership) error
-	// OnLost, if set, is called after OnElected has returned from a leadership that was lost. Its argument matches
-	// [ErrLost], and also the error of OnElected, if there was one.
+	// OnLost is optional. It is called when a leadership has been lost, after OnElected has returned. The argument
+	// matches [ErrLost], and also wraps any error that OnElected returned.
 	OnLost func(error)
-	// OnLeader, if set, gets what [Client.Observe] yields. It is called in a goroutine of its own.
+	// OnLeader is optional. It is called with the current leader, and again after each change. The argument is nil
+	// while the election has no leader. OnLeader runs in a separate goroutine, one call at a time.
 	OnLeader func(*Leader)
-	// MaxHold is as in [LockOptions], for each leadership.
+	// MaxHold is the maximum duration of each leadership. After that time, the context of OnElected ends with
+	// [ErrLost], and the client then releases the key. Zero means no limit.
 	MaxHold time.Duration
 }
 
-// Lead campaigns, calls OnElected, resigns when that returns, and campaigns again. It waits out every outage, even if
-// the cluster has never answered.
+// Lead takes part in an election repeatedly. It waits to become the leader, calls [Candidate.OnElected], resigns when
+// OnElected returns, and then campaigns again. Lead keeps retrying during an outage, even if the cluster has never
+// responded to this client.
 //
-// Lead returns when ctx ends, the client is closed, the cluster refuses the campaign, or OnElected returns an error
-// although its leadership was not lost. No callback is running by then. After ctx has ended, Lead waits for OnElected
-// to return, and then at most 2 s for the cluster to hear of the resignation.
+// Lead returns in these cases:
+//   - ctx ends.
+//   - The client is closed.
+//   - The cluster rejects the campaign.
+//   - OnElected returns an error, and the leadership was not lost.
+//
+// No callback is running when Lead returns. After ctx has ended, Lead waits for OnElected to return, and then waits at
+// most 2 s for the cluster to confirm the resignation.
 func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	if candidate.OnElected == nil {
 		return errors.New("palisade: OnElected is nil; hint: set it to the function that does the leader's work")

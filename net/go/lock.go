@@ -6,40 +6,55 @@ import (
 	"time"
 )
 
-// LockOptions say what a lock is for. Set either Resource or Advisory.
+// LockOptions configures a lock. Set either Resource or Advisory, but not both.
 type LockOptions struct {
-	// Resource names what the lock protects, and what checks its fence.
+	// Resource names what the lock protects, such as a database. That resource should check the lock's fence.
 	Resource string
-	// Advisory says that nobody checks the fence, because running twice only wastes work.
+	// Advisory declares that no resource checks the fence. Use an advisory lock when running twice would waste work,
+	// but do no damage.
 	Advisory bool
-	// Shared admits other shared holders at the same time.
+	// Shared requests a shared lock, which other shared holders can hold at the same time.
 	Shared bool
-	// Of asks for any free one of so many places of the pool with this key. A pool that exists keeps its size: if that
-	// is another, a warning goes to [Config.Logger].
+	// Of requests one free place in the pool (semaphore) that has this key, and gives the pool's size. [Lock.Place] is
+	// the place that was granted. An existing pool keeps its size. If that size differs from Of, the client logs a
+	// warning to [Config.Logger].
 	Of int
-	// MaxHold is the longest hold, counted from the grant. After it the lock is lost: its context ends, and then the
-	// key is released. The default is no limit.
+	// MaxHold is the maximum time to hold the lock, measured from the grant. After that time, the lock's context ends
+	// with [ErrLost], and the client then releases the key. Zero means no limit.
 	MaxHold time.Duration
-	// Reentrant returns the same grant again if the call's context is derived from the context of a lock on this key.
-	// The outermost lock releases the key, and only its MaxHold counts.
+	// Reentrant lets a holder lock the same key again. If the call's context is derived from the context of a lock on
+	// this key, the call returns the same grant without waiting. Only the outermost lock releases the key, and only the
+	// outermost MaxHold applies.
+	//
+	// The call fails if Resource, Advisory or Of differ from the outer lock's options, or if the outer lock is shared
+	// and this lock is exclusive.
 	Reentrant bool
 }
 
-// A Lock is held until Unlock, or until it is lost.
+// A Lock is one grant of a lock. The lock is held until you call [Lock.Unlock], or until it is lost.
 type Lock struct {
+	// Grant provides the lock's fence and context, and its guarded writes.
 	*Grant
-	// Place says which place of the pool this is, from 0, if it was asked for with [LockOptions.Of].
+	// Place is the number of the place in the pool, starting at 0. Place is meaningful only if the lock was requested
+	// with [LockOptions.Of].
 	Place int
 }
 
-// Lock waits in the key's queue until the lock is granted or ctx ends. If its deadline passes while another holds the
-// key, the error is a [*BusyError]. Once the cluster has answered this client, no outage ends the wait. Like a
-// [sync.Mutex], a lock is not re-entrant, unless you set [LockOptions.Reentrant].
+// Lock acquires the lock on key. It waits in the key's queue until the lock is granted or ctx ends. ctx limits only the
+// wait, not how long the lock is held. If the deadline of ctx passes while another caller holds the key, the error is a
+// [*BusyError].
+//
+// The wait continues through outages, provided that the cluster has responded to this client at least once. Otherwise,
+// Lock fails with [ErrUnavailable].
+//
+// Like a [sync.Mutex], a lock is not re-entrant by default: a goroutine that locks the same key twice blocks itself.
+// See [LockOptions.Reentrant].
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
 	return c.lock(ctx, key, options, true)
 }
 
-// TryLock is Lock, but returns a [*BusyError] where that would queue.
+// TryLock acquires the lock on key without joining the key's queue. If the lock cannot be granted immediately, the
+// error is a [*BusyError]. If the cluster does not respond, the error matches [ErrUnavailable].
 func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
 	return c.lock(ctx, key, options, false)
 }
@@ -84,21 +99,29 @@ func (c *Client) lock(
 	return &Lock{grant, grant.place}, nil
 }
 
-// Unlock ends the lock's context and releases the key. ctx bounds only the wait for the cluster's answer: the release
-// goes on in the background. The error matches [ErrLost] if the lock was lost first. Unlock may be called again.
+// Unlock ends the lock's context, releases the key, and waits for the cluster to confirm the release. If ctx ends
+// first, Unlock returns an error and the release continues in the background.
+//
+// The error matches [ErrLost] if the lock was lost before the release. It is safe to call Unlock more than once.
 func (l *Lock) Unlock(ctx context.Context) error {
 	return l.release(ctx)
 }
 
-// A Leadership lasts until Resign, or until it is lost.
+// A Leadership is one period as the leader of an election. The leadership lasts until you call [Leadership.Resign], or
+// until it is lost. The embedded [Grant] provides the fence, the context and guarded writes.
 type Leadership struct{ *Grant }
 
-// Campaign waits until this client leads the election or ctx ends. Others read the value with [Reader.Leader].
+// Campaign joins the election that has this key, and waits until the caller becomes the leader or ctx ends. While the
+// caller leads, other clients can read value with [Reader.Leader].
+//
+// ctx limits only the wait. If the deadline of ctx passes while another candidate leads, the error is a [*BusyError].
+// To campaign again automatically after each loss, use [Client.Lead].
 func (c *Client) Campaign(ctx context.Context, key, value string) (*Leadership, error) {
 	return c.campaign(ctx, key, value, true)
 }
 
-// TryCampaign is Campaign, but returns a [*BusyError] if the election has a leader.
+// TryCampaign makes the caller the leader of the election that has this key, without waiting. If the election already
+// has a leader, the error is a [*BusyError]. While the caller leads, other clients can read value with [Reader.Leader].
 func (c *Client) TryCampaign(ctx context.Context, key, value string) (*Leadership, error) {
 	return c.campaign(ctx, key, value, false)
 }
@@ -112,12 +135,17 @@ func (c *Client) campaign(ctx context.Context, key, value string, queues bool) (
 	return &Leadership{grant}, nil
 }
 
-// Proclaim replaces the leader's value.
+// Proclaim replaces the value that other clients read for this leader. The error matches [ErrLost] if the leadership
+// has been lost.
 func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	return l.writeWhileValid(ctx, "/v1/elections/proclaim", fields{}.with("holds", l.ticket).withValue(value))
 }
 
-// Resign lets the next candidate lead. It behaves as [Lock.Unlock] does.
+// Resign ends the leadership and its context, so that the next candidate can lead. Resign waits for the cluster's
+// confirmation. If ctx ends first, Resign returns an error and the resignation continues in the background.
+//
+// The error matches [ErrLost] if the leadership was lost before the resignation. It is safe to call Resign more than
+// once.
 func (l *Leadership) Resign(ctx context.Context) error {
 	return l.release(ctx)
 }

@@ -13,21 +13,25 @@ import (
 
 const lockSetMax = 64
 
-// A LockSet names up to 64 keys to lock together. Set either Resources or Advisory.
+// A LockSet names 1 to 64 keys for [Client.LockAll] or [Client.TryLockAll]. Set either Resources or Advisory, but not
+// both.
 type LockSet struct {
-	// Resources maps each key to the resource that it protects. Two keys for one resource are a resource conflict.
+	// Resources maps each key to the resource that the key protects. Give each key a different resource, because the
+	// cluster reports two keys for one resource as a conflict.
 	Resources map[string]string
-	// Advisory lists keys whose fences nobody checks.
+	// Advisory lists keys to take as advisory locks, whose fences no resource checks.
 	Advisory []string
-	// Shared admits other shared holders of each key.
+	// Shared requests a shared lock on each key, which other shared holders can hold at the same time.
 	Shared bool
-	// MaxHold is as in [LockOptions], and counts from the last grant.
+	// MaxHold is the maximum time to hold the locks, measured from the grant of the last key. After that time, the
+	// context of the locks ends with [ErrLost], and the client then releases all keys. Zero means no limit.
 	MaxHold time.Duration
 }
 
-// Locks are held together. They are lost as soon as one of them is. Call Unlock even then, to release the others.
+// Locks is a set of locks that are held together. The set is lost as soon as one of its locks is lost. Call
+// [Locks.Unlock] even after a loss, to release the remaining locks.
 type Locks struct {
-	// ByKey has the lock of each key, with its fence.
+	// ByKey maps each key to its lock, which has the key's fence.
 	ByKey map[string]*Lock
 
 	holds  []*Hold
@@ -36,14 +40,17 @@ type Locks struct {
 	end    context.CancelCauseFunc
 }
 
-// LockAll takes all keys or none. It takes them one by one in the order of their bytes, as the clients in all languages
-// do, so two such calls cannot deadlock. ctx bounds the whole wait. If a key is lost while a later one is awaited,
-// LockAll releases all and begins again.
+// LockAll acquires all keys in the set, or none of them. The clients in all languages acquire the keys one at a time in
+// byte order, so two LockAll calls cannot deadlock each other.
+//
+// ctx limits the total wait. If the deadline of ctx passes while another caller holds a key, the error is a
+// [*BusyError]. If one key is lost during the wait for a later key, LockAll releases all keys and starts again.
 func (c *Client) LockAll(ctx context.Context, set LockSet) (*Locks, error) {
 	return c.lockAll(ctx, set, true)
 }
 
-// TryLockAll is LockAll, but returns a [*BusyError] where that would queue.
+// TryLockAll acquires all keys in the set, or none of them, without joining any queue. If a key cannot be granted
+// immediately, TryLockAll releases the keys that it has acquired and returns a [*BusyError].
 func (c *Client) TryLockAll(ctx context.Context, set LockSet) (*Locks, error) {
 	return c.lockAll(ctx, set, false)
 }
@@ -105,12 +112,14 @@ func (ls *Locks) take(ctx context.Context, c *Client, set LockSet, keys []string
 	return ls.Err()
 }
 
-// Context ends as soon as one of the locks does. Its [context.Cause] is that which [Locks.Err] returns.
+// Context returns a context that ends as soon as one of the locks is lost or released. After the context has ended,
+// [context.Cause] returns the same error as [Locks.Err].
 func (ls *Locks) Context() context.Context {
 	return leaseContext{ls.ctx, func() { _ = ls.Err() }, ls.grants}
 }
 
-// Err is nil while all locks are valid, and then as [Hold.Err] of the first that has ended.
+// Err returns nil while all locks are valid. Afterwards, Err returns the error of the first lock that ended, which
+// matches [ErrLost], [ErrReleased] or [ErrClosed].
 func (ls *Locks) Err() error {
 	for _, h := range ls.holds {
 		if err := h.Err(); err != nil {
@@ -120,7 +129,7 @@ func (ls *Locks) Err() error {
 	return context.Cause(ls.ctx)
 }
 
-// Remaining is the least [Hold.Remaining] of the locks.
+// Remaining returns how long all locks stay valid without another renewal, or 0 if one of the locks has ended.
 func (ls *Locks) Remaining() time.Duration {
 	left := time.Duration(math.MaxInt64)
 	for _, h := range ls.holds {
@@ -129,7 +138,10 @@ func (ls *Locks) Remaining() time.Duration {
 	return left
 }
 
-// Unlock releases all keys. It behaves as [Lock.Unlock] does.
+// Unlock ends the set's context, releases all keys, and waits for the cluster to confirm the releases. If ctx ends
+// first, Unlock returns an error and the releases continue in the background.
+//
+// The error matches [ErrLost] if a lock was lost before the release. It is safe to call Unlock more than once.
 func (ls *Locks) Unlock(ctx context.Context) error {
 	var failure error
 	if err := ls.Err(); !errors.Is(err, ErrReleased) {

@@ -5,16 +5,20 @@ import (
 	"errors"
 )
 
-// Locking says how [Locked] locks a call with an argument of type A.
+// Locking tells [Locked] which lock to take for an argument of type A.
 type Locking[A any] struct {
-	// Key returns the key and the options of the lock for this argument.
+	// Key returns the key and the lock options for the argument of a call. Key is required.
 	Key func(A) (string, LockOptions)
-	// SkipIfBusy makes a call return the zero value and no error if the key is held, where it would otherwise wait.
+	// SkipIfBusy makes a call skip the work instead of waiting if the key is held. A skipped call returns the zero
+	// value and a nil error.
 	SkipIfBusy bool
 }
 
-// Locked returns a function that calls work under a lock, and releases the lock afterwards, also after a panic. The
-// context of work ends with the caller's context and with the lock. If the lock was lost, the error matches [ErrLost].
+// Locked wraps work in a function that acquires a lock, calls work, and releases the lock. The lock is released even if
+// work panics.
+//
+// The context that work receives ends when the caller's context ends or the lock is lost. If the lock was lost, the
+// error of the wrapped function matches [ErrLost], even if work returned nil.
 func Locked[A, R any](
 	c *Client, locking Locking[A], work func(context.Context, *Lock, A) (R, error),
 ) func(context.Context, A) (R, error) {

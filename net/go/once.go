@@ -11,39 +11,52 @@ import (
 // How long a call waits for the cluster to hear that its work is over, after its context has ended.
 const grace = 2 * time.Second
 
-// A Job names a piece of work that runs once, however many hosts ask.
+// A Job describes work that [Client.Once] runs once for each slot, no matter how many hosts start the job. A slot is
+// one occurrence of the job, such as the backup for one day. Set either Slot, or both Schedule and Zone.
 type Job struct {
+	// Key is the name of the job.
 	Key string
-	// Slot is "day", "hour" or "week" of this host's calendar, or any name such as "v42".
+	// Slot is "day", "hour" or "week" for the current period in this host's time zone, or a name such as "v42".
 	Slot string
-	// Schedule is a line of cron, in the place of Slot. The slot is its instant that is nearest to now.
+	// Schedule is a cron expression, to use instead of Slot. The slot is the scheduled time that is nearest to the
+	// current time.
 	Schedule string
 	// Zone is the time zone of Schedule, such as "Europe/Berlin".
 	Zone string
-	// Tries is how often all hosts together may begin the slot. The default is 2.
+	// Tries is the maximum number of attempts for a slot, counted across all hosts. The default is 2.
 	Tries uint16
-	// RetryAfter is how long after the end of a try the next may begin. The default is at once.
+	// RetryAfter is the minimum delay between the end of one attempt and the start of the next. The default is no
+	// delay.
 	RetryAfter time.Duration
-	// Wait is how long to wait while the job runs elsewhere. The default is an hour.
+	// Wait is how long to wait while another caller runs the job. The default is one hour.
 	Wait time.Duration
-	// NoWait returns a [*BusyError] at once if the job runs elsewhere.
+	// NoWait makes [Client.Once] return a [*BusyError] immediately if another caller is running the job.
 	NoWait bool
 }
 
-// A Run is the right to run a slot.
+// A Run is one attempt to run a job's slot. [Client.Once] passes the Run to your function.
 type Run struct {
+	// Grant provides the fence and context of the job's lock, and its guarded writes.
 	*Grant
-	// Slot is the slot's name, such as 2026-10-25 for "day".
+	// Slot is the name of the slot, such as "2026-10-25" if [Job.Slot] is "day".
 	Slot string
 }
 
-// Once calls work unless a success of the slot is on record, and tells whether it did. The context of work ends with
-// ctx and with the job's lock. An error or a panic of work is recorded as a failed try, and passed on. If
-// ctx was cancelled, the run was stopped, which is no try.
+// Once calls work unless the job's slot has already succeeded, and reports whether it called work. If another caller is
+// running the job, Once first waits for up to [Job.Wait]. The context that work receives ends when ctx ends or the
+// job's lock is lost.
 //
-// The error matches [ErrGivenUp] if the slot has had its tries. With true and [ErrLost], the result may not be on
-// record, and the slot may run again. After ctx has ended, Once waits at most 2 s for the result to be recorded. Then
-// it returns [ErrUnavailable], and the client goes on trying in the background.
+// If work returns an error or panics, Once records a failed attempt, and then returns the error or lets the panic
+// continue. If ctx was canceled by then, the run counts as stopped and does not use an attempt, unless [Job.Tries] is
+// 1.
+//
+// Once can also return errors that match:
+//   - [ErrBusy], if the wait ended while another caller was running the job.
+//   - [ErrGivenUp], if the slot has used all its attempts, or the retry delay is longer than the remaining wait.
+//   - [ErrLost], if the job's lock was lost. If ran is true, the result may not have been recorded, and the slot may
+//     run again.
+//   - [ErrUnavailable], if the cluster did not respond. After ctx has ended, Once waits at most 2 s for the result to
+//     be recorded, and then returns this error. The client keeps trying to record the result in the background.
 func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
 	grant, slot, err := c.awaitRun(ctx, job)
 	if grant == nil {

@@ -10,93 +10,137 @@ import (
 	"time"
 )
 
-// Consistency says how new the answer to a read must be.
+// Consistency selects how up to date the result of a read must be. Pass a Consistency to [Client.Read].
 type Consistency string
 
+// These are the consistency levels of a read.
 const (
-	// Linearizable shows all that was acknowledged before the read.
+	// Linearizable reads reflect every change that was acknowledged before the read began.
 	Linearizable Consistency = "linearizable"
-	// ByLease is linearizable if the clocks of the nodes can be trusted.
+	// ByLease reads rely on the Raft leader's lease. They are linearizable only if the nodes' clocks are reliable.
 	ByLease Consistency = "lease"
-	// Stale may be out of date, and needs no leader.
+	// Stale reads can be out of date, but work even if the cluster has no leader.
 	Stale Consistency = "stale"
 )
 
-// A Reader reads at one consistency. Reads need no session.
+// A Reader reads from the cluster at one consistency level. Reads do not need a session. A [Client] embeds a
+// linearizable Reader, and [Client.Read] returns a Reader for any level.
+//
+// If the cluster does not respond, a read fails with [ErrUnavailable]. If the read's context has no deadline, that
+// happens after 5 s for each address, and after at least 10 s.
 type Reader struct {
 	client      *Client
 	consistency Consistency
 }
 
-// Read returns a reader. The client's own reads are linearizable.
+// Read returns a [Reader] that reads at the given consistency level. The client's own read methods stay linearizable.
 func (c *Client) Read(consistency Consistency) Reader {
 	return Reader{c, consistency}
 }
 
-// AsOf tells which state an answer describes. It is also set beside [ErrNotFound].
+// AsOf identifies the state of the cluster that the result of a read describes. A result has its AsOf set even if the
+// read returns [ErrNotFound].
 type AsOf struct {
+	// Consistency is the level at which the read was served.
 	Consistency Consistency `json:"consistency"`
-	Revision    uint64      `json:"revision,string"`
+	// Revision is the revision of the shard, not of the key. For a list that covers several shards, Revision is the sum
+	// of their revisions.
+	Revision uint64 `json:"revision,string"`
 }
 
-// A Holder is a session that holds a key.
+// A Holder describes a session that holds a key.
 type Holder struct {
+	// SessionID identifies the holder's session.
 	SessionID string `json:"session_id"`
-	Owner     string `json:"owner"`
-	Epoch     uint64 `json:"epoch,string"`
-	Shared    bool   `json:"shared"`
-}
-
-// A Description tells who holds a lock, an election or a job, and how many wait.
-type Description struct {
-	AsOf
-	Class    string   `json:"class"` // Empty if the key has no record.
-	Resource string   `json:"resource"`
-	Epoch    uint64   `json:"epoch,string"`
-	Holding  int      `json:"holding"`
-	Holders  []Holder `json:"holders"`
-	Waiting  int      `json:"waiting"`
-}
-
-// A Leader leads an election.
-type Leader struct {
-	AsOf
-	SessionID string `json:"session_id"`
-	Owner     string `json:"owner"`
-	Epoch     uint64 `json:"epoch,string"`
-	Value     string `json:"value"`
-}
-
-// An Item is a lasting or an ephemeral key.
-type Item struct {
-	AsOf
-	Key       string `json:"key"`
-	Value     string `json:"value"`
-	SessionID string `json:"session_id"`
-	Owner     string `json:"owner"`
-	Created   uint64 `json:"created,string"`  // A revision.
-	Modified  uint64 `json:"modified,string"` // A revision.
-	// Lasting says that the key outlives sessions. Its Owner is then that of its last writer.
-	Lasting bool `json:"lasting"`
-}
-
-// A Note is what the holder with this epoch has left.
-type Note struct {
-	AsOf
+	// Owner is the holder's name, such as HOST:PID, or empty if the session has no owner name.
+	Owner string `json:"owner"`
+	// Epoch is the epoch of the holder's grant.
 	Epoch uint64 `json:"epoch,string"`
+	// Shared reports whether the lock is held in shared mode.
+	Shared bool `json:"shared"`
+}
+
+// A Description is the state of a lock, an election or a job, as returned by [Reader.Describe].
+type Description struct {
+	// AsOf identifies the state that was read.
+	AsOf
+	// Class is the kind of key, such as "fenced", "advisory" or "election". Class is empty if the cluster has no record
+	// of the key.
+	Class string `json:"class"`
+	// Resource is the resource that the key protects, or empty if there is none.
+	Resource string `json:"resource"`
+	// Epoch is the epoch of the key's most recent grant.
+	Epoch uint64 `json:"epoch,string"`
+	// Holding is the number of holders.
+	Holding int `json:"holding"`
+	// Holders lists the first 100 holders.
+	Holders []Holder `json:"holders"`
+	// Waiting is the number of waiters in the cluster's queue. Callers that are still queued inside a client are not
+	// counted.
+	Waiting int `json:"waiting"`
+}
+
+// A Leader describes the leader of an election.
+type Leader struct {
+	// AsOf identifies the state that was read.
+	AsOf
+	// SessionID identifies the leader's session.
+	SessionID string `json:"session_id"`
+	// Owner is the leader's name, such as HOST:PID, or empty if the session has no owner name.
+	Owner string `json:"owner"`
+	// Epoch is the epoch of the leadership. Each new leader has a higher epoch.
+	Epoch uint64 `json:"epoch,string"`
+	// Value is the value that the leader has published, such as its address.
 	Value string `json:"value"`
 }
 
-// A SlotRun is the last run of a slot.
-type SlotRun struct {
+// An Item is a lasting (persistent) or ephemeral key with its value.
+type Item struct {
+	// AsOf identifies the state that was read.
 	AsOf
-	Slot   string `json:"slot"`
-	State  string `json:"state"` // running, done, failed or lost.
-	Status int    `json:"status"`
-	Tries  int    `json:"tries"`
-	Epoch  uint64 `json:"epoch,string"`
-	Owner  string `json:"owner"`
-	// Time is when it ended, or when it began if it still runs.
+	// Key is the name of the key.
+	Key string `json:"key"`
+	// Value is the key's value, which can contain any bytes.
+	Value string `json:"value"`
+	// SessionID identifies the session that owns an ephemeral key. For a lasting key, SessionID is "0-0".
+	SessionID string `json:"session_id"`
+	// Owner is the owner name of an ephemeral key's session, or of a lasting key's last writer.
+	Owner string `json:"owner"`
+	// Created is the revision at which the key was created.
+	Created uint64 `json:"created,string"`
+	// Modified is the revision of the key's last change. Pass it to [IfRevision] for a compare-and-set.
+	Modified uint64 `json:"modified,string"`
+	// Lasting is true for a lasting key, and false for an ephemeral key.
+	Lasting bool `json:"lasting"`
+}
+
+// A Note is a value that the holder of a key has saved for later holders with [Grant.SetNote].
+type Note struct {
+	// AsOf identifies the state that was read.
+	AsOf
+	// Epoch is the epoch of the grant that wrote the note.
+	Epoch uint64 `json:"epoch,string"`
+	// Value is the content of the note.
+	Value string `json:"value"`
+}
+
+// A SlotRun describes the latest run of one of a job's slots.
+type SlotRun struct {
+	// AsOf identifies the state that was read.
+	AsOf
+	// Slot is the name of the slot.
+	Slot string `json:"slot"`
+	// State is "running", "done", "failed" or "lost". A lost run ended without a result.
+	State string `json:"state"`
+	// Status is the exit status of a run that is done or failed. Status 0 means success.
+	Status int `json:"status"`
+	// Tries is the number of attempts that the slot has used.
+	Tries int `json:"tries"`
+	// Epoch is the epoch of the run's grant.
+	Epoch uint64 `json:"epoch,string"`
+	// Owner is the name of the client that started the run.
+	Owner string `json:"owner"`
+	// Time is when the run ended, or when it started if it is still running.
 	Time time.Time `json:"time"`
 }
 
@@ -120,18 +164,20 @@ func (w wireItem) public(asOf AsOf) Item {
 	return w.Item
 }
 
-// Describe tells the state of a lock, an election or a job.
+// Describe returns the holders of a lock, an election or a job, and the number of waiters. An unknown key is not an
+// error: the result then has an empty [Description.Class].
 func (r Reader) Describe(ctx context.Context, key string) (Description, error) {
 	return read[Description](ctx, r, keyed("/v1/locks/describe", key))
 }
 
-// IsLocked tells whether anybody holds the key.
+// IsLocked reports whether any caller in any process holds the key. The result can already be out of date when IsLocked
+// returns.
 func (r Reader) IsLocked(ctx context.Context, key string) (bool, error) {
 	state, err := r.Describe(ctx, key)
 	return state.Holding > 0, err
 }
 
-// Leader returns the leader of an election, or [ErrNotFound].
+// Leader returns the current leader of an election. The error matches [ErrNotFound] if the election has no leader.
 func (r Reader) Leader(ctx context.Context, key string) (Leader, error) {
 	answer, err := read[struct {
 		AsOf
@@ -148,7 +194,7 @@ func (r Reader) Leader(ctx context.Context, key string) (Leader, error) {
 	return leader, nil
 }
 
-// Get returns a lasting or an ephemeral key, or [ErrNotFound].
+// Get returns a lasting or ephemeral key. The error matches [ErrNotFound] if the key does not exist.
 func (r Reader) Get(ctx context.Context, key string) (Item, error) {
 	answer, err := read[struct {
 		AsOf
@@ -160,7 +206,7 @@ func (r Reader) Get(ctx context.Context, key string) (Item, error) {
 	return answer.Found.public(answer.AsOf), nil
 }
 
-// Note returns the note of a key, or [ErrNotFound].
+// Note returns the note that a holder has saved for the key. The error matches [ErrNotFound] if the key has no note.
 func (r Reader) Note(ctx context.Context, key string) (Note, error) {
 	answer, err := read[struct {
 		AsOf
@@ -173,7 +219,9 @@ func (r Reader) Note(ctx context.Context, key string) (Note, error) {
 	return answer.Found.public(), nil
 }
 
-// List yields the lasting and ephemeral keys with a prefix, in order. Each 1,000 of them are a read of their own.
+// List returns an iterator over the lasting and ephemeral keys that start with prefix, in key order. The keys are
+// fetched in pages of 1,000. Each page is a separate read, so a longer list is not a consistent snapshot. The iteration
+// stops after an error.
 func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] {
 	content := fields{}.with("prefix", prefix)
 	list := request{path: "/v1/keys/list", fields: content, key: cmp.Or(prefix, anyKey), isList: true}
@@ -182,7 +230,8 @@ func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] 
 	})
 }
 
-// Runs yields the slots of a job that are on record, newest first.
+// Runs returns an iterator over the latest run of each slot that the cluster has recorded for a job, newest first. The
+// iteration stops after an error.
 func (r Reader) Runs(ctx context.Context, key string) iter.Seq2[SlotRun, error] {
 	return pages(ctx, r, keyed("/v1/jobs/runs", key), func(run SlotRun, asOf AsOf) (SlotRun, string) {
 		run.AsOf = asOf

@@ -21,8 +21,10 @@ func validGrants(ctx context.Context) []*Grant {
 	return slices.DeleteFunc(slices.Clone(grantsOf(ctx)), func(g *Grant) bool { return g.Err() != nil })
 }
 
-// Holds tells whether ctx is derived from the context of a valid grant of the key, or of a grant that was acquired
-// under such a context. It sends no request.
+// Holds reports whether ctx belongs to a caller that holds key through this client. That is the case if ctx is derived
+// from the context of a valid grant of key, either directly or through locks that were acquired under that context.
+//
+// Holds sends no request. To ask the cluster whether any caller holds the key, use [Reader.IsLocked].
 func (c *Client) Holds(ctx context.Context, key string) bool {
 	return slices.ContainsFunc(validGrants(ctx), func(g *Grant) bool { return g.Key == key && g.session.client == c })
 }

@@ -6,14 +6,20 @@ import (
 	"sync"
 )
 
-// A Registration is an ephemeral key of this client. It stands until Delete, or until the session is lost.
+// A Registration is an ephemeral key that this client has created. The key exists until you call [Registration.Delete],
+// or until the client's session ends.
 type Registration struct {
+	// Hold provides a context that ends when the registration is lost or deleted.
 	*Hold
+	// Key is the name of the ephemeral key.
 	Key string
 }
 
-// Register puts an ephemeral key with a value of up to 16 KiB. The error matches [ErrTaken] if the key stands already.
-// If it is left over from a session that this client has lost, Register waits until it has vanished.
+// Register creates an ephemeral key, which the cluster deletes when the client's session ends. The value can be at most
+// 16 KiB.
+//
+// If the key is already registered, the error matches [ErrTaken]. The exception is a key that is left over from a
+// session that this client has lost: Register then waits until the cluster has deleted the old key.
 func (c *Client) Register(ctx context.Context, key, value string) (r *Registration, err error) {
 	err = c.inSession(ctx, key, false, func(s *session) (err error) {
 		r, err = s.register(ctx, key, value)
@@ -68,12 +74,17 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 	}
 }
 
-// Set replaces the value.
+// Set replaces the value of the ephemeral key. The value can be at most 16 KiB. The error matches [ErrLost] if the
+// registration has been lost.
 func (r *Registration) Set(ctx context.Context, value string) error {
 	return r.writeWhileValid(ctx, "/v1/keys/put", fields{}.with("key", r.Key).withValue(value))
 }
 
-// Delete removes the key. It behaves as [Lock.Unlock] does.
+// Delete ends the registration's context, removes the key, and waits for the cluster's confirmation. If ctx ends first,
+// Delete returns an error and the removal continues in the background.
+//
+// The error matches [ErrLost] if the registration was lost before the removal. It is safe to call Delete more than
+// once.
 func (r *Registration) Delete(ctx context.Context) error {
 	return r.release(ctx)
 }

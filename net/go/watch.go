@@ -13,48 +13,66 @@ import (
 // A proxy sends an event every 5 s.
 const silenceMax = 15 * time.Second
 
-// A Selector says what to watch: one key, or else all keys with the prefix.
+// A Selector tells [Client.Watch] which keys to watch.
 type Selector struct {
+	// Key selects one key, and Prefix selects all keys that start with that text. Set at most one of the two fields. If
+	// both are empty, the watch covers all keys.
 	Key, Prefix string
-	// Cursor, if set, is that of an event behind which the watch goes on.
+	// Cursor optionally resumes an earlier watch. Set it to the [Event.Cursor] of the last event that you processed.
+	// The watch then continues after that event, instead of starting with the current state.
 	Cursor string
 }
 
-// EventKind tells what an event of a watch is.
+// EventKind is the type of an [Event].
 type EventKind string
 
+// These are the kinds of events in a watch.
 const (
-	// Listing says to forget all that you know: the present state follows.
+	// Listing starts a listing of the current state. Discard the state that you have built from earlier events.
 	Listing EventKind = "listing"
-	// Row is a part of the present state.
+	// Row carries one entry of the current state.
 	Row EventKind = "row"
-	// Listed says that the present state is whole.
+	// Listed ends a listing: you have received the complete current state.
 	Listed EventKind = "listed"
-	// Change is a change. Changes of rows that were shown may come before Listed.
+	// Change carries one change. A change to a row that you have already received can arrive before Listed.
 	Change EventKind = "change"
-	// Progress says that nothing has changed, and brings a newer cursor.
+	// Progress reports that nothing has changed, and carries a newer cursor.
 	Progress EventKind = "progress"
 )
 
-// An Event is one step of a watch. The manual's page on the HTTP API lists the words in Space and What.
+// An Event is one message of a watch. The fields from Space onward are set only if Kind is [Row] or [Change], and only
+// where they apply. The manual's HTTP API reference lists all values of Space, What and Cause.
 type Event struct {
+	// Kind is the type of the event.
 	Kind EventKind `json:"-"`
-	// Cursor is where a watch can go on once this event is dealt with. It is empty within a listing.
+	// Cursor is the position from which a new watch can resume after you have processed this event. Cursor is empty
+	// during a listing.
 	Cursor string `json:"-"`
-	// Missed says of a Listing that changes were skipped.
+	// Missed is true for a Listing event if the watch has skipped changes.
 	Missed bool `json:"-"`
 
-	Space     string `json:"space"`
-	What      string `json:"what"`
-	Key       string `json:"key"`
-	Value     string `json:"value"`
-	Revision  uint64 `json:"revision,string"`
-	Epoch     uint64 `json:"epoch,string"`
-	Barrier   uint64 `json:"barrier,string"`
+	// Space is the kind of key: "lock", "ephemeral", "lasting" or "note".
+	Space string `json:"space"`
+	// What is the state of a row, such as "held", or the kind of change, such as "granted", "put" or "deleted".
+	What string `json:"what"`
+	// Key is the key that the event is about.
+	Key string `json:"key"`
+	// Value is the value of the key, the note or the election's leader.
+	Value string `json:"value"`
+	// Revision is the revision of the row or change. With several shards, you can compare revisions only within one
+	// shard.
+	Revision uint64 `json:"revision,string"`
+	// Epoch is the epoch of the grant, for a lock or a note.
+	Epoch uint64 `json:"epoch,string"`
+	// Barrier is the barrier of the grant, for a lock.
+	Barrier uint64 `json:"barrier,string"`
+	// SessionID identifies the session that the event concerns, such as the holder of a lock.
 	SessionID string `json:"session_id"`
-	Owner     string `json:"owner"`
-	Cause     string `json:"cause"`
-	// Coalesced says that the watch was far behind, and older changes of the key were left out.
+	// Owner is the owner name of that session.
+	Owner string `json:"owner"`
+	// Cause is the reason why a lock was released or an ephemeral key disappeared, such as "expired".
+	Cause string `json:"cause"`
+	// Coalesced is true if the watch had fallen far behind, and older changes to this key were omitted.
 	Coalesced bool `json:"coalesced"`
 
 	hasNext bool // A further event has arrived already.
@@ -62,8 +80,12 @@ type Event struct {
 	isFirst bool // Of its stream.
 }
 
-// Watch yields the present state and then every change. It resumes by itself when a stream breaks, and may then repeat
-// changes of the last revision. It ends with an error when ctx ends, the client is closed or the watch is refused.
+// Watch returns an iterator that yields the current state of the selected keys, and then every change.
+//
+// If the connection breaks, the watch resumes automatically. Changes of the most recent revision can then be delivered
+// again. The iterator yields a final error when ctx ends, the client is closed, or the cluster rejects the watch. If
+// the cluster has never responded to this client, the watch fails with [ErrUnavailable] instead of retrying
+// indefinitely.
 func (c *Client) Watch(ctx context.Context, selector Selector) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		ctx, cancel := c.patient(ctx, true)

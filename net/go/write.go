@@ -12,44 +12,57 @@ import (
 	"strings"
 )
 
-// A Write changes 1 to 8 keys, all or none. It can have up to 8 guards. All its keys, and the key of its lock, must be
-// in one shard: give them the same {tag}. A value can be at most 16 KiB, and all keys and values at most 20,000 bytes.
+// A Write is a set of changes that [Client.Write] or [Grant.Write] applies atomically.
+//
+// A write can change 1 to 8 keys, and can have up to 8 guards. A value can be at most 16 KiB, and all keys and values
+// together can be at most 20,000 bytes. All keys, including the key of a lock that guards the write, must be in the
+// same shard. To ensure that, give the keys the same {tag}.
 type Write struct {
-	// Set has the values of lasting keys, which outlive the session.
+	// Set maps lasting (persistent) keys to their new values. A lasting key exists until it is deleted.
 	Set map[string]string
-	// Delete lists keys to remove. A missing key is not an error.
+	// Delete lists the keys to remove. A key that does not exist is not an error.
 	Delete []string
-	// Ephemeral has the values of keys that vanish with this client's session.
+	// Ephemeral maps ephemeral keys to their new values. These keys are deleted when this client's session ends.
 	Ephemeral map[string]string
-	// IfRevision has the [Item.Modified] that each key must have, or 0 if the key must be absent.
+	// IfRevision maps keys to the revision that each key must have, as read from [Item.Modified]. Revision 0 requires
+	// that the key does not exist.
 	IfRevision map[string]uint64
-	// IfHeld is a grant that must still be held.
+	// IfHeld is an optional grant that must still be held when the cluster applies the write.
 	IfHeld Held
 }
 
-// Held is a [*Lock], a [*Leadership], a [*Run], or the [Fence] of any client's grant.
+// Held identifies a grant that guards a write. A Held is a [*Lock], a [*Leadership], a [*Run], or the [Fence] of any
+// client's grant.
 type Held interface {
 	// fence also returns the hold, if this process has it.
 	fence() (string, *Hold)
 }
 
-// A Fence is the text of a [Grant.Fence].
+// A Fence is a fencing token in text form, as in [Grant.Fence]. Convert a string to a Fence to guard a write with a
+// grant that another client holds.
 type Fence string
 
 func (f Fence) fence() (string, *Hold) { return string(f), nil }
 
 func (g *Grant) fence() (string, *Hold) { return g.Fence, g.Hold }
 
-// Write makes all changes if all guards are true, and returns the revision that each set key now has.
+// Write applies all changes in w atomically if all guards are true. It returns the revision of the write, which becomes
+// the [Item.Modified] of every key that was set. The client retries automatically, and never applies a write twice.
 //
-// Nothing was changed if the error is a [*ConflictError], or matches [ErrLost] because the grant is not held. If the
-// write was sent and its answer is missing, the error matches [ErrUnavailable] and says that the write may have been
-// applied. The client never applies a write twice.
+// The error tells you whether the write was applied:
+//   - A [*ConflictError] means that a key does not have the required revision. Nothing was changed.
+//   - [ErrLost] means that a grant in a guard is no longer held. Nothing was changed.
+//   - [ErrUnavailable] means that the client got no response. If the request was sent, the write may have been applied,
+//     and the message says so. Read the keys before you retry.
 func (c *Client) Write(ctx context.Context, w Write) (uint64, error) {
 	return c.write(ctx, w, nil)
 }
 
-// Write is [Client.Write], for as long as this grant is held.
+// Write applies all changes in w atomically if this grant is still held and all guards are true. It returns the
+// revision of the write. All keys must be in the same shard as the grant's key.
+//
+// Nothing is changed if the grant has ended ([ErrLost]) or a revision does not match ([ErrConflict]). If the error
+// matches [ErrUnavailable], the write may have been applied. See [Client.Write].
 func (g *Grant) Write(ctx context.Context, w Write) (uint64, error) {
 	return g.session.client.write(ctx, w, []Held{g})
 }

@@ -1,7 +1,11 @@
-// Package palisadelock lets client-go's leader election, and so controller-runtime, elect a leader in Palisade.
+// Package palisadelock lets a Kubernetes controller elect its leader in Palisade instead of in a Kubernetes Lease. The
+// package provides a resource lock for client-go's leaderelection package, which controller-runtime also uses.
 //
-// Candidates wait in Palisade's queue and do not poll. The leader gets a fencing token, and a context that ends with
-// its lease. The elector's own context ends later, so do the work under [Lock.Context].
+// Create a lock with [New], and pass the lock to client-go's leader elector. Candidates wait in Palisade's queue
+// instead of polling. The leader gets a fencing token from [Lock.Leadership].
+//
+// Do the leader's work under [Lock.Context], which ends when the leader's lease does. The context that the elector
+// provides ends later, possibly after another candidate has become the leader.
 package palisadelock
 
 import (
@@ -19,7 +23,8 @@ import (
 // Palisade decides when another's lease is over, so the elector is told of a lease that it never sees expire.
 const othersLeaseSeconds = 365 * 24 * 60 * 60
 
-// A Lock is one candidate of an election. Give it to one elector at a time.
+// A Lock is one candidate in an election. It implements [resourcelock.Interface]. Use a Lock with only one elector at a
+// time.
 type Lock struct {
 	client        *palisade.Client
 	key, identity string
@@ -31,8 +36,11 @@ type Lock struct {
 
 var _ resourcelock.Interface = (*Lock)(nil)
 
-// New returns a candidate for the election with this key. Others see the identity as the leader's value. Give the
-// client a TTL of at least twice the elector's LeaseDuration, as the defaults of both are.
+// New returns a candidate for the election that has this key. Other clients see identity as the leader's value. The
+// pod's name is a good identity. New returns an error if client is nil, or if key or identity is empty.
+//
+// The client's TTL must be at least twice the elector's LeaseDuration. The default TTL of 30 s fits the usual
+// LeaseDuration of 15 s.
 func New(client *palisade.Client, key, identity string) (*Lock, error) {
 	if client == nil || key == "" || identity == "" {
 		return nil, errors.New("palisadelock: the client, the election's key and the identity are required; " +
@@ -41,14 +49,19 @@ func New(client *palisade.Client, key, identity string) (*Lock, error) {
 	return &Lock{client: client, key: key, identity: identity, term: newTerm()}, nil
 }
 
-// Leadership has the fence of the latest leadership, and makes guarded writes. It is nil until the elector has led.
+// Leadership returns this candidate's most recent leadership, or nil if the candidate has never led. Use the result to
+// get the fencing token and to make guarded writes. The leadership may already have ended.
 func (l *Lock) Leadership() *palisade.Leadership {
 	return l.latest().leadership.Load()
 }
 
-// Context returns a context that ends with parent, and with the latest leadership. Before the first election it ends
-// with the first leadership. It reads the clock at each question, so it has ended as soon as a paused process wakes too
-// late. After a loss its [context.Cause] matches [palisade.ErrLost].
+// Context returns a context that ends when parent ends, or when this candidate's most recent leadership ends. If the
+// candidate has not led yet, the context ends when the first leadership ends. Call the returned function to release the
+// context's resources.
+//
+// The context checks the clock on every call of Done or Err. If a paused process resumes after its lease has run out,
+// the context has therefore already ended. After a loss, [context.Cause] returns an error that matches
+// [palisade.ErrLost].
 func (l *Lock) Context(parent context.Context) (context.Context, context.CancelFunc) {
 	return l.latest().context(parent)
 }
@@ -59,8 +72,10 @@ func (l *Lock) latest() *term {
 	return l.term
 }
 
-// Get is for the elector. A candidate joins the queue, and Get waits until it is elected or another leader is. So the
-// elector learns of its turn without waiting for its RetryPeriod.
+// Get returns the election record. The elector calls this method.
+//
+// If this candidate is not the leader, Get joins the queue, and blocks until this candidate is elected or there is a
+// new leader to report. The elector therefore learns that it has won without waiting for its RetryPeriod.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	record, err := l.next(ctx)
 	if err != nil {
@@ -114,13 +129,17 @@ func (l *Lock) join(ctx context.Context) (_ *campaign, own resourcelock.LeaderEl
 	return l.campaign, own, nil
 }
 
-// Create is for the elector, which has no use for it: Get always finds a record.
+// Create passes the record to [Lock.Update]. Create exists only to implement [resourcelock.Interface]: the elector does
+// not call this method, because [Lock.Get] never reports a missing record.
 func (l *Lock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	return l.Update(ctx, record)
 }
 
-// Update is for the elector. It begins or renews a leadership, and resigns if the record names no holder. Only a
-// resignation sends a request, because the client renews its session in the background.
+// Update begins or renews a leadership, or resigns if the record names no holder. The elector calls this method.
+//
+// Beginning or renewing fails if this candidate is not the leader, or if the session's lease has less time left than
+// the record's lease duration. Only a resignation sends a request, because the client renews its session in the
+// background.
 func (l *Lock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	if record.HolderIdentity == "" {
 		if leadership := l.Leadership(); leadership != nil {
@@ -159,11 +178,11 @@ func (l *Lock) begin(c *campaign, record resourcelock.LeaderElectionRecord) erro
 	return nil
 }
 
-// RecordEvent does nothing, because the election has no object in Kubernetes.
+// RecordEvent does nothing, because the election has no Kubernetes object to record events on.
 func (l *Lock) RecordEvent(string) {}
 
-// Identity names this candidate.
+// Identity returns the identity of this candidate, as passed to [New].
 func (l *Lock) Identity() string { return l.identity }
 
-// Describe names the election in the elector's log.
+// Describe returns the name of the election for the elector's log, in the form palisade/KEY.
 func (l *Lock) Describe() string { return "palisade/" + l.key }

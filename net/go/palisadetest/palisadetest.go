@@ -1,4 +1,5 @@
-// Package palisadetest starts a real Palisade cluster of one node for a test.
+// Package palisadetest starts a real single-node Palisade cluster for your tests. Call [Start] at the beginning of a
+// test. The palisade program must be installed.
 package palisadetest
 
 import (
@@ -20,19 +21,22 @@ import (
 // How long the program may take to start or to stop before it is killed.
 const patience = time.Minute
 
-// A Cluster runs on free ports of loopback, and keeps its data in a temporary folder.
+// A Cluster is a running single-node test cluster. The node listens on free loopback ports, and keeps its data in a
+// temporary directory.
 type Cluster struct {
-	// URL is that of the HTTP API, as for PALISADE_URL.
+	// URL is the address of the HTTP API, in the format of PALISADE_URL.
 	URL string
-	// Endpoints are for the command line, as for PALISADE_ENDPOINTS.
+	// Endpoints is the address for the palisade command line, in the format of PALISADE_ENDPOINTS.
 	Endpoints string
-	// Client is a client of the cluster, with the default settings.
+	// Client is a client for this cluster, with the default settings. The client is closed when the test ends.
 	Client *palisade.Client
 }
 
-// Start runs `palisade dev --temporary`, and returns when the cluster is ready. It takes the program from PALISADE_BIN,
-// or else from PATH, and fails the test if there is none. The cluster stops and deletes its data when the test ends, or
-// when the test's process dies.
+// Start runs "palisade dev --temporary", and returns when the cluster is ready. It runs the program that PALISADE_BIN
+// names or, if that variable is not set, palisade from PATH. Start fails the test if the program is missing or the
+// cluster does not start.
+//
+// The cluster stops and deletes its data when the test ends, or when the test process dies.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
 	cluster, stop, err := launch(cmp.Or(os.Getenv("PALISADE_BIN"), "palisade"))
@@ -48,8 +52,9 @@ func Start(t testing.TB) *Cluster {
 	return cluster
 }
 
-// NewClient returns a further client, which is closed when the test ends. It ignores the URL, the credentials and the
-// cluster ID of the environment, and config.URL.
+// NewClient returns an additional client for this cluster, and closes that client when the test ends. The client
+// ignores config.URL, and also the URL, the credentials and the cluster ID in the environment. NewClient fails the test
+// if config is invalid.
 func (c *Cluster) NewClient(t testing.TB, config palisade.Config) *palisade.Client {
 	t.Helper()
 	config.URL, config.IgnoreEnvironment = c.URL, true

@@ -32,7 +32,7 @@ async function install(t, project, source) {
     ["palisade-client"],
   );
   const files = readdirSync(join(project, "node_modules/palisade-client"), { recursive: true });
-  const own = /^(package\.json|README\.md|LICENSE-\w+|docs(\/node\.md)?|net(\/node(\/dist(\/.*)?)?)?)$/;
+  const own = /^(package\.json|README\.md|LICENSE-\w+|docs(\/clients(\/node\.md)?)?|net(\/node(\/dist(\/.*)?)?)?)$/;
   assert.deepEqual(
     files.filter((file) => !own.test(file)),
     [],

@@ -196,7 +196,7 @@ describe("re-entrance", () => {
     const shared = { ...REENTRANT, shared: true };
     await client.lock("k", shared, async (lock) => {
       await assert.rejects(client.lock("k", shared, () => Promise.reject(new RangeError())), RangeError);
-      await assert.rejects(client.lock("k", REENTRANT, assert.fail), /holds k shared/);
+      await assert.rejects(client.lock("k", REENTRANT, assert.fail), /shared lock "k" exclusively/);
       await assert.rejects(client.lock("k", { ...shared, advisory: false, resource: "r" }, assert.fail), /resource/);
       assert.ok(lock.valid);
     });

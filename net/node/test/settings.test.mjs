@@ -134,7 +134,7 @@ test("a cluster ID has one of three forms", () => {
 test("a wrong argument is refused before anything is sent", async (t) => {
   const proxy = await mock(t);
   const client = clientOf(t, proxy.url);
-  assert.throws(() => new Client({ ttl: 5 }), /no option ttl, only url, ttlMs/);
+  assert.throws(() => new Client({ ttl: 5 }), /unknown option ttl; hint: the valid options are url, ttlMs/);
   assert.throws(() => new Client({ ttlMs: 30 }), /milliseconds/);
   assert.throws(() => new Client({ url: proxy.url, tied: true }), /unix:/);
   await assert.rejects(client.lock("k"), /resource/);

@@ -167,7 +167,7 @@ mod tests {
             (r#"{"kye": "k"}"#, Some("kye"), "`key` or `inner`"),
             (r#"{"inner": {"cuont": 1}}"#, Some("inner.cuont"), "`count`"),
             (r#"{"key": 5}"#, Some("key"), "a string"),
-            (r#"{"key": ""}"#, Some("key"), "at least one byte"),
+            (r#"{"key": ""}"#, Some("key"), "cannot be empty"),
             (r#"{"inner": {"count": 10}}"#, Some("inner.count"), "from 1 to 9"),
             (r#"{"inner": {"count": 1.5}}"#, Some("inner.count"), "from 1 to 9"),
             (r#"{"inner": [1]}"#, Some("inner"), "an object"),

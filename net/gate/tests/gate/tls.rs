@@ -106,7 +106,7 @@ async fn a_write_reaches_only_a_trusted_resource() {
     // The second passes the first, because that was certainly not sent.
     for fence in ["k@8/8", "k@9/9"] {
         let (_, answer) = wary.put("/a", Some(fence), "x").await;
-        assert!(answer.to_string().contains("an authority that this client does not trust"), "{answer}");
+        assert!(answer.to_string().contains("a CA that this client does not trust"), "{answer}");
     }
     let outer = secured.outer("ours", "friend").await;
     assert_eq!(outer.put("/a", Some("k@1/1"), "x").await.0, StatusCode::OK);

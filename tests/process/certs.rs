@@ -58,7 +58,7 @@ fn secured() -> Cluster {
         let said = certs(&dir, &format!("node --ca ca --id {node} --host 127.0.0.1{more} issued"));
         fs::rename(dir.join("issued"), cluster.node_dir(node).join("tls")).unwrap();
         let file = cluster.node_dir(node).join("palisade.toml");
-        let settings = &said[said.find("tls = ").unwrap()..];
+        let settings = &said[said.find("\n  tls = ").unwrap()..];
         fs::write(&file, format!("{settings}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     }
     cluster.start_all();
@@ -106,9 +106,9 @@ fn what_is_issued_is_private_and_passes_a_strict_verifier() {
     for (line, code, says) in [
         ("init ca", 1, "never overwritten"),
         ("token nightly token", 1, "never overwritten"),
-        ("client --ca new a ca", 64, "another OUT"),
+        ("client --ca new a ca", 64, "another output directory"),
         ("client --ca out a x", 78, "certs init"),
-        ("client --ca ca uri:palisade:node:1 x", 64, "marks a member"),
+        ("client --ca ca uri:palisade:node:1 x", 64, "is reserved for nodes"),
         ("client --ca ca spiffe://a x", 64, "uri:"),
         ("node --ca ca --host a:7400 x", 64, "without a port"),
     ] {
@@ -150,15 +150,15 @@ fn commands_work_with_credentials_and_end_with_77_and_the_cause_without() {
         ("status", "TLS"),
         ("--authorities ca/ca.crt watch k", "certificate"),
         ("--authorities ca/ca.crt --token-file unlisted member list", "token"),
-        ("--credentials old lock --advisory k -- true", "renew it"),
+        ("--credentials old lock --advisory k -- true", "renew the certificate"),
         ("--credentials foreign observe e", "this client does not trust"),
-        ("--credentials foreign --authorities ca/ca.crt backup none", "does not trust the authority"),
+        ("--credentials foreign --authorities ca/ca.crt backup none", "does not trust the CA"),
         (&format!("--credentials good --endpoints {second} locks"), "not valid for localhost"),
     ] {
         ends(&mut client(&cluster, line), 77, says);
     }
     ends(&mut client(&cluster, "--credentials missing locks"), 78, "missing/ca.crt");
-    ends(&mut client(&cluster, "--certificate good/tls.crt locks"), 78, "without the authorities");
+    ends(&mut client(&cluster, "--certificate good/tls.crt locks"), 78, "without a CA file");
 
     let mut config = ClientConfig::new(cluster.endpoints());
     config.credentials = Some(Credentials::from_dir(dir.join("old")).unwrap());
@@ -196,7 +196,7 @@ fn a_holder_a_waiter_and_a_watch_outlast_bad_files_and_move_to_a_renewed_certifi
     certs(&dir, "client --ca other app holder");
     certs(&dir, "client --ca ca renamed waiter");
     fs::write(dir.join("watch/tls.crt"), "-----BEGIN CERT").unwrap();
-    says(&holder, "does not trust the authority");
+    says(&holder, "does not trust the CA");
     says(&waiter, "lacks the name cn:app");
     says(&watch, "keeping the old ones");
 
@@ -240,7 +240,7 @@ fn dev_says_what_to_export_and_a_client_with_tls_never_uses_a_plain_node() {
 
     let _dev = start("");
     ends(&mut locks(), 0, "");
-    ends(locks().env(name, value.trim_matches('\'')), 77, "does not speak TLS");
+    ends(locks().env(name, value.trim_matches('\'')), 77, "does not use TLS");
 }
 
 #[test]
@@ -258,9 +258,13 @@ fn a_gate_started_as_certs_says_serves_curl_only_with_a_certificate() {
             &format!("gate --dir d --listen 127.0.0.1:{port} --upstream {scheme}://127.0.0.1:{admin} {more}"),
         )
     };
-    ends(&mut gate("https", ""), 64, "--upstream-authorities");
-    ends(&mut gate("http", "--upstream-authorities ca/ca.crt"), 64, "must be https://");
-    ends(&mut gate("http", "--tls-certificate gate/tls.crt --tls-key app/tls.key"), 78, "does not belong");
+    ends(&mut gate("https", ""), 64, "--upstream-ca-file");
+    ends(&mut gate("http", "--upstream-authorities ca/ca.crt"), 64, "use an https:// URL in --upstream");
+    ends(
+        &mut gate("http", "--tls-certificate gate/tls.crt --tls-key app/tls.key"),
+        78,
+        "does not match the certificate",
+    );
     let mut gate = Process::start(&mut gate("http", said.lines().last().unwrap()));
     gate.line();
     let line = format!("-sSf --noproxy * --cacert ca/ca.crt https://127.0.0.1:{port}/healthz");

@@ -56,7 +56,7 @@ impl Secured {
     fn first_under(permit: Permit, more: &str) -> Secured {
         let mut secured = Secured::format_under(permit, more);
         secured.cluster.start_node(1);
-        until_logged(&secured.cluster, 1, "waiting to meet");
+        until_logged(&secured.cluster, 1, "waiting to connect to all initial members");
         secured
     }
 
@@ -104,18 +104,18 @@ fn a_client_with_bad_credentials_is_told_the_cause_and_so_is_the_log() {
     create_token(&cluster.path("wrong")).unwrap();
     let by_name = format!("--credentials alice --endpoints localhost:{} locks", cluster.base() + 1);
     for (arguments, told, logged) in [
-        ("locks", "requires TLS: connect with", "requires TLS"),
-        ("--token-file token locks", "(--authorities FILE)", "a token also needs"),
+        ("locks", "requires TLS\nhint: connect with", "requires TLS"),
+        ("--token-file token locks", "(--authorities FILE)", "to send a token, also give the CA file"),
         (
             "--credentials ca --certificate ca/ca.crt --certificate-key ca/ca.key locks",
             "CA:TRUE",
-            "is an authority's (CA:TRUE)",
+            "is a CA certificate (CA:TRUE)",
         ),
         ("--credentials ca locks", "or a token (--token-file", "requires a client certificate"),
-        ("--credentials expired locks", "renew it", "expired 10 minutes ago"),
-        ("--credentials foreign locks", "does not trust the authority", "this server does not trust"),
+        ("--credentials expired locks", "renew the certificate", "expired 10 minutes ago"),
+        ("--credentials foreign locks", "does not trust the CA", "this server does not trust"),
         ("--credentials ca --token-file wrong locks", "palisade certs token", "does not know the token"),
-        (&by_name, "not valid for localhost (it names 127.0.0.1)", "refuses this server's certificate"),
+        (&by_name, "not valid for localhost (it names 127.0.0.1)", "rejected this server's certificate"),
     ] {
         s.ends(arguments, 77, told);
         // A line may fall to the limit on their rate.
@@ -173,8 +173,8 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
     };
     for (dir, node, said) in [
         ("ca", 2, "a member needs a certificate"),
-        ("alice", 2, "(cn:alice) is a client's, not that of node 2: issue one"),
-        ("node-3/tls", 2, "that of node 3, not of node 2"),
+        ("alice", 2, "(cn:alice) is for a client, not for node 2; hint: issue a certificate"),
+        ("node-3/tls", 2, "for node 3, not for node 2"),
         ("elsewhere", 2, "not valid for 127.0.0.1"),
         ("elsewhere", 9, "the address of node 9 is not known"),
     ] {
@@ -188,11 +188,11 @@ fn only_a_member_s_own_certificate_speaks_for_it_on_either_side_of_a_link() {
     configure(&s.cluster, 3, "tls", "off");
     crate::tls_trials::as_if_released(&mut s.cluster, 2);
     (2..=3).for_each(|node| s.cluster.start_node(node));
-    until_logged(&s.cluster, 1, "(no name) is a client's, not that of node 2");
-    until_logged(&s.cluster, 2, "others will refuse this node's certificate");
-    until_logged(&s.cluster, 2, "the server says that the certificate is not meant for a client");
-    until_logged(&s.cluster, 1, "the server does not speak TLS");
-    until_logged(&s.cluster, 3, "it refused this node: TLS is required here");
+    until_logged(&s.cluster, 1, "(no name) is for a client, not for node 2");
+    until_logged(&s.cluster, 2, "peers or clients will refuse this node's certificate");
+    until_logged(&s.cluster, 2, "the server reports that the certificate is not meant for a client");
+    until_logged(&s.cluster, 1, "the server does not use TLS");
+    until_logged(&s.cluster, 3, "the peer refused this node: TLS is required between members");
     assert!(!s.cluster.log_of(1).contains("linked to a peer"));
     certify(&s.cluster, &s.ca, 2, 90);
     until_logged(&s.cluster, 1, "linked to a peer");
@@ -209,11 +209,15 @@ fn a_connection_ends_with_its_certificate_or_token_and_half_written_files_end_no
     let half = |file| read(file)[..read(file).len() / 2].to_vec();
     authority(cluster, "other");
     for (file, bytes, said) in [
-        ("node-1/tls/tls.crt", half("node-1/tls/tls.crt"), "tls.crt: a PEM block in it is cut off"),
-        ("node-1/tls/tls.key", read("alice/tls.key"), "does not belong to the certificate"),
-        ("node-1/tls/ca.crt", Vec::new(), "ca.crt: it holds no certificate"),
-        ("node-1/tls/ca.crt", read("other/ca.crt"), "a peer with these authorities would refuse it"),
-        ("tokens", half("tokens"), "line 1 is not"),
+        ("node-1/tls/tls.crt", half("node-1/tls/tls.crt"), "tls.crt: a PEM block is truncated"),
+        ("node-1/tls/tls.key", read("alice/tls.key"), "does not match the certificate"),
+        ("node-1/tls/ca.crt", Vec::new(), "ca.crt: the file contains no certificate"),
+        (
+            "node-1/tls/ca.crt",
+            read("other/ca.crt"),
+            "a peer that trusts the same CAs would refuse the certificate",
+        ),
+        ("tokens", half("tokens"), "line 1 does not have the form"),
     ] {
         let whole = read(file);
         fs::write(cluster.path(file), bytes).unwrap();
@@ -228,7 +232,7 @@ fn a_connection_ends_with_its_certificate_or_token_and_half_written_files_end_no
     until_logged(cluster, 1, "(cn:brief) why=\"the certificate has expired");
     assert!(lasting.is_served());
     fs::remove_file(cluster.path("node-2/tls/tls.key")).unwrap();
-    s.ends("serve node-2", 78, "tls.key: `tls` cannot use this file: it cannot be read");
+    s.ends("serve node-2", 78, "tls.key: `tls` cannot use this file: cannot read the file");
 }
 
 #[test]
@@ -319,7 +323,8 @@ fn openssl_is_understood_in_each_cipher_with_padded_records_and_sees_an_orderly_
     for cipher in ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305_SHA256"] {
         let line = format!(
             "openssl s_client -quiet -verify_return_error -CAfile ca.crt -cert tls.crt -key tls.key \
-             -record_padding 512 -ciphersuites TLS_{cipher} -connect {} <hello >answer && grep -ac 'is cluster' answer",
+             -record_padding 512 -ciphersuites TLS_{cipher} -connect {} <hello >answer \
+             && grep -ac 'belongs to cluster' answer",
             s.cluster.endpoint(1)
         );
         let end = finish(Command::new("sh").args(["-c", &line]).current_dir(s.cluster.path("alice")));
@@ -422,10 +427,10 @@ fn stalled_handshakes_end_in_time_and_sooner_when_descriptors_are_short() {
     let mut serve = program("sh");
     serve.args(["-c", "ulimit -n 206 && exec \"$0\" serve \"$1\"", env!("CARGO_BIN_EXE_palisade")]);
     let node = Process::start(serve.arg(s.cluster.node_dir(1)));
-    until("the start", || node.stderr().contains("waiting to meet").then_some(()));
+    until("the start", || node.stderr().contains("waiting to connect to all initial members").then_some(()));
     let _stalled = stalled(&s, 210);
     assert!(s.client().is_served());
-    assert!(!node.stderr().contains("nobody can connect"), "{}", node.stderr());
+    assert!(!node.stderr().contains("cannot accept connections"), "{}", node.stderr());
 }
 
 #[test]
@@ -438,7 +443,7 @@ fn the_administration_port_tells_health_to_all_and_the_rest_to_clients() {
     stalled.iter_mut().for_each(|socket| drop(socket.write(&[0x16, 3, 1])));
     assert!(cluster.ask(1, "/healthz").ends_with("\r\n\r\nok\n"));
     assert!(cluster.ask(1, "/readyz").ends_with("\r\n\r\nnot ready\n"));
-    assert!(https(cluster, 1, &s.alice, "/readyz").contains("have not been met"));
+    assert!(https(cluster, 1, &s.alice, "/readyz").contains("waiting to connect to initial members"));
     for path in ["/status", "/metrics"] {
         assert!(cluster.ask(1, path).contains(" 401 "));
         assert!(https(cluster, 1, &settings(&cluster.path("ca")), path).contains(" 401 "));

@@ -130,8 +130,8 @@ fn what_company_authorities_issue_works_or_both_sides_name_the_obstacle() {
         return;
     }
     cluster.start_node(1);
-    until_logged(&cluster, 1, "a block TRUSTED CERTIFICATE is not read");
-    until_logged(&cluster, 1, "waiting to meet");
+    until_logged(&cluster, 1, "a TRUSTED CERTIFICATE block is not supported");
+    until_logged(&cluster, 1, "waiting to connect to all initial members");
     let status = |name: &str| {
         finish(
             &mut cluster
@@ -146,10 +146,14 @@ fn what_company_authorities_issue_works_or_both_sides_name_the_obstacle() {
         ("sha512", "signed with ECDSA and SHA-512", true),
         ("sha1", "signed with RSA and SHA-1", true),
         ("pss", "RSA-PSS and a salt of 222 bytes", true),
-        ("p521", "cn:big, which has a key of ECDSA on P-521", true),
+        ("p521", "cn:big, which has an unsupported key (ECDSA on P-521)", true),
         ("uri", "cn:uri-ca, which has a name constraint on URIs", true),
         ("late", "cn:late-ca in its chain, which expired", true),
-        ("lacks", "ends at the issuer cn:lacks-ca: if that is an intermediate, append it", false),
+        (
+            "lacks",
+            "ends at the issuer cn:lacks-ca\nhint: if that issuer is an intermediate, append it",
+            false,
+        ),
         ("policy", "certificatePolicies as critical", false),
         ("short", "RSA with 1024 bits", false),
     ] {
@@ -161,7 +165,7 @@ fn what_company_authorities_issue_works_or_both_sides_name_the_obstacle() {
     }
     until("an expired authority lets nobody in", || {
         assert_eq!(status("orphan").code, Some(77));
-        cluster.log_of(1).contains("is from an authority that has expired").then_some(())
+        cluster.log_of(1).contains("was issued by a CA that has expired").then_some(())
     });
 }
 
@@ -204,13 +208,13 @@ fn members_need_no_mark_if_their_authority_is_one_for_peers() {
     }
     crate::tls_trials::as_if_released(&mut cluster, 3);
     cluster.start_all();
-    until_logged(&cluster, 3, "it refused this node: the certificate (cn:program) is a client's");
+    until_logged(&cluster, 3, "the peer refused this node: the certificate (cn:program) is for a client");
     openssl(&cluster.path(""), "leaf node-3/tls peers /CN=three subjectAltName=IP:127.0.0.1");
     (1..=3).for_each(|node| until_says(cluster.base() + node, "/readyz", " 200 "));
     let mut link = Link::open(&cluster.endpoint(1), &settings(&cluster.path("nameless")));
     link.queue(|out| hello("", out));
     let refused = frame(&mut link.tls, HelloRefused::decode).unwrap().unwrap().unwrap();
-    assert!(refused.text.contains("holds no usable name"), "{refused:?}");
+    assert!(refused.text.contains("has no usable name"), "{refused:?}");
 }
 
 #[test]
@@ -244,7 +248,7 @@ fn a_cluster_runs_on_whatever_its_authorities_hold_and_a_leaf_among_them_signs_n
     until_logged(
         &cluster,
         1,
-        "lacks CA:TRUE, and can sign any name only because it has issued the certificate",
+        "lacks CA:TRUE, and is trusted to sign any name only because it issued the certificate",
     );
     until_logged(&cluster, 1, "ca.crt: certificate 2 (cn:pinned, serial");
     until_logged(&cluster, 1, "peers.crt: certificate 1 (cn:peer, serial");

@@ -134,7 +134,7 @@ fn restart(cluster: &mut Cluster, node: u16, key: &str, value: &str) {
 fn roll(cluster: &mut Cluster, key: &str, value: &str, loads: &[&Load]) {
     for node in 1..=3 {
         restart(cluster, node, key, value);
-        let is_plain = cluster.log_of(node).contains("the link is plain");
+        let is_plain = cluster.log_of(node).contains("the link to a peer is not encrypted");
         assert!(!is_plain || (value == "accept" && node < 3), "only a peer without TLS is dialled without");
         loads.iter().for_each(|load| load.goes_on());
     }
@@ -156,7 +156,7 @@ fn credentials_that_would_cost_the_locks_are_an_error_and_change_nothing() {
     cluster.start_all();
     let load = Load::start(&cluster, "job", "token:nightly");
 
-    load.refuses(files(&cluster, Some("foreign"), None), Untrusted, "authority");
+    load.refuses(files(&cluster, Some("foreign"), None), Untrusted, "a CA that this client does not trust");
     load.refuses(files(&cluster, Some("stranger"), None), Refused, "certificate");
     load.refuses(files(&cluster, Some("ca"), Some("wrong")), Refused, "does not know the token");
     // One follower is enough to refuse, unless it is down.
@@ -164,7 +164,7 @@ fn credentials_that_would_cost_the_locks_are_an_error_and_change_nothing() {
     load.refuses(files(&cluster, Some("app"), None), NoTls, "TLS");
     cluster.stop_node(3);
     load.takes(files(&cluster, Some("ca"), Some("token")), "token:nightly");
-    load.refuses(files(&cluster, None, Some("token")), NoTls, "never goes back to plain");
+    load.refuses(files(&cluster, None, Some("token")), NoTls, "cannot switch to unencrypted connections");
     load.refuses(files(&cluster, Some("app"), None), Refused, "the name token:nightly");
     load.end();
 }
@@ -228,7 +228,7 @@ fn no_grant_is_lost_on_the_way_to_required_certificates_and_to_another_authority
     until_logged(&cluster, 1, &format!("connections=1 oldest=\"cn:late at {late}\""));
     on_each(&|node| trust(&cluster, &cluster.node_dir(node).join("tls"), &["new"]));
     assert_eq!(left_behind.kind(), None);
-    until_logged(&cluster, 1, "authority is no longer trusted");
+    until_logged(&cluster, 1, "CA is no longer trusted");
     assert!(moved.is_served());
     until("none uses it", || connections(&old).is_none().then_some(()));
     let metrics = https(&cluster, 1, &renewed, "/metrics");

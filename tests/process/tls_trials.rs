@@ -12,7 +12,9 @@ use crate::tls_kit::{FILES, configure, until_logged};
 pub(crate) fn as_if_released(cluster: &mut Cluster, node: u16) {
     let mut plain =
         Process::start(palisade().env("PALISADE_TLS", "off").arg("serve").arg(cluster.node_dir(node)));
-    until("it has started", || plain.stderr().contains("waiting to meet").then_some(()));
+    until("it has started", || {
+        plain.stderr().contains("waiting to connect to all initial members").then_some(())
+    });
     plain.kill();
     fs::remove_file(cluster.node_dir(node).join("PASSED")).expect("a record");
 }
@@ -30,8 +32,8 @@ fi
 const GOOD: &str = "node 1 subjectAltName=IP:127.0.0.1,URI:palisade:node:1";
 /// How a certificate of node 1 is made, and what is said of it.
 const FLAWS: [(&str, &str); 6] = [
-    ("node 1 subjectAltName=IP:127.0.0.1", "is a client's, not that of node 1"),
-    ("node 1 subjectAltName=IP:127.0.0.1,URI:palisade:node:2", "that of node 2, not of node 1"),
+    ("node 1 subjectAltName=IP:127.0.0.1", "is for a client, not for node 1"),
+    ("node 1 subjectAltName=IP:127.0.0.1,URI:palisade:node:2", "for node 2, not for node 1"),
     (
         "node 1 'extendedKeyUsage=serverAuth\\nsubjectAltName=IP:127.0.0.1,URI:palisade:node:1'",
         "usage clientAuth",
@@ -63,7 +65,7 @@ fn a_certificate_that_others_would_refuse_replaces_none_that_works_with_or_witho
         return;
     }
     cluster.start_node(1);
-    until_logged(&cluster, 1, "waiting to meet");
+    until_logged(&cluster, 1, "waiting to connect to all initial members");
     let good = run(&cluster, "serve --check node-1");
     assert_eq!((good.code, good.stderr.as_str()), (Some(0), ""));
     for (script, said) in FLAWS {
@@ -83,13 +85,13 @@ fn a_certificate_that_others_would_refuse_replaces_none_that_works_with_or_witho
     fs::remove_file(cluster.node_dir(1).join("PASSED")).unwrap();
     cluster.start_node(1);
     let status = format!("--credentials ops --endpoints {} status", cluster.endpoint(1));
-    until_logged(&cluster, 1, "others will refuse this node's certificate");
+    until_logged(&cluster, 1, "peers or clients will refuse this node's certificate");
     cluster.kill_node(1);
     fs::remove_file(cluster.node_dir(1).join("PASSED")).unwrap();
     issue(&cluster, FLAWS[0].0);
     cluster.start_node(1);
     let warns = |text| until(text, || run(&cluster, &status).stdout.contains(text).then_some(()));
-    warns("is a client's");
+    warns("is for a client");
     assert_eq!(run(&cluster, "serve --check node-1").code, Some(78));
     // What a reload has passed counts as much as what a start has.
     issue(&cluster, GOOD);
@@ -106,7 +108,7 @@ fn a_certificate_that_others_would_refuse_replaces_none_that_works_with_or_witho
 fn a_move_to_tls_stops_at_its_first_bad_certificate_and_status_shows_the_links() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_with(FILES);
-    until_logged(&cluster, 1, "files for TLS are named, and TLS is off");
+    until_logged(&cluster, 1, "TLS files are configured, but TLS is off");
     if !issue(&cluster, FLAWS[0].0) {
         return;
     }
@@ -130,7 +132,7 @@ fn a_move_to_tls_stops_at_its_first_bad_certificate_and_status_shows_the_links()
     cluster.start_node(1);
     link_of_first(&cluster, "tls accept");
     issue(&cluster, GOOD);
-    until_logged(&cluster, 1, "lacks a name of the old one");
+    until_logged(&cluster, 1, "lacks a host name that the old certificate had");
     link_of_first(&cluster, "plain link to node 2  plain link to node 3");
     cluster.stop_node(3);
     link_of_first(&cluster, "no link to node 3: Connection refused");
@@ -151,7 +153,7 @@ fn with_members_limited_to_their_own_authority_that_of_the_clients_makes_none() 
     until_logged(
         &cluster,
         2,
-        "it refused this node: the certificate is not from an authority in `tls_peer_authorities`",
+        "the peer refused this node: the certificate is not from a CA in `tls_peer_authorities`",
     );
     assert!(!cluster.log_of(1).contains("linked to a peer peer=2"));
 }
@@ -168,7 +170,7 @@ fn only_the_end_of_a_certificate_that_is_needed_is_warned_of_and_not_long_before
         return;
     }
     cluster.start_node(1);
-    until_logged(&cluster, 1, "waiting to meet");
+    until_logged(&cluster, 1, "waiting to connect to all initial members");
     let end = run(&cluster, &format!("--credentials ops --endpoints {} status", cluster.endpoint(1)));
     assert!(
         end.stdout.contains("expires in 23 hours") && !end.stderr.contains("warning"),
@@ -192,7 +194,7 @@ fn the_recipe_for_openssl_gives_a_node_and_a_client() {
     let recipe: Vec<String> = all.collect();
     cluster.prints(&format!("{}\npalisade serve --check node-1", recipe.join("\n")));
     cluster.start_node(1);
-    until_logged(&cluster, 1, "waiting to meet");
+    until_logged(&cluster, 1, "waiting to connect to all initial members");
     let end = run(&cluster, &format!("--credentials ops --endpoints {} status", cluster.endpoint(1)));
     assert!(
         end.stdout.contains("tls require") && !end.stdout.contains("warning"),

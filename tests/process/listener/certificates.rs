@@ -131,7 +131,10 @@ fn a_proxy_and_a_gate_keep_their_certificate_if_the_new_one_is_worse() {
     let (proxy, (gate, [of_gate, _])) =
         (Proxy::start(&cluster, "a", serves), gate(&cluster, &resource, serves));
     for (script, said) in [
-        ("front subjectAltName=DNS:other; chain", "not valid for any host of the one in use (127.0.0.1)"),
+        (
+            "front subjectAltName=DNS:other; chain",
+            "not valid for any host of the current certificate (127.0.0.1)",
+        ),
         ("front $GOOD", "the intermediate cn:middle is missing"),
         ("front \"$GOOD\\nextendedKeyUsage=clientAuth\"; chain", "not meant for a server"),
         ("front $GOOD; again middle ca -days 0 | ended >> new/tls.crt", "an intermediate of this"),
@@ -166,7 +169,7 @@ fn a_node_whose_chain_ends_at_an_unknown_issuer_is_ready_only_once_a_client_has_
             until(text, || http(&admin).get(probe).text.starts_with(text).then_some(()));
         }
     };
-    let unknown = "the chain of this node's certificate ends at the unknown issuer cn:middle";
+    let unknown = "this node's certificate chain ends at the unknown issuer cn:middle";
     cluster.ends("palisade serve --check alone > /dev/null", 0, unknown);
     let mut node = cluster.spawn("palisade serve alone");
     all_say(unknown);

@@ -67,9 +67,9 @@ fn while_the_threads_of_one_shard_stand_still_the_others_grant_and_the_verdict_n
         if let Err(error) = threads.into_iter().try_for_each(stop_thread) {
             return note(&format!("SKIPPED: no thread can be stopped by ptrace: {error}"));
         }
-        until_says(cluster.port(1), "/healthz", "\r\nshard 2: core 2 does not run");
+        until_says(cluster.port(1), "/healthz", "\r\nshard 2: core 2 is stalled");
         lock_each(cluster, "", &keys(3)[..2]);
-        until_says(cluster.port(2), "/readyz", "\r\nshard 2: the core does not answer");
+        until_says(cluster.port(2), "/readyz", "\r\nshard 2: the event loop is not responding");
         assert_eq!(ready(cluster, 3), [true, true, false]);
     };
     std::thread::scope(|scope| drop(scope.spawn(|| trace(&mut cluster))));

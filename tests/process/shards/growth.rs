@@ -150,7 +150,7 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     has(&cluster.prints("palisade backup --verify saved"), "can be restored: shard 1 of test");
     cluster.ends("palisade backup saved", 1, "--force");
     cluster.ends("palisade backup -", 64, "its backup is a directory");
-    cluster.ends("palisade backup --force node-1", 1, "no part of a backup");
+    cluster.ends("palisade backup --force node-1", 1, "not part of a backup");
     let whole = async {
         palisade_client::Client::connect(ClientConfig::new(cluster.endpoints())).unwrap().backup().await
     };
@@ -160,17 +160,23 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     cluster.kill_all();
 
     // Hosts add their files, and a later file replaces an earlier one only on demand.
-    has(&cluster.prints("palisade backup --offline node-1/1 part"), "cannot be restored yet: add shard 0");
+    has(
+        &cluster.prints("palisade backup --offline node-1/1 part"),
+        "cannot be restored yet: run the same command on a node that has shard 0",
+    );
     let new = |backup: &str| {
         format!("palisade restore {backup} --cluster test --node 1 --peers 1={} new", cluster.endpoint(1))
     };
-    cluster.ends(&new("part"), 78, "lacks part/shard-0.backup");
-    has(&cluster.prints("palisade backup --offline node-1 part"), "of shard 1 it had all that this node has");
-    cluster.ends("palisade backup --offline node-1 saved >/dev/null", 1, "has more of shards 0,1");
+    cluster.ends(&new("part"), 78, "is missing part/shard-0.backup");
+    has(
+        &cluster.prints("palisade backup --offline node-1 part"),
+        "kept the existing backup of shard 1, which already has all of this node's data",
+    );
+    cluster.ends("palisade backup --offline node-1 saved >/dev/null", 1, "has newer data for shards 0,1");
 
-    cluster.ends(&format!("{} --shards 1", new("saved")), 64, "cannot be joined");
+    cluster.ends(&format!("{} --shards 1", new("saved")), 64, "cannot be merged");
     cluster.ends(&format!("{} --shards 3", new("saved")), 64, "a multiple of 2, such as 4");
-    cluster.ends(&new("saved/shard-0.backup"), 78, "name the directory");
+    cluster.ends(&new("saved/shard-0.backup"), 78, "the directory that contains the files of all shards");
     cluster.ends(
         &format!("cp -r saved twice; cp saved/shard-0.backup twice/shard-1.backup; {}", new("twice")),
         78,
@@ -179,7 +185,7 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     has(&cluster.prints(&new("saved --no-wait")), "restored into 2 shards");
     for force in ["", "--force"] {
         let mixing = format!("palisade backup --offline new saved {force}");
-        cluster.ends(&mixing, 1, "no backup of this node's cluster");
+        cluster.ends(&mixing, 1, "not a backup of this node's cluster");
     }
     cluster.prints("palisade backup --offline new mixed; cp saved/shard-1.backup mixed; rm -r new");
     cluster.ends(&new("mixed"), 78, "take all files from a backup of one cluster");
@@ -187,7 +193,7 @@ fn a_backup_of_shards_is_whole_and_of_one_cluster_and_grows_only_by_a_multiple_a
     // Whoever ends the wait has no node, and can begin again.
     let mut waiting = cluster.spawn(&format!("{} --shards 4", new("saved")));
     until("it waits", || waiting.stderr().contains('\n').then_some(()));
-    has(&waiting.stderr(), "waiting until 1 h");
+    has(&waiting.stderr(), "waiting 1 h");
     assert!(waiting.ended().is_none());
     waiting.kill();
     assert!(!cluster.path("new/IDENTITY").exists());

@@ -50,7 +50,7 @@ fn leaders_are_gathered_and_spread_and_a_host_joins_some_shards_under_one_number
     let moves = |rows: Vec<Value>| rows.iter().filter(|row| !row["action"].is_null()).count();
     assert_eq!((moves(json("transfer --spread")), moves(json("transfer --spread"))), (2, 0));
     assert_eq!(loads(&json("member list")), [1, 1, 2]);
-    cluster.ends("palisade transfer --to 9", 1, "votes in no shard");
+    cluster.ends("palisade transfer --to 9", 1, "is not a voter in any shard");
     cluster.ends("palisade member list --shard 4", 64, "shards 0 to 3");
 
     // A repeat goes on where the first one ended.
@@ -59,19 +59,19 @@ fn leaders_are_gathered_and_spread_and_a_host_joins_some_shards_under_one_number
     has(&cluster.prints(&add(5, "--shard 2,3 five")), "does not vote yet (shards 2,3)");
     let learners = || nodes(&json("member list"), |row| row["suffrage"] == "learner");
     assert_eq!(learners(), [vec![], vec![], vec![5], vec![5]]);
-    cluster.ends(&add(4, "--shard 0 four"), 1, "the next is 6");
+    cluster.ends(&add(4, "--shard 0 four"), 1, "the next ID must be 6");
     cluster.ends(
         &format!("palisade member add 6={} --shard 0 six", cluster.endpoint(5)),
         1,
-        "node 5 has the same address",
+        "node 5 already has the same address",
     );
-    cluster.ends(&format!("rm -r five/3; {}", add(5, "--shard 3 five")), 1, "replaced as a whole");
+    cluster.ends(&format!("rm -r five/3; {}", add(5, "--shard 3 five")), 1, "replace the whole node");
     cluster.prints(&format!("palisade member move 5={}", cluster.endpoint(6)));
     has(&cluster.prints("palisade member list --shard 3"), &format!(":{} ", cluster.port(6) + 3));
     has(&cluster.prints("palisade member remove 5 --shard 2"), "still a member of shard 3: keep it running");
-    has(&cluster.prints("palisade member remove 5"), "node 5 has left all shards for ever");
+    has(&cluster.prints("palisade member remove 5"), "node 5 has left all shards permanently");
     assert!(learners().concat().is_empty());
-    cluster.ends("palisade member remove 9", 1, "node 9 is no member");
+    cluster.ends("palisade member remove 9", 1, "node 9 is not a member");
 }
 
 fn address(node: u16) -> String {

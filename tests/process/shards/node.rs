@@ -49,10 +49,10 @@ fn each_shard_has_a_leader_and_all_stop_with_their_node() {
             |line: &str| line.contains(&format!(" shard-{shard} ")) && line.ends_with("stopping");
         assert!(log.lines().any(is_its_stop), "{log}");
     }
-    assert_eq!(cluster.prints("palisade log verify node-1"), "everything was read and is whole");
+    assert_eq!(cluster.prints("palisade log verify node-1"), "everything was read and is intact");
     has(&cluster.prints("palisade log inspect node-1"), "shard-0003/wal-");
-    has(&cluster.prints("palisade doctor --quick node-1 || true"), "each shard wants a CPU");
-    cluster.ends("palisade serve node-1/2", 78, "name the node's directory");
+    has(&cluster.prints("palisade doctor --quick node-1 || true"), "each shard needs one CPU");
+    cluster.ends("palisade serve node-1/2", 78, "give the node's data directory");
     fs::write(cluster.path("node-1/2/shard-0002/HARDSTATE"), "lost").unwrap();
     has(&cluster.prints("! palisade log verify node-1"), "shard 2: ");
 }
@@ -83,11 +83,12 @@ fn a_peer_that_is_named_by_the_port_of_another_shard_ends_no_node() {
     };
     fs::write(&file, [2, 3].into_iter().fold(fs::read_to_string(&file).unwrap(), shifted)).unwrap();
     cluster.start_node(1);
-    until_logged(&cluster, 2, "shard 1 of node 2 has met shard 0 of node 1");
-    until_logged(&cluster, 1, "`peers` names the first port");
+    until_logged(&cluster, 2, "shard 1 of node 2 is connected to shard 0 of node 1");
+    until_logged(&cluster, 1, "`peers` must list the first port");
     lock_each(&cluster, "", &keys(2));
     for node in 1..=3 {
-        assert!(!cluster.stop_node(node).contains("ends now"));
+        let log = cluster.stop_node(node);
+        assert!(!log.contains("exiting") && !log.contains("stopping this shard"), "{log}");
     }
 }
 
@@ -107,7 +108,7 @@ fn a_shard_that_is_removed_ends_alone_and_the_node_with_its_last() {
     };
     remove(&cluster, 0);
     let warning = r#"palisade_trouble{scope="warning",reason="degraded"}"#;
-    until_logged(&cluster, 3, "this shard must not go on with its directory");
+    until_logged(&cluster, 3, "stopping this shard, which must not use its directory");
     until_says(cluster.port(3), "/metrics", &format!("{warning} 1"));
     until_ready(&cluster, 3);
     has(&cluster.ask(3, "/healthz"), " 200 ");
@@ -117,10 +118,13 @@ fn a_shard_that_is_removed_ends_alone_and_the_node_with_its_last() {
     fs::remove_dir_all(cluster.path("node-3/0")).unwrap();
     until_says(cluster.port(3), "/metrics", &format!("{warning} 0"));
     cluster.stop_node(3);
-    has(&finish(&mut cluster.shell("palisade log verify node-3")).stderr, "without the shards of node-3/0");
+    has(
+        &finish(&mut cluster.shell("palisade log verify node-3")).stderr,
+        "missing the shard directories node-3/0",
+    );
     cluster.start_node(3);
     until_ready(&cluster, 3);
-    has(&cluster.log_of(3), "this node runs without the shards of");
+    has(&cluster.log_of(3), "this node is missing the shard directories");
     lock_each(&cluster, "", &keys(2));
     remove(&cluster, 1);
     let end = cluster.ended_node(3);
@@ -188,7 +192,11 @@ fn dev_puts_its_nodes_as_far_apart_as_they_have_shards() {
     running.signal(Signal::TERM);
     running.wait();
     let end = finish(&mut dev("2"));
-    assert!(end.code == Some(78) && end.stderr.contains("made with --nodes 3 --shards 4"), "{}", end.stderr);
+    assert!(
+        end.code == Some(78) && end.stderr.contains("created with --nodes 3 --shards 4"),
+        "{}",
+        end.stderr
+    );
 }
 
 #[test]
@@ -233,7 +241,9 @@ fn empty_volumes_found_all_shards_and_a_lost_one_is_replaced_in_all() {
     // The first try is killed midway.
     let replace = || Process::start(serve(2).env("PALISADE_REPLACE", "yes"));
     let doomed = replace();
-    until("the first removal", || doomed.stderr().contains("whose volume is lost is removed").then_some(()));
+    until("the first removal", || {
+        doomed.stderr().contains("removed the member whose volume was lost").then_some(())
+    });
     drop(doomed);
     let _third = replace();
     until_says(ports[2], "/readyz", " 200 ");

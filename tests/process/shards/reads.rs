@@ -159,16 +159,16 @@ fn operators_reach_all_parts_of_a_session_and_all_claims_of_a_key() {
     assert_eq!(cluster.object(&report), cluster.object(&report), "a repetition is answered as the first");
     assert_eq!(parts(&client, "stuck"), []);
     assert!(kept.iter().all(|guard| guard.is_valid()) && parts(&client, "bystander").len() == 4);
-    cluster.ends("palisade evict 7-1 --reason typo", 64, "the shards 0 to 3");
-    cluster.ends("palisade evict 2-99999 --reason typo", 1, "remembered");
+    cluster.ends("palisade evict 7-1 --reason typo", 64, "only shards 0 to 3");
+    cluster.ends("palisade evict 2-99999 --reason typo", 1, "it never existed, or ended too long ago");
 
     let held = key("bystander", 2);
     cluster.prints(&format!("palisade force-release {held} --epoch {} --reason r", kept[2].fence().epoch()));
     let mut shards = column(&cluster, "acts", "shard");
     assert_eq!((shards.pop(), shards.len()), (Some(json!(2)), 6));
     assert_eq!(column(&cluster, "acts --shard 3", "what"), ["evict", "report-dead"]);
-    cluster.ends("palisade acts --after 5", 64, "name one with --shard");
-    cluster.ends("palisade acts --shard 1,4", 64, "this cluster has the shards 0 to 3");
+    cluster.ends("palisade acts --after 5", 64, "choose one with --shard");
+    cluster.ends("palisade acts --shard 1,4", 64, "this cluster has shards 0 to 3");
 
     // The second time nothing has changed in the shard of the resource but the claim.
     let (lock, resource) = (key("lock", 1), key("resource", 2));
@@ -252,7 +252,7 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
     third.set_limits(LimitChanges::new([(ClusterLimit::Sessions, 77)]).unwrap(), LogIndex(0)).unwrap();
     third.apply_access(document(&[Verb::Read]), LogIndex(0)).unwrap();
     has(&status(), "in shards 0,1,2, and 77 in shard 3");
-    has(&status(), "the access document of shard 3 differs from that of shards 0,1,2");
+    has(&status(), "the access policy of shard 3 differs from the policy of shards 0,1,2");
     has(&fails(&cluster, "palisade limits", 0), "77 in shard 3");
 
     cluster.prints("palisade limits set claims=5000");
@@ -280,7 +280,10 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
 
     // Without `operate` no token is given out, and only the runner of a job can be reported.
     let (session, _guards) = spread(&client, "other", &[1, 2]);
-    has(&fails(&cluster, &format!("palisade sessions {}", session.id()), 0), "others were not found");
+    has(
+        &fails(&cluster, &format!("palisade sessions {}", session.id()), 0),
+        "the other shards cannot be checked",
+    );
     cluster.ends(&format!("palisade report-dead --session {} --evidence e", session.id()), 77, "operate");
     let mut runner =
         cluster.spawn("palisade once job --slot s -- sh -c 'echo $PALISADE_SESSION; exec sleep 600'");
@@ -311,13 +314,13 @@ fn a_shard_that_is_down_is_named_and_holds_up_only_what_needs_it() {
     });
     has(
         &fails(&cluster, "palisade status", 69),
-        "nothing can be locked in shard 2: 1 of 3 answers, 2 are needed",
+        "nothing can be locked in shard 2: 1 of 3 nodes answers, but a quorum needs 2",
     );
-    has(&fails(&cluster, "palisade --timeout 1s locks", 69), "in shard 2, 1 of 3 answers");
+    has(&fails(&cluster, "palisade --timeout 1s locks", 69), "in shard 2, 1 of 3 nodes answers");
     let tag = key("t", 1);
     cluster.prints(&format!("palisade locks '{{{tag}}}/'; palisade ls '{{{tag}}}'; palisade describe {tag}"));
     let report = format!("palisade report-dead --session {} --evidence e", session.id());
-    has(&fails(&cluster, &format!("{report} --timeout 3s"), 69), "in some shards only");
+    has(&fails(&cluster, &format!("{report} --timeout 3s"), 69), "in only some shards");
     let is_held = |shard| client.describe(&key("dead", shard)).unwrap().value.holding > 0;
     assert!(!is_held(1) && !is_held(3));
 

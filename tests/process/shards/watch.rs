@@ -247,7 +247,11 @@ fn the_audit_has_all_shards_resumes_behind_every_row_and_names_the_shards_with_a
     let last = rows[rows.len() - 1]["cursor"].as_str().expect("a cursor");
     let gap = finish(&mut cluster.shell(&format!("palisade --timeout 60s audit --from {last}")));
     assert_eq!((gap.code, gap.stdout.as_str()), (Some(1), ""), "{}", gap.stderr);
-    assert!(gap.stderr.contains("GAP: shard 1: ") && gap.stderr.contains("in shard 3."), "{}", gap.stderr);
+    assert!(
+        gap.stderr.contains("GAP: shard 1: ") && gap.stderr.contains("also missing in shard 3\n"),
+        "{}",
+        gap.stderr
+    );
     let (_, resume) = gap.stderr.split_once("--from").expect("a way on");
     let rest = objects(&cluster.prints(&format!("palisade --timeout 60s audit --from {resume}")));
     assert_eq!(BTreeSet::from_iter(rest.iter().map(|row| change(row).0)), [0, 1, 3].into());

@@ -119,7 +119,10 @@ fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
     assert_eq!((&me["names"], &me["admin"]), (&json!(["cn:root", "token:bob"]), &json!(true)));
     assert_eq!(cluster.object("access check access.toml"), json!({ "rules": 8, "limits": 1 }));
     cluster.ends("palisade access show | palisade access apply -", 78, "would forbid everything");
-    has(&cluster.prints("echo 'allow = []' | palisade access apply - 2>&1"), "anonymous lacks `access`");
+    has(
+        &cluster.prints("echo 'allow = []' | palisade access apply - 2>&1"),
+        "does not give anonymous the `access` permission",
+    );
     cluster.ends("./as root access apply access.toml --if-revision 0", 1, "not 0");
     let revision = &cluster.object("--credentials root access apply access.toml 2>&1")["revision"];
     let again = cluster.prints("./as access access show | ./as root access apply -");
@@ -128,7 +131,7 @@ fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
     has(&cluster.prints("./as access access test --as cn:x --as cn:put put a/1"), "allowed by rule 4");
     let denied = finish(&mut cluster.shell("palisade access test --as cn:put put b/1 --file access.toml"));
     assert_eq!(denied.code, Some(77), "{}", denied.stderr);
-    cluster.ends("palisade access test --as put put", 64, "its kind");
+    cluster.ends("palisade access test --as put put", 64, "has no kind");
 }
 
 fn one_verb_is_enough(cluster: &Cluster) {
@@ -169,7 +172,7 @@ fn without_a_right_everything_is_refused(cluster: &Cluster) {
         report-dead --owner o --evidence e, force-release k --epoch 1 --reason r, retire k --epoch 1, transfer, \
         lock --advisory --of 2 k -- true, pool list, pool resize k 2 --from 1, jobs, member list, member remove 3, backup no, access show, access apply access.toml";
     for line in lines.split(", ") {
-        cluster.ends(&format!("./as put {line}"), 77, "not allowed: cn:put lacks the right");
+        cluster.ends(&format!("./as put {line}"), 77, "not allowed: cn:put lacks the permission");
     }
     cluster.ends("palisade lock --advisory k -- true", 77, "connect with a certificate or a token");
     cluster.ends("./as root locks", 77, "`read`");
@@ -197,7 +200,7 @@ fn the_administration_port_needs_read(cluster: &Cluster) {
     for path in ["/metrics", "/status"] {
         has(&with_token("alice", path), "200 OK");
         has(&with_token("bob", path), "403 Forbidden");
-        has(&cluster.ask(1, path), "anonymous lacks the right");
+        has(&cluster.ask(1, path), "anonymous lacks the permission");
     }
     has(&cluster.ask(1, "/healthz"), "200 OK");
 }
@@ -278,7 +281,7 @@ fn a_session_is_taken_over_once_and_names_and_document_outlive_restart_and_resto
             let Reply::Refused(refusal) = over_the_wire(cluster, thief, &[request]) else {
                 panic!("{request:?}")
             };
-            has(&refusal.to_string(), &format!("not allowed: session {session} belongs to another name"));
+            has(&refusal.to_string(), &format!("not allowed: session {session} does not belong to"));
         }
         assert_eq!(cluster.object("--credentials read describe k")["holders"][0]["name"], "token:alice");
     };
@@ -299,7 +302,9 @@ fn a_session_is_taken_over_once_and_names_and_document_outlive_restart_and_resto
     let empty = cluster.spawn(&format!(
         "env PALISADE_PEERS={peers} PALISADE_CLUSTER_NAME=test PALISADE_NODE=3 palisade serve empty"
     ));
-    until("the node waits for its right", || empty.stderr().contains("that takes `members`").then_some(()));
+    until("the node waits for its right", || {
+        empty.stderr().contains("needs the `members` permission").then_some(())
+    });
     drop(empty);
 
     cluster.kill_all();
@@ -383,7 +388,7 @@ fn a_node_that_joins_shows_its_status_only_to_admins_until_it_has_caught_up() {
     let status = ["--credentials", "lock", "--endpoints", &address, "--timeout", "1s", "status"];
     let refused = finish(cluster.command(status).current_dir(cluster.path("")));
     assert!(refused.code != Some(0) && !refused.stdout.contains("node 4"), "{}", refused.stdout);
-    has(&refused.stdout, "it joins");
+    has(&refused.stdout, "the node is joining the cluster");
 
     (1..=3).for_each(|node| cluster.start_node(node));
     until("it has caught up", || {

@@ -233,7 +233,7 @@ fn every_restore_waits_for_the_old_leases_and_leaves_no_node_if_it_is_ended_befo
     ] {
         let mut waiting = cluster.spawn(&format!("{restore} {words}"));
         until("it waits", || waiting.stderr().contains("--no-wait").then_some(()));
-        has(&waiting.stderr(), &format!("waiting until {time}"));
+        has(&waiting.stderr(), &format!("waiting {time}"));
         assert!(waiting.ended().is_none(), "{words}");
         waiting.kill();
         assert!(!cluster.path("new/IDENTITY").exists(), "{words}");

@@ -144,7 +144,7 @@ fn links_are_followed_and_a_file_system_without_hard_links_will_do() {
         restores(&std::fs::read(&file).expect("it is there"));
     }
     let other = node.path("other");
-    for (code, says) in [(0, "all that"), (1, "there is such a file already")] {
+    for (code, says) in [(0, "with everything that"), (1, "already exists")] {
         let end = finish(without_links(&mut node.command(&["backup", &other])));
         assert_eq!(end.code, Some(code), "{}", end.stderr);
         assert!(end.stdout.contains(says) || end.stderr.contains(says), "{}{}", end.stdout, end.stderr);

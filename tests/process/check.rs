@@ -126,7 +126,7 @@ fn a_wrapper_that_is_stopped_leaves_it_open_and_one_that_was_killed_has_lost_the
     // to end, but does not heed it.
     let (status, said) = checker.check();
     assert_eq!(status, "84", "{said}");
-    assert!(said.contains("is gone"), "{said}");
+    assert!(said.contains("has exited or released it"), "{said}");
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn a_socket_core_that_stands_still_expires_no_session_and_ends_its_node() {
     // The node can be waited for only when its tracer has ended.
     let trace = move || {
         stop_thread(thread)?;
-        until_says(port, "/healthz", "core 1 does not run");
+        until_says(port, "/healthz", "core 1 is stalled");
         until("the node gives up", || node.stderr().contains("core 1 has not run").then_some(()));
         std::io::Result::Ok(node)
     };

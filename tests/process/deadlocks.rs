@@ -46,7 +46,8 @@ fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_com
         json!(["takes-eur", "usd", "usd"])
     );
     let why = cluster.prints("palisade why eur");
-    for words in ["eur is held by takes-eur", "a command under it", "for eur (see above)", "hint: to end it"]
+    for words in
+        ["eur is held by takes-eur", "a command under it", "for eur (see above)", "hint: to end the deadlock"]
     {
         has(&why, words);
     }

@@ -30,7 +30,7 @@ fn a_port_that_is_taken_leaves_the_directory_as_it_was() {
     running.wait();
 
     // Now there is data. A start that fails does not wipe it, and says which port it needs.
-    let made = format!("made with --nodes 1 --port {free}");
+    let made = format!("created with --nodes 1 --port {free}");
     let end = finish(dev(taken).arg("--fresh"));
     assert!(end.code == Some(71) && end.stderr.contains(&made), "{}", end.stderr);
     drop(listener);
@@ -46,7 +46,7 @@ fn by_curl(options: &[&str], curl: &str) -> Vec<String> {
     let mut dev = Process::start(&mut command);
     dev.line();
     let exports = until("the variables", || {
-        Some(dev.stderr().split_once("by HTTP: ")?.1.split_once('\n')?.0.to_owned())
+        Some(dev.stderr().split_once("for HTTP clients: ")?.1.split_once('\n')?.0.to_owned())
     });
     let script = format!(
         r#"{exports}; for url in $(echo "$PALISADE_URL" | tr , ' '); do

@@ -112,7 +112,7 @@ fn format_warns_of_a_configuration_that_serve_will_refuse() {
         );
         assert_eq!(end.code, Some(0), "{}", end.stderr);
         assert!(
-            end.stderr.contains("will refuse") && end.stderr.contains("insecure = true"),
+            end.stderr.contains("will not start") && end.stderr.contains("insecure = true"),
             "{}",
             end.stderr
         );

@@ -63,7 +63,7 @@ fn a_leader_that_is_told_to_end_resigns_and_the_next_leads_long_before_the_ttl()
     });
     first.signal(Signal::TERM);
     assert_eq!(line(&mut second, "leading under "), "e@2/2");
-    assert_eq!(line(&mut first, "stopped: "), "the session is being shut down here");
+    assert_eq!(line(&mut first, "stopped: "), "the session is being shut down by this program");
     assert!(first.wait().success());
     let sessions = finish(&mut cluster.command(["sessions", "--json"])).stdout;
     assert!(!sessions.contains("\"first\""), "the first has closed its session: {sessions}");

@@ -82,7 +82,7 @@ fn a_test_cluster_that_cannot_start_says_why() {
         "{missing}"
     );
     for (program, why) in
-        [("false", "it ended before it was ready"), ("echo", "it printed \"dev --temporary\"")]
+        [("false", "the node exited before it was ready"), ("echo", "unexpected output \"dev --temporary\"")]
     {
         let error = TestCluster::start_program(program).unwrap_err().to_string();
         assert!(error.contains(why), "{error}");

@@ -170,7 +170,7 @@ fn empty_volumes_form_a_cluster_once() {
     let mut pods = Pods::empty();
     fs::create_dir_all(pods.volume(1).join("lost+found")).unwrap();
     pods.start(1);
-    pods.until_says(1, "have not been met");
+    pods.until_says(1, "waiting to connect to initial members");
     let identity = fs::read(pods.volume(1).join("IDENTITY")).unwrap();
     pods.take(1).kill();
     refused(pods.serve(1).env("PALISADE_CLUSTER_NAME", "other"), "never taken part");
@@ -210,9 +210,9 @@ fn a_lost_volume_is_replaced_only_where_allowed_and_until_no_founder_is_left() {
     let charter = pods.report().charter;
     pods.lose(2);
     refused(pods.serve(2).env_remove("PALISADE_REPLACE"), "start with PALISADE_REPLACE=yes");
-    refused(pods.serve(2).env("PALISADE_CLUSTER_NAME", "other"), "leads to the cluster test");
+    refused(pods.serve(2).env("PALISADE_CLUSTER_NAME", "other"), "belong to the cluster test");
     let four = format!("{},4={}", pods.peers(), pods.address(4));
-    refused(pods.serve(4).env("PALISADE_PEERS", four), "none to replace");
+    refused(pods.serve(4).env("PALISADE_PEERS", four), "no member to replace");
     assert!(!pods.volume(2).exists() && !pods.volume(4).exists());
     pods.comes_back(2, [1, 3, 4]);
     let inherited = fs::read_to_string(pods.volume(2).join("inherited.toml")).expect("the leader's settings");
@@ -264,7 +264,7 @@ fn a_member_that_answers_stays_and_a_directory_that_has_taken_part_is_kept() {
     let mut twin = pods.serve(4);
     twin.env("PALISADE_NODE", "3").env("PALISADE_LISTEN", format!("127.0.0.1:{}", pods.base + 4));
     let mut twin = Process::start(&mut twin);
-    pods.until_says(4, "still answers");
+    pods.until_says(4, "and still answers");
     twin.kill();
     assert!(!pods.volume(4).exists());
     assert_eq!(pods.voters(), [1, 2, 3]);
@@ -276,7 +276,7 @@ fn a_member_that_answers_stays_and_a_directory_that_has_taken_part_is_kept() {
     assert!(volume::discard(&pods.volume(3)).is_err());
     assert_eq!(fs::read(pods.volume(3).join("IDENTITY")).unwrap(), identity);
     fs::remove_file(pods.volume(3).join("IDENTITY")).unwrap();
-    refused(&mut pods.serve(3), "left alone");
+    refused(&mut pods.serve(3), "so nothing was changed");
 
     fs::remove_dir_all(pods.volume(3)).unwrap();
     pods.comes_back(3, [1, 2, 4]);
@@ -290,7 +290,7 @@ fn two_empty_volumes_make_no_second_cluster_and_a_rejected_founder_replaces_once
     pods.lose(1);
     fs::rename(pods.volume(2), pods.volume(9)).unwrap();
     (1..=2).for_each(|pod| pods.start(pod));
-    (1..=2).for_each(|pod| pods.until_says(pod, "have not been met"));
+    (1..=2).for_each(|pod| pods.until_says(pod, "waiting to connect to initial members"));
     pods.start(3);
     pods.until_says(3, "no leader");
     until_says(pods.base + 3, "/status", "\"cluster\":\"");
@@ -301,7 +301,7 @@ fn two_empty_volumes_make_no_second_cluster_and_a_rejected_founder_replaces_once
         pods.start(pod);
     }
     for pod in 1..=2 {
-        pods.until_says(pod, "no quorum: 1 of 3 answers");
+        pods.until_says(pod, "no quorum: 1 of 3 nodes answers");
         until_says(pods.base + pod, "/healthz", " 200 ");
     }
     let mut waiting = pods.take(2);
@@ -337,7 +337,7 @@ fn wrong_variables_are_refused_before_anything_is_written() {
         ("PALISADE_PEERS", "1=localhost", "host:port"),
         ("PALISADE_CLUSTER_NAME", " ", "must be set too"),
         ("PALISADE_NODE", "", "set PALISADE_NODE"),
-        ("PALISADE_NODE", "2", "not among the peers"),
+        ("PALISADE_NODE", "2", "not in the list of peers"),
         ("PALISADE_LISTEN", "7400", "IP:PORT"),
         ("PALISADE_LISTEN", "0.0.0.0:7400", "PALISADE_INSECURE=yes"),
         ("PALISADE_REPLACE", "perhaps", "yes or no"),
@@ -345,7 +345,7 @@ fn wrong_variables_are_refused_before_anything_is_written() {
         refused(serve(dir.path(), &peers).env("PALISADE_NODE", "1").env(name, value), text);
     }
     fs::write(dir.path().join("thesis.tex"), "x").unwrap();
-    refused(serve(dir.path(), &peers).env("PALISADE_NODE", "1"), "left alone");
+    refused(serve(dir.path(), &peers).env("PALISADE_NODE", "1"), "so nothing was changed");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
@@ -357,11 +357,11 @@ fn a_founder_that_loses_its_volume_before_the_last_has_started_is_met_again() {
     until("two have met", || first.stderr().contains("linked to a peer").then_some(()));
     let status =
         finish(palisade().args(["status", "--endpoints", &[1, 2, 3].map(|pod| pods.address(pod)).join(",")]));
-    assert!(status.stderr.contains("all founders must run"), "{}", status.stderr);
+    assert!(status.stderr.contains("start all initial members"), "{}", status.stderr);
     pods.lose(2);
-    pods.until_says(1, "nodes [2, 3]");
+    pods.until_says(1, "initial members [2, 3]");
     pods.start(3);
-    pods.until_says(1, "nodes [2]");
+    pods.until_says(1, "initial members [2]");
     pods.comes_back(2, [1, 2, 3]);
 }
 
@@ -387,11 +387,11 @@ fn a_node_replaces_itself_with_its_own_certificate_unless_that_holds_its_old_num
     pods.running = [1, 2, 3].map(|pod| Some(Process::start(&mut serve(&pods, pod, "any"))));
     (1..=3).for_each(|pod| pods.until_ready(pod));
     pods.lose(3);
-    refused(&mut serve(&pods, 3, "third"), "that of node 3, not of node 4");
+    refused(&mut serve(&pods, 3, "third"), "for node 3, not for node 4");
     pods.running[2] = Some(Process::start(&mut serve(&pods, 3, "any")));
     pods.until_ready(3);
     let node = pods.take(3);
     until("only now is the old member removed", || {
-        node.stderr().contains("is lost is removed").then_some(())
+        node.stderr().contains("removed the member whose volume was lost").then_some(())
     });
 }

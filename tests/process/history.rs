@@ -49,8 +49,8 @@ fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
     });
     let told = Value::from_iter(transitions.iter().map(|it| json!([it["owner"], it["by"], it["reason"]])));
     assert_eq!(told, json!([["loser", "ann", "INC 42"], ["loser", null, null]]));
-    cluster.ends("palisade history k --until 1h", 0, "no holder of k is on record until");
-    cluster.ends("palisade history k --at 3", 64, "a time looks like 03:00");
+    cluster.ends("palisade history k --until 1h", 0, "the history has no holder of k until");
+    cluster.ends("palisade history k --at 3", 64, "expected a time such as 03:00");
     cluster.ends("palisade history k --since 1h --until 2h", 64, "is after --until");
 }
 
@@ -63,7 +63,7 @@ fn the_history_outlasts_restarts_and_a_node_with_a_gap_is_passed_over() {
     let lock = |cluster: &Cluster, n| {
         cluster.prints(&format!("palisade lock --advisory --owner host-{n} k -- true"))
     };
-    let has_snapshot = |cluster: &Cluster, node| cluster.log_of(node).contains("a snapshot is durable");
+    let has_snapshot = |cluster: &Cluster, node| cluster.log_of(node).contains("saved a snapshot");
     let mut count = 0;
     until("each node has a snapshot", || {
         count += 1;

@@ -190,7 +190,7 @@ fn idle_visitors_of_the_administration_port_keep_no_client_out() {
     let _first = crate::support::until("the node listens", visit);
     let _idle: Vec<_> = (0..300).map(|_| visit()).collect();
     gives_lock(&mut node, &endpoint);
-    assert!(!node.stderr().contains("nobody can connect"), "{}", node.stderr());
+    assert!(!node.stderr().contains("cannot accept connections"), "{}", node.stderr());
 }
 
 #[test]

@@ -62,11 +62,11 @@ fn an_old_copy_of_a_directory_is_refused_by_all_and_ends() {
     std::fs::rename(&dir, cluster.path("newest")).unwrap();
     copy(&old, &dir);
     // Also when it is tried again, and when the others have been started since.
-    ends_with(serve(&dir), "replace the node under a new number");
+    ends_with(serve(&dir), "replace the node, using a new node ID");
     cluster.kill_and_restart(1);
     cluster.kill_and_restart(2);
     serves(&cluster, &[1, 2]);
-    ends_with(serve(&dir), "replace the node under a new number");
+    ends_with(serve(&dir), "replace the node, using a new node ID");
     // What was not copied is as good as before.
     std::fs::remove_dir_all(&dir).unwrap();
     std::fs::rename(cluster.path("newest"), &dir).unwrap();
@@ -141,7 +141,7 @@ fn a_copy_of_a_directory_is_not_let_in_beside_the_original() {
     serves(&cluster, &[1, 2, 3]);
     // Once the original has gone, what it has acknowledged meanwhile tells the two apart.
     cluster.kill_node(node);
-    ends_with(second, "replace the node under a new number");
+    ends_with(second, "replace the node, using a new node ID");
     serves(&cluster, &others);
 }
 
@@ -162,7 +162,7 @@ fn a_directory_that_was_copied_while_its_node_ran_is_refused_when_the_node_had_g
     std::fs::remove_dir_all(&dir).unwrap();
     copy(&old, &dir);
     for _ in 0..2 {
-        ends_with(serve(&dir), "replace the node under a new number");
+        ends_with(serve(&dir), "replace the node, using a new node ID");
     }
     let others: Vec<u16> = (1..=3).filter(|n| *n != follower).collect();
     serves(&cluster, &others);

@@ -31,8 +31,8 @@ fn the_next_holder_reads_the_exact_bytes_and_only_the_innermost_exclusive_holder
     let _holder = holder(&cluster, "");
     cluster.prints(". ./held; palisade lock --advisory inner -- palisade note set -1");
     for (script, words) in [
-        ("palisade note set x", "holds no key"),
-        (". ./held; palisade put p v -- palisade note set x", "holds no key"),
+        ("palisade note set x", "does not hold a key"),
+        (". ./held; palisade put p v -- palisade note set x", "does not hold a key"),
         (". ./held; palisade lock -s --advisory inner -- palisade note set x", "exclusive"),
         (". ./held; echo | cat bytes - | palisade note set -", "at most 16384"),
         (". ./held; PALISADE_NOTE_SECRET=${PALISADE_NOTE_SECRET%?}x palisade note set x", "wrong secret"),

@@ -91,7 +91,7 @@ fn what_makes_no_sense_to_observe_is_refused_and_says_why() {
     assert_eq!(lock.line(), "held");
     let end = finish(&mut cluster.command(["observe", "k"]));
     assert_eq!(end.code, Some(1), "{}", end.stderr);
-    assert!(end.stderr.contains("k is a lock, and no election"), "{}", end.stderr);
+    assert!(end.stderr.contains("k is a lock, not an election"), "{}", end.stderr);
     let end = finish(&mut cluster.command(["observe", "e", "--from", "nonsense"]));
     assert_eq!(end.code, Some(64), "{}", end.stderr);
 }

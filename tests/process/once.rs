@@ -24,7 +24,7 @@ fn one_host_runs_a_slot_and_waiting_or_late_hosts_succeed_in_silence() {
     let waiters = [cluster.spawn(again), cluster.spawn(again)];
     cluster.until_waiting("j", 2);
     cluster.ends("palisade once j --slot s -n -- echo again", 1, "held by first");
-    cluster.ends("palisade once j --slot s -w 2s -E 9 -- echo again", 9, "ran out");
+    cluster.ends("palisade once j --slot s -w 2s -E 9 -- echo again", 9, "timed out waiting for the lock");
     cluster.prints("touch go");
     assert!(first.wait().success());
     for mut other in waiters.into_iter().chain([cluster.spawn(again)]) {
@@ -71,7 +71,11 @@ fn a_slot_that_has_had_its_tries_is_given_up_with_its_last_status() {
     let mut taken = running(&cluster, "--tries 3");
     cluster.prints("palisade force-release j --epoch 3 --reason drill");
     assert_eq!(taken.wait().code(), Some(84));
-    cluster.ends("palisade once j --slot s -- echo ran", 84, "given up: its last run ended without a result");
+    cluster.ends(
+        "palisade once j --slot s -- echo ran",
+        84,
+        "has no attempts left; last run: ended without a result",
+    );
     assert_eq!(cluster.prints("palisade once j --slot s --tries 4 -- echo ran"), "ran");
 }
 
@@ -91,7 +95,7 @@ fn a_success_that_cannot_be_recorded_is_84_and_a_waiter_outlasts_the_outage() {
     cluster.kill_all();
     cluster.prints("touch go");
     assert_eq!(first.wait().code(), Some(84));
-    has(&first.last_words(), "succeeded, but that could not be recorded");
+    has(&first.last_words(), "succeeded, but may run again because the result could not be recorded");
     until("a new session fails too", || waiter.stderr().contains("no usable cluster").then_some(()));
     cluster.start_all();
     assert_eq!(waiter.line(), "ran");

@@ -52,7 +52,7 @@ fn a_run_that_hangs_is_ended_and_the_next_waits_for_its_pause() {
         cluster.ends(
             &format!("palisade once j --slot s --retry-after 1h {wait} -E 0 -- true"),
             124,
-            "next try is due",
+            "next attempt is due",
         );
     }
     // The pause is no outage, although it is longer than --timeout.

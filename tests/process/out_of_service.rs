@@ -52,9 +52,13 @@ fn a_drained_place_stays_with_its_holder_and_a_waiter_gets_it_after_its_return()
         .for_each(|words| has(&audit, words));
 
     cluster.ends("palisade pool drain gpus 2 --reason r", 1, "its last place is 1");
-    cluster.ends("palisade pool drain gpus 10000 --reason r", 1, "the highest is 9999");
+    cluster.ends(
+        "palisade pool drain gpus 10000 --reason r",
+        1,
+        "the highest possible place in a pool is 9999",
+    );
     cluster.ends("palisade pool drain cpus 0 --reason r", 1, "not a pool");
-    cluster.ends("palisade pool drain gpus --reason r", 64, "the place is missing");
+    cluster.ends("palisade pool drain gpus --reason r", 64, "no place was given");
     cluster.ends("palisade job pause gpus --reason r", 1, "not a job");
 }
 

@@ -207,7 +207,7 @@ fn under_tls_it_asks_for_a_token_and_shows_what_that_may_read() {
     client("access apply access.toml");
 
     let mut browser = Browser::start(&dir.path().join("browser"));
-    for url in [behind("the live page: "), behind("PALISADE_URL=")] {
+    for url in [behind("web UI: "), behind("PALISADE_URL=")] {
         browser.open(url);
         browser.sees("#verdict", &["Access denied"]);
         browser.value("document.getElementById('token').focus()");

@@ -47,9 +47,9 @@ fn a_pool_names_its_places_keeps_its_size_and_changes_it_for_an_operator() {
         line_with(&mut watch, &format!("gpus#{place} granted"));
         holder
     });
-    cluster.ends("palisade lock -n --resource gpus --of 9 gpus -- true", 1, "has the size 2");
+    cluster.ends("palisade lock -n --resource gpus --of 9 gpus -- true", 1, "has size 2");
     cluster.ends("palisade lock --resource gpus gpus -- true", 64, "is a pool");
-    cluster.ends("palisade lock --resource gpus 'gpus#7' -- true", 64, "place of a pool");
+    cluster.ends("palisade lock --resource gpus 'gpus#7' -- true", 64, "place in a pool");
     assert_eq!(cluster.prints("palisade resources --conflicts"), "");
     cluster.ends("palisade lock --advisory --of 2 -s other -- true", 64, "cannot be used with");
     cluster.ends("palisade lock --advisory --of 10001 other -- true", 64, "1 to 10,000");
@@ -61,7 +61,7 @@ fn a_pool_names_its_places_keeps_its_size_and_changes_it_for_an_operator() {
     assert_eq!(cluster.object("locks gpus --limit 1 | head -1")["class"], "pool");
 
     cluster.ends("palisade pool resize gpus 3 --from 5", 1, "has 2 places");
-    cluster.ends("palisade pool resize cpus 3", 1, "no pool");
+    cluster.ends("palisade pool resize cpus 3", 1, "is not a pool");
     cluster.prints("palisade pool resize gpus 3");
     let (place, last) = grant(&mut third);
     assert_eq!(place, 2);

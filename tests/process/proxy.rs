@@ -68,11 +68,11 @@ fn a_proxy_starts_only_where_it_may_and_is_ready_only_with_a_leader() {
     let mut cluster = cluster();
     let mut proxy = Proxy::start(&cluster, "a", "--socket-mode 600");
     assert_eq!(std::fs::metadata(&proxy.socket).unwrap().permissions().mode() & 0o777, 0o600);
-    cluster.ends("palisade proxy --listen unix:a.sock", 78, "another process listens");
-    cluster.ends("echo kept > file; palisade proxy --listen unix:file", 78, "no socket");
+    cluster.ends("palisade proxy --listen unix:a.sock", 78, "another process is listening");
+    cluster.ends("echo kept > file; palisade proxy --listen unix:file", 78, "is not a socket");
     cluster.ends(&format!("palisade proxy --listen {}", proxy.address), 78, "cannot listen");
-    cluster.ends("palisade proxy --listen 0.0.0.0:0", 78, "give --tls-certificate, or --insecure");
-    cluster.ends("palisade proxy --endpoints http://a:1/", 64, "no HOST:PORT");
+    cluster.ends("palisade proxy --listen 0.0.0.0:0", 78, "add --tls-certificate, or add --insecure");
+    cluster.ends("palisade proxy --endpoints http://a:1/", 64, "expected HOST:PORT");
     assert_eq!(proxy.get("/readyz").text, "ready\n");
     assert_eq!(proxy.get("/status").json()["ready"], true);
 

@@ -54,7 +54,7 @@ fn nodes_whose_log_loses_its_reader_go_on_and_tell_the_next_one_what_it_has_miss
     (0..2).for_each(|_| goes_on(&cluster));
     let mut reader = read();
     goes_on(&cluster);
-    while !reader.line().contains("lost here, since nobody read") {}
+    while !reader.line().contains("lost here because stderr was not being read") {}
     assert!(job.ended().is_none(), "the lock is held all the while: {}", job.stderr());
     (1..=3).for_each(|node| assert!(cluster.end_of(node).is_none()));
 }

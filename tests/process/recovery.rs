@@ -109,7 +109,7 @@ fn a_backup_has_the_settings_but_no_key_unless_an_earlier_release_could_restore_
         let node = "--no-wait --cluster test --node 1 --peers 1=127.0.0.1:7401";
         cluster.prints(&format!("rm -rf new; palisade restore {words} new {node} 2>&1"))
     };
-    has(&restore("held"), "no settings came from the backup");
+    has(&restore("held"), "the backup provided no settings");
     for words in ["running", "stopped", "held --settings node-1", "held --settings node-1/palisade.toml"] {
         has(&restore(words), "new/fence.pem (`fence_signing_key`)");
         has(&cluster.prints("cat new/inherited.toml"), "election_min_ms = 500");

@@ -407,7 +407,7 @@ fn old_commands_work_on_noted_keys(cluster: &Cluster) {
     cluster.ends(
         &format!("palisade {lock} ./old lock --advisory i -- palisade note set x"),
         64,
-        "holds no key",
+        "does not hold a key",
     );
     assert_eq!(cluster.prints("palisade note get noted"), "two");
     for (wrapper, asker) in [("palisade", "./old"), ("./old", "palisade")] {
@@ -434,6 +434,6 @@ fn no_release_before_shards_serves_a_directory_with_shards_or_is_a_client_of_the
     for old in &programs {
         let end = finish(&mut cluster.shell(&format!("{} --timeout 2s locks", old.display())));
         assert!(end.code != Some(0) && end.stdout.is_empty(), "{}", end.stdout);
-        has(&end.stderr, "this cluster has 2 shards, and this client knows none");
+        has(&end.stderr, "this cluster has 2 shards, but this client does not support shards");
     }
 }

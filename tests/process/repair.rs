@@ -74,7 +74,7 @@ async fn comes_back_whole(cluster: &mut Cluster, session: &Session, told: &mut T
     })
     .await;
     everybody_caught_up(cluster).await;
-    assert!(cluster.log_of(3).contains("the repair is over"), "{}", cluster.logs());
+    assert!(cluster.log_of(3).contains("the repair is complete"), "{}", cluster.logs());
     eventually("what was set aside is removed", || async {
         (files(cluster, 3, "damaged-").is_empty() && files(cluster, 3, "REPAIR").is_empty()).then_some(())
     })
@@ -138,7 +138,7 @@ fn damage_shows_in_the_metrics_after_the_repair_and_a_restart_and_a_crash_does_n
     cluster.kill_node(3);
     damage_first_batch(&cluster, 3);
     cluster.start_node(3);
-    until_logged(&cluster, 3, "the repair is over");
+    until_logged(&cluster, 3, "the repair is complete");
     for (node, is_damaged) in [(3, true), (2, false)] {
         cluster.kill_and_restart(node);
         cluster.until_listening(node);
@@ -188,7 +188,7 @@ fn damage_that_the_scrub_finds_ends_the_node_and_the_next_start_repairs_it() {
         cluster.start_node(3);
         eventually("the damaged node is made whole", || async {
             let whole = status(&cluster, 3).await?.repair().is_none();
-            (whole && cluster.log_of(3).contains("the repair is over")).then_some(())
+            (whole && cluster.log_of(3).contains("the repair is complete")).then_some(())
         })
         .await;
         everybody_caught_up(&cluster).await;

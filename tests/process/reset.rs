@@ -167,7 +167,7 @@ fn a_backup_of_a_working_cluster_is_restored_and_old_clients_are_told() {
     for end in [end_of(&mut printed), finish(&mut cluster.command(["watch", "--from", &cursor.to_string()]))]
     {
         assert_eq!(end.code, Some(1), "{}", end.stderr);
-        assert!(end.stderr.contains("watch anew"), "{}", end.stderr);
+        assert!(end.stderr.contains("start a new watch"), "{}", end.stderr);
     }
 
     // The same client goes on with the new cluster.

@@ -51,7 +51,7 @@ fn the_manager_hears_of_the_start_of_what_is_missing_and_of_the_stop() {
     std::net::TcpStream::connect(("127.0.0.1", base + 1)).unwrap();
     // A socket that is missing or malformed stops no node.
     let _second = start(2, &dir.path().join("missing"));
-    heard(&manager, "STATUS=forming: nodes [");
+    heard(&manager, "STATUS=forming: waiting to connect to initial members [");
     let _third = start(3, Path::new("relative"));
     heard(&manager, "STATUS=ready");
     node.signal(Signal::TERM);

@@ -211,7 +211,7 @@ fn a_supervisor_that_is_killed_or_stopped_leaves_nothing_behind() {
     rustix::process::kill_process(tree.supervisor(), Signal::KILL).expect("it runs");
     let end = end_of(&mut tree.wrapper);
     assert_eq!(end.code, Some(71));
-    assert!(end.stderr.contains("supervisor was killed"), "{}", end.stderr);
+    assert!(end.stderr.contains("supervisor process was killed"), "{}", end.stderr);
     tree.nobody_ran_when(&end_of(&mut waiter));
 
     // One that is stopped cannot hold the deadline: the wrapper does.
@@ -345,7 +345,7 @@ fn what_a_command_leaves_behind_may_finish_and_is_ended_when_it_does_not() {
     let mut tree = Tree::start(&cluster, "left", &lock, &format!("{DAEMON}; exit 7"));
     let end = end_of(&mut tree.wrapper);
     assert_eq!(end.code, Some(7));
-    assert!(end.stderr.contains("left behind"), "{}", end.stderr);
+    assert!(end.stderr.contains("terminating its remaining processes"), "{}", end.stderr);
     assert_eq!(tree.running(), []);
 }
 

@@ -237,11 +237,11 @@ fn whoever_sits_at_a_terminal_is_told_what_is_waited_for_and_what_the_columns_ar
     shell.sees("ready> ");
 
     shell.types("$P put there now\n");
-    shell.sees("there is there until this command ends (Ctrl-C)");
+    shell.sees("there exists until this command ends (press Ctrl-C to end it)");
     shell.types("\x03");
     shell.sees("ready> ");
     shell.types("$P ls there\n");
-    shell.sees("none: an ephemeral key is there while");
+    shell.sees("none: `palisade set` creates a lasting (persistent) key, and `palisade put` creates");
     shell.sees("ready> ");
     shell.types("$P locks --held\n");
     shell.sees("KEY ");
@@ -420,7 +420,7 @@ fn a_command_in_a_substitution_does_not_wait_for_the_keyboard_of_another_job() {
     for wrapper in [LOCK, TWO_LOCKS] {
         let substitution = format!("<({wrapper} sh -c 'echo; read a < go; {asks}'; echo en''d:$?)");
         shell.types(&format!("{{ read; sh -c 'echo > go; cat'; }} < {substitution}\n"));
-        shell.sees("another job had the terminal");
+        shell.sees("another job was using the terminal");
         shell.sees("end:71");
         shell.sees("ready> ");
         shell.types("$P lock -n --advisory k -- true\n");

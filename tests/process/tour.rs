@@ -157,13 +157,13 @@ fn a_cluster_of_two_runs_and_whoever_starts_it_learns_what_it_does_not_survive()
     let mut two = Process::start(dev(dir.path(), base).args(["--nodes", "2"]));
     let endpoints = format!("127.0.0.1:{},127.0.0.1:{}", base + 1, base + 2);
     assert_eq!(two.line(), format!("ready: {endpoints}"));
-    assert!(two.stderr().contains("two nodes survive no failure"), "{}", two.stderr());
+    assert!(two.stderr().contains("two nodes stops if either node fails"), "{}", two.stderr());
     two.signal(Signal::TERM);
     assert_eq!(two.wait().code(), Some(0));
 
     let format = ["format", "--cluster", "c", "--node", "1", "--peers", "1=127.0.0.1:1,2=127.0.0.1:2"];
     let end = finish(palisade().args(format).arg(dir.path().join("by-hand")));
-    assert!(end.code == Some(0) && end.stderr.contains("survive no failure"), "{}", end.stderr);
+    assert!(end.code == Some(0) && end.stderr.contains("stops if either node fails"), "{}", end.stderr);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn dev_says_little_and_what_its_nodes_say_is_in_files_or_led_by_their_number() {
     let is_ours = |line: &&str| line.starts_with("palisade dev: ");
     let mut quiet = Process::start(&mut dev(dir.path(), base));
     ready(&mut quiet, base);
-    until("the last line of its greeting", || quiet.stderr().contains("keeps their data\n").then_some(()));
+    until("the last line of its greeting", || quiet.stderr().contains("their data is kept\n").then_some(()));
     let said = quiet.stderr();
     assert!(said.lines().all(|line| is_ours(&line)) && said.lines().count() <= 5, "{said}");
     assert!(said.contains(&*dir.path().to_string_lossy()), "where the data is: {said}");

@@ -92,8 +92,8 @@ async fn rounds(cluster: &mut Cluster, ledger: &Ledger) {
         ledger.all_go_on().await;
         let new = leader(cluster).await;
         if victim == led {
-            assert!(log.contains("handing the leadership over"), "{log}");
-            assert!(!log.contains("nobody has taken the leadership over"), "{log}");
+            assert!(log.contains("transferring leadership"), "{log}");
+            assert!(!log.contains("the leadership transfer timed out"), "{log}");
             assert_ne!(new, led, "another leads");
             let now = status(cluster, new).await.expect("it runs").term;
             assert_eq!(now, term.next(), "one election, at the first try");
@@ -166,7 +166,7 @@ fn an_operator_hands_leadership_to_a_node_and_it_is_on_record() {
 
     let again = finish(&mut cluster.command(["transfer", "--to", &to.to_string()]));
     assert_eq!(again.code, Some(0), "{}", again.stderr);
-    assert!(again.stdout.contains("nothing was to be done"), "{}", again.stdout);
+    assert!(again.stdout.contains("no transfer was needed"), "{}", again.stdout);
 
     let away = finish(&mut cluster.command(["transfer"]));
     assert_eq!(away.code, Some(0), "{}", away.stderr);
@@ -204,5 +204,8 @@ fn a_node_alone_stops_at_once_and_has_nobody_to_hand_over_to() {
     node.signal(Signal::TERM);
     let status = node.wait();
     let log = node.finished(status).stderr;
-    assert!(status.success() && !log.contains("handing"), "{log}");
+    assert!(
+        status.success() && !log.contains("transferring leadership") && !log.contains("leadership transfer"),
+        "{log}"
+    );
 }

@@ -45,7 +45,8 @@ fn through(clusters: &[&Alone], id: &str) -> Command {
 fn endpoints_of_two_clusters_are_told_apart() {
     let _one = one_cluster();
     let (one, other) = (Alone::start(), Alone::start());
-    let tells = |said: &str| said.contains("lead to 2 clusters") && said.contains(&other.endpoint);
+    let tells =
+        |said: &str| said.contains("belong to 2 different clusters") && said.contains(&other.endpoint);
     let end = finish(through(&[&one, &other], "").arg("status"));
     assert!(end.code == Some(78) && tells(&end.stderr), "{}", end.stderr);
     let verbs: [&[&str]; 4] = [
@@ -82,7 +83,7 @@ fn another_cluster_never_stands_in_for_the_one_that_is_named() {
     let _one = one_cluster();
     let (mut ours, other) = (Alone::start(), Alone::start());
     ours.node.kill();
-    let stranger = format!("{} belongs to {}", other.endpoint, other.id);
+    let stranger = format!("{} belongs to cluster {}", other.endpoint, other.id);
     let verbs: [(&[&str], i32); 4] =
         [(&TRY_LOCK, 69), (&["describe", "k"], 69), (&["watch"], 69), (&["status"], 78)];
     for (verb, code) in verbs {
@@ -139,7 +140,7 @@ fn a_cluster_that_was_formed_anew_at_the_same_addresses_is_another_one() {
     assert_eq!(same_format, format);
     for end in [lock(&id, "1s"), lock(&both, "1s")] {
         assert!(
-            end.code == Some(69) && end.stderr.contains(&format!("belongs to {new_id}")),
+            end.code == Some(69) && end.stderr.contains(&format!("belongs to cluster {new_id}")),
             "{}",
             end.stderr
         );
@@ -214,9 +215,9 @@ fn a_rust_program_uses_the_cluster_that_it_names_or_else_that_of_its_environment
         let session =
             held.strip_prefix(&format!("{} as ", ours.id)).expect("our cluster").trim_end_matches('.');
         assert_eq!(finish(through(&[&ours], "").args(["evict", session, "--reason", "next"])).code, Some(0));
-        assert!(said(&program, "a session is lost").contains(session), "{}", program.stderr());
+        assert!(said(&program, "lost a session").contains(session), "{}", program.stderr());
     }
     let malformed = said(&start_rust_program(&both, "production"), "PALISADE_CLUSTER_ID: ");
-    assert!(malformed.starts_with("\"production\" is not the id of a cluster"), "{malformed}");
+    assert!(malformed.starts_with("\"production\" is not a cluster ID"), "{malformed}");
     said(&start_rust_program(&both, ""), "this node belongs to another cluster");
 }

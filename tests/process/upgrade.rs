@@ -76,7 +76,7 @@ async fn upgrade(cluster: &mut Cluster) {
     cluster.start_node(2);
     let end = until("the older build gives up", || cluster.end_of(2));
     assert_eq!(end.code, Some(78), "{}", end.stderr);
-    assert!(end.stderr.contains("this node supports up to 1"), "{}", end.stderr);
+    assert!(end.stderr.contains("this node supports only up to version 1"), "{}", end.stderr);
     assert!(files(&cluster.node_dir(2)) == before, "it has changed nothing");
     hold(cluster, 2, false);
     cluster.start_node(2);

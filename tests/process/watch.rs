@@ -166,7 +166,7 @@ fn the_command_prints_changes_and_goes_on_from_a_cursor_after_everything_was_res
     let other = format!("{}{}{}", &cursor[..2], "0123456789abcdef", &cursor[18..]);
     let end = finish(&mut cluster.command(["watch", "{jobs}/", "--from", &other]));
     assert_eq!(end.code, Some(1));
-    assert!(end.stderr.contains("another one, or was restored"), "{}", end.stderr);
+    assert!(end.stderr.contains("the cluster was restored or replaced"), "{}", end.stderr);
     let end = finish(&mut cluster.command(["watch", "{jobs}/", "--from", "nonsense"]));
     assert_eq!(end.code, Some(64), "{}", end.stderr);
 }

@@ -39,7 +39,7 @@ fn every_refusal_says_what_to_do_next() {
     );
     says(&cluster, &["retire", "nosuch"], 1, &["no such key"]);
     says(&cluster, &["retire", "nosuch", "--epoch", "1"], 1, &["no such key"]);
-    let forgotten = ["not or no longer remembered", "palisade sessions"];
+    let forgotten = ["it never existed, or ended too long ago", "palisade sessions"];
     says(&cluster, &["evict", "0-999999", "--reason", "x"], 1, &forgotten);
     says(&cluster, &["report-dead", "--session", "0-999999", "--evidence", "x"], 1, &forgotten);
     says(&cluster, &["evict", "0-+1", "--reason", "x"], 64, &["0-17"]);
@@ -56,7 +56,7 @@ fn every_refusal_says_what_to_do_next() {
     says(&cluster, &["lock", "-w", "200ms", "-E", "7", "--advisory", "k", "--", "true"], 7, &whose);
     let mismatch = ["lock", "-n", "--resource", "db", "k", "--", "true"];
     says(&cluster, &mismatch, 64, &["advisory", "--advisory", "--resource", "palisade retire"]);
-    says(&cluster, &["retire", "k"], 1, &["in use", "palisade describe"]);
+    says(&cluster, &["retire", "k"], 1, &["has a holder or a waiter", "palisade describe"]);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn without_a_cluster_a_command_says_what_each_endpoint_said() {
     assert_eq!(end.code, Some(69), "{}", end.stderr);
     for word in [
         "no usable cluster",
-        "0 of 2 answer, 2 are needed",
+        "0 of 2 nodes answer, but a quorum needs 2",
         "127.0.0.1:1 ",
         "127.0.0.1:2 ",
         "PALISADE_ENDPOINTS",
@@ -112,13 +112,13 @@ fn status_lists_nodes_in_their_order_and_is_69_with_the_reason_where_nothing_can
     let end = ask(&["status"]);
     assert_eq!(end.code, Some(69), "{}{}", end.stdout, end.stderr);
     assert_eq!(order(&end), cluster.endpoints(), "also of nodes that do not answer: {}", end.stdout);
-    assert!(end.stderr.contains("1 of 3 answers, 2 are needed"), "{}", end.stderr);
+    assert!(end.stderr.contains("1 of 3 nodes answers, but a quorum needs 2"), "{}", end.stderr);
     assert!(!end.stderr.contains("palisade status"), "that has just been asked: {}", end.stderr);
     for verb in [&["describe", "k"][..], &["lock", "--advisory", "k", "--", "true"], &["watch"]] {
         let end = ask(verb);
         assert_eq!(end.code, Some(69), "{}", end.stderr);
         assert!(
-            end.stderr.contains("no usable cluster within 2.0 s; 1 of 3 answers, 2 are needed"),
+            end.stderr.contains("no usable cluster within 2.0 s; 1 of 3 nodes answers, but a quorum needs 2"),
             "{}",
             end.stderr
         );
@@ -140,11 +140,15 @@ fn who_waits_for_what_runs_it_is_told_so_also_through_another_lock() {
     };
     let end = finish(&mut outer("-n"));
     assert_eq!(end.code, Some(1), "{}", end.stderr);
-    assert!(end.stderr.contains("; that is the `palisade` that runs this command"), "{}", end.stderr);
+    assert!(
+        end.stderr.contains("; the holder is the `palisade` process that started this command"),
+        "{}",
+        end.stderr
+    );
     assert_eq!(finish(&mut outer("-q -n")).stderr, "");
     let deadlocked = Process::start(&mut outer(""));
     until("it says that it waits for itself", || {
-        deadlocked.stderr().contains("waits for itself").then_some(())
+        deadlocked.stderr().contains("is waiting for itself").then_some(())
     });
     deadlocked.signal(Signal::TERM);
 }
@@ -188,5 +192,5 @@ fn get_of_a_missing_key_suggests_put() {
 fn report_of_an_unknown_owner_says_that_nobody_was_reported() {
     let _one = one_cluster();
     let typo = ["report-dead", "--owner", "typo", "--evidence", "x"];
-    says(&usable_cluster(), &typo, 0, &["nobody was reported", "typo", "palisade sessions"]);
+    says(&usable_cluster(), &typo, 0, &["no session was reported dead", "typo", "palisade sessions"]);
 }

@@ -41,7 +41,7 @@ async fn comes_back(machines: &mut Machines, node: u16) -> bool {
 }
 
 async fn repair_ends(machines: &Machines, node: u16) {
-    const OVER: &str = "the repair is over";
+    const OVER: &str = "the repair is complete";
     eventually(OVER, || async { machines.cluster.log_of(node).contains(OVER).then_some(()) }).await;
 }
 

@@ -177,7 +177,9 @@ fn a_disk_that_the_log_has_filled_is_freed_by_snapshots() {
             eventually("a disk is full, and has room again", || async {
                 // Refused or not: the log grows faster by large values.
                 let _ = session.put("large", [7; 16_000]).await;
-                (1..=3).any(|node| cluster.log_of(node).contains("the disk has room again")).then_some(())
+                (1..=3)
+                    .any(|node| cluster.log_of(node).contains("the disk has free space again"))
+                    .then_some(())
             })
             .await;
             grants_go_on(ledger, 200).await;

@@ -112,7 +112,7 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
     has(&proxy.post(ACQUIRE, &lock("plain")).text, "use https://");
     has(&readiness(&proxy, "/readyz"), "200 ready");
     let nameless = Proxy::start(&cluster, "nameless", "--authorities root/ca.crt");
-    has(&readiness(&nameless, "/readyz"), "503 not ready: the nodes do not admit the proxy");
+    has(&readiness(&nameless, "/readyz"), "503 not ready: the nodes reject the proxy's identity");
     has(&readiness(&nameless, "/readyz/traffic"), "200 ready");
     nameless.tcp().retrying().with(&bearer(&cluster, "alice")).post("/v1/sessions/renew", &renewal).ok();
     has(&readiness(&nameless, "/readyz"), "200 ready");

@@ -80,7 +80,7 @@ async fn ports_are_free(layout: &Layout) -> Result<(), Failure> {
     for address in layout.addresses() {
         while let Err(error) = TcpListener::bind(address) {
             if clock::now() >= patience {
-                let data = layout::made_with(layout).map_or(String::new(), |made| format!(". {made}"));
+                let data = layout::made_with(layout).map_or(String::new(), |made| format!("; hint: {made}"));
                 let message = format!(
                     "cannot listen on {address}: {error}; hint: stop the cluster that uses this port, or \
                      choose another --port{data}"

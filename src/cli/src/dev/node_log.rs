@@ -1,7 +1,7 @@
 //! Where the nodes of `dev` and `demo` log: to a file each, or to our stderr, where each line says whose it is.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -86,7 +86,8 @@ impl NodeOutput {
 }
 
 fn say(node: u32, line: &str) {
-    stdio::say(format_args!("node {node} | {line}"));
+    // `stdio::say` would move a hint to a line without the prefix.
+    let _ = stdio::Stderr.write_all(format!("node {node} | {line}\n").as_bytes());
 }
 
 /// Whole lines, each in one piece.

@@ -58,8 +58,9 @@ pub(crate) async fn run(global: &Global, args: DevArgs) -> Result<u8, Failure> {
 
     let mut ends = Ends::listen()?;
     let what = if matches!(logs, Logs::Files) { "data and logs" } else { "data" };
+    let nodes = if layout.nodes == 1 { "node, with its" } else { "nodes, with their" };
     stdio::say(format_args!(
-        "palisade dev: starting {} nodes, with their {what} in {}",
+        "palisade dev: starting {} {nodes} {what} in {}",
         layout.nodes,
         layout.dir.display()
     ));

@@ -81,7 +81,7 @@ pub(crate) struct FormatArgs {
     /// Allow listening on a non-loopback address without requiring TLS.
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// The data directory, which must be empty or not exist yet.
+    /// The data directory, which must be new, or contain at most a palisade.toml.
     pub(crate) dir: PathBuf,
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct ProxyArgs {
     /// anonymous.
     #[arg(long, env = "PALISADE_PROXY_OWN_NAME", value_parser = BoolishValueParser::new(), action = ArgAction::SetTrue)]
     own_name: bool,
-    /// Allow listening on a non-loopback address without TLS, or with --own-name.
+    /// Allow listening on a non-loopback address without TLS, or with --own-name, and accept any Host header.
     #[arg(long, env = "PALISADE_PROXY_INSECURE", value_parser = BoolishValueParser::new(), action = ArgAction::SetTrue)]
     insecure: bool,
     /// Accept at most this many connections in total.

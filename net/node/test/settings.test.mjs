@@ -36,10 +36,10 @@ test("what is no URL is refused with the forms that are", () => {
     "unix:p.sock",
     "/run/p.sock",
     "http://",
-    " , ",
   ]) {
     assert.throws(() => new Client(url), { code: "misconfigured", message: /http:\/\/HOST:PORT/ }, url);
   }
+  assert.throws(() => new Client(" , "), { code: "misconfigured", message: /list of URLs is empty.*http:\/\// });
   assert.throws(
     () => new Client("https://me:hush@a:1"),
     ({ message }) => !message.includes("hush"),

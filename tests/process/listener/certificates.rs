@@ -60,7 +60,7 @@ fn the_http_api_of_a_node_uses_the_certificates_that_the_node_uses_and_works_onl
     let plain = Proxy::start(&cluster, "plain", "");
     has(
         &plain.tcp().with(&bearer(&cluster)).post(LIST, &json!({})).is(503, "unavailable").to_string(),
-        "--authorities",
+        "--ca-file",
     );
     for probe in ["/readyz", "/readyz/traffic"] {
         until(probe, || plain.get(probe).text.starts_with("not ready: the nodes require TLS").then_some(()));

@@ -116,8 +116,12 @@ fn each_call_of_a_batch_gets_its_own_result(scene: &Scene) {
 }
 
 fn a_false_answer_to_a_batch_grants_nothing(scene: &Scene) {
-    fn answers(body: &mut Value) -> &mut Vec<Value> {
-        body["answers"].as_array_mut().expect("a list")
+    /// Each call has its own pause before a retry, so a retry can travel alone. Its answer is then emptied.
+    fn change_answers(body: &mut Value, change: fn(&mut Vec<Value>)) {
+        match body.get_mut("answers").and_then(Value::as_array_mut) {
+            Some(answers) => change(answers),
+            None => *body = json!({}),
+        }
     }
     let client = scene.client(HOUR);
     let mut jam = Jam::begin(scene, &client);
@@ -129,12 +133,12 @@ fn a_false_answer_to_a_batch_grants_nothing(scene: &Scene) {
     batch.answer(without_headers);
     let changes: [fn(&mut Value); _] = [
         |body| *body = json!({ "status": "ok" }),
-        |body| drop(answers(body).pop()),
-        |body| answers(body).extend_from_within(..1),
-        |body| answers(body).swap(0, 1),
-        |body| body["answers"][0]["body"]["key"] = json!("another"),
-        |body| body["answers"][0]["body"]["fence"] = Value::Null,
-        |body| body["answers"][0]["status"] = json!(410),
+        |body| change_answers(body, |all| drop(all.pop())),
+        |body| change_answers(body, |all| all.extend_from_within(..1)),
+        |body| change_answers(body, |all| all.swap(0, 1)),
+        |body| change_answers(body, |all| all[0]["body"]["key"] = json!("another")),
+        |body| change_answers(body, |all| all[0]["body"]["fence"] = Value::Null),
+        |body| change_answers(body, |all| all[0]["status"] = json!(410)),
     ];
     falsify(attempts.expect("another attempt after an answer without headers"), attempts, &changes);
     all_hold(scene, callers);

@@ -148,8 +148,8 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             // A hello may have fields of a later version behind those known.
             let known = if grows(&message) { &body[..again.len() - HEADER_BYTES] } else { &body };
             // A limit of 0 is read as the default: it was written before there was one. And where the number
-            // of a limit and its text disagree, the text is mended.
-            let mended = matches!(read, Message::Reply(_, Reply::Members { .. }))
+            // of a limit and its text disagree, the text is mended. An unknown cause of a gap is read as a known one.
+            let mended = matches!(read, Message::Reply(_, Reply::Members { .. } | Reply::History { .. }))
                 || (version > 6 && names_a_limit(&read));
             if mended && only_frame(&again).body != known {
                 assert_eq!(Message::decode(&only_frame(&again)), Ok(read), "bit {bit}");

@@ -118,7 +118,7 @@ mod tests {
         // What each endpoint says is asked for and added.
         assert_eq!((&*text(&refused), outage(&refused)), ("no usable cluster within 1.0 s", Some("refused")));
         let full = CallError::Unavailable { waited, last: "a:7401: is full: 9 clients".to_owned() };
-        assert!(text(&full).ends_with("(a:7401: is full: 9 clients)"), "{}", text(&full));
+        assert!(text(&full).ends_with("s: a:7401: is full: 9 clients"), "{}", text(&full));
         assert_eq!(outage(&full), None);
         let gone = Refusal::SessionEnded { session: SessionId::default(), cause: Cause::Forgotten };
         says(

@@ -47,7 +47,7 @@ fn a_name_gets_its_own_folder_and_no_other() {
 #[test]
 fn a_rule_that_would_not_do_what_it_seems_to_is_refused() {
     for (who, prefix, advice) in [
-        ("reports", "a/", "its kind"),
+        ("reports", "a/", "has no kind"),
         ("cn: reports", "a/", "spaces"),
         ("dns:Batch.example", "a/", "lowercase"),
         ("cn:{a}-{b}", "a/", "at most one"),

@@ -151,7 +151,9 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             // of a limit and its text disagree, the text is mended. An unknown cause of a gap is read as a known one.
             let mended = matches!(read, Message::Reply(_, Reply::Members { .. } | Reply::History { .. }))
                 || (version > 6 && names_a_limit(&read));
-            if mended && only_frame(&again).body != known {
+            // A host without settings is written without that last part, which may also have come empty.
+            let is_shortened = matches!(&read, Message::Reply(_, Reply::Host(_))) && known.ends_with(&[0, 0]);
+            if (mended || is_shortened) && only_frame(&again).body != known {
                 assert_eq!(Message::decode(&only_frame(&again)), Ok(read), "bit {bit}");
                 continue;
             }

@@ -37,9 +37,10 @@ groups:
           runbook: docs/on-call.md#a-node-is-down
 
       # Fires for each shard seen in the last day, unless a leader served it for most of the last minute.
+      # The offset skips a new cluster's first minute, in which a follower may be scraped before the leader.
       - alert: PalisadeCannotLock
         expr: >-
-          count by (job, core) (count_over_time(palisade_leads[1d])) and on (job) up
+          count by (job, core) (count_over_time(palisade_leads[1d] offset 1m)) and on (job) up
           unless avg_over_time(sum by (job, core) (palisade_leads * palisade_shard_ready
           or palisade_leads * on (job, instance) group_left () palisade_cluster_ready)[1m:]) > 0.5
         for: 15s

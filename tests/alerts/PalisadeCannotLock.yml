@@ -98,3 +98,19 @@ tests:
         values: 1x3 stale
     alert_rule_test:
       - {alertname: PalisadeCannotLock, eval_time: 9m, exp_alerts: []}
+  - name: is silent when a new cluster's follower is scraped before its leader
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: 1x20
+      - series: 'palisade_leads{job="palisade", instance="n1", core="0"}'
+        values: 0x20
+      - series: 'palisade_cluster_ready{job="palisade", instance="n1"}'
+        values: 1x20
+      - series: 'palisade_leads{job="palisade", instance="n2", core="0"}'
+        values: _ 1x19
+      - series: 'palisade_cluster_ready{job="palisade", instance="n2"}'
+        values: _ 1x19
+    alert_rule_test:
+      - {alertname: PalisadeCannotLock, eval_time: 15s, exp_alerts: []}
+      - {alertname: PalisadeCannotLock, eval_time: 1m15s, exp_alerts: []}

@@ -51,6 +51,7 @@ impl Prometheus {
         let file = cluster.path("prometheus.yml");
         std::fs::write(&file, config.clone() + &other.map(job).unwrap_or_default()).expect("a file");
         let rules = hurried(&read("alerts.yml").replace("> 900", "> 10"), "for: ", PENDING_MS_MAX);
+        let rules = hurried(&rules, "offset ", u64::MAX);
         std::fs::write(cluster.path("alerts.yml"), hurried(&rules, "[", u64::MAX)).expect("a file");
         let address = format!("127.0.0.1:{}", cluster.base() + 9);
         let line = format!(

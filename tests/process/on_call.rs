@@ -84,6 +84,22 @@ fn one_endpoint_tells_of_a_dead_member_and_of_each_job() {
 }
 
 #[test]
+fn a_leader_that_has_granted_a_lock_shows_in_its_overview_at_once() {
+    let _one = one_cluster();
+    let cluster = Cluster::start();
+    let mut leader = cluster.leader_of("k");
+    // The overview is also renewed by a timer, so a single round could pass by chance.
+    for _ in 0..5 {
+        leader = leader % 3 + 1;
+        cluster.prints(&format!("palisade --timeout 1m transfer --to {leader}"));
+        cluster.prints("palisade --timeout 1m lock --advisory k -- true");
+        let (_, overview) = post(&cluster, leader, "cluster/overview", "-d {}");
+        let leads = &overview["members"][usize::from(leader) - 1]["leads"];
+        assert!(leads == true && overview["verdict"] != "down", "{overview}");
+    }
+}
+
+#[test]
 fn an_expiry_is_logged_once_with_its_owner_and_keys_also_as_json() {
     let _one = one_cluster();
     let mut cluster = newest_cluster();

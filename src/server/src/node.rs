@@ -14,7 +14,7 @@ use palisade_os::clock;
 use palisade_shard::{Input, Shard};
 use palisade_types::health::Health;
 use palisade_types::shards::node_address;
-use palisade_types::{ConnId, Time};
+use palisade_types::{ConnId, NodeId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
 use crate::clients::Clients;
@@ -78,6 +78,8 @@ pub(crate) struct Node {
     polled: Time,
     published: Time,
     next_overview: Time,
+    /// As of the last turn: the leader, and whether this node serves as the leader.
+    leadership: (Option<NodeId>, bool),
     journal: Journal,
     stopping: Option<Stopping>,
     fitness: FitnessMonitor,
@@ -102,6 +104,7 @@ impl Node {
             polled,
             published,
             next_overview: Time::ZERO,
+            leadership: (None, false),
             journal: Journal::default(),
             stopping: None,
             fitness: FitnessMonitor::default(),
@@ -183,6 +186,7 @@ impl Node {
             self.carry_out(now);
         }
         self.follow_members(now);
+        self.follow_leader(now);
         self.take_closed(now);
         if let Some(links) = self.cluster.peers.take_news(self.sockets.guard().mode()) {
             self.clients.links = links;
@@ -419,6 +423,15 @@ impl Node {
                 let address = address.unwrap_or_else(|| own.address.clone());
                 self.sockets.guard().serve(Place { node, address, has_peers: members.len() > 1 });
             }
+        }
+    }
+
+    /// Renews the overview after a change of leader. The old overview could call a cluster down that already serves.
+    fn follow_leader(&mut self, now: Time) {
+        let leadership =
+            self.group.shard().map_or((None, false), |shard| (shard.leader(), shard.is_serving()));
+        if std::mem::replace(&mut self.leadership, leadership) != leadership {
+            self.next_overview = now;
         }
     }
 

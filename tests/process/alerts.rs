@@ -186,7 +186,9 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
     prometheus.until_fired("JobFailed", r#"key="nightly""#);
 
     damage_first_batch(&cluster, first);
+    cluster.prints(&format!("sed -i '1i admin_port_values = false' node-{first}/palisade.toml"));
     cluster.start_node(first);
+    prometheus.until_fired("SettingsDiffer", "");
     prometheus.until_fired("DiskDamaged", &format!(r#"instance="127.0.0.1:{}""#, cluster.port(first) + 100));
     drop(other);
     the_other_node_crashes_and_vanishes(&cluster, &prometheus);

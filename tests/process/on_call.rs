@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::night::{followers, give_up_a_job, holder, newest_cluster, quarantine, waiter};
 use crate::shell::has;
-use crate::support::{Cluster, one_cluster, until};
+use crate::support::{Cluster, finish, one_cluster, until};
 
 /// The status and the body of the answer of a node's administration port.
 pub(crate) fn post(cluster: &Cluster, node: u16, path: &str, options: &str) -> (u64, Value) {
@@ -86,12 +86,13 @@ fn one_endpoint_tells_of_a_dead_member_and_of_each_job() {
 #[test]
 fn a_leader_that_has_granted_a_lock_shows_in_its_overview_at_once() {
     let _one = one_cluster();
-    let cluster = Cluster::start();
+    let cluster = newest_cluster();
     let mut leader = cluster.leader_of("k");
     // The overview is also renewed by a timer, so a single round could pass by chance.
     for _ in 0..5 {
         leader = leader % 3 + 1;
-        cluster.prints(&format!("palisade --timeout 1m transfer --to {leader}"));
+        let transfer = format!("palisade transfer --to {leader}");
+        until(&transfer, || finish(&mut cluster.shell(&transfer)).code.filter(|it| *it == 0));
         cluster.prints("palisade --timeout 1m lock --advisory k -- true");
         let (_, overview) = post(&cluster, leader, "cluster/overview", "-d {}");
         let leads = &overview["members"][usize::from(leader) - 1]["leads"];

@@ -50,7 +50,12 @@ fn man_pages_are_written_for_the_visible_commands() {
     printed(palisade().arg("man-pages").arg(&dir));
     let page = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap().replace("\\-", "-");
     assert!(page("palisade.1").contains("palisade-lock(1)"));
-    assert!(page("palisade-lock.1").contains("--kill-after"));
+    let lock = page("palisade-lock.1");
+    let help = printed(palisade().args(["lock", "--help"]));
+    let usage = help.lines().find_map(|line| line.strip_prefix("Usage: ")).expect("a usage line");
+    for text in [usage, "--kill-after", "Alias: --pool-size", "palisade(1)"] {
+        assert!(lock.contains(text), "{text}: {lock}");
+    }
     assert!(page("palisade-member-add.1").contains(".SH EXAMPLES\n.nf\npalisade member add "));
     assert!(!page("palisade-serve.1").contains("--endpoints"));
     assert!(!dir.join("palisade-man-pages.1").exists());

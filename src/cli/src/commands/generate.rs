@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use clap::Command;
+use clap::{Arg, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
@@ -39,13 +39,40 @@ pub(crate) fn man_pages(args: &ManPagesArgs) -> Result<u8, Failure> {
 }
 
 fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
-    let man = Man::new(command.clone().after_help(None::<&str>))
+    let man = Man::new(command.clone().mut_args(with_aliases))
         .source(concat!("palisade ", env!("CARGO_PKG_VERSION")));
     let mut page = Vec::new();
-    man.render(&mut page)?;
+    man.render_title(&mut page)?;
+    // A flag or a variable that is hyphenated at the end of a line cannot be copied or searched for.
+    Roff::new().control("nr", ["HY", "0"]).control("nh", []).to_writer(&mut page)?;
+    man.render_name_section(&mut page)?;
+    synopsis(command).to_writer(&mut page)?;
+    man.render_description_section(&mut page)?;
+    man.render_options_section(&mut page)?;
+    if command.has_subcommands() {
+        man.render_subcommands_section(&mut page)?;
+    }
     closing_sections(command).to_writer(&mut page)?;
     fs::write(dir.join(man.get_filename()), page)?;
     args::visible(command).try_for_each(|below| write_pages(below, dir))
+}
+
+/// The generator leaves out the aliases of an option.
+fn with_aliases(arg: Arg) -> Arg {
+    let Some(aliases) = arg.get_visible_aliases().filter(|aliases| !aliases.is_empty()) else { return arg };
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let help = format!("{help}\n\nAlias: --{}", aliases.join(", --"));
+    arg.long_help(help)
+}
+
+/// The usage of `--help`. The generator's synopsis lacks the values of options, and the `--` before a command.
+fn synopsis(command: &Command) -> Roff {
+    let mut roff = Roff::new();
+    roff.control("SH", ["SYNOPSIS"]);
+    for line in command.clone().render_usage().to_string().trim_start_matches("Usage:").lines() {
+        roff.text([roman(line.trim())]).control("br", []);
+    }
+    roff
 }
 
 /// Exit statuses and examples as sections with their line breaks. The generator would put them under "EXTRA".
@@ -58,6 +85,9 @@ fn closing_sections(command: &Command) -> Roff {
             roff.text([roman(line.strip_prefix("  ").unwrap_or(line))]);
         }
         roff.control("fi", []);
+    }
+    if command.get_name() != "palisade" {
+        roff.control("SH", ["SEE ALSO"]).text([roman("palisade(1)")]);
     }
     roff
 }

@@ -68,6 +68,7 @@ fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_com
     codes.sort_unstable();
     assert_eq!(codes, [Some(0), Some(84)]);
     assert_eq!(cluster.prints("palisade why eur"), "eur is not held");
+    has(&cluster.prints("palisade why euro"), "the cluster has no record of euro");
     until("the metric", || (cluster.metric(1, "palisade_deadlocks") == 0).then_some(()));
 }
 

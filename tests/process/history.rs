@@ -50,6 +50,8 @@ fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
     let told = Value::from_iter(transitions.iter().map(|it| json!([it["owner"], it["by"], it["reason"]])));
     assert_eq!(told, json!([["loser", "ann", "INC 42"], ["loser", null, null]]));
     cluster.ends("palisade history k --until 1h", 0, "the history has no holder of k until");
+    cluster.ends("palisade history k --at 1h", 0, "hint: to search the whole history");
+    cluster.ends("palisade history typo", 0, "hint: to find a key");
     cluster.ends("palisade history k --at 3", 64, "expected a time such as 03:00");
     cluster.ends("palisade history k --since 1h --until 2h", 64, "is after --until");
 }

@@ -59,11 +59,12 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
             (_, u64::MAX) => format!(" since {}", local(since_ms)),
             _ => format!(" from {} to {}", local(since_ms), local(until_ms)),
         };
-        remark(&format!(
-            "the history has no holder of {}{period}; hint: to find a key by part of its name, run `palisade \
-             locks --search TEXT`",
-            word(&args.key)
-        ));
+        let hint = if period.is_empty() {
+            super::why::FIND_A_KEY
+        } else {
+            "to search the whole history, leave out --at, --since and --until"
+        };
+        remark(&format!("the history has no holder of {}{period}; hint: {hint}", word(&args.key)));
     }
     Ok(0)
 }

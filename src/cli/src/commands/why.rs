@@ -19,12 +19,15 @@ const SHOWN_MAX: usize = 10;
 /// Keys that are deeper in the chain are indented no further.
 const DEPTH_MAX: usize = 8;
 
+/// Advice for a key that may be misspelled.
+pub(super) const FIND_A_KEY: &str = "to find a key by part of its name, run `palisade locks --search TEXT`";
+
 pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let answer = ask!(args.how, client, why(&args.key)).map_err(|e| connect::failure(&e))?;
     let mut notes = Vec::new();
     for step in answer.value.steps.iter().take(SHOWN_MAX).filter(|_| !global.json) {
-        notes.extend(out_of_service(&client, args.how, &step.key).await.into_iter().flatten());
+        notes.extend(notes_on(&client, args.how, &step.key).await.into_iter().flatten());
     }
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
@@ -32,9 +35,12 @@ pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Fail
     out.flush().map(|()| 0)
 }
 
-/// A line for the pause of a job, and for each drained place of a pool.
-async fn out_of_service(client: &Client, how: How, key: &str) -> Option<Vec<String>> {
+/// A line for an unknown key, for the pause of a job, and for each drained place of a pool.
+async fn notes_on(client: &Client, how: How, key: &str) -> Option<Vec<String>> {
     let description = ask!(how, client, describe(key)).ok()?.value;
+    if description.class.is_none() {
+        return Some(vec![format!("hint: the cluster has no record of {}; {FIND_A_KEY}", word(key))]);
+    }
     let stored = Stored::read(client, how, &description, 1).await.ok()?;
     Some(stored.out_of_service().map(|(what, how)| format!("{}: {what} {how}", word(key))).collect())
 }

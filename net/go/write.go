@@ -236,7 +236,8 @@ func (c *Client) explain(err error, held []Held) error {
 		return &ConflictError{Key: failed.Key, Modified: failed.Modified}
 	}
 	fence, hold := held[failed.Guard].fence()
-	lost := fmt.Errorf("%w: the cluster rejected a write with the fence %s", ErrLost, fence)
+	lost := fmt.Errorf("%w: the cluster rejected a write with the fence %s; "+
+		"hint: run `palisade history` with the key to see how the grant ended", ErrLost, fence)
 	// The grant of another client may belong to another cluster.
 	if hold != nil && hold.session.client == c {
 		hold.lose(lost)

@@ -91,7 +91,9 @@ const LOSSES: Record<LostReason, string> = {
   reported_dead: `the session was reported dead; hint: ${WHO}`,
   evicted: `an operator evicted the session; hint: ${WHO}`,
   cluster_reset: "the cluster was restored or replaced",
-  unknown: "the cluster no longer recognizes the session or the grant",
+  unknown:
+    "the cluster no longer recognizes the session or the grant; " +
+    "hint: run `palisade history` with the key to see how the grant ended",
 };
 
 /**

@@ -19,7 +19,7 @@ from ._session import Ticket
 CHANGES_MAX = GUARDS_MAX = 8
 # The pauses of `update` after its first conflict, and after many.
 BACKOFF_MIN, BACKOFF_MAX = 0.004, 0.25
-GUARD_FAILED = "the cluster rejected a write with the fence"
+HOW_IT_ENDED = "hint: run `palisade history` with the key to see how the grant ended"
 
 
 def _pairs(name: str, given: Mapping[str, object] | None) -> Mapping[str, object]:
@@ -171,10 +171,11 @@ class Write:
             conflict = Conflict(f"{what}; hint: read the key again and retry")
             conflict.key, conflict.modified = key, modified
             return conflict
+        why = f"the cluster rejected a write with the fence {guard['fence']}; {HOW_IT_ENDED}"
         # The grant of another client may belong to another cluster.
         if isinstance(held, Claim) and held.core is core:
-            return held.refuted(f"{GUARD_FAILED} {guard['fence']}")
-        return LockLost(f"the key is no longer held: {GUARD_FAILED} {guard['fence']}")
+            return held.refuted(why)
+        return LockLost(f"the key is no longer held: {why}")
 
 
 async def _may_be_done(core: Core, io: Io, ticket: Ticket) -> bool:

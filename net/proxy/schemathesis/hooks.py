@@ -38,16 +38,23 @@ def before_call(_: schemathesis.HookContext, case: schemathesis.Case, options: d
         body["wait_ms"] = 1
     if case.operation.path == "/v1/keys/write":
         make_coherent(body)
+    if isinstance(body.get("holding"), list):
+        body["holding"] = [possible_fence(fence) for fence in body["holding"]]
     # A handle that was made up meets only 410.
     if isinstance(body.get("session"), str) and HANDLE.fullmatch(body["session"]):
         body["session"] = requests.post(f"{url}/v1/sessions/open", timeout=30).json()["session"]
 
 
+def possible_fence(fence: object) -> object:
+    """No schema says that the barrier of a fence is at most its epoch."""
+    return "report@1/1" if isinstance(fence, str) and FENCE.fullmatch(fence) else fence
+
+
 def make_coherent(write: dict[str, Any]) -> None:
-    """No schema says that a write changes each key once, or that a fence has a barrier at most its epoch."""
+    """No schema says that a write changes each key once."""
     for guard in objects(write.get("guards")):
-        if isinstance(guard.get("fence"), str) and FENCE.fullmatch(guard["fence"]):
-            guard["fence"] = "report@1/1"
+        if "fence" in guard:
+            guard["fence"] = possible_fence(guard["fence"])
     seen: set[str] = set()
     for position, change in enumerate(objects(write.get("changes"))):
         if isinstance(key := change.get("key"), str):

@@ -53,7 +53,7 @@ const LAYERS: &[Layer] = &[
         name: "palisade-gate",
         dir: "net/gate",
         pure: false,
-        imports: &["palisade-types", "palisade-dial", "palisade-fence", "palisade-listener", "palisade-tls"],
+        imports: &["palisade-dial", "palisade-fence", "palisade-listener", "palisade-tls"],
     },
     Layer {
         name: "palisade-proxy",

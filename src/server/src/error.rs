@@ -52,7 +52,7 @@ pub enum ServeError {
          io_uring_enter and io_uring_register"
     )]
     IoUring(io::Error),
-    /// Too little memory may be locked.
+    /// Never returned: a node that lacks the locked memory for glommio runs without glommio.
     #[error(
         "io_uring needs {needed} bytes of locked memory, but the limit is {bytes}; hint: raise the limit \
          (ulimit -l, LimitMEMLOCK=64M)"
@@ -65,8 +65,8 @@ pub enum ServeError {
     },
     /// The kernel has no memory for io_uring that may be locked.
     #[error(
-        "cannot allocate locked memory for io_uring: this user's processes already use too much of the limit \
-         of {bytes} bytes; hint: raise the limit (ulimit -l, LimitMEMLOCK=64M)"
+        "cannot allocate locked memory for io_uring: too little is left of this user's limit of {bytes} \
+         bytes; hint: raise the limit (ulimit -l, LimitMEMLOCK=64M)"
     )]
     MemoryLocked {
         /// The limit.

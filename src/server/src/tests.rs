@@ -91,7 +91,7 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
         room,
         listener,
         view: view.clone(),
-        plan: Plan::RingOrThreads,
+        plan: Plan::Ring { is_required: false, glommio_fits: true },
     };
     let thread = Some(std::thread::spawn(|| assert!(prepare(share).unwrap().run().unwrap().is_none())));
     Node { _dir: dir, address, view, identity, thread }

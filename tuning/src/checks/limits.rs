@@ -25,8 +25,8 @@ pub(super) fn limit(root: &Root, name: &str) -> Result<Limit, Unread> {
 /// How much memory may be locked. The server raises its soft limit to the hard one by itself.
 pub(super) fn locked_memory(root: &Root) -> Check {
     const NAME: &str = super::names::LOCKED_MEMORY;
-    let why = "io_uring needs 512 KiB of locked memory, and threads need none. The limit is shared by all \
-        processes of a user. 64 MiB is enough, and CAP_IPC_LOCK removes the limit";
+    let why = "io_uring works best with at least 512 KiB of locked memory. With less, a node uses threads for \
+        some or all disk I/O. The limit is shared by all processes of a user, and 64 MiB is enough";
     let limit = match limit(root, "Max locked memory") {
         Ok(limit) => limit,
         Err(error) => return Check::unread(NAME, &error, why),
@@ -41,9 +41,7 @@ pub(super) fn locked_memory(root: &Root) -> Check {
     let remedy =
         "set LimitMEMLOCK=64M in the systemd unit, or copy limits-palisade.conf to /etc/security/limits.d";
     let undo = "remove the setting, and restart the node";
-    if limit.hard < LOCKED_MIN {
-        Check::bad(NAME, found, why).remedy(remedy, undo)
-    } else if privileged || limit.hard >= LOCKED_WANTED {
+    if limit.hard >= if privileged { LOCKED_MIN } else { LOCKED_WANTED } {
         Check::good(NAME, found, why)
     } else {
         Check::advice(NAME, found, why).remedy(remedy, undo)
@@ -90,8 +88,8 @@ mod tests {
     #[test]
     fn memory_to_lock() {
         let (none, lock) = ("0000000000000000", "0000000000004000");
-        assert_eq!(locked("524287", none), CheckStatus::Bad);
-        assert_eq!(locked("524287", lock), CheckStatus::Bad, "glommio asks the limit, not the capability");
+        assert_eq!(locked("524287", none), CheckStatus::Advice);
+        assert_eq!(locked("524287", lock), CheckStatus::Advice, "glommio asks the limit, not the capability");
         assert_eq!(locked("524288", none), CheckStatus::Advice);
         assert_eq!(locked("524288", lock), CheckStatus::Good);
         assert_eq!(locked("67108864", none), CheckStatus::Good);

@@ -1,6 +1,6 @@
 //! glommio's executor, on a thread of its own. It hands operations on files to its blocking threads.
 //!
-//! glommio 0.9.0 can park an executor that still has runnable tasks: it takes a preemption between arming and first
+//! glommio can park an executor that still has runnable tasks: it takes a preemption between arming and first
 //! checking its preempt timer for "nothing to do". A signal interrupts that sleep. So the core signals an executor that
 //! leaves a job lying.
 

@@ -2,7 +2,7 @@
 //!
 //! | | Writes of the log and of snapshots | Making, cutting, renaming, removing and reading [`files`] |
 //! |---|---|---|
-//! | `io_uring` | [`ring`], from the core's own thread | glommio's [`executor`] |
+//! | `io_uring` | [`ring`], from the core's own thread | glommio's [`executor`], or the pool if glommio cannot start |
 //! | `threads` | [`threads`]: one for the log, one for snapshots | a pool of [`threads`] |
 //!
 //! Whoever makes the operations decides which may run side by side. A failed write or sync ends the process: what the
@@ -45,23 +45,47 @@ const FILE_THREADS: usize = 4;
 /// Which form to take.
 #[derive(Clone, Debug)]
 pub(crate) enum Plan {
-    /// io_uring, or fail.
-    Ring,
-    /// io_uring if it works.
-    RingOrThreads,
+    Ring {
+        /// Whether to fail if io_uring does not work, instead of using threads.
+        is_required: bool,
+        /// Whether the locked memory is enough for glommio's rings in addition to the rings of all logs.
+        glommio_fits: bool,
+    },
     /// Threads, for this reason.
     Threads(String),
 }
 
-enum Form {
-    Ring(Box<RingWriter>, Executor),
-    Threads(ThreadWriter, Pool),
+/// Writes the log and snapshots.
+enum Writer {
+    Ring(Box<RingWriter>),
+    Threads(ThreadWriter),
+}
+
+/// Runs all other file operations.
+enum Workers {
+    Executor(Executor),
+    Pool(Pool),
+}
+
+impl Workers {
+    fn start(prefers_glommio: bool) -> io::Result<Workers> {
+        if prefers_glommio {
+            match Executor::start(FILE_THREADS) {
+                Ok(executor) => return Ok(Workers::Executor(executor)),
+                Err(error) => {
+                    tracing::info!(%error, "glommio cannot start, so file operations use plain threads")
+                }
+            }
+        }
+        Pool::start(FILE_THREADS).map(Workers::Pool)
+    }
 }
 
 /// The files of a node's directory.
 pub(crate) struct Disk {
-    form: Form,
-    /// Why this form.
+    writer: Writer,
+    workers: Workers,
+    /// Why this kind of writer was chosen.
     why: String,
     open: OpenFiles,
     files: Arc<Files>,
@@ -91,26 +115,25 @@ impl Disk {
     ) -> Result<Disk, OpenError> {
         let files = Arc::new(Files::open(dir, Arc::clone(&metrics)).map_err(OpenError::Disk)?);
         let ring = || match files.is_direct() {
-            true => Ok(Form::Ring(
-                Box::new(RingWriter::new(crate::sys::honours_dsync(dir)?)?),
-                Executor::start(FILE_THREADS)?,
-            )),
+            true => Ok(Writer::Ring(Box::new(RingWriter::new(crate::sys::honours_dsync(dir)?)?))),
             false => Err(io::Error::other("the file system does not support O_DIRECT")),
         };
-        let threads = || -> io::Result<Form> {
-            Ok(Form::Threads(ThreadWriter::start(&inbox, &metrics)?, Pool::start(FILE_THREADS)?))
-        };
-        let (form, why) = match plan {
-            Plan::Ring => (ring().map_err(OpenError::Ring)?, "as configured".to_owned()),
-            Plan::Threads(why) => (threads().map_err(OpenError::Threads)?, why),
-            Plan::RingOrThreads => match ring() {
+        let threads =
+            || ThreadWriter::start(&inbox, &metrics).map(Writer::Threads).map_err(OpenError::Threads);
+        let (writer, why) = match &plan {
+            Plan::Threads(why) => (threads()?, why.clone()),
+            Plan::Ring { is_required: true, .. } => {
+                (ring().map_err(OpenError::Ring)?, "as configured".to_owned())
+            }
+            Plan::Ring { is_required: false, .. } => match ring() {
                 Ok(ring) => (ring, "the host allows it".to_owned()),
-                Err(error) => {
-                    (threads().map_err(OpenError::Threads)?, format!("io_uring is not usable: {error}"))
-                }
+                Err(error) => (threads()?, format!("io_uring is not usable: {error}")),
             },
         };
-        Ok(Disk { form, why, open: OpenFiles::default(), files, inbox, metrics, in_flight: 0 })
+        let prefers_glommio =
+            matches!((&writer, plan), (Writer::Ring(_), Plan::Ring { glommio_fits: true, .. }));
+        let workers = Workers::start(prefers_glommio).map_err(OpenError::Threads)?;
+        Ok(Disk { writer, workers, why, open: OpenFiles::default(), files, inbox, metrics, in_flight: 0 })
     }
 
     /// Which form this is, and why.
@@ -121,9 +144,9 @@ impl Disk {
 
     /// A descriptor that is readable when [`Disk::reap`] has something to take.
     pub(crate) fn ring(&self) -> Option<RawFd> {
-        match &self.form {
-            Form::Ring(ring, _) => Some(ring.as_raw_fd()),
-            Form::Threads(..) => None,
+        match &self.writer {
+            Writer::Ring(ring) => Some(ring.as_raw_fd()),
+            Writer::Threads(_) => None,
         }
     }
 
@@ -139,9 +162,9 @@ impl Disk {
         };
         let file = self.open.get(&self.files, &name).unwrap_or_else(|fault| failed(&fault));
         let batch = Batch { owner, id, name, file, bytes, sync, since: clock::now() };
-        match &mut self.form {
-            Form::Ring(ring, _) => ring.write(batch, &parts).unwrap_or_else(|fault| failed(&fault)),
-            Form::Threads(writer, _) => writer.write(batch, parts),
+        match &mut self.writer {
+            Writer::Ring(ring) => ring.write(batch, &parts).unwrap_or_else(|fault| failed(&fault)),
+            Writer::Threads(writer) => writer.write(batch, parts),
         }
     }
 
@@ -153,19 +176,21 @@ impl Disk {
         let job = Box::new(move || {
             inbox.send(Event::Disk(Done { owner, id: op.id(), result: files.perform(&op) }))
         });
-        match &mut self.form {
-            Form::Ring(_, executor) => executor.run(job),
-            Form::Threads(_, pool) => pool.run(job),
+        match &mut self.workers {
+            Workers::Executor(executor) => executor.run(job),
+            Workers::Pool(pool) => pool.run(job),
         }
     }
 
     /// Moves what the ring has finished to the inbox. Call it after every sleep.
     pub(crate) fn reap(&mut self) {
-        let Form::Ring(ring, executor) = &mut self.form else { return };
+        let Writer::Ring(ring) = &mut self.writer else { return };
         ring.reap(|batch, result| {
             self.inbox.send(batch.end(result, &self.metrics));
         });
-        if executor.rescue() {
+        if let Workers::Executor(executor) = &mut self.workers
+            && executor.rescue()
+        {
             self.metrics.rescues.one();
         }
     }

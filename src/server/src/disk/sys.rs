@@ -98,7 +98,7 @@ impl Ring {
     /// A ring with room for so many operations at once, a power of two.
     ///
     /// # Errors
-    /// When the kernel is too old, or refuses one of the three system calls. glommio would panic on either.
+    /// When the kernel is too old, or refuses one of the three system calls.
     pub(super) fn new(entries: u32) -> io::Result<Ring> {
         // Without an interrupt for each completion, where the kernel can (5.19).
         let uring =

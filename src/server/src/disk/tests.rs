@@ -8,7 +8,8 @@ use crate::tests::scratch;
 
 /// Runs a test in each form, in a new directory.
 fn in_both_forms(test: impl Fn(Disk, Arc<Inbox>, &Path)) {
-    for plan in [Plan::RingOrThreads, Plan::Threads(String::new())] {
+    let ring = |glommio_fits| Plan::Ring { is_required: false, glommio_fits };
+    for plan in [ring(true), ring(false), Plan::Threads(String::new())] {
         let (dir, inbox) = (scratch(), Arc::new(Inbox::new().unwrap()));
         test(Disk::open(dir.path(), plan, Arc::clone(&inbox), Arc::default()).unwrap(), inbox, dir.path());
     }

@@ -12,8 +12,8 @@ use crate::disk::Plan;
 use crate::error::ServeError;
 use crate::sys::{self, Limit};
 
-/// glommio refuses to build a ring below this. Each shard has its own.
-const LOCKED_MEMORY_MIN: u64 = 512 << 10;
+/// The locked memory that a glommio executor requires. Each shard has an executor.
+const GLOMMIO_LOCKED_MEMORY: u64 = 512 << 10;
 /// Descriptors kept for files and administration.
 const FILES_RESERVED: usize = 64;
 /// Each peer has a connection in each direction, and may replace one of them.
@@ -31,24 +31,18 @@ pub(crate) fn plan(io: Io, shards: usize) -> Result<Plan, ServeError> {
     if io == Io::Threads {
         return Ok(Plan::Threads("as configured".to_owned()));
     }
-    match (allows_ring(LOCKED_MEMORY_MIN * shards as u64), io) {
-        (allowed, Io::IoUring) => allowed.map(|()| Plan::Ring),
-        (Ok(()), _) => Ok(Plan::RingOrThreads),
-        (Err(ServeError::IoUring(error)), _) => Ok(Plan::Threads(format!("io_uring is not usable: {error}"))),
-        (Err(ServeError::LockedMemory { bytes, .. } | ServeError::MemoryLocked { bytes }), _) => {
+    let bytes = sys::raise_limit(Limit::LockedMemory).map_err(host)?;
+    let is_required = io == Io::IoUring;
+    let Err(error) = palisade_tuning::try_io_uring() else {
+        return Ok(Plan::Ring { is_required, glommio_fits: bytes >= GLOMMIO_LOCKED_MEMORY * shards as u64 });
+    };
+    match (error.raw_os_error(), is_required) {
+        (Some(libc::ENOMEM), true) => Err(ServeError::MemoryLocked { bytes }),
+        (Some(libc::ENOMEM), false) => {
             Ok(Plan::Threads(format!("io_uring needs more than {} KiB of locked memory", bytes >> 10)))
         }
-        (Err(other), _) => Err(other),
-    }
-}
-
-/// Raises the soft limit of locked memory to the hard one, and tries a ring.
-fn allows_ring(needed: u64) -> Result<(), ServeError> {
-    let bytes = sys::raise_limit(Limit::LockedMemory).map_err(host)?;
-    match palisade_tuning::try_io_uring() {
-        Err(error) if error.raw_os_error() != Some(libc::ENOMEM) => Err(ServeError::IoUring(error)),
-        _ if bytes < needed => Err(ServeError::LockedMemory { bytes, needed }),
-        tried => tried.map_err(|_| ServeError::MemoryLocked { bytes }),
+        (_, true) => Err(ServeError::IoUring(error)),
+        (_, false) => Ok(Plan::Threads(format!("io_uring is not usable: {error}"))),
     }
 }
 

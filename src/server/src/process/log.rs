@@ -10,7 +10,7 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 /// Warns where a user may lock little memory that the buffers of rings are not registered. They work all the same.
-const HARMLESS: &str = "glommio::sys::uring=error";
+const HARMLESS: &str = "glommio_ng::sys::uring=error";
 
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
@@ -61,6 +61,7 @@ fn parse(filter: &str) -> Result<EnvFilter, String> {
 /// Each released target, and the modules that log its lines now. What is below a target keeps its name, unless it
 /// has a row of its own.
 const MOVED: &[(&str, &[&str])] = &[
+    ("glommio::", &["glommio_ng::"]),
     ("palisade::", &["palisade_"]),
     ("palisade::server", &["palisade_server", "palisade_datadir", "palisade_listener"]),
     ("palisade::server::act", &["palisade_server::group::notes"]),

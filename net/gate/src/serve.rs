@@ -134,9 +134,8 @@ impl Gate {
         Ok(())
     }
 
-    /// As [`Gate::serve`], but compiled in this crate. An `async fn` is compiled in the crate that awaits it, at that
-    /// crate's level of optimisation.
-    #[inline(never)]
+    /// Returns the future of [`Gate::serve`] in a box.
+    #[deprecated(note = "use `Gate::serve`")]
     pub fn serve_boxed<'a>(
         self,
         listener: TcpListener,

@@ -35,7 +35,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use config::{Config, Limits, StartError, TlsFiles};
 pub use palisade_listener::Address;
-pub use serve::{Proxy, block_on};
+pub use serve::Proxy;
+#[expect(deprecated, reason = "it was released")]
+pub use serve::block_on;
 pub use shared::CurrentTls;
 
 /// What a panic leaves behind these locks is still usable: they guard counts and caches.

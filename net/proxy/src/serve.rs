@@ -93,16 +93,15 @@ impl Proxy {
         Ok(())
     }
 
-    /// As [`Proxy::serve`], but compiled once, in this crate. An `async fn` is compiled in each crate that awaits it, at
-    /// that crate's level of optimisation.
+    /// Returns the future of [`Proxy::serve`] in a box, so that the code is compiled once instead of in each caller.
     #[inline(never)]
     pub fn serve_boxed(self, stop: LocalBoxFuture<'_, ()>) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(self.serve(stop))
     }
 }
 
-/// [`Runtime::block_on`], compiled in this crate. It contains the scheduler's loop, which runs for every request.
-#[inline(never)]
+/// Calls [`Runtime::block_on`].
+#[deprecated(note = "use `Runtime::block_on`")]
 pub fn block_on(runtime: &Runtime, task: LocalBoxFuture<'_, ()>) {
     runtime.block_on(task);
 }

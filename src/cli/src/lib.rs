@@ -151,9 +151,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     done => done,
                 }
             };
-            // This crate is not optimised in a release build, so the scheduler's loop is taken from one that is.
-            let mut end = Ok(0);
-            palisade_proxy::block_on(&runtime, Box::pin(async { end = task.await }));
+            let end = runtime.block_on(task);
             // A name look-up may still sit in a thread of the runtime; nobody waits for it.
             runtime.shutdown_background();
             end

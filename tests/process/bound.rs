@@ -5,9 +5,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::containers::installed;
-use crate::support::{Cluster, Process, finish, one_cluster, until};
-
-const BINARY: &str = env!("CARGO_BIN_EXE_palisade");
+use crate::support::{Cluster, Process, finish, one_cluster, our_program, until};
 
 fn is_free(cluster: &Cluster, key: &str) -> bool {
     finish(&mut cluster.command(["describe", "--json", key])).stdout.contains(r#""holding":0"#)
@@ -23,7 +21,7 @@ fn whatever_ends_the_parent_ends_what_is_kept_long_before_its_ttl() {
         ("lock --ttl 10m --with-parent --advisory j -- sh -c 'echo up; exec sleep 1000'", "j"),
     ] {
         let mut parent = Command::new("sh");
-        parent.args(["-c", &format!("\"$0\" {line} & wait"), BINARY]);
+        parent.args(["-c", &format!("\"$0\" {line} & wait"), our_program()]);
         let mut parent = Process::start(parent.env("PALISADE_ENDPOINTS", cluster.endpoints().join(",")));
         parent.line();
         assert!(!is_free(&cluster, key));
@@ -81,7 +79,7 @@ fn the_example_in_python_leads_no_longer_than_it_lives() {
     let _one = one_cluster();
     let cluster = Cluster::start();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/net/client/examples/leader_election.py");
-    let binaries = std::path::Path::new(BINARY).parent().expect("a folder").display().to_string();
+    let binaries = std::path::Path::new(our_program()).parent().expect("a folder").display().to_string();
     let path = format!("{binaries}:{}", std::env::var("PATH").unwrap_or_default());
     let start = |name: &str| {
         let mut python = Command::new("python3");

@@ -12,7 +12,8 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::support::{
-    Cluster, Finished, Process, finish, free_ports, half_the_host, note, one_cluster, palisade, until,
+    Cluster, Finished, Process, finish, free_ports, half_the_host, note, one_cluster, our_program, palisade,
+    until,
 };
 
 /// `palisade` in this directory. Its timeout is beyond the patience of the tests, so no refusal may wait for it.
@@ -132,7 +133,7 @@ fn commands_work_with_credentials_and_end_with_77_and_the_cause_without() {
         "--authorities ca/ca.crt --token-file token once job --slot 1",
         "--authorities ca/ca.crt --certificate good/tls.crt --certificate-key good/tls.key elect e --value v",
     ] {
-        let inner = ["--", "sh", "-c", "cd / && \"$0\" check", env!("CARGO_BIN_EXE_palisade")];
+        let inner = ["--", "sh", "-c", "cd / && \"$0\" check", our_program()];
         ends(client(&cluster, line).args(inner).env("PALISADE_AUTHORITIES", "missing"), 0, "");
     }
     let [first, second] = [1, 2].map(|node| format!("localhost:{}", cluster.base() + node));

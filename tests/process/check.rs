@@ -3,9 +3,8 @@
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, Finished, Process, finish, note, one_cluster, palisade};
+use crate::support::{Cluster, Finished, Process, finish, note, one_cluster, our_program, palisade};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_palisade");
 /// Checks once for every line of a file that grows, and prints what came of it; ends when the file is gone.
 const CHECKS: &str = "trap '' TERM; echo up; n=0; while :; do \
     m=$(wc -l < \"$1\") || exit; \
@@ -23,7 +22,7 @@ impl Checker {
         let asked = cluster.path("asked");
         std::fs::write(&asked, "").expect("a file");
         let mut command = cluster.command(lock);
-        command.args(["--", "sh", "-c", CHECKS, BINARY]).arg(&asked);
+        command.args(["--", "sh", "-c", CHECKS, our_program()]).arg(&asked);
         let mut process = Process::start(&mut command);
         assert_eq!(process.line(), "up");
         Checker { process, asked }
@@ -40,7 +39,7 @@ impl Checker {
 }
 
 fn inside(cluster: &Cluster, wrapper: &[&str], script: &str) -> Finished {
-    finish(cluster.command(wrapper).args(["--", "sh", "-c", script, BINARY]))
+    finish(cluster.command(wrapper).args(["--", "sh", "-c", script, our_program()]))
 }
 
 #[test]
@@ -76,7 +75,7 @@ fn inside_a_command_it_says_what_is_held_and_how_much_is_left() {
     // The cluster is the one the lock is in, also when that was said by a flag.
     let mut command = palisade();
     command.args(["lock", "--endpoints", &cluster.endpoints().join(","), "--advisory", "k", "--"]);
-    assert_eq!(finish(command.args([BINARY, "check"])).code, Some(0));
+    assert_eq!(finish(command.args([our_program(), "check"])).code, Some(0));
     assert_eq!(finish(&mut cluster.command(["check"])).code, Some(64), "outside a command");
 }
 
@@ -158,7 +157,8 @@ fn in_containers_whose_clocks_are_days_apart_all_agree_on_what_is_left() {
     // The lock is held in one container, and the check runs in another, whose clocks are those of the host.
     let script = "\"$0\" check --remaining && \
         unshare --fork --time --boottime 0 --monotonic 0 \"$0\" check --remaining";
-    let lock = cluster.command(["lock", "--advisory", "--ttl", "60s", "k", "--", "sh", "-c", script, BINARY]);
+    let lock =
+        cluster.command(["lock", "--advisory", "--ttl", "60s", "k", "--", "sh", "-c", script, our_program()]);
     let mut there = std::process::Command::new(apart[0]);
     there.args(&apart[1..]).arg(lock.get_program()).args(lock.get_args());
     there.envs(lock.get_envs().filter_map(|(name, value)| Some((name, value?))));

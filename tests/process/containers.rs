@@ -10,7 +10,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::network::{Host, Switch};
-use crate::support::{Finished, Process, finish, note, until};
+use crate::support::{Finished, Process, finish, note, our_program, until};
 
 /// Names the root file system, which `.ci/long` makes.
 const ROOTFS: &str = "PALISADE_TEST_ROOTFS";
@@ -53,7 +53,7 @@ pub(crate) fn output_of(command: &mut Command) -> String {
 /// A script of `packaging/`, called for the binary of this build.
 pub(crate) fn packaging(script: &str, out: &Path) -> Command {
     let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(script));
-    command.arg(env!("CARGO_BIN_EXE_palisade")).arg(out);
+    command.arg(our_program()).arg(out);
     command
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::containers::{Container, disk_directory, output_of, packaging, root_file_system};
 use crate::network::Switch;
 use crate::readme::{Example, examples, gist};
-use crate::support::{half_the_host, until};
+use crate::support::{half_the_host, our_program, until};
 
 const ADDRESSES: [&str; 3] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
 /// Prints the owner, mode, time and content of everything in a node's directory.
@@ -193,8 +193,7 @@ fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_packa
 fn a_node_that_is_installed_without_the_package_grants_locks() {
     let Some(rootfs) = root_file_system() else { return };
     let _half = half_the_host();
-    let files =
-        [env!("CARGO_BIN_EXE_palisade"), concat!(env!("CARGO_MANIFEST_DIR"), "/tuning/palisade.service")];
+    let files = [our_program(), concat!(env!("CARGO_MANIFEST_DIR"), "/tuning/palisade.service")];
     let switch = Switch::make().unwrap();
     let host = Container::boot(&rootfs, &switch, ADDRESSES[0], &files.map(Path::new));
     let [.., by_hand] = parts_of_the_page();

@@ -17,14 +17,14 @@ use palisade_client::{
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::snapshots::run;
-use crate::support::{Cluster, OURS, PATIENCE, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, one_cluster, our_program, until};
 
 const SHORT: Duration = Duration::from_millis(50);
 const FORCED: LostReason = LostReason::Finished(Outcome::Forced);
 
 fn with_session(test: impl AsyncFnOnce(Client, Session)) {
     let _one = one_cluster();
-    let cluster = TestCluster::start_program(OURS).unwrap();
+    let cluster = TestCluster::start_program(our_program()).unwrap();
     run(async {
         let client = Client::connect(cluster.config()).unwrap();
         let session = client.session().open().await.unwrap();
@@ -34,7 +34,7 @@ fn with_session(test: impl AsyncFnOnce(Client, Session)) {
 
 fn with_blocking_session(test: impl FnOnce(blocking::Client, blocking::Session)) {
     let _one = one_cluster();
-    let cluster = TestCluster::start_program(OURS).unwrap();
+    let cluster = TestCluster::start_program(our_program()).unwrap();
     let client = blocking::Client::connect(cluster.config()).unwrap();
     let session = client.session().open().unwrap();
     test(client, session);
@@ -62,7 +62,7 @@ fn is_bad_request(error: &AcquireError, text: &str) -> bool {
 #[test]
 fn a_test_cluster_serves_both_ports_until_it_is_dropped() {
     let _one = one_cluster();
-    let cluster = TestCluster::start_program(OURS).unwrap();
+    let cluster = TestCluster::start_program(our_program()).unwrap();
     let ports = [cluster.endpoints(), cluster.url().strip_prefix("http://").unwrap()].map(str::to_owned);
     let links = ports.each_ref().map(|port| TcpStream::connect(port).unwrap());
     assert!(!cluster.config().reads_environment);

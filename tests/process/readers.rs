@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{PipeReader, Write};
 use std::process::{Command, Stdio};
 
-use crate::support::{Cluster, Process, finish, one_cluster, until};
+use crate::support::{Cluster, Process, finish, one_cluster, our_program, until};
 
 /// A stderr from which nobody reads any more.
 fn unread() -> Stdio {
@@ -114,7 +114,7 @@ fn what_prints_as_it_comes_ends_when_its_reader_has_gone() {
     ] {
         let mut shell = Command::new("bash");
         let script = format!("set -o pipefail; \"$0\" {line} | head -n 1");
-        shell.args(["-c", &script, env!("CARGO_BIN_EXE_palisade")]);
+        shell.args(["-c", &script, our_program()]);
         let end = finish(shell.env("PALISADE_ENDPOINTS", cluster.endpoints().join(",")));
         assert_eq!((end.code, end.stderr.as_str()), (Some(128 + 13), ""), "{line}");
         assert_eq!(end.stdout.lines().count(), 1, "{line}");

@@ -7,7 +7,7 @@ use palisade_client::{Client, ClientConfig, Consistency, LogIndex, Session, Shar
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, PATIENCE, finish, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, finish, one_cluster, our_program, until};
 
 /// A client that knows these nodes at first.
 fn client(endpoints: Vec<String>) -> Client {
@@ -100,7 +100,7 @@ fn a_node_without_a_quorum_shows_the_past_to_who_asks_for_it_and_nothing_to_othe
 fn every_verb_that_looks_asks_any_node_or_trusts_the_lease_where_it_is_told_to() {
     let _one = one_cluster();
     let cluster = Cluster::start_steady("lease_reads = true");
-    let put = ["put", "svc/a", "here", "--", env!("CARGO_BIN_EXE_palisade")];
+    let put = ["put", "svc/a", "here", "--", our_program()];
     let inside = |words: &[&str]| finish(cluster.command(put).args(words));
     assert_eq!(inside(&["get", "svc/a"]).stdout, "here");
     let led = cluster.leader_of("k");

@@ -17,7 +17,7 @@ use crate::night::{holder, is_installed};
 use crate::proxy::kit::Proxy;
 use crate::shell::{has, line_with};
 use crate::snapshots::{SETTINGS, Told, client, nothing_is_lost, run, work};
-use crate::support::{Cluster, OURS, PATIENCE, finish, half_the_host, note, until};
+use crate::support::{Cluster, PATIENCE, finish, half_the_host, note, our_program, until};
 use crate::upgrade::all_at;
 
 const FIRST: &str = "d52f00c";
@@ -71,7 +71,7 @@ fn is_upgraded_node_by_node(commit: &str) {
     both_command_lines_work(&cluster, commit);
     for node in 1..=3 {
         if node == 1 {
-            run(installs_a_snapshot(&mut cluster, 1, Path::new(OURS)));
+            run(installs_a_snapshot(&mut cluster, 1, Path::new(our_program())));
         } else {
             cluster.stop_node(node);
             cluster.start_node(node);
@@ -291,7 +291,7 @@ fn data_is_opened(commit: &str) {
 fn the_third_release_shows_a_warning_whose_reason_it_does_not_know() {
     let Some(old) = program_of(THIRD) else { return };
     let _half = half_the_host();
-    let mut cluster = formatted(Path::new(OURS), &old, r#"tokens = "../tokens""#);
+    let mut cluster = formatted(Path::new(our_program()), &old, r#"tokens = "../tokens""#);
     cluster.prints("palisade certs token nightly token > tokens");
     cluster.start_all();
     cluster.prints("palisade lock --advisory k -- true");
@@ -356,7 +356,7 @@ admins = ["cn:root"]"#;
 fn notes_wait_for_the_last_node_of_the_first_release_whose_clients_work_on_and_whose_nodes_do_not() {
     let Some(old) = program_of(FIRST) else { return };
     let _half = half_the_host();
-    let mut cluster = formatted(Path::new(OURS), &old, SETTINGS);
+    let mut cluster = formatted(Path::new(our_program()), &old, SETTINGS);
     (1..=3).for_each(|node| cluster.start_node_of(node, &old));
     new_commands_work_without_notes(&cluster);
     for node in 1..=2 {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::containers::installed;
-use crate::support::{OURS, Process, finish, format_alone, note, one_cluster, palisade, until};
+use crate::support::{Process, finish, format_alone, note, one_cluster, our_program, palisade, until};
 
 #[test]
 fn a_passing_shortage_of_the_ring_is_waited_out_and_a_lasting_one_asks_for_a_restart() {
@@ -22,7 +22,10 @@ fn a_passing_shortage_of_the_ring_is_waited_out_and_a_lasting_one_asks_for_a_res
         command.args(["-DD", "-qq", "-e", "trace=io_uring_enter", "-e", "status=failed", "-e"]);
         command.arg(format!("inject=io_uring_enter:error=EAGAIN:when={calls}"));
         Process::start(
-            command.args([OURS, "serve"]).arg(dir.path().join("node")).env("PALISADE_IO", "io_uring"),
+            command
+                .args([our_program(), "serve"])
+                .arg(dir.path().join("node"))
+                .env("PALISADE_IO", "io_uring"),
         )
     };
     let lock = || {

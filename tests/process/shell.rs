@@ -5,11 +5,11 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::{Cluster, Process, finish, program, until};
+use crate::support::{Cluster, Process, finish, our_program, program, until};
 
 impl Cluster {
     pub(crate) fn shell(&self, script: &str) -> Command {
-        let ours = Path::new(env!("CARGO_BIN_EXE_palisade")).parent().expect("a directory");
+        let ours = Path::new(our_program()).parent().expect("a directory");
         let path = format!("{}:{}", ours.display(), std::env::var("PATH").expect("a PATH"));
         let mut command = program("sh");
         command.args(["-c", script]).current_dir(self.path("."));

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use crate::support::{Cluster, Finished, Process, finish, note, one_cluster, palisade, until};
+use crate::support::{Cluster, Finished, Process, finish, note, one_cluster, our_program, palisade, until};
 
 /// The three that run a command, each with a key of its own.
 const WRAPPERS: [&[&str]; 3] =
@@ -120,7 +120,7 @@ fn without_proc_no_command_is_run_and_the_cause_is_named() {
     let lock = "mount --make-rprivate / && umount -l /proc && echo gone && \
                 exec \"$0\" lock --advisory k -- echo ran";
     let mut bare = Command::new("unshare");
-    bare.args(["--mount", "sh", "-c", lock, env!("CARGO_BIN_EXE_palisade")]);
+    bare.args(["--mount", "sh", "-c", lock, our_program()]);
     let end = finish(bare.env("PALISADE_ENDPOINTS", cluster.endpoints().join(",")));
     if !end.stdout.contains("gone") {
         return note(&format!("SKIPPED: no mount namespaces: {}", end.stderr));
@@ -135,7 +135,7 @@ fn a_command_runs_when_the_process_group_leader_is_outside_the_pid_namespace() {
     let cluster = Cluster::start();
     let lock = "echo apart && \"$0\" lock --advisory k -- sh -c 'echo ran; exit 3'";
     let mut apart = Command::new("unshare");
-    apart.args(["--pid", "--kill-child", "--mount-proc", "sh", "-c", lock, env!("CARGO_BIN_EXE_palisade")]);
+    apart.args(["--pid", "--kill-child", "--mount-proc", "sh", "-c", lock, our_program()]);
     let end = finish(apart.env("PALISADE_ENDPOINTS", cluster.endpoints().join(",")));
     if !end.stdout.contains("apart") {
         return note(&format!("SKIPPED: no PID namespaces: {}", end.stderr));

@@ -8,7 +8,9 @@ use std::process::Command;
 use rustix::process::{Pid, Signal};
 
 use crate::seccomp::without_pidfds;
-use crate::support::{Cluster, Finished, Process, finish, half_the_host, marked, one_cluster, until};
+use crate::support::{
+    Cluster, Finished, Process, finish, half_the_host, marked, one_cluster, our_program, until,
+};
 
 const MARK: &str = "TEST_SUPERVISOR_MARK";
 /// How often the races are run: twice, or as this variable says. The slow ones here need `-- --ignored`.
@@ -381,7 +383,7 @@ fn words_after_the_dashes_and_what_is_piped_in_reach_the_command_as_they_are() {
 
     let piped = "printf 'one\\ntwo\\n' | \"$0\" lock --advisory k -- cat";
     let mut shell = Command::new("sh");
-    shell.args(["-c", piped, env!("CARGO_BIN_EXE_palisade")]);
+    shell.args(["-c", piped, our_program()]);
     shell.env("PALISADE_ENDPOINTS", cluster.endpoints().join(","));
     let end = finish(&mut shell);
     assert_eq!((end.code, end.stdout.as_str()), (Some(0), "one\ntwo"), "{}", end.stderr);

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -16,8 +17,11 @@ use crate::network::{Host, run_at};
 pub(crate) use crate::sharing::{Permit, free_ports, half_the_host, many_free_ports, one_cluster, the_demo};
 use crate::sys::hear_signals;
 
-/// The program of this build.
-pub(crate) const OURS: &str = env!("CARGO_BIN_EXE_palisade");
+/// The program under test: `PALISADE_TEST_PROGRAM`, or else the one that was built with the tests.
+pub(crate) fn our_program() -> &'static str {
+    static GIVEN: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("PALISADE_TEST_PROGRAM").ok());
+    GIVEN.as_deref().unwrap_or(env!("CARGO_BIN_EXE_palisade"))
+}
 
 /// Longer than anything here takes on a busy machine; nothing waits so long unless it is broken.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -54,7 +58,7 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 
 /// The `palisade` of this build, without anything of the user's environment that would change it.
 pub(crate) fn palisade() -> Command {
-    program(OURS)
+    program(our_program())
 }
 
 /// The same for another program.
@@ -253,7 +257,7 @@ impl Cluster {
     /// Formats them with these lines in their configurations, and starts none.
     pub(crate) fn format_within(host: &Host, address: &str, settings: &str) -> Cluster {
         Cluster::format_at(
-            Path::new(OURS),
+            Path::new(our_program()),
             Some(host.name().to_owned()),
             address,
             &format!("{CALM}\n{settings}"),
@@ -270,7 +274,13 @@ impl Cluster {
     pub(crate) fn format_sharded(shards: u32, settings: &str) -> Cluster {
         let is_timed = settings.contains("election_m") || settings.contains("suspect_after_ms");
         let settings = format!("{}\n{settings}", if is_timed { "" } else { QUICK_ELECTIONS });
-        Cluster::format_at(Path::new(OURS), None, "127.0.0.1", &settings, shards.try_into().expect("a few"))
+        Cluster::format_at(
+            Path::new(our_program()),
+            None,
+            "127.0.0.1",
+            &settings,
+            shards.try_into().expect("a few"),
+        )
     }
 
     fn started(mut self) -> Cluster {
@@ -287,7 +297,7 @@ impl Cluster {
     /// leader is borne for an election timeout: beside other tests, any process may pause for longer than is shipped.
     pub(crate) fn format_steady(settings: &str) -> Cluster {
         let calm = if settings.contains("suspect_after_ms") { "" } else { CALM };
-        Cluster::format_by(Path::new(OURS), &format!("{calm}\n{settings}"))
+        Cluster::format_by(Path::new(our_program()), &format!("{calm}\n{settings}"))
     }
 
     /// The same by another build.
@@ -523,7 +533,7 @@ pub(crate) fn format_alone(dir: &Path) -> String {
 /// `palisade format` of one of three nodes.
 pub(crate) fn format(dir: &Path, base: u16, node: u16) -> Command {
     let endpoints: Vec<String> = (1..=3).map(|n| format!("127.0.0.1:{}", base + n)).collect();
-    format_at(Path::new(OURS), dir, &endpoints, node)
+    format_at(Path::new(our_program()), dir, &endpoints, node)
 }
 
 fn format_at(build: &Path, dir: &Path, endpoints: &[String], node: u16) -> Command {

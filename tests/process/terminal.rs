@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 
 use crate::night::{followers, newest_cluster};
-use crate::support::{Cluster, PATIENCE, Process, one_cluster, the_demo, until};
+use crate::support::{Cluster, PATIENCE, Process, one_cluster, our_program, the_demo, until};
 
 /// An interactive shell on a terminal of its own.
 pub(crate) struct Shell {
@@ -31,7 +31,7 @@ impl Shell {
         let mut command = Command::new("setsid");
         command.args(["--ctty", "--wait", "bash", "--norc", "--noprofile", "-i"]);
         command.env("PALISADE_ENDPOINTS", cluster.endpoints().join(","));
-        command.env("P", env!("CARGO_BIN_EXE_palisade")).env("PS1", "ready> ").env("TERM", "dumb");
+        command.env("P", our_program()).env("PS1", "ready> ").env("TERM", "dumb");
         command.stdin(Stdio::from(terminal.try_clone().expect("a descriptor")));
         command
             .stdout(Stdio::from(terminal.try_clone().expect("a descriptor")))

@@ -18,7 +18,9 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use crate::containers::installed;
 use crate::forming::until_says;
-use crate::support::{Cluster, Permit, Process, finish, half_the_host, note, one_cluster, program, until};
+use crate::support::{
+    Cluster, Permit, Process, finish, half_the_host, note, one_cluster, our_program, program, until,
+};
 use crate::tls_kit::{
     FILES, Link, authority, certify, certify_client, configure, connect, connect_narrow, frame, hello, https,
     settings, trust, until_logged,
@@ -425,7 +427,7 @@ fn stalled_handshakes_end_in_time_and_sooner_when_descriptors_are_short() {
     drop(s);
     let s = Secured::format("hello_timeout_ms = 600000\n");
     let mut serve = program("sh");
-    serve.args(["-c", "ulimit -n 206 && exec \"$0\" serve \"$1\"", env!("CARGO_BIN_EXE_palisade")]);
+    serve.args(["-c", "ulimit -n 206 && exec \"$0\" serve \"$1\"", our_program()]);
     let node = Process::start(serve.arg(s.cluster.node_dir(1)));
     until("the start", || node.stderr().contains("waiting to connect to all initial members").then_some(()));
     let _stalled = stalled(&s, 210);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use palisade_client::{ClientConfig, blocking};
 
-use crate::support::{Process, finish, format_alone, one_cluster, palisade, program, until};
+use crate::support::{Process, finish, format_alone, one_cluster, our_program, palisade, program, until};
 use crate::sys::KEEPS_CLUSTER_ID;
 
 const TRY_LOCK: [&str; 6] = ["lock", "-n", "--advisory", "k", "--", "true"];
@@ -70,7 +70,7 @@ fn clients_that_name_their_cluster_exclude_each_other_and_so_do_their_commands()
     holder.line();
     // Each client draws the endpoint at which it begins.
     for _ in 0..12 {
-        let outer = ["lock", "--advisory", "outer", "--", env!("CARGO_BIN_EXE_palisade")];
+        let outer = ["lock", "--advisory", "outer", "--", our_program()];
         let end = finish(named().args(outer).args(TRY_LOCK));
         assert!(end.code == Some(1) && end.stderr.contains("k: held by"), "{}", end.stderr);
     }
@@ -164,7 +164,7 @@ fn check_asks_the_cluster_of_its_wrapper_and_the_command_may_still_use_another()
     let script = "for n in 1 2 3 4 5 6 7 8; do $0 --endpoints $1,$2 check || exit; done
         $0 --endpoints $2 lock --advisory inner -- $0 check || exit
         $0 --endpoints $2 --timeout 300ms check; echo $?";
-    let command = ["--", "sh", "-c", script, env!("CARGO_BIN_EXE_palisade"), &ours.endpoint, &other.endpoint];
+    let command = ["--", "sh", "-c", script, our_program(), &ours.endpoint, &other.endpoint];
     let verbs: [&[&str]; 3] =
         [&["lock", "--advisory", "k"], &["elect", "e", "--value", "v"], &["put", "p", "v"]];
     for verb in verbs {

@@ -5,7 +5,7 @@ use palisade_client::blocking::Client;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, until};
+use crate::support::{Cluster, Process, finish, half_the_host, one_cluster, our_program, until};
 
 #[allow(dead_code, reason = "its main is not run here")]
 #[path = "../../net/client/examples/service_discovery.rs"]
@@ -71,7 +71,7 @@ fn with_a_command_the_key_lasts_as_long_as_that_and_the_status_is_the_commands()
     let _one = one_cluster();
     let cluster = Cluster::start();
     let script = "echo $PALISADE_KEY; exec \"$0\" get svc/a";
-    let binary = env!("CARGO_BIN_EXE_palisade");
+    let binary = our_program();
     let end = finish(&mut cluster.command(["put", "svc/a", "here", "--", "sh", "-c", script, binary]));
     assert_eq!((end.code, end.stdout.as_str()), (Some(0), "svc/a\nhere"), "{}", end.stderr);
     assert_eq!(get(&cluster, "svc/a"), None);

@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, Finished, Process, finish, one_cluster, until};
+use crate::support::{Cluster, Finished, Process, finish, one_cluster, our_program, until};
 
 /// A cluster that has a leader, however busy this host is.
 fn usable_cluster() -> Cluster {
@@ -135,7 +135,7 @@ fn who_waits_for_what_runs_it_is_told_so_also_through_another_lock() {
             format!("exec \"$P\" lock --advisory between -- \"$P\" lock {inner} --advisory k -- true");
         let mut command =
             cluster.command(["lock", "--owner", "we", "--advisory", "k", "--", "sh", "-c", &script]);
-        command.env("P", env!("CARGO_BIN_EXE_palisade"));
+        command.env("P", our_program());
         command
     };
     let end = finish(&mut outer("-n"));

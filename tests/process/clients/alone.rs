@@ -9,7 +9,7 @@ use serde_json::json;
 use super::language::succeeds;
 use super::meddler::CLUSTER_ID;
 use super::stage::post;
-use crate::support::{OURS, Process, format_alone, palisade, program, until};
+use crate::support::{Process, format_alone, our_program, palisade, program, until};
 
 /// Its directory is `node`, in a folder that also has the files of the case.
 pub(super) struct Alone {
@@ -62,7 +62,7 @@ impl Alone {
 
     /// Runs a script in its folder, with this build as `palisade`.
     pub(super) fn prints(&self, script: &str) -> String {
-        let ours = Path::new(OURS).parent().expect("a folder");
+        let ours = Path::new(our_program()).parent().expect("a folder");
         let mut shell = program("sh");
         shell.args(["-ec", &format!("PATH=$0:$PATH; {script}")]).arg(ours).current_dir(&self.folder);
         succeeds(shell.env("PALISADE_ENDPOINTS", self.endpoint.to_string()))

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::language::{Language, in_tree, is_installed, java, succeeds};
 use super::stage::Stage;
-use crate::support::{OURS, half_the_host, note, one_cluster, program, shards};
+use crate::support::{half_the_host, note, one_cluster, our_program, program, shards};
 
 fn command(folder: &Path, line: &str) -> Command {
     let mut words = line.split(' ');
@@ -22,7 +22,7 @@ fn passes(tests: &mut Command) {
 fn pass_against_a_cluster(language: Language, mut tests: Command) {
     if language.is_ready() {
         let stage = Stage::start(shards(), one_cluster());
-        tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", OURS);
+        tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", our_program());
         let endpoints = stage.cluster().endpoints().join(",");
         passes(tests.env("PALISADE_ENDPOINTS", endpoints));
     }

@@ -9,6 +9,7 @@ use palisade_client::ClusterVersion;
 use rustix::process::Signal;
 use serde_json::json;
 
+use self::Release::{First, Fourth, Second, Third};
 use crate::backup::{lines, now, restore};
 use crate::browser::{Browser, section};
 use crate::forming::until_says;
@@ -20,19 +21,36 @@ use crate::snapshots::{SETTINGS, Told, client, nothing_is_lost, run, work};
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, note, our_program, until};
 use crate::upgrade::all_at;
 
-const FIRST: &str = "d52f00c";
-/// It has notes, jobs, TLS and rights.
-const SECOND: &str = "a01dd36";
-/// It has the HTTP API, pools, changes of limits and shards.
-const THIRD: &str = "37f9899";
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(crate) enum Release {
+    First,
+    /// Adds notes, jobs, TLS and permissions.
+    Second,
+    /// Adds the HTTP API, pools, changes of limits and shards.
+    Third,
+    /// Adds lasting keys, the history, batches and the Java client.
+    Fourth,
+}
 
-/// The program of a release. If there is none, says what is SKIPPED.
-fn program_of(commit: &str) -> Option<PathBuf> {
-    let Some(dir) = std::env::var_os("PALISADE_TEST_RELEASED") else {
-        note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");
-        return None;
-    };
-    Some(std::fs::canonicalize(Path::new(&dir).join(commit).join("palisade")).expect("the released program"))
+impl Release {
+    /// The folder with the release's `palisade` and `source`. If there is none, says what is SKIPPED.
+    pub(crate) fn folder(self) -> Option<PathBuf> {
+        let commit = match self {
+            First => "d52f00c",
+            Second => "a01dd36",
+            Third => "37f9899",
+            Fourth => "a9d23a6",
+        };
+        let Some(dir) = std::env::var_os("PALISADE_TEST_RELEASED") else {
+            note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");
+            return None;
+        };
+        Some(std::fs::canonicalize(Path::new(&dir).join(commit)).expect("the release"))
+    }
+}
+
+fn program_of(release: Release) -> Option<PathBuf> {
+    Some(release.folder()?.join("palisade"))
 }
 
 /// Three nodes that this program has formatted. In their shell `./old` is the released one.
@@ -43,32 +61,38 @@ fn formatted(by: &Path, old: &Path, settings: &str) -> Cluster {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
-    is_upgraded_node_by_node(FIRST);
+    is_upgraded_node_by_node(First);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn a_cluster_of_the_second_release_is_upgraded_node_by_node() {
-    is_upgraded_node_by_node(SECOND);
+    is_upgraded_node_by_node(Second);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn a_cluster_of_the_third_release_is_upgraded_node_by_node() {
-    is_upgraded_node_by_node(THIRD);
+    is_upgraded_node_by_node(Third);
 }
 
-fn is_upgraded_node_by_node(commit: &str) {
-    let Some(old) = program_of(commit) else { return };
+#[test]
+#[ignore = "needs the released programs"]
+fn a_cluster_of_the_fourth_release_is_upgraded_node_by_node() {
+    is_upgraded_node_by_node(Fourth);
+}
+
+fn is_upgraded_node_by_node(release: Release) {
+    let Some(old) = program_of(release) else { return };
     let _half = half_the_host();
     let mut cluster = formatted(&old, &old, SETTINGS);
     (1..=3).for_each(|node| cluster.start_node_of(node, &old));
     let mut holder =
         cluster.spawn("./old lock --timeout 1m --ttl 10m --owner veteran --advisory --hold held");
     holder.line();
-    both_command_lines_work(&cluster, commit);
+    both_command_lines_work(&cluster, release);
     for node in 1..=3 {
         if node == 1 {
             run(installs_a_snapshot(&mut cluster, 1, Path::new(our_program())));
@@ -80,16 +104,16 @@ fn is_upgraded_node_by_node(commit: &str) {
         // Node 3 is the last of the release.
         for leader in [3, 1] {
             cluster.prints(&format!("palisade transfer --to {leader}"));
-            both_command_lines_work(&cluster, commit);
+            both_command_lines_work(&cluster, release);
         }
-        if node < 3 {
+        if node < 3 && release < Fourth {
             cluster.ends("palisade set mode safe", 1, "needs cluster version 7");
             cluster.ends("palisade job pause j --reason r", 1, "needs cluster version");
         }
-        if node < 3 && commit == THIRD {
+        if node < 3 && release == Third {
             run(all_at(&cluster, ClusterVersion::LIMITS));
             a_reused_ticket_is_answered(&cluster, 200);
-        } else if node < 3 {
+        } else if node < 3 && release < Third {
             cluster.ends("palisade limits set sessions=1M", 1, "needs cluster version 6");
             cluster.ends("palisade lock --advisory --of 2 pool -- true", 1, "version");
         }
@@ -98,33 +122,33 @@ fn is_upgraded_node_by_node(commit: &str) {
         }
     }
     run(all_at(&cluster, ClusterVersion::NEWEST));
-    if commit == THIRD {
+    if release >= Third {
         a_reused_ticket_is_answered(&cluster, 409);
     }
     cluster.prints("palisade limits set sessions=1M");
-    old_commands_read_lasting_keys(&cluster, commit);
-    old_commands_meet_what_is_out_of_service(&cluster, commit);
-    let class = if commit == THIRD { "class     pool" } else { "advisory" };
+    old_commands_read_lasting_keys(&cluster, release);
+    old_commands_meet_what_is_out_of_service(&cluster, release);
+    let class = if release >= Third { "class     pool" } else { "advisory" };
     has(&cluster.prints("palisade lock --advisory --of 2 pool -- ./old describe pool"), class);
-    if commit != FIRST {
+    if release != First {
         has(&cluster.prints("./old audit; ./old acts"), "limits-changed");
     }
-    both_command_lines_work(&cluster, commit);
+    both_command_lines_work(&cluster, release);
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(0), "{}", holder.stderr());
 }
 
-fn old_commands_read_lasting_keys(cluster: &Cluster, commit: &str) {
+fn old_commands_read_lasting_keys(cluster: &Cluster, release: Release) {
     let mut watch = cluster.spawn("./old watch mode");
     line_with(&mut watch, "changes:");
     cluster.prints("palisade set mode safe; palisade limits set lasting-keys=7");
     has(&watch.line(), "mode");
     assert_eq!(cluster.prints("./old get mode"), "safe");
     has(&cluster.prints("./old ls"), "mode");
-    if commit != FIRST {
+    if release != First {
         cluster.prints("./old audit; ./old acts");
     }
-    if commit == THIRD {
+    if release >= Third {
         has(&cluster.prints("./old limits"), "sessions");
     }
     cluster.prints("palisade delete mode");
@@ -132,9 +156,9 @@ fn old_commands_read_lasting_keys(cluster: &Cluster, commit: &str) {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn in_front_of_the_third_release_the_page_searches_by_prefix_and_says_so() {
-    let Some(old) = program_of(THIRD).filter(|_| is_installed("chromium")) else { return };
+    let Some(old) = program_of(Third).filter(|_| is_installed("chromium")) else { return };
     let _half = half_the_host();
     let mut cluster = formatted(&old, &old, "");
     (1..=3).for_each(|node| cluster.start_node_of(node, &old));
@@ -167,7 +191,7 @@ fn a_reused_ticket_is_answered(cluster: &Cluster, status: u16) {
 }
 
 /// Each sees what the other does, and is refused the key that the veteran holds.
-fn both_command_lines_work(cluster: &Cluster, commit: &str) {
+fn both_command_lines_work(cluster: &Cluster, release: Release) {
     for (one, other) in [("palisade", "./old"), ("./old", "palisade")] {
         let epoch = cluster.prints(&format!("{one} lock --resource r k -- printenv PALISADE_EPOCH"));
         has(&cluster.prints(&format!("{other} --json describe k")), &format!("\"epoch\":{epoch},"));
@@ -175,11 +199,15 @@ fn both_command_lines_work(cluster: &Cluster, commit: &str) {
         cluster.prints(&format!("{one} elect e --value v -- {other} check; {one} status"));
         assert_eq!(cluster.prints(&format!("{one} member list")).matches(" voter ").count(), 3);
         cluster.ends(&format!("{one} lock -n --advisory held -- true"), 1, "veteran");
-        if commit != FIRST {
+        if release != First {
             let once = format!("once j --slot {epoch} --");
             let script =
                 format!("{one} {once} {other} note set {epoch}; {other} {once} echo again; {one} note get j");
             assert_eq!(cluster.prints(&script), epoch);
+        }
+        if release >= Fourth {
+            cluster.prints(&format!("{one} set lasting {epoch}"));
+            assert_eq!(cluster.prints(&format!("{other} get lasting")), epoch);
         }
     }
 }
@@ -202,13 +230,17 @@ async fn installs_a_snapshot(cluster: &mut Cluster, node: u16, build: &Path) {
     session.close().await.expect("a close");
 }
 
-fn old_commands_meet_what_is_out_of_service(cluster: &Cluster, commit: &str) {
-    if commit != FIRST {
+fn old_commands_meet_what_is_out_of_service(cluster: &Cluster, release: Release) {
+    if release != First {
         cluster.prints("palisade job pause j --reason moving; ./old describe j");
-        cluster.ends("./old once j --slot paused -- echo ran", 64, "is paused by");
+        cluster.ends(
+            "./old once j --slot paused -- echo ran",
+            if release < Fourth { 64 } else { 75 },
+            "is paused by",
+        );
         cluster.prints("palisade job resume j");
     }
-    if commit == THIRD {
+    if release >= Third {
         cluster.prints(
             "./old lock --advisory --of 1 gpu -- palisade pool drain gpu 0 --reason r; ./old pool list",
         );
@@ -217,38 +249,48 @@ fn old_commands_meet_what_is_out_of_service(cluster: &Cluster, commit: &str) {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn directories_and_backups_of_the_first_release_are_opened() {
-    data_is_opened(FIRST);
+    data_is_opened(First);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn directories_and_backups_of_the_second_release_are_opened() {
-    data_is_opened(SECOND);
+    data_is_opened(Second);
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn directories_and_backups_of_the_third_release_are_opened() {
-    data_is_opened(THIRD);
+    data_is_opened(Third);
 }
 
-fn data_is_opened(commit: &str) {
-    let Some(old) = program_of(commit) else { return };
+#[test]
+#[ignore = "needs the released programs"]
+fn directories_and_backups_of_the_fourth_release_are_opened() {
+    data_is_opened(Fourth);
+}
+
+fn data_is_opened(release: Release) {
+    let Some(old) = program_of(release) else { return };
     let _half = half_the_host();
     let mut cluster = formatted(&old, &old, SETTINGS);
     (1..=3).for_each(|node| cluster.start_node_of(node, &old));
     // What comes before the work is in a snapshot, what comes after it in the log.
     let leave = |cluster: &Cluster, key: &str| {
-        let command = if commit == FIRST { "true" } else { "./old note set kept" };
+        let command = if release == First { "true" } else { "./old note set kept" };
         cluster.prints(&format!("./old --timeout 1m lock --resource {key} {key} -- {command}"));
+        if release >= Fourth {
+            cluster.prints(&format!("./old set {key} lasts"));
+        }
     };
     let is_kept = |cluster: &Cluster| {
         for key in ["early", "late"] {
             let seen = cluster.object(&format!("--timeout 1m describe {key}"));
             assert!(seen["class"] == "fenced" && seen["resource"] == key, "{seen}");
-            assert!(commit == FIRST || seen["note"]["value"] == "kept", "{seen}");
+            assert!(release == First || seen["note"]["value"] == "kept", "{seen}");
+            assert!(release < Fourth || cluster.prints(&format!("palisade get {key}")) == "lasts");
             let lock = format!("palisade lock --resource {key} {key} -- printenv PALISADE_EPOCH");
             assert!(cluster.prints(&lock).parse::<u64>().expect("an epoch") > 1);
         }
@@ -273,6 +315,9 @@ fn data_is_opened(commit: &str) {
         }
         session.close().await.expect("the session has outlived its nodes");
     });
+    if release >= Fourth {
+        has(&cluster.prints("palisade history early"), "released");
+    }
     is_kept(&cluster);
     for backup in ["running", "stopped"] {
         cluster.kill_all();
@@ -287,9 +332,9 @@ fn data_is_opened(commit: &str) {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn the_third_release_shows_a_warning_whose_reason_it_does_not_know() {
-    let Some(old) = program_of(THIRD) else { return };
+    let Some(old) = program_of(Third) else { return };
     let _half = half_the_host();
     let mut cluster = formatted(Path::new(our_program()), &old, r#"tokens = "../tokens""#);
     cluster.prints("palisade certs token nightly token > tokens");
@@ -303,7 +348,7 @@ fn the_third_release_shows_a_warning_whose_reason_it_does_not_know() {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn certificates_tokens_and_rights_of_the_second_release_hold_during_the_upgrade() {
     const SECURED: &str = r#"tls = "require"
 tls_certificate = "../node/tls.crt"
@@ -311,7 +356,7 @@ tls_key = "../node/tls.key"
 tls_authorities = "../node/ca.crt"
 tokens = "../tokens"
 admins = ["cn:root"]"#;
-    let Some(old) = program_of(SECOND) else { return };
+    let Some(old) = program_of(Second) else { return };
     let _half = half_the_host();
     let mut cluster = formatted(&old, &old, SECURED);
     cluster.prints(
@@ -352,9 +397,9 @@ admins = ["cn:root"]"#;
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn notes_wait_for_the_last_node_of_the_first_release_whose_clients_work_on_and_whose_nodes_do_not() {
-    let Some(old) = program_of(FIRST) else { return };
+    let Some(old) = program_of(First) else { return };
     let _half = half_the_host();
     let mut cluster = formatted(Path::new(our_program()), &old, SETTINGS);
     (1..=3).for_each(|node| cluster.start_node_of(node, &old));
@@ -417,11 +462,11 @@ fn old_commands_work_on_noted_keys(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "needs the released programs: .ci/long asks for it"]
+#[ignore = "needs the released programs"]
 fn no_release_before_shards_serves_a_directory_with_shards_or_is_a_client_of_their_cluster() {
     let _half = half_the_host();
     let mut cluster = Cluster::format_sharded(2, "election_max_ms = 2000");
-    let Some(programs) = [FIRST, SECOND].map(program_of).into_iter().collect::<Option<Vec<_>>>() else {
+    let Some(programs) = [First, Second].map(program_of).into_iter().collect::<Option<Vec<_>>>() else {
         return;
     };
     for old in &programs {

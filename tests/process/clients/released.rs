@@ -1,7 +1,5 @@
-//! Today's clients at a proxy of the last release, and the clients of that release at today's proxies.
-//! `PALISADE_TEST_RELEASED` names a folder with `COMMIT/palisade` and `COMMIT/source`.
+//! The current clients at the proxies of earlier releases, and the clients of those releases at current proxies.
 
-use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use serde_json::json;
@@ -14,30 +12,33 @@ use super::meddler::{ACQUIRE, NOTE, RELEASE};
 use super::scene::{HOUR, SHORT, Scene};
 use super::stage::Proxy;
 use super::standby::{Standby, falls_back};
-use crate::support::{free_ports, note, program};
-
-/// The first release with the HTTP API.
-const COMMIT: &str = "37f9899";
+use crate::released::Release;
+use crate::support::{free_ports, program};
 
 for_each_client!(
-    #[ignore = "needs the released programs: .ci/long asks for it"]
-    a_client_works_and_keeps_its_pin_at_a_released_proxy =
-        |language| [1, 4].into_iter().for_each(|shards| at_a_released_proxy(language, shards))
+    #[ignore = "needs the released programs"]
+    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_third_release = |language| [1, 4]
+        .into_iter()
+        .for_each(|shards| at_a_released_proxy(Release::Third, language, shards))
+);
+
+for_each_client!(
+    #[ignore = "needs the released programs"]
+    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_fourth_release = |language| [1, 4]
+        .into_iter()
+        .for_each(|shards| at_a_released_proxy(Release::Fourth, language, shards))
 );
 
 for_each_client!(
     released;
-    #[ignore = "needs the released programs: .ci/long asks for it"]
-    a_released_client_works_at_a_proxy = a_released_client_works_at_a_proxy
+    #[ignore = "needs the released programs"]
+    a_client_of_the_third_release_works = |language| a_released_client_works(Release::Third, language)
 );
 
-fn release() -> Option<PathBuf> {
-    let folder = std::env::var_os("PALISADE_TEST_RELEASED");
-    if folder.is_none() {
-        note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");
-    }
-    Some(std::fs::canonicalize(Path::new(&folder?).join(COMMIT)).expect("the release"))
-}
+for_each_client!(
+    #[ignore = "needs the released programs"]
+    a_client_of_the_fourth_release_works = |language| a_released_client_works(Release::Fourth, language)
+);
 
 /// Uses every kind of request, in all shards.
 fn works(scene: &Scene, client: &Driver) {
@@ -58,34 +59,36 @@ fn works(scene: &Scene, client: &Driver) {
     (0..scene.stage.shards).for_each(|shard| scene.until_claims(&scene.key_in(shard, "k"), 0, 0));
 }
 
-fn at_a_released_proxy(language: Language, shards: u32) {
-    let Some(release) = release() else { return };
-    let (scene, mut old) = (Scene::new(Some(language), shards), program(release.join("palisade")));
+fn at_a_released_proxy(release: Release, language: Language, shards: u32) {
+    let Some(folder) = release.folder() else { return };
+    let (scene, mut old) = (Scene::new(Some(language), shards), program(folder.join("palisade")));
     old.env("PALISADE_ENDPOINTS", scene.stage.cluster().endpoints().join(","));
     let mut proxy = Proxy::start(old, format!("127.0.0.1:{}", free_ports()));
     proxy.until_serving();
     scene.meddler.use_proxies(vec![proxy.address.clone()]);
     works(&scene, &scene.client(SHORT));
-    falls_back(&scene, &scene.client(HOUR), &Answer::problem(404, "no_route"));
+    if release == Release::Third {
+        falls_back(&scene, &scene.client(HOUR), &Answer::problem(404, "no_route"));
+    }
 
     let (meddler, key) = (&scene.meddler, scene.key("pinned"));
     let pinned = |pin: &str| scene.start(scene.driver().env("PALISADE_CLUSTER_ID", pin), HOUR);
     pinned("0123456789abcdef").ask_lock(&key, false, Some(0)).fails("unavailable");
     assert_eq!(scene.describe(&key)["epoch"], "0", "another cluster than the pin has granted the key");
-    // This proxy sends no header that shows an answer to be real.
+    // The third release's proxy sends no header that shows an answer to be real.
     let client = pinned(&scene.cluster_id());
     let lock = disbelieves(meddler, ACQUIRE, || client.wait_for(&key), |_| foreign());
     disbelieves(meddler, NOTE, || lock.ask("set_note", json!({ "value": "v" })), |_| foreign());
     disbelieves(meddler, RELEASE, || lock.ask("release", json!({})), |_| foreign());
 }
 
-/// With several shards those clients send `near` and `parts`.
-fn a_released_client_works_at_a_proxy(language: Language) {
-    let Some(release) = release() else { return };
+/// With several shards the third release's clients send `near` and `parts`.
+fn a_released_client_works(release: Release, language: Language) {
+    let Some(folder) = release.folder() else { return };
     let source = tempfile::tempdir().expect("a folder");
     let mut copy = program("cp");
-    copy.args(["-r", "--parents", "package.json", "net/python", "net/node", "net/go"]).arg(source.path());
-    succeeds(copy.current_dir(release.join("source")));
+    copy.args(["-r", "package.json", "net"]).arg(source.path());
+    succeeds(copy.current_dir(folder.join("source")));
     std::os::unix::fs::symlink(in_tree("node_modules"), source.path().join("node_modules")).expect("a link");
     language.build(source.path());
     for shards in [1, 4] {

@@ -7,8 +7,8 @@ use palisade::backup::{
 };
 use palisade::clock::{cpu_time, lease_now, moment, now, wall_ms};
 use palisade::config::{
-    ADMIN_PORT_OFFSET, Config, ConfigError, Cores, FILE, HttpAddress, Io, NodeConfig, Security, TlsFiles,
-    TlsMode, check_address, environment, flag, peers, template,
+    ADMIN_PORT_OFFSET, Config, ConfigError, Cores, FILE, HistoryLimits, HttpAddress, HttpLimits, Io,
+    NodeConfig, Security, TlsFiles, TlsMode, check_address, environment, flag, inherit, peers, template,
 };
 use palisade::format::{FormatError, FormatSpec, INITIAL_MEMBERS_MAX, MEMBERS_MAX, format};
 use palisade::inspect::{BootView, NodeView, inspect};

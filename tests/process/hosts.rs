@@ -10,7 +10,7 @@ use palisade_client::ClientConfig;
 use palisade_client::blocking::Client;
 
 use crate::disk_faults::with_partition;
-use crate::seccomp::{with_files, with_memlock, without, without_exact_waits};
+use crate::seccomp::{failing, with_files, with_memlock, without, without_exact_waits};
 use crate::shell::has;
 use crate::support::{
     Finished, Process, finish, format, format_alone, free_ports, note, one_cluster, palisade,
@@ -79,11 +79,32 @@ fn a_kernel_that_refuses_io_uring_is_named() {
 }
 
 #[test]
-fn too_little_lockable_memory_is_named() {
-    // Only a process without CAP_IPC_LOCK feels the limit; where the test runs as root the server says
-    // so all the same, since it asks for the limit and not for the failure.
+fn the_log_keeps_its_ring_where_glommio_lacks_locked_memory() {
+    if !rustix::process::geteuid().is_root() {
+        return note(
+            "SKIPPED: the rings of other tests count against the locked memory of any user but root",
+        );
+    }
     let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
-    takes_threads(&dir.path().join("node"), |serve| with_memlock(serve, 0), "LimitMEMLOCK", "locked memory");
+    let path = dir.path().join("node");
+    let endpoint = format_alone(&path);
+    for io in ["auto", "io_uring"] {
+        let mut node = Process::start(with_memlock(serve(&path).env("PALISADE_IO", io), 64 << 10));
+        gives_lock(&mut node, &endpoint);
+        has(&node.stderr(), "io=io_uring");
+    }
+}
+
+/// Only some kernels count a ring as locked memory, so a filter gives their answer.
+#[test]
+fn too_little_lockable_memory_for_any_ring_is_named() {
+    let (_one, dir) = (one_cluster(), tempfile::tempdir().unwrap());
+    takes_threads(
+        &dir.path().join("node"),
+        |serve| failing(serve, libc::SYS_io_uring_setup, libc::ENOMEM),
+        "LimitMEMLOCK",
+        "locked memory",
+    );
 }
 
 #[test]

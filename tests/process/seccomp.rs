@@ -34,6 +34,11 @@ pub(crate) fn without_links(command: &mut Command) -> &mut Command {
 
 /// The same with any call.
 pub(crate) fn without(command: &mut Command, call: libc::c_long) -> &mut Command {
+    failing(command, call, libc::EPERM)
+}
+
+/// Makes a system call fail with this error in the command and everything it starts.
+pub(crate) fn failing(command: &mut Command, call: libc::c_long, errno: i32) -> &mut Command {
     let set_up = move || {
         let mut filter = [
             statement(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, NUMBER),
@@ -43,7 +48,7 @@ pub(crate) fn without(command: &mut Command, call: libc::c_long) -> &mut Command
                 jf: 1,
                 k: call as u32,
             },
-            statement(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ERRNO | libc::EPERM as u32),
+            statement(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ERRNO | errno as u32),
             statement(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ALLOW),
         ];
         let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };

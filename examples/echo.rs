@@ -2,8 +2,8 @@
 //! for their results.
 //!
 //! ```sh
-//! cargo run --profile dist --example echo -- 127.0.0.1:7999
-//! cargo run --profile dist -p palisade-bench -- load --endpoints 127.0.0.1:7999
+//! cargo run --release --example echo -- 127.0.0.1:7999
+//! cargo run --release -p palisade-bench -- load --endpoints 127.0.0.1:7999
 //! ```
 
 use std::process::ExitCode;

@@ -93,6 +93,13 @@ fn no_page_cites_a_design_that_is_not_in_the_repository() {
     assert!(citing.is_empty(), "{citing:#?}");
 }
 
+/// Whether the code has these words, and not only as part of a longer name.
+fn has_word(code: &str, words: &str) -> bool {
+    let is_in_name = |c: char| c.is_alphanumeric() || c == '_';
+    code.match_indices(words)
+        .any(|(at, _)| !code[..at].ends_with(is_in_name) && !code[at + words.len()..].starts_with(is_in_name))
+}
+
 #[test]
 fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
     let mut wrong = Vec::new();
@@ -106,7 +113,9 @@ fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
         let parts: Vec<&str> = text.split('`').collect();
         for words in parts.windows(3).filter(|words| is_path(words[0])) {
             let item = if words[1].trim().is_empty() { words[2].rsplit("::").next().unwrap() } else { "" };
-            if !fs::read_to_string(root().join(words[0])).is_ok_and(|source| source.contains(item)) {
+            if !fs::read_to_string(root().join(words[0]))
+                .is_ok_and(|source| item.is_empty() || has_word(&source, item))
+            {
                 wrong.push(format!("{}: {} {item}", page.display(), words[0]));
             }
         }
@@ -438,7 +447,7 @@ fn every_call_that_the_page_of_the_client_names_is_there() {
         for name in
             names.filter_map(|before| before.rsplit(|c: char| !c.is_alphanumeric() && c != '_').next())
         {
-            assert!(code.contains(&format!("fn {name}")), "{span}: {name}");
+            assert!(name.is_empty() || has_word(&code, &format!("fn {name}")), "{span}: {name}");
             calls += 1;
         }
     }

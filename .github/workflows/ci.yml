@@ -5,6 +5,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
   workflow_dispatch:
     inputs:
       script:
@@ -16,7 +18,7 @@ permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}-${{ inputs.script }}
+  group: ${{ github.workflow }}-${{ github.ref }}-${{ github.event_name }}-${{ inputs.script }}
   cancel-in-progress: true
 
 jobs:
@@ -27,6 +29,9 @@ jobs:
       image: rust:1.95-bookworm
       # The tests use io_uring, namespaces, FUSE, loop devices and runc. They need an init process to reap orphans.
       options: --privileged --init
+    env:
+      SCRIPT: ${{ inputs.script || (github.event_name == 'schedule' && '.ci/long') || '.ci/run' }}
+      FRESH_SECONDS: "1200"
     steps:
       - uses: actions/checkout@v4
         with:
@@ -38,6 +43,18 @@ jobs:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
+      - name: Cache the tools and the earlier releases
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/palisade-ci
+          key: tools-${{ env.SCRIPT }}-${{ hashFiles('.ci/prepare', 'net/**/requirements*.txt', 'site/requirements.txt') }}
+      - name: Cache the compiled dependencies
+        uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            target
+          key: rust-1.95-${{ env.SCRIPT }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: '"$SCRIPT"'
-        env:
-          SCRIPT: ${{ inputs.script || '.ci/run' }}
+      - if: ${{ !cancelled() && env.SCRIPT == '.ci/long' }}
+        run: .ci/long advisories

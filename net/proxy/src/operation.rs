@@ -1,6 +1,7 @@
 //! A row of the table of routes: a handler, and what its types say about it.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::http::Method;
 use axum::response::Response;
@@ -16,7 +17,10 @@ use crate::reader::Reader;
 use crate::{body, echo, pin};
 
 type Handling<T = Response> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send>>;
-type Batched = dyn Fn(Call, &[u8]) -> Result<Handling<Part>, Problem> + Send + Sync;
+type Handle = dyn Fn(Arrival) -> Handling + Send + Sync;
+/// Parses the body of an admitted call, and starts the handler.
+type Start<T> = dyn Fn(Call, &[u8]) -> Result<Handling<T>, Problem> + Send + Sync;
+type Shapes = fn(&mut SchemaGenerator) -> Vec<Shape>;
 type Read = dyn Fn(Reader, Bytes) -> Handling + Send + Sync;
 
 pub(crate) struct Operation {
@@ -31,12 +35,12 @@ pub(crate) struct Operation {
     /// The names, patterns and meanings of its optional headers.
     pub(crate) headers: Vec<[&'static str; 3]>,
     pub(crate) request: Option<RequestBody>,
-    pub(crate) shapes: fn(&mut SchemaGenerator) -> Vec<Shape>,
-    pub(crate) handle: Box<dyn Fn(Arrival) -> Handling + Send + Sync>,
+    pub(crate) shapes: Shapes,
+    pub(crate) handle: Box<Handle>,
     /// Of one that only reads: the same for any reader.
     pub(crate) read: Option<Box<Read>>,
     /// Of one that can be in a batch: the same for a call that is admitted already.
-    pub(crate) batched: Option<Box<Batched>>,
+    pub(crate) batched: Option<Box<Start<Part>>>,
 }
 
 pub(crate) struct RequestBody {
@@ -56,28 +60,43 @@ impl Operation {
         A: Answer + 'static,
         F: Future<Output = Result<A, Problem>> + Send + 'static,
     {
-        let handle = move |mut arrival: Arrival| async move {
-            let body = std::mem::take(&mut arrival.body);
-            let call = arrival.admit().await?;
-            let request = body::parse(&body)?;
-            drop(body);
-            handler(call, request).await
-        };
-        let batched = A::PART.map(|part| -> Box<Batched> {
+        let start: Arc<Start<Response>> = Arc::new(move |call, body| {
+            let request = body::parse(body)?;
+            Ok(Box::pin(async move { handler(call, request).await.map(A::respond) }))
+        });
+        let batched = A::PART.map(|part| -> Box<Start<Part>> {
             Box::new(move |call, body| {
                 let request = body::parse(body)?;
                 Ok(Box::pin(async move { handler(call, request).await.map(part) }))
             })
         });
         let is_required = body::parse::<R>(b"").is_err();
+        let request = Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required });
+        Operation { request, batched, ..Operation::admitting(path, summary, A::shapes, start) }
+    }
+
+    /// The part of [`Operation::post`] that is not generic, and so is compiled once instead of for each route.
+    fn admitting(
+        path: &'static str,
+        summary: &'static str,
+        shapes: Shapes,
+        start: Arc<Start<Response>>,
+    ) -> Operation {
+        let handle = move |mut arrival: Arrival| -> Handling {
+            let start = Arc::clone(&start);
+            Box::pin(async move {
+                let body = std::mem::take(&mut arrival.body);
+                let handling = start(arrival.admit().await?, &body)?;
+                drop(body);
+                handling.await
+            })
+        };
         Operation {
             method: Method::POST,
             lane: Lane::Ordinary,
             refusals: vec![Code::ClusterReset, Code::OtherCluster, Code::NotYet],
             headers: vec![echo::DESCRIPTION, pin::DESCRIPTION],
-            request: Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required }),
-            batched,
-            ..Operation::get(path, summary, handle)
+            ..Operation::new(path, summary, shapes, Box::new(handle))
         }
     }
 
@@ -110,6 +129,12 @@ impl Operation {
         A: Answer + 'static,
         F: Future<Output = Result<A, Problem>> + Send + 'static,
     {
+        let handle =
+            move |arrival| -> Handling { Box::pin(async move { handler(arrival).await.map(A::respond) }) };
+        Operation::new(path, summary, A::shapes, Box::new(handle))
+    }
+
+    fn new(path: &'static str, summary: &'static str, shapes: Shapes, handle: Box<Handle>) -> Operation {
         Operation {
             method: Method::GET,
             path,
@@ -121,8 +146,8 @@ impl Operation {
             request: None,
             read: None,
             batched: None,
-            shapes: A::shapes,
-            handle: Box::new(move |arrival| Box::pin(async move { handler(arrival).await.map(A::respond) })),
+            shapes,
+            handle,
         }
     }
 

@@ -85,6 +85,10 @@ func (answer *reply) err() error {
 	return answer.refusal
 }
 
+func (answer *reply) isRefused(codes ...string) bool {
+	return answer.refusal != nil && slices.Contains(codes, answer.refusal.Code)
+}
+
 // send makes one attempt, and fails unless it gets a real answer.
 func (ps *proxies) send(ctx context.Context, a *attempt) (reply, error) {
 	response, err := ps.post(ctx, a)
@@ -167,6 +171,10 @@ func (status page) Error() string {
 func unreal(status int) error {
 	if status < http.StatusMultipleChoices || isPassing(status) {
 		return page(status)
+	}
+	if status < http.StatusBadRequest {
+		return misfit{fmt.Errorf("%w; hint: use the proxy's own URL, with https:// if it has TLS, "+
+			"because the client does not follow redirects", page(status))}
 	}
 	return misfit{fmt.Errorf("%w; hint: check the URL's path, and %s, not the admin port", page(status), portAdvice)}
 }

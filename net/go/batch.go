@@ -154,6 +154,7 @@ func (ps *proxies) adapt(r *request, why error) bool {
 	case r.path == batchPath && isTooLarge:
 		limit.size = min(r.size()/2, ps.batchSize())
 	case hasStatus(why, http.StatusNotFound):
+	case errors.Is(why, page(http.StatusForbidden)), errors.Is(why, page(http.StatusMethodNotAllowed)):
 	case r.path == waitPath && (isTooLarge || refused(why, "not_yet") != nil):
 	default:
 		return false

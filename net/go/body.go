@@ -139,7 +139,7 @@ type claimAnswer struct {
 	Grant  // Without its Hold.
 	state  claimState
 	holder *Holder  // Of a claim that is queued.
-	run    *lastRun // Of a slot that is given up.
+	run    *SlotRun // Of a slot that is given up.
 }
 
 // readClaim returns nil unless the body is a real answer to the claim.
@@ -157,7 +157,7 @@ func readClaim(r *request, status int, body value) *claimAnswer {
 		case "signature":
 			a.Signature = member.text()
 		case "of":
-			a.poolSize = int(member.number())
+			a.PoolSize = int(member.number())
 		case "key":
 			key = member
 		case "epoch":
@@ -180,7 +180,7 @@ func readClaim(r *request, status int, body value) *claimAnswer {
 		a.holder, isReal = optional[Holder](holder)
 		isReal = isReal && status == http.StatusAccepted && r.wait > 0
 	case slotDone, slotGivenUp:
-		a.run, isReal = optional[lastRun](run)
+		a.run, isReal = optional[SlotRun](run)
 		isReal = isReal && status == http.StatusOK && r.path == oncePath
 	case granted:
 		isReal = status == http.StatusOK && a.Fence != "" && a.readKey(r, key.text(), place) &&
@@ -212,7 +212,7 @@ func (a *claimAnswer) readGrant(epoch, barrier, note value) bool {
 		return err == nil
 	}
 	wire, isValid := optional[wireNote](note)
-	a.Note = wire.public().Value
+	a.Note, a.NoteEpoch = wire.public().Value, wire.Epoch
 	return isValid
 }
 

@@ -84,7 +84,7 @@ func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, er
 		case in != nil:
 			in.hurry()
 		}
-		c.abandon(ps.unanswered(ctx, began))
+		c.abandon(ps.unanswered(ctx, began.Add(c.wait))) // A proxy that holds a request as asked is not silent.
 	}
 	<-c.done
 	return &c.answer, c.err

@@ -26,10 +26,14 @@ type Grant struct {
 	// Note is the value that an earlier holder saved, or empty if there is none. This field shows the note at the time
 	// of the grant, and [Grant.SetNote] does not update the field.
 	Note string
+	// NoteEpoch is the epoch of the grant that saved Note, or 0 if there is no note.
+	NoteEpoch uint64
+	// PoolSize is the actual size of the pool if that size differs from [LockOptions.Of], and otherwise 0.
+	PoolSize int
 
-	ticket          uint64
-	place, poolSize int
-	options         *LockOptions // Nil unless it is a lock.
+	ticket  uint64
+	place   int
+	options *LockOptions // Nil unless it is a lock.
 }
 
 // SetNote saves a value of at most 16 KiB for later holders of the key, who receive the value in [Grant.Note]. An empty
@@ -39,14 +43,12 @@ func (g *Grant) SetNote(ctx context.Context, note string) error {
 	return g.writeWhileValid(ctx, "/v1/notes/set", fields{}.with("holds", g.ticket).withValue(note))
 }
 
-// How long before its deadline a caller that waits asks who holds the key, at most.
-const inquiryTime = 500 * time.Millisecond
-
 // A wish is what a caller asks for, in whichever session.
 type wish struct {
 	path, key        string
 	fields           fields
 	queues           bool
+	until            time.Time // If set: when the wait for another holder ends. Requests can go on.
 	isShared, isPool bool
 	holder           *Holder  // Who was last heard to hold the key.
 	earlier          []*Grant // What LockAll holds before this key.
@@ -54,36 +56,44 @@ type wish struct {
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
 func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
-	if !w.queues {
+	if !w.queues || !w.until.IsZero() {
 		var cancel func()
-		ctx, cancel = c.patient(ctx, false)
+		ctx, cancel = c.patient(ctx, w.queues)
+		defer cancel()
+	}
+	if w.queues && !w.until.IsZero() {
+		var cancel func()
+		ctx, cancel = untilGraceAfter(ctx, w.until)
 		defer cancel()
 	}
 	if w.fields = w.fields.with("key", w.key); w.fields.err != nil {
 		return nil, w.fields.err
 	}
 	err = c.inSession(ctx, w.key, w.queues, func(s *session) (err error) {
-		grant, err = w.claim(ctx, s, w.queues)
+		grant, err = w.claim(ctx, s, w.queues && !w.isOver())
 		return err
 	})
-	if held := refused(err, "held"); held != nil {
+	switch held := refused(err, "held"); {
+	case err == nil || errors.Is(err, ErrGivenUp):
+	case held != nil && !w.queues:
 		return nil, &BusyError{Key: w.key, Holder: held.Holder}
-	}
-	if err != nil && !errors.Is(err, ErrGivenUp) && ctx.Err() == context.DeadlineExceeded && w.holder != nil {
-		return nil, &BusyError{Key: w.key, Holder: *w.holder, cause: ctx.Err()}
+	case held != nil:
+		return nil, &BusyError{Key: w.key, Holder: held.Holder, cause: context.DeadlineExceeded}
+	case w.holder != nil && (err == errWaitOver || ctx.Err() == context.DeadlineExceeded):
+		return nil, &BusyError{Key: w.key, Holder: *w.holder, cause: context.DeadlineExceeded}
 	}
 	return grant, err
 }
 
 // claim waits for its turn, asks under a new ticket, and finishes that ticket unless it returns a grant.
 func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, error) {
-	c := &claim{turn: turn{isShared: w.isShared || w.isPool}}
-	s.lines.join(&c.turn, w.key, queues)
+	c := &claim{turn: turn{isShared: w.isShared || w.isPool, deadline: w.end(ctx)}}
+	s.queues.join(&c.turn, w.key, queues)
 	if c.admitted != nil {
 		w.explain(ctx, s, c, time.Now())
 		defer s.client.explainer.forget(c)
 		if grant, isOver, err := w.awaitTurn(ctx, s, &c.turn); isOver {
-			s.lines.leave(&c.turn)
+			s.queues.leave(&c.turn)
 			return grant, err
 		}
 	}
@@ -92,18 +102,16 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 	if err == nil && answer.state == granted {
 		if err = c.Err(); err == nil {
 			self := Holder{SessionID: s.id, Owner: s.client.owner, Epoch: answer.Epoch, Shared: w.isShared}
-			s.lines.hold(&c.turn, self)
+			s.queues.hold(&c.turn, self)
 			c.isGiven.Store(true)
 			answer.Hold, c.grants = &c.Hold, append(validGrants(ctx), &answer.Grant)
 			return &answer.Grant, nil
 		}
 	}
-	if w.holder != nil || c.admitted != nil {
-		w.recall(s, &c.turn)
-	}
+	w.recall(s, &c.turn)
 	held := refused(err, "held")
 	if held != nil {
-		s.lines.hear(&c.turn, held.Holder)
+		s.queues.hear(&c.turn, held.Holder)
 	}
 	if (err == nil || held != nil || refused(err, "ticket_finished") != nil) && c.Err() != errForced {
 		s.forget(c.ticket)
@@ -116,7 +124,7 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 	return nil, &givenUp{w.key, *answer.run}
 }
 
-// explain tells the explainer that the caller waits: in the session's line, or under the ticket of the claim.
+// explain tells the explainer that the caller waits: in the local queue, or under the ticket of the claim.
 func (w *wish) explain(ctx context.Context, s *session, c *claim, since time.Time) {
 	if w.path != campaignPath {
 		grants := slices.Concat(grantsOf(ctx), w.earlier)
@@ -124,21 +132,26 @@ func (w *wish) explain(ctx context.Context, s *session, c *claim, since time.Tim
 	}
 }
 
-// awaitTurn waits in the session's line, and tells whether the call is over without a claim of that turn.
+// awaitTurn waits in the local queue, and tells whether the call is over without a claim of that turn.
 func (w *wish) awaitTurn(ctx context.Context, s *session, t *turn) (grant *Grant, isOver bool, err error) {
 	began := time.Now()
-	for alarm, lead := beforeDeadline(ctx); ctx.Err() == nil; {
+	for alarm, lead := w.alarm(ctx); ctx.Err() == nil; {
 		select {
 		case <-t.admitted:
 			if ctx.Err() == nil {
 				return nil, false, nil
 			}
 		case <-alarm:
+			// Until now, the caller has waited for other callers, which says nothing about the cluster.
+			began = time.Now()
 			// Callers whose deadlines are close together share one inquiry.
-			if s.lines.mayInquire(t, lead) {
-				if grant, err := w.claim(ctx, s, false); err == nil || errors.Is(err, ErrGivenUp) {
-					return grant, true, err
-				}
+			if w.recall(s, t); !s.queues.mayInquire(t, lead) && w.holder != nil {
+				err = errWaitOver
+			} else {
+				grant, err = w.claim(ctx, s, false)
+			}
+			if err == nil || errors.Is(err, ErrGivenUp) || w.isOver() {
+				return grant, true, err
 			}
 		case <-s.ctx.Done():
 			w.recall(s, t)
@@ -156,20 +169,8 @@ func (w *wish) awaitTurn(ctx context.Context, s *session, t *turn) (grant *Grant
 // recall takes the latest holder that any caller has heard of. In an outage that says nothing about the key.
 func (w *wish) recall(s *session, t *turn) {
 	if !s.client.proxies.inOutage.Load() {
-		w.holder = cmp.Or(s.lines.lastHolder(t), w.holder)
+		w.holder = cmp.Or(s.queues.lastHolder(t), w.holder)
 	}
-}
-
-// beforeDeadline returns an alarm that rings so long before the deadline of ctx, if there is one. A caller then asks
-// who holds the key. After the deadline that would be too late, because the call has to end on time.
-func beforeDeadline(ctx context.Context) (alarm <-chan time.Time, lead time.Duration) {
-	deadline, has := ctx.Deadline()
-	if !has {
-		return nil, 0
-	}
-	left := time.Until(deadline)
-	lead = min(left/2, inquiryTime)
-	return time.After(left - lead), lead
 }
 
 // pursue asks under one ticket for as long as the claim is queued.
@@ -207,9 +208,12 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 			return answer, err
 		}
 		w.holder = answer.holder
-		s.lines.hear(&c.turn, *answer.holder)
+		s.queues.hear(&c.turn, *answer.holder)
+		if w.isOver() {
+			return nil, errWaitOver
+		}
 		if isFirst {
-			alarm, _ = beforeDeadline(ctx)
+			alarm, _ = w.alarm(ctx)
 			isQueued = true
 			w.explain(ctx, s, c, sent)
 		}
@@ -218,18 +222,10 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 		}
 		grant, err := s.awaitGrant(ctx, c.ctx, r, alarm)
 		if grant != nil {
-			grant.poolSize = answer.poolSize
+			grant.PoolSize = answer.PoolSize
 		}
 		if grant != nil || err != nil {
 			return grant, err
 		}
 	}
-}
-
-// shorten makes a first wait end before the deadline. The answer tells a key that is held from a cluster that is away.
-func (w *wish) shorten(ctx context.Context, wait time.Duration) time.Duration {
-	if deadline, has := ctx.Deadline(); has && w.holder == nil {
-		return max(min(wait, time.Until(deadline)/4), time.Millisecond)
-	}
-	return wait
 }

@@ -31,9 +31,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
-	"slices"
 	"sync"
 	"time"
 )
@@ -96,7 +94,13 @@ type Client struct {
 	lookups  *lane // For calls that a proxy answers alone.
 	lists    *lane // For reads that need every shard, and for stale reads.
 
-	explainer explainer
+	releaseTime time.Duration   // How long a call waits for its release.
+	stopTime    time.Duration   // How long Close waits for the work of candidates.
+	stopping    context.Context // Ends when Close is called, while the sessions are still renewed.
+	beginStop   context.CancelCauseFunc
+
+	explainer       explainer
+	resourceWarning sync.Once
 
 	mu          sync.Mutex
 	sessions    map[int]*session // The latest of each shard.
@@ -104,8 +108,10 @@ type Client struct {
 	family      *family          // The one that new sessions join, if any.
 	shards      map[string]shard // Of keys.
 	hasOneShard bool
-	ids         map[string]bool // Of all sessions that this client has opened.
-	results     map[*task]bool  // Results of jobs that are being recorded.
+	ids         map[string]bool          // Of all sessions that this client has opened.
+	results     map[*task]bool           // Results of jobs that are being recorded.
+	terms       map[*term]bool           // Those whose work is running.
+	abandoned   map[int]*abandonedWrites // Of shards.
 }
 
 // New validates the configuration, reads the token file and the CA file, and returns a client. The client does not
@@ -138,55 +144,19 @@ func New(config Config) (*Client, error) {
 		shards:   map[string]shard{},
 		ids:      map[string]bool{},
 		results:  map[*task]bool{},
+
+		terms:       map[*term]bool{},
+		abandoned:   map[int]*abandonedWrites{},
+		releaseTime: 10 * time.Second,
+		stopTime:    10 * time.Second,
 	}
+	c.stopping, c.beginStop = context.WithCancelCause(context.Background())
 	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}
 	c.explainer.inherited = inheritedFences(config.getenv("PALISADE_HOLDING"))
 	c.Reader = c.Read(Linearizable)
 	proxies.cluster.moved = c.startOver
 	c.closing = sync.OnceValue(c.close)
 	return c, nil
-}
-
-// Close releases all of the client's locks and ephemeral keys. Calls in progress and the contexts of all locks end with
-// [ErrClosed], so stop your work before you call Close.
-//
-// If Close returns an error, the cluster did not confirm the release. The cluster then frees the keys when the session
-// expires. Calling Close again returns the result of the first call.
-func (c *Client) Close() error {
-	return c.closing()
-}
-
-func (c *Client) close() error {
-	c.awaitResults()
-	c.mu.Lock()
-	sessions := c.validSessionsLocked()
-	c.routines.cancel(ErrClosed)
-	c.mu.Unlock()
-
-	// A shard that is down must not keep the others from hearing of it.
-	failures := make(chan error)
-	for _, s := range sessions {
-		go func() { failures <- s.close() }()
-	}
-	var err error
-	for range sessions {
-		err = cmp.Or(err, <-failures)
-	}
-	c.routines.stop()
-	c.proxies.close()
-	return err
-}
-
-// awaitResults gives the results of jobs time to be recorded, because a job without one may run again.
-func (c *Client) awaitResults() {
-	c.mu.Lock()
-	results := slices.Collect(maps.Keys(c.results))
-	c.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), c.proxies.patience())
-	defer cancel()
-	for _, t := range results {
-		_ = c.proxies.await(ctx, t)
-	}
 }
 
 // patient returns a context that also ends with the client. If ctx has no deadline, it ends after a while, so that a

@@ -142,7 +142,7 @@ func (ps *proxies) post(ctx context.Context, a *attempt) (*http.Response, error)
 		if !wasIdle {
 			var err error
 			if c, err = ps.connect(ctx, a); err != nil {
-				return nil, err
+				return nil, unsent{err}
 			}
 		}
 		detach := context.AfterFunc(ctx, c.close)
@@ -190,6 +190,7 @@ func (ps *proxies) encode(c *connection, a *attempt) []byte {
 	}
 	add("POST ", a.prefix, a.request.path, " HTTP/1.1\r\nHost: ", a.authority, "\r\nUser-Agent: Go-http-client/1.1",
 		"\r\nContent-Type: application/json\r\nContent-Length: ", strconv.Itoa(size), "\r\nPalisade-Request: ", a.id)
+	add("\r\nAccept-Encoding: identity") // Without the header, a gateway may choose any compression.
 	if id := ps.clusterID(); id != "" {
 		add("\r\nPalisade-Cluster: ", id)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 )
@@ -21,12 +20,15 @@ var (
 	ErrReleased = errors.New("palisade: the key was released")
 	// ErrClosed means that [Client.Close] was called.
 	ErrClosed = errors.New("palisade: the client is closed")
-	// ErrUnavailable means that the cluster did not respond in time at any URL. A write that fails with this error may
-	// have been applied. The same is true of any write whose context has ended.
+	// ErrUnavailable means that the cluster did not respond in time at any URL. To find out whether a write may have
+	// been applied, check for [ErrUnknownOutcome].
 	//
 	// If a call's deadline was less than 250 ms away and the cluster was not known to be failing, the call returns only
 	// the context's error.
 	ErrUnavailable = errors.New("palisade: the cluster is unavailable")
+	// ErrUnknownOutcome means that a write was sent but not confirmed. The write may have been applied, and can still
+	// arrive until a later write of this client to the same shard has been confirmed.
+	ErrUnknownOutcome = errors.New("palisade: the write was not confirmed but may have been applied")
 	// ErrUnauthenticated means that the bearer token is missing or invalid.
 	ErrUnauthenticated = errors.New("palisade: unauthenticated")
 	// ErrNotAllowed means that the access policy does not give the client the required permission.
@@ -201,15 +203,19 @@ func isDoubtful(err error) bool {
 // hadNoEffect tells whether an attempt that has ended in this way is known to have changed nothing.
 func hadNoEffect(err error) bool {
 	if err == nil {
-		return false // Before r and op, which are allocated.
+		return false // Before r, which is allocated.
 	}
 	var r *refusal
 	if errors.As(err, &r) {
 		return (r.Status < 500 && r.Status != http.StatusGone) || r.Code == "not_yet"
 	}
-	var op *net.OpError
-	return (errors.As(err, &op) && op.Op == "dial") || errors.As(err, new(misfit))
+	return errors.As(err, new(unsent))
 }
+
+// unsent is the failure of an attempt that got no connection.
+type unsent struct{ error }
+
+func (u unsent) Unwrap() error { return u.error }
 
 func isPassing(status int) bool {
 	return status == 408 || status == 421 || status == 429 || status >= 500

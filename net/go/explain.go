@@ -36,7 +36,7 @@ type waiter struct {
 	claim   *claim
 	session *session
 	key     string
-	ticket  uint64 // 0 while the caller is in the client's own line.
+	ticket  uint64 // 0 while the caller is in the local queue.
 	since   time.Time
 	grants  []*Grant // Of the caller, the oldest first.
 
@@ -108,7 +108,7 @@ func (e *explainer) changes(waiters []*waiter) (changes []*waiter) {
 	waiters = slices.DeleteFunc(waiters, func(w *waiter) bool { return time.Since(w.since) < explainDelay })
 	slices.SortFunc(waiters, func(a, b *waiter) int { return a.since.Compare(b.since) })
 	knowsAll := len(waiters) > 0 && e.client.knowsAllHolders()
-	// The cluster does not see the callers in the client's line, so the oldest claim of their key speaks for them.
+	// The cluster does not see the callers in the local queue, so the oldest claim of their key speaks for them.
 	behind := map[string][]string{}
 	for _, w := range waiters {
 		if w.ticket == 0 {
@@ -143,7 +143,7 @@ func (c *Client) knowsAllHolders() bool {
 		claims = slices.AppendSeq(claims, maps.Values(s.claims))
 		s.mu.Unlock()
 	}
-	claims = slices.DeleteFunc(claims, func(c *claim) bool { return !c.isGiven.Load() || c.ctx.Err() != nil })
+	claims = slices.DeleteFunc(claims, func(c *claim) bool { return !c.isGiven.Load() || c.ended() != nil })
 	return len(claims) > 0 && !slices.ContainsFunc(claims, func(c *claim) bool { return !c.hasCallback.Load() })
 }
 
@@ -159,7 +159,7 @@ func addFences(to, fences []string) []string {
 // fences returns those of the caller, the newest first.
 func (w *waiter) fences() (fences []string) {
 	for _, g := range slices.Backward(w.grants) {
-		if g.session.client == w.session.client && g.ctx.Err() == nil {
+		if g.session.client == w.session.client && g.ended() == nil {
 			fences = append(fences, g.Fence)
 		}
 	}

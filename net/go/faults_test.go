@@ -344,7 +344,7 @@ func TestCloseEndsAllCallsAndLeavesNoGoroutine(t *testing.T) {
 	}{
 		{locks("k"), arrives(waitPath)},
 		{locks("k"), func() bool { return len(m.got(waitPath)) == 2 }},
-		{locks("k"), func() bool { return inLineFor(s, "k") == 1 }},
+		{locks("k"), func() bool { return inQueueFor(s, "k") == 1 }},
 		{locks("other"), func() bool { return len(m.got(acquirePath)) == 3 }},
 		{func() error { _, err := client.Register(background, "k", "v"); return err }, arrives("/v1/keys/put")},
 		{func() error { _, err := client.Get(background, "k"); return err }, arrives("/v1/keys/get")},

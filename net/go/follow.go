@@ -11,8 +11,7 @@ import (
 // The iterator yields the current keys first, and then a new map after each change. You can keep or modify each map.
 // Changes that arrive together produce a single map.
 //
-// A map never shows only part of a write, provided that the prefix is in one shard. With several shards, include a
-// whole {tag} in the prefix to ensure that.
+// A map never shows only part of a write.
 //
 // Follow resumes automatically if the connection breaks. The iterator yields a final error when ctx ends, the client is
 // closed, or the underlying [Client.Watch] fails.
@@ -20,16 +19,7 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string
 	return func(yield func(map[string]string, error) bool) {
 		members, isNew := map[string]string{}, false
 		apply := func(event Event) {
-			switch {
-			case event.Kind == Listing:
-				members, isNew = map[string]string{}, true
-			case event.Space != "ephemeral" && event.Space != "lasting":
-			case event.What == "stands" || event.What == "put":
-				members[event.Key], isNew = event.Value, true
-			case event.What == "deleted" || event.What == "vanished":
-				delete(members, event.Key)
-				isNew = true
-			}
+			isNew = applyToKeys(members, event, func(e Event) string { return e.Value }) || isNew
 		}
 		for hasNext, err := range c.revisions(ctx, Selector{Prefix: prefix}, apply) {
 			if err != nil {
@@ -62,7 +52,10 @@ func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[*Leader, err
 				present = Leader{}
 			case event.Space != "lock":
 			case event.What == "leads" || event.What == "elected" || event.What == "proclaimed":
-				present = Leader{AsOf{Stale, event.Revision}, event.SessionID, event.Owner, event.Epoch, event.Value}
+				present = Leader{
+					AsOf:      AsOf{Stale, event.Revision},
+					SessionID: event.SessionID, Owner: event.Owner, Epoch: event.Epoch, Value: event.Value,
+				}
 			case event.What == "released" && event.Epoch == present.Epoch:
 				present = Leader{}
 			}
@@ -89,27 +82,14 @@ func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[*Leader, err
 // It yields whether a further event has arrived already. An error is the last that it yields.
 func (c *Client) revisions(ctx context.Context, selector Selector, apply func(Event)) iter.Seq2[bool, error] {
 	return func(yield func(bool, error) bool) {
-		var pending []Event
-		isListing := false
+		state := view{apply: apply}
 		for event, err := range c.Watch(ctx, selector) {
 			if err != nil {
 				yield(false, err)
 				return
 			}
-			// A stream that has broken within a revision begins with that revision again.
-			if event.isFirst || event.Kind == Listing {
-				pending = nil
-			}
-			pending = append(pending, event)
-			isListing = (isListing || event.Kind == Listing) && event.Kind != Listed
-			if isListing || event.hasID || event.Kind == Listed {
-				for _, event := range pending {
-					apply(event)
-				}
-				pending = pending[:0]
-			}
 			// Also within a revision: the state before it may have been held back for this event.
-			if !isListing && !yield(event.hasNext, nil) {
+			if state.take(event) && !yield(event.hasNext, nil) {
 				return
 			}
 		}

@@ -1,40 +1,38 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
-	"sync/atomic"
 	"time"
 )
 
 // A Hold tracks whether the client still holds a key. Locks, leaderships, job runs and registrations all embed a Hold.
 // A hold is valid until it is released or lost, and never becomes valid again.
 type Hold struct {
-	session *session
-	key     string
-	ctx     context.Context
-	end     context.CancelCauseFunc
-	giveUp  func() *task  // Tells the cluster, once.
-	writing chan struct{} // Full while a write may still take effect.
-	isGiven atomic.Bool   // The application has it, and no longer waits for it.
+	*levels // A hold is one level of its key.
 
-	hasCallback atomic.Bool // Its work is a callback, which was given a context that names the grant.
-
-	limit  atomic.Pointer[holdLimit] // Nil without a longest hold.
-	outer  *Hold                     // Of a lock that was re-entered: the hold that releases the key.
-	grants []*Grant                  // What the caller holds, including this hold.
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	grants []*Grant        // What the caller holds, including this hold's key.
+	notice context.Context // If set: a child of ctx that can tell the work to stop while the hold stays valid.
 }
 
-func (h *Hold) init(s *session, key string, giveUp func() *task) {
-	h.session, h.key, h.giveUp, h.writing = s, key, giveUp, make(chan struct{}, 1)
+// init makes h the first level of a key.
+func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
+	h.levels = all
+	h.session, h.key, h.giveUp, h.first = s, key, giveUp, h
 	h.ctx, h.end = context.WithCancelCause(s.ctx)
 }
 
 // Context returns a context that ends when the hold is lost or released. Do your work under this context. After the
 // context has ended, [context.Cause] returns the same error as [Hold.Err].
+//
+// Within [Client.Lead], the context also ends with [ErrClosed] when [Client.Close] is called. The leadership stays
+// valid while Close waits for the work.
 func (h *Hold) Context() context.Context {
-	return leaseContext{h.ctx, func() { h.check() }, h.grants}
+	return leaseContext{cmp.Or(h.notice, h.ctx), func() { h.check() }, h.grants}
 }
 
 // under returns the context of a callback, which ends with ctx and with the hold.
@@ -51,15 +49,6 @@ func (h *Hold) under(ctx context.Context) (_ context.Context, release func()) {
 		stop()
 		cancel(ErrReleased)
 	}
-}
-
-// check reads the clock, and ends the hold if its time is over. It returns the time that is left.
-func (h *Hold) check() time.Duration {
-	left := h.session.remaining()
-	if limit := h.limit.Load(); limit != nil && h.ctx.Err() == nil {
-		left = min(left, limit.check())
-	}
-	return left
 }
 
 // Err returns nil while the hold is valid. Afterwards, the error matches [ErrLost], [ErrReleased] or [ErrClosed].
@@ -81,64 +70,70 @@ func (h *Hold) Remaining() time.Duration {
 	return left
 }
 
-// stop ends the belief in the hold, and only then lets the cluster give the key to another.
-func (h *Hold) stop(cause error) *task {
-	h.session.remaining()
-	h.end(cause)
-	return h.giveUp()
-}
-
-// lose gives up a hold that is lost while its session lives on.
-func (h *Hold) lose(cause error) {
-	if h.outer != nil {
-		h = h.outer
-	}
-	if h.session.remaining(); h.ctx.Err() == nil && h.key != "" {
-		h.session.client.proxies.log(slog.LevelWarn, "lost a key", "key", h.key, "error", cause)
-	}
-	h.stop(cause)
-}
-
+// release ends this level. After the last level, it waits for the cluster.
 func (h *Hold) release(ctx context.Context) error {
-	h.check()
-	told := h.stop(ErrReleased)
+	return h.releaseWithin(ctx, h.session.client.releaseTime)
+}
+
+// releaseWithin succeeds even if the cluster does not confirm in time, because the work has ended under a valid lease.
+func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) error {
+	told := h.leave()
 	if err := context.Cause(h.ctx); !errors.Is(err, ErrReleased) {
 		return err
 	}
-	if h.outer != nil {
+	if told == nil {
 		return nil
 	}
-	return h.session.client.proxies.await(ctx, told)
+	s, ps, began := h.session, h.session.client.proxies, time.Now()
+	enough := time.NewTimer(limit)
+	defer enough.Stop()
+	select {
+	case <-told.done:
+	case <-enough.C:
+	case <-ctx.Done():
+		return ps.unanswered(ctx, began)
+	}
+	if isClosed(told.done) {
+		switch err := told.err; {
+		case err == nil || errors.Is(err, ErrClosed):
+			return nil
+		// A session that ends before its lease was ended by an operator, possibly during the work.
+		case err == errForced || !errors.Is(err, ErrLost) || !s.hasRunOut.Load():
+			return err
+		}
+	}
+	ps.log(slog.LevelWarn, "the release is not confirmed, so the key may stay held until the cluster is back",
+		"key", h.key, "error", ps.failures())
+	return nil
 }
 
-// write makes one write at a time. One that was given up holds up the next until its ticket is finished, or it could
-// arrive late and undo the next.
+// write makes one write of the key at a time, so that the writes take effect in order.
 func (h *Hold) write(ctx context.Context, r request) error {
-	s, ps := h.session, h.session.client.proxies
+	h.mu.Lock()
+	if h.writing == nil {
+		h.writing = make(chan struct{}, 1)
+	}
+	h.mu.Unlock()
 	began := time.Now()
 	select {
 	case h.writing <- struct{}{}:
 	case <-ctx.Done():
-		return ps.unanswered(ctx, began)
+		return h.session.client.proxies.unanswered(ctx, began)
 	}
-	unfinished, err := s.write(ctx, r)
-	finish := func() {
-		_, _ = ps.ask(context.Background(), s.ctx, s.lane, s.newRelease(unfinished))
-		<-h.writing
-	}
-	if unfinished == 0 || !s.client.routines.spawn(finish) {
-		<-h.writing
-	}
-	return err
+	defer func() { <-h.writing }()
+	return h.session.write(ctx, r)
 }
 
 // writeWhileValid is write, for as long as the hold lasts.
 func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields) error {
-	ctx, _, cancel := within(ctx, h.Context())
+	h.check()
+	ctx, _, cancel := within(ctx, h.ctx)
 	defer cancel()
 	err := h.write(ctx, request{path: path, fields: content})
 	if refused(err, "ticket_finished") != nil {
-		h.lose(errForced)
+		if h.lose(errForced); errors.Is(err, ErrUnknownOutcome) {
+			return &unknownOutcome{why: h.Err(), matches: []error{h.Err()}}
+		}
 		return h.Err()
 	}
 	return err

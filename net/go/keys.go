@@ -27,7 +27,7 @@ func IfHeld(held Held) Guard { return Guard{held: held} }
 // can be at most 16 KiB.
 //
 // If a guard is false, nothing is changed and the error matches [ErrConflict] or [ErrLost]. If the error matches
-// [ErrUnavailable], the write may have been applied. See [Client.Write].
+// [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
 func (c *Client) Set(ctx context.Context, key, value string, guards ...Guard) (uint64, error) {
 	return c.writeKey(ctx, key, Write{Set: map[string]string{key: value}}, guards)
 }
@@ -36,7 +36,7 @@ func (c *Client) Set(ctx context.Context, key, value string, guards ...Guard) (u
 // key's new revision. The value can be at most 16 KiB. The key must be in the same shard as the grant's key.
 //
 // Nothing is changed if the grant has ended ([ErrLost]) or the revision does not match ([ErrConflict]). If the error
-// matches [ErrUnavailable], the write may have been applied. See [Client.Write].
+// matches [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
 func (g *Grant) Set(ctx context.Context, key, value string, guards ...Guard) (uint64, error) {
 	return g.session.client.Set(ctx, key, value, append([]Guard{IfHeld(g)}, guards...)...)
 }
@@ -45,7 +45,7 @@ func (g *Grant) Set(ctx context.Context, key, value string, guards ...Guard) (ui
 // exist is not an error.
 //
 // If a guard is false, nothing is changed and the error matches [ErrConflict] or [ErrLost]. If the error matches
-// [ErrUnavailable], the write may have been applied. See [Client.Write].
+// [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
 func (c *Client) Delete(ctx context.Context, key string, guards ...Guard) (uint64, error) {
 	return c.writeKey(ctx, key, Write{Delete: []string{key}}, guards)
 }
@@ -70,8 +70,8 @@ func (c *Client) writeKey(ctx context.Context, key string, w Write, guards []Gua
 // value to change, and writes the result if the key has not changed in the meantime. After a conflict, Update starts
 // again until ctx ends, so change can be called several times.
 //
-// If change returns an error, Update writes nothing and returns that error. If the write fails with [ErrUnavailable],
-// it may have been applied. Update accepts only [IfHeld] guards.
+// If change returns an error, Update writes nothing and returns that error. After [ErrUnknownOutcome], the write
+// may have been applied. Update accepts only [IfHeld] guards.
 func (c *Client) Update(
 	ctx context.Context, key string, change func(old string, exists bool) (string, error), guards ...Guard,
 ) (string, error) {

@@ -23,12 +23,16 @@ type LockOptions struct {
 	// with [ErrLost], and the client then releases the key. Zero means no limit.
 	MaxHold time.Duration
 	// Reentrant lets a holder lock the same key again. If the call's context is derived from the context of a lock on
-	// this key, the call returns the same grant without waiting. Only the outermost lock releases the key, and only the
-	// outermost MaxHold applies.
+	// this key, the call returns the same grant without waiting. Each call returns its own level. Unlock every
+	// level, in any order: the last Unlock releases the key. Only the MaxHold of the call that acquired the key applies.
 	//
 	// The call fails if Resource, Advisory or Of differ from the outer lock's options, or if the outer lock is shared
 	// and this lock is exclusive.
 	Reentrant bool
+	// Wait limits the wait for another holder. Unlike a context's deadline, Wait does not cut a request short, so a free
+	// key is granted however short Wait is. If the key stays held, the error is a [*BusyError]. If the cluster does not
+	// respond, the call ends 2 s later than Wait. Zero means no limit, and a negative Wait has already passed.
+	Wait time.Duration
 }
 
 // A Lock is one grant of a lock. The lock is held until you call [Lock.Unlock], or until it is lost.
@@ -59,9 +63,7 @@ func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (
 	return c.lock(ctx, key, options, false)
 }
 
-func (c *Client) lock(
-	ctx context.Context, key string, options LockOptions, queues bool, earlier ...*Grant,
-) (*Lock, error) {
+func (c *Client) lock(ctx context.Context, key string, options LockOptions, queues bool) (*Lock, error) {
 	if options.Advisory == (options.Resource != "") {
 		return nil, errors.New("palisade: a lock needs either Resource (the name of what it protects) or Advisory")
 	}
@@ -73,8 +75,12 @@ func (c *Client) lock(
 			return inner, err
 		}
 	}
-	w := wish{path: "/v1/locks/acquire", key: key, queues: queues, isShared: options.Shared, isPool: options.Of != 0}
-	w.earlier = earlier
+	return c.acquire(ctx, wish{key: key, queues: queues, until: endOfWait(options.Wait)}, options)
+}
+
+// acquire asks the cluster for a lock.
+func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
+	w.path, w.isShared, w.isPool = "/v1/locks/acquire", options.Shared, options.Of != 0
 	if options.Advisory {
 		w.fields = w.fields.with("advisory", true)
 	} else {
@@ -90,17 +96,20 @@ func (c *Client) lock(
 	if err != nil {
 		return nil, err
 	}
-	if grant.poolSize != 0 {
+	if grant.PoolSize != 0 {
 		c.proxies.output().WarnContext(ctx, "palisade: the pool does not have the requested size",
-			"key", key, "size", grant.poolSize, "of", options.Of)
+			"key", w.key, "size", grant.PoolSize, "of", options.Of)
 	}
 	grant.options = &options
 	c.limitHolds(options.MaxHold, nil, grant.Hold)
 	return &Lock{grant, grant.place}, nil
 }
 
-// Unlock ends the lock's context, releases the key, and waits for the cluster to confirm the release. If ctx ends
-// first, Unlock returns an error and the release continues in the background.
+// Unlock ends the lock's context, and releases the key unless another level of a re-entrant lock is still open.
+//
+// Unlock waits at most 10 s for the cluster to confirm the release. Without a confirmation, Unlock still returns nil,
+// because the lock was valid until the call. If ctx ends first, Unlock returns an error. In both cases, the release
+// continues in the background.
 //
 // The error matches [ErrLost] if the lock was lost before the release. It is safe to call Unlock more than once.
 func (l *Lock) Unlock(ctx context.Context) error {
@@ -117,21 +126,39 @@ type Leadership struct{ *Grant }
 // ctx limits only the wait. If the deadline of ctx passes while another candidate leads, the error is a [*BusyError].
 // To campaign again automatically after each loss, use [Client.Lead].
 func (c *Client) Campaign(ctx context.Context, key, value string) (*Leadership, error) {
-	return c.campaign(ctx, key, value, true)
+	return c.CampaignWith(ctx, key, value, CampaignOptions{})
 }
 
 // TryCampaign makes the caller the leader of the election that has this key, without waiting. If the election already
 // has a leader, the error is a [*BusyError]. While the caller leads, other clients can read value with [Reader.Leader].
 func (c *Client) TryCampaign(ctx context.Context, key, value string) (*Leadership, error) {
-	return c.campaign(ctx, key, value, false)
+	return c.CampaignWith(ctx, key, value, CampaignOptions{NoWait: true})
 }
 
-func (c *Client) campaign(ctx context.Context, key, value string, queues bool) (*Leadership, error) {
-	content := fields{}.withValue(value)
-	grant, err := c.obtain(ctx, wish{path: campaignPath, key: key, fields: content, queues: queues})
+// CampaignOptions configures [Client.CampaignWith].
+type CampaignOptions struct {
+	// MaxHold is the maximum duration of the leadership. After that time, the leadership's context ends with [ErrLost],
+	// and the client then releases the key. Zero means no limit.
+	MaxHold time.Duration
+	// Wait limits the wait for another leader, as [LockOptions.Wait] does. Zero means no limit.
+	Wait time.Duration
+	// NoWait makes the call return a [*BusyError] immediately if the election already has a leader.
+	NoWait bool
+}
+
+// CampaignWith is [Client.Campaign] with options.
+func (c *Client) CampaignWith(ctx context.Context, key, value string, options CampaignOptions) (*Leadership, error) {
+	if err := checkMaxHold(options.MaxHold); err != nil {
+		return nil, err
+	}
+	grant, err := c.obtain(ctx, wish{
+		path: campaignPath, key: key, fields: fields{}.withValue(value),
+		queues: !options.NoWait, until: endOfWait(options.Wait),
+	})
 	if err != nil {
 		return nil, err
 	}
+	c.limitHolds(options.MaxHold, nil, grant.Hold)
 	return &Leadership{grant}, nil
 }
 
@@ -142,7 +169,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 }
 
 // Resign ends the leadership and its context, so that the next candidate can lead. Resign waits for the cluster's
-// confirmation. If ctx ends first, Resign returns an error and the resignation continues in the background.
+// confirmation as [Lock.Unlock] does.
 //
 // The error matches [ErrLost] if the leadership was lost before the resignation. It is safe to call Resign more than
 // once.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -17,7 +18,7 @@ const lockSetMax = 64
 // both.
 type LockSet struct {
 	// Resources maps each key to the resource that the key protects. Give each key a different resource, because the
-	// cluster reports two keys for one resource as a conflict.
+	// cluster reports two keys for one resource as a conflict. The client logs a warning for the first such set.
 	Resources map[string]string
 	// Advisory lists keys to take as advisory locks, whose fences no resource checks.
 	Advisory []string
@@ -26,6 +27,11 @@ type LockSet struct {
 	// MaxHold is the maximum time to hold the locks, measured from the grant of the last key. After that time, the
 	// context of the locks ends with [ErrLost], and the client then releases all keys. Zero means no limit.
 	MaxHold time.Duration
+	// Reentrant lets the set include keys that the caller already holds, as [LockOptions.Reentrant] does. MaxHold does
+	// not apply to these keys. They were not acquired in the set's order, so two such calls can deadlock each other.
+	Reentrant bool
+	// Wait limits the total wait for other holders, as [LockOptions.Wait] does. Zero means no limit.
+	Wait time.Duration
 }
 
 // Locks is a set of locks that are held together. The set is lost as soon as one of its locks is lost. Call
@@ -34,10 +40,11 @@ type Locks struct {
 	// ByKey maps each key to its lock, which has the key's fence.
 	ByKey map[string]*Lock
 
-	holds  []*Hold
-	grants []*Grant // What the caller holds, including these locks.
-	ctx    context.Context
-	end    context.CancelCauseFunc
+	holds       []*Hold
+	grants      []*Grant // What the caller holds, including these locks.
+	ctx         context.Context
+	end         context.CancelCauseFunc
+	releaseTime time.Duration
 }
 
 // LockAll acquires all keys in the set, or none of them. The clients in all languages acquire the keys one at a time in
@@ -77,16 +84,26 @@ func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (*Locks,
 	if err != nil {
 		return nil, err
 	}
+	c.warnOfSharedResource(set)
+	w := wish{queues: queues, until: endOfWait(set.Wait)}
 	for round := 0; ; round++ {
-		ls := &Locks{ByKey: map[string]*Lock{}, grants: validGrants(ctx)}
+		ls := &Locks{ByKey: map[string]*Lock{}, grants: validGrants(ctx), releaseTime: c.releaseTime}
 		ls.ctx, ls.end = context.WithCancelCause(context.Background())
-		if err = ls.take(ctx, c, set, keys, queues); err == nil {
-			c.limitHolds(set.MaxHold, ls.end, ls.holds...)
+		// Starting again cannot bring back a key that the caller held before.
+		if err := ls.reenter(ctx, c, set, keys); err != nil {
+			_ = ls.Unlock(ctx)
+			return nil, err
+		}
+		reentered := len(ls.holds)
+		if err = ls.take(ctx, c, set, keys, w); err == nil {
+			c.limitHolds(set.MaxHold, ls.end, ls.holds[reentered:]...)
 			return ls, nil
 		}
-		releasing, cancel := c.patient(ctx, false)
-		_ = ls.Unlock(releasing) // The releases go on in the background.
-		cancel()
+		limit := c.releaseTime
+		if set.Wait != 0 {
+			limit = min(limit, time.Until(w.until.Add(grace)))
+		}
+		_ = ls.unlockWithin(ctx, limit) // The releases go on in the background.
 		if !errors.Is(err, ErrLost) || ctx.Err() != nil {
 			return nil, err
 		}
@@ -96,20 +113,60 @@ func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (*Locks,
 	}
 }
 
-// take locks the keys in order, and stops as soon as one of them is lost.
-func (ls *Locks) take(ctx context.Context, c *Client, set LockSet, keys []string, queues bool) error {
+func (c *Client) warnOfSharedResource(set LockSet) {
+	seen := make(map[string]bool, len(set.Resources))
+	for _, resource := range set.Resources {
+		if seen[resource] {
+			c.resourceWarning.Do(func() {
+				c.proxies.log(slog.LevelWarn, "several keys of a set protect the same resource, "+
+					"which cannot compare their fences; hint: give each key its own resource", "resource", resource)
+			})
+		}
+		seen[resource] = true
+	}
+}
+
+func (set LockSet) options(key string) LockOptions {
+	return LockOptions{Resource: set.Resources[key], Advisory: len(set.Advisory) > 0, Shared: set.Shared}
+}
+
+// reenter adds a level of each key that the caller holds.
+func (ls *Locks) reenter(ctx context.Context, c *Client, set LockSet, keys []string) error {
+	if !set.Reentrant {
+		return nil
+	}
+	for _, key := range keys {
+		if lock, err := c.reenter(ctx, key, set.options(key)); err != nil {
+			return err
+		} else if lock != nil {
+			ls.add(lock)
+		}
+	}
+	return nil
+}
+
+// take locks the other keys in order, and stops as soon as one key is lost.
+func (ls *Locks) take(ctx context.Context, c *Client, set LockSet, keys []string, w wish) error {
 	ctx, _, cancel := within(ctx, ls.ctx)
 	defer cancel()
 	for _, key := range keys {
-		options := LockOptions{Resource: set.Resources[key], Advisory: len(set.Advisory) > 0, Shared: set.Shared}
-		lock, err := c.lock(ctx, key, options, queues, ls.grants...)
+		if ls.ByKey[key] != nil {
+			continue
+		}
+		w.key, w.earlier = key, ls.grants
+		lock, err := c.acquire(ctx, w, set.options(key))
 		if err != nil {
 			return err
 		}
-		ls.ByKey[key], ls.holds, ls.grants = lock, append(ls.holds, lock.Hold), append(ls.grants, lock.Grant)
-		context.AfterFunc(lock.ctx, func() { ls.end(context.Cause(lock.ctx)) })
+		ls.add(lock)
+		ls.grants = append(ls.grants, lock.Grant)
 	}
 	return ls.Err()
+}
+
+func (ls *Locks) add(lock *Lock) {
+	ls.ByKey[lock.Key], ls.holds = lock, append(ls.holds, lock.Hold)
+	context.AfterFunc(lock.ctx, func() { ls.end(context.Cause(lock.ctx)) })
 }
 
 // Context returns a context that ends as soon as one of the locks is lost or released. After the context has ended,
@@ -138,11 +195,14 @@ func (ls *Locks) Remaining() time.Duration {
 	return left
 }
 
-// Unlock ends the set's context, releases all keys, and waits for the cluster to confirm the releases. If ctx ends
-// first, Unlock returns an error and the releases continue in the background.
+// Unlock ends the set's context, and unlocks all keys as [Lock.Unlock] does. It waits at most 10 s in total.
 //
 // The error matches [ErrLost] if a lock was lost before the release. It is safe to call Unlock more than once.
 func (ls *Locks) Unlock(ctx context.Context) error {
+	return ls.unlockWithin(ctx, ls.releaseTime)
+}
+
+func (ls *Locks) unlockWithin(ctx context.Context, limit time.Duration) error {
 	var failure error
 	if err := ls.Err(); !errors.Is(err, ErrReleased) {
 		failure = err
@@ -150,10 +210,11 @@ func (ls *Locks) Unlock(ctx context.Context) error {
 	ls.end(ErrReleased)
 	// All releases start before the first is awaited, so that they travel together.
 	for _, h := range ls.holds {
-		h.stop(ErrReleased)
+		h.leave()
 	}
+	end := time.Now().Add(limit)
 	for _, h := range ls.holds {
-		failure = cmp.Or(failure, h.release(ctx))
+		failure = cmp.Or(failure, h.releaseWithin(ctx, time.Until(end)))
 	}
 	return failure
 }

@@ -18,7 +18,8 @@ type Locking[A any] struct {
 // work panics.
 //
 // The context that work receives ends when the caller's context ends or the lock is lost. If the lock was lost, the
-// error of the wrapped function matches [ErrLost], even if work returned nil.
+// error of the wrapped function matches [ErrLost], even if work returned nil. An outage that only delays the release
+// is not an error.
 func Locked[A, R any](
 	c *Client, locking Locking[A], work func(context.Context, *Lock, A) (R, error),
 ) func(context.Context, A) (R, error) {

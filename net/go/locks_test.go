@@ -264,3 +264,41 @@ func TestAWrappedFunctionReportsALossThatOnlyItsReleaseShows(t *testing.T) {
 	_, err := Locked(connect(t, Config{URL: m.URL}), locking, work)(background, 0)
 	is(t, err, ErrLost)
 }
+
+func TestFinishedWorkSucceedsIfTheLeaseEndsDuringItsRelease(t *testing.T) {
+	for _, answer := range []http.HandlerFunc{silence, problem(410, "session_ended", "")} {
+		m := newMock(t)
+		client := connect(t, Config{URL: m.URL})
+		client.releaseTime = time.Hour
+		suspend := suspender(client)
+		m.will(releasePath, func(w http.ResponseWriter, r *http.Request) { suspend(time.Minute); answer(w, r) })
+		check(t, lock(t, client, "k").Unlock(background))
+	}
+}
+
+func TestTheLongestHoldOutlastsItsLevelAndEndedLocksAreForgotten(t *testing.T) {
+	client := connect(t, Config{URL: newMock(t).URL, TTL: time.Hour})
+	suspend := suspender(client)
+	outer, err := client.Lock(background, "a", LockOptions{Advisory: true, MaxHold: 10 * time.Minute})
+	check(t, err)
+	set := LockSet{Advisory: []string{"a", "b"}, Reentrant: true, MaxHold: 5 * time.Minute}
+	locks, err := client.LockAll(outer.Context(), set)
+	check(t, err)
+	check(t, outer.Unlock(background))
+	suspend(5 * time.Minute)
+	is(t, locks.Err(), ErrLost)
+	check(t, locks.ByKey["a"].Err())
+	suspend(5 * time.Minute)
+	is(t, locks.ByKey["a"].Err(), ErrLost)
+	is(t, outer.Err(), ErrReleased)
+	_, err = client.LockAll(context.WithoutCancel(locks.Context()), set)
+	is(t, err, ErrLost)
+
+	s := outer.session
+	until(func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return len(s.claims) == 0
+	})
+	equal(t, outer.limit.Load().timer.Stop(), false)
+}

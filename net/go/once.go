@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// How long a call waits for the cluster to hear that its work is over, after its context has ended.
+// How long a call waits for the cluster to respond, after the call's context or wait has ended.
 const grace = 2 * time.Second
 
 // A Job describes work that [Client.Once] runs once for each slot, no matter how many hosts start the job. A slot is
@@ -28,10 +28,13 @@ type Job struct {
 	// RetryAfter is the minimum delay between the end of one attempt and the start of the next. The default is no
 	// delay.
 	RetryAfter time.Duration
-	// Wait is how long to wait while another caller runs the job. The default is one hour.
+	// Wait is how long to wait while another caller runs the job, as in [LockOptions.Wait]. The default is one hour.
 	Wait time.Duration
 	// NoWait makes [Client.Once] return a [*BusyError] immediately if another caller is running the job.
 	NoWait bool
+	// MaxHold is the maximum duration of a run. After that time, the run's context ends with [ErrLost], and the client
+	// then releases the job. The run uses an attempt, and is never recorded as a success. Zero means no limit.
+	MaxHold time.Duration
 }
 
 // A Run is one attempt to run a job's slot. [Client.Once] passes the Run to your function.
@@ -58,10 +61,14 @@ type Run struct {
 //   - [ErrUnavailable], if the cluster did not respond. After ctx has ended, Once waits at most 2 s for the result to
 //     be recorded, and then returns this error. The client keeps trying to record the result in the background.
 func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
+	if err := checkMaxHold(job.MaxHold); err != nil {
+		return false, err
+	}
 	grant, slot, err := c.awaitRun(ctx, job)
 	if grant == nil {
 		return false, err
 	}
+	c.limitHolds(job.MaxHold, nil, grant.Hold)
 	callers := ctx
 	ctx, cancel := grant.under(ctx)
 	defer cancel()
@@ -83,20 +90,22 @@ func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) 
 	// The wait is for the job. A cluster that has never answered is an error much sooner.
 	ctx, cancel := c.patient(ctx, !job.NoWait)
 	defer cancel()
+	until := endOfWait(cmp.Or(job.Wait, time.Hour))
+	asking := ctx
 	if !job.NoWait {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, cmp.Or(job.Wait, time.Hour))
+		asking, cancel = untilGraceAfter(ctx, until)
 		defer cancel()
 	}
-	slot, err := c.slotOf(ctx, job)
+	slot, err := c.slotOf(asking, job)
 	if err != nil {
 		return nil, "", err
 	}
-	grant, err := c.awaitTurn(ctx, job, slot)
+	grant, err := c.awaitTurn(ctx, job, slot, until)
 	return grant, slot, err
 }
 
-func (c *Client) awaitTurn(ctx context.Context, job Job, slot string) (*Grant, error) {
+func (c *Client) awaitTurn(ctx context.Context, job Job, slot string, until time.Time) (*Grant, error) {
 	// The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
 	most := int(cmp.Or(job.Tries, 2))
 	tries := most
@@ -105,13 +114,14 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot string) (*Grant, e
 	}
 	for {
 		content := fields{}.with("slot", slot).with("tries", tries)
-		grant, err := c.obtain(ctx, wish{path: oncePath, key: job.Key, fields: content, queues: !job.NoWait})
+		w := wish{path: oncePath, key: job.Key, fields: content, queues: !job.NoWait, until: until}
+		grant, err := c.obtain(ctx, w)
 		var over *givenUp
 		if !errors.As(err, &over) || over.last.Tries >= most {
 			return grant, err
 		}
 		if rest := job.RetryAfter - time.Duration(over.last.AgoMs)*time.Millisecond; rest > 0 {
-			if deadline, _ := ctx.Deadline(); job.NoWait || rest > time.Until(deadline) {
+			if job.NoWait || rest > time.Until(w.end(ctx)) {
 				return nil, err
 			}
 			if !sleep(ctx, rest) {
@@ -125,12 +135,7 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot string) (*Grant, e
 // givenUp is [ErrGivenUp] with the run behind it.
 type givenUp struct {
 	key  string
-	last lastRun
-}
-
-type lastRun struct {
-	SlotRun
-	AgoMs int64 `json:"ago_ms"`
+	last SlotRun
 }
 
 func (e *givenUp) Error() string {
@@ -166,8 +171,8 @@ func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool)
 // finish records the result of a run, which also releases the job. It tries for as long as the session lives.
 func (g *Grant) finish(status int, stopped bool) error {
 	s := g.session
-	s.remaining()
-	g.end(ErrReleased)
+	g.check()
+	g.endAll(ErrReleased)
 	if err := g.Err(); !errors.Is(err, ErrReleased) {
 		return err
 	}

@@ -3,16 +3,16 @@ package palisade
 import "testing"
 
 func TestReadersAndWritersAreNeverSentTogether(t *testing.T) {
-	ls := lines{byKey: map[string]*line{}}
+	qs := localQueues{byKey: map[string]*localQueue{}}
 	turns := []*turn{{isShared: true}, {}, {isShared: true}, {}}
 	for _, each := range turns {
-		ls.join(each, "k", true)
+		qs.join(each, "k", true)
 	}
 	for i, each := range turns {
 		equal(t, each.stage, waiting)
 		for _, later := range turns[i+1:] {
-			equal(t, later.stage, inLine)
+			equal(t, later.stage, inQueue)
 		}
-		ls.hold(each, Holder{})
+		qs.hold(each, Holder{})
 	}
 }

@@ -1,7 +1,6 @@
 package palisade
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -58,6 +57,44 @@ type Holder struct {
 	Epoch uint64 `json:"epoch,string"`
 	// Shared reports whether the lock is held in shared mode.
 	Shared bool `json:"shared"`
+	// Incarnation identifies the holder's process or container, if the session was opened with such a name.
+	Incarnation string `json:"incarnation"`
+	// HeldMs is how long the key has been held, in milliseconds.
+	HeldMs int64 `json:"held_ms"`
+	// Standing is the state of the holder's session: "live", "ending" or "quarantined".
+	Standing string `json:"standing"`
+}
+
+// A Waiter describes a session in the cluster's queue for a key.
+type Waiter struct {
+	// SessionID identifies the waiter's session.
+	SessionID string `json:"session_id"`
+	// Owner is the waiter's name, or empty if the session has no owner name.
+	Owner string `json:"owner"`
+	// Shared reports whether the waiter requested shared mode.
+	Shared bool `json:"shared"`
+	// WaitedMs is how long the wait has lasted, in milliseconds.
+	WaitedMs int64 `json:"waited_ms"`
+}
+
+// A Transition is the start or the end of a grant.
+type Transition struct {
+	// What is "granted", "released", "downgraded", "forced" or "session_ended".
+	What string `json:"what"`
+	// Cause is the reason why the session ended, such as "expired".
+	Cause string `json:"cause"`
+	// SessionID identifies the holder's session.
+	SessionID string `json:"session_id"`
+	// Owner is the holder's name, if the cluster still knows it.
+	Owner string `json:"owner"`
+	// Epoch is the epoch of the grant.
+	Epoch uint64 `json:"epoch,string"`
+	// AgoMs is the time since the transition, in milliseconds.
+	AgoMs int64 `json:"ago_ms"`
+	// By names the operator who ended the grant or its session, if an operator did.
+	By string `json:"by"`
+	// Reason is the reason that the operator gave.
+	Reason string `json:"reason"`
 }
 
 // A Description is the state of a lock, an election or a job, as returned by [Reader.Describe].
@@ -78,6 +115,12 @@ type Description struct {
 	// Waiting is the number of waiters in the cluster's queue. Callers that are still queued inside a client are not
 	// counted.
 	Waiting int `json:"waiting"`
+	// Waiters lists the first 100 waiters.
+	Waiters []Waiter `json:"waiters"`
+	// Transitions lists the last 8 transitions, newest first.
+	Transitions []Transition `json:"transitions"`
+	// Value is the leader's value, for an election.
+	Value string `json:"value"`
 }
 
 // A Leader describes the leader of an election.
@@ -92,6 +135,8 @@ type Leader struct {
 	Epoch uint64 `json:"epoch,string"`
 	// Value is the value that the leader has published, such as its address.
 	Value string `json:"value"`
+	// Standing is the state of the leader's session: "live", "ending" or "quarantined". Only [Reader.Leader] sets it.
+	Standing string `json:"standing"`
 }
 
 // An Item is a lasting (persistent) or ephemeral key with its value.
@@ -112,6 +157,8 @@ type Item struct {
 	Modified uint64 `json:"modified,string"`
 	// Lasting is true for a lasting key, and false for an ephemeral key.
 	Lasting bool `json:"lasting"`
+	// Ending is true if the key's session has ended, so that the key is about to be deleted.
+	Ending bool `json:"ending"`
 }
 
 // A Note is a value that the holder of a key has saved for later holders with [Grant.SetNote].
@@ -142,6 +189,10 @@ type SlotRun struct {
 	Owner string `json:"owner"`
 	// Time is when the run ended, or when it started if it is still running.
 	Time time.Time `json:"time"`
+	// AgoMs is how long ago Time was when the run was read, in milliseconds.
+	AgoMs int64 `json:"ago_ms"`
+	// Key is the name of the job.
+	Key string `json:"key"`
 }
 
 type wireNote struct {
@@ -167,7 +218,12 @@ func (w wireItem) public(asOf AsOf) Item {
 // Describe returns the holders of a lock, an election or a job, and the number of waiters. An unknown key is not an
 // error: the result then has an empty [Description.Class].
 func (r Reader) Describe(ctx context.Context, key string) (Description, error) {
-	return read[Description](ctx, r, keyed("/v1/locks/describe", key))
+	answer, err := read[struct {
+		Description
+		Hex hexBytes `json:"value_hex"`
+	}](ctx, r, keyed("/v1/locks/describe", key))
+	answer.Value += string(answer.Hex)
+	return answer.Description, err
 }
 
 // IsLocked reports whether any caller in any process holds the key. The result can already be out of date when IsLocked
@@ -219,24 +275,23 @@ func (r Reader) Note(ctx context.Context, key string) (Note, error) {
 	return answer.Found.public(), nil
 }
 
-// List returns an iterator over the lasting and ephemeral keys that start with prefix, in key order. The keys are
-// fetched in pages of 1,000. Each page is a separate read, so a longer list is not a consistent snapshot. The iteration
-// stops after an error.
-func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] {
-	content := fields{}.with("prefix", prefix)
-	list := request{path: "/v1/keys/list", fields: content, key: cmp.Or(prefix, anyKey), isList: true}
-	return pages(ctx, r, list, func(w wireItem, asOf AsOf) (Item, string) {
-		return w.public(asOf), w.Key
-	})
-}
-
 // Runs returns an iterator over the latest run of each slot that the cluster has recorded for a job, newest first. The
 // iteration stops after an error.
 func (r Reader) Runs(ctx context.Context, key string) iter.Seq2[SlotRun, error] {
-	return pages(ctx, r, keyed("/v1/jobs/runs", key), func(run SlotRun, asOf AsOf) (SlotRun, string) {
-		run.AsOf = asOf
-		return run, strconv.FormatUint(run.Epoch, 10)
-	})
+	return func(yield func(SlotRun, error) bool) {
+		name := func(run SlotRun) string { return strconv.FormatUint(run.Epoch, 10) }
+		for page, err := range pages(ctx, r, keyed("/v1/jobs/runs", key), name) {
+			if err != nil {
+				yield(SlotRun{}, err)
+				return
+			}
+			for _, run := range page.Items {
+				if run.AsOf = page.AsOf; !yield(run, nil) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func notFound(err error, what, key string) error {
@@ -271,32 +326,24 @@ func read[T any](ctx context.Context, reader Reader, r request) (none T, _ error
 	return askFor[T](ctx, c.proxies, in, r)
 }
 
-// pages yields the items of a list. convert also returns the name that the next page follows.
-func pages[W, T any](
-	ctx context.Context, r Reader, list request, convert func(W, AsOf) (T, string),
-) iter.Seq2[T, error] {
+type listPage[T any] struct {
+	AsOf
+	Items []T  `json:"items"`
+	More  bool `json:"more"`
+}
+
+// pages yields the pages of a list. The next page follows the name of the last item.
+func pages[T any](ctx context.Context, r Reader, list request, name func(T) string) iter.Seq2[listPage[T], error] {
 	list.fields = list.fields.with("limit", 1000)
 	list.fields.text = slices.Clip(list.fields.text) // So each page adds to a copy.
-	return func(yield func(T, error) bool) {
-		var item T
-		var after string
-		for next := list; ; next.fields = list.fields.with("after", after) {
-			page, err := read[struct {
-				AsOf
-				Items []W  `json:"items"`
-				More  bool `json:"more"`
-			}](ctx, r, next)
-			if err != nil {
-				yield(*new(T), err)
+	return func(yield func(listPage[T], error) bool) {
+		for next := list; ; {
+			page, err := read[listPage[T]](ctx, r, next)
+			if !yield(page, err) || err != nil || !page.More {
 				return
 			}
-			for _, wire := range page.Items {
-				if item, after = convert(wire, page.AsOf); !yield(item, nil) {
-					return
-				}
-			}
-			if !page.More {
-				return
+			if len(page.Items) > 0 {
+				next.fields = list.fields.with("after", name(page.Items[len(page.Items)-1]))
 			}
 		}
 	}

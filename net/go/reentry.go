@@ -18,7 +18,10 @@ func grantsOf(ctx context.Context) []*Grant {
 
 // validGrants returns a copy without the grants that have ended, so that a chain of locks does not grow.
 func validGrants(ctx context.Context) []*Grant {
-	return slices.DeleteFunc(slices.Clone(grantsOf(ctx)), func(g *Grant) bool { return g.Err() != nil })
+	return slices.DeleteFunc(slices.Clone(grantsOf(ctx)), func(g *Grant) bool {
+		g.check()
+		return g.ended() != nil
+	})
 }
 
 // Holds reports whether ctx belongs to a caller that holds key through this client. That is the case if ctx is derived
@@ -37,7 +40,8 @@ func (c *Client) reenter(ctx context.Context, key string, options LockOptions) (
 		if g.Key != key || g.session.client != c || g.options == nil {
 			continue
 		}
-		switch err, held := g.Err(), g.options; {
+		g.check()
+		switch err, held := g.ended(), g.options; {
 		case errors.Is(err, ErrReleased):
 		case err != nil:
 			lost = err
@@ -50,18 +54,13 @@ func (c *Client) reenter(ctx context.Context, key string, options LockOptions) (
 			return nil, fmt.Errorf("palisade: cannot re-enter %q: the outer lock has different options; "+
 				"hint: use the same Resource, Advisory and Of as for the outer lock", key)
 		default:
-			return &Lock{g.inner(ctx), g.place}, nil
+			inner := *g
+			if inner.Hold, err = g.enter(validGrants(ctx)); err == nil {
+				return &Lock{&inner, g.place}, nil
+			} else if !errors.Is(err, ErrReleased) {
+				lost = err
+			}
 		}
 	}
 	return nil, lost
-}
-
-// inner returns a copy of the grant that ends with it, and whose release frees nothing.
-func (g *Grant) inner(ctx context.Context) *Grant {
-	h := &Hold{session: g.session, key: g.key, writing: g.writing, outer: g.Hold, giveUp: func() *task { return nil }}
-	h.ctx, h.end = context.WithCancelCause(g.ctx)
-	h.limit.Store(g.limit.Load())
-	inner := *g
-	inner.Hold, h.grants = h, validGrants(ctx)
-	return &inner
 }

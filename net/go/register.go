@@ -39,8 +39,7 @@ func (s *session) register(ctx context.Context, key, value string) (*Registratio
 			r.isGiven.Store(true)
 			return r, nil
 		}
-		other := refused(err, "owned_by_other")
-		if other == nil || !s.client.hasOpened(other.SessionID) || !pause(ctx, round) {
+		if !s.client.isOwnLeftover(err) || !pause(ctx, round) {
 			r.stop(ErrReleased) // The put may have taken effect.
 			return nil, err
 		}
@@ -54,7 +53,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 		r, stands := s.keys[key]
 		if !stands {
 			r = &Registration{Hold: &Hold{}, Key: key}
-			r.init(s, key, sync.OnceValue(func() *task { return s.client.start(r.remove) }))
+			r.init(&levels{}, s, key, sync.OnceValue(func() *task { return s.client.start(r.remove) }))
 			s.keys[key] = r
 		}
 		s.mu.Unlock()
@@ -80,8 +79,8 @@ func (r *Registration) Set(ctx context.Context, value string) error {
 	return r.writeWhileValid(ctx, "/v1/keys/put", fields{}.with("key", r.Key).withValue(value))
 }
 
-// Delete ends the registration's context, removes the key, and waits for the cluster's confirmation. If ctx ends first,
-// Delete returns an error and the removal continues in the background.
+// Delete ends the registration's context, removes the key, and waits for the cluster's confirmation as
+// [Lock.Unlock] does.
 //
 // The error matches [ErrLost] if the registration was lost before the removal. It is safe to call Delete more than
 // once.
@@ -92,9 +91,6 @@ func (r *Registration) Delete(ctx context.Context) error {
 func (r *Registration) remove() error {
 	s := r.session
 	defer func() {
-		// A delete that is still on its way must not hit the next registration.
-		r.writing <- struct{}{}
-		<-r.writing
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.keys, r.Key)
@@ -105,4 +101,20 @@ func (r *Registration) remove() error {
 			return err
 		}
 	}
+}
+
+// awaitRemovals waits for the registrations of these keys that are being deleted in the background.
+func (s *session) awaitRemovals(ctx context.Context, keys map[string]string) error {
+	for key := range keys {
+		s.mu.Lock()
+		r := s.keys[key]
+		s.mu.Unlock()
+		if r == nil || r.Err() == nil {
+			continue
+		}
+		if err := s.client.proxies.await(ctx, r.giveUp()); err != nil && ctx.Err() != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -49,6 +49,7 @@ type request struct {
 
 	isHasty       bool // It fails as soon as all URLs lead to other clusters than the pin.
 	insists       bool // Only a success or status 410 ends it.
+	isOptional    bool // Its caller has another way, so it ends as soon as it is turned away.
 	outlastsToken bool // Status 401 does not end it.
 
 	parts  []*request               // The calls of a batch, or the claims of a wait by rising ticket.
@@ -143,7 +144,7 @@ func (r *request) limit(pause time.Duration) time.Duration {
 
 // isSettledBy tells whether the outcome of an attempt is the answer to the request, and not a failure of the route.
 func (r *request) isSettledBy(err error) bool {
-	if err == nil {
+	if err == nil || (r.isOptional && isTurnedAway(err)) {
 		return true
 	}
 	var no *refusal

@@ -33,8 +33,9 @@ type proxies struct {
 	resolve     func(ctx context.Context, host string) ([]string, error)
 	routines    *group
 	records     atomic.Int64
-	reached     atomic.Bool // There has been a real answer that was not from another cluster.
-	inOutage    atomic.Bool // A request has failed on all routes, and none has been answered since.
+	reached     atomic.Bool  // There has been a real answer that was not from another cluster.
+	inOutage    atomic.Bool  // A request has failed on all routes, and none has been answered since.
+	candidates  atomic.Int64 // Calls of Lead, which report an outage only through the log.
 	batchLimit  atomic.Pointer[batchLimit]
 
 	mu      sync.Mutex // Also guards the endpoints and their routes.
@@ -220,7 +221,7 @@ func (ps *proxies) unanswered(ctx context.Context, began time.Time) error {
 	cause := context.Cause(ctx)
 	deadline, _ := ctx.Deadline()
 	isSuspect := ps.inOutage.Load() || deadline.Sub(began) >= silenceMin
-	if cause != errNoAnswer && (ctx.Err() != context.DeadlineExceeded || !isSuspect) {
+	if cause != errNoAnswer && cause != errSilent && (ctx.Err() != context.DeadlineExceeded || !isSuspect) {
 		return cause
 	}
 	return fmt.Errorf("%w: %w%s", ErrUnavailable, cause, enclose(ps.failures()))

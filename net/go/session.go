@@ -27,31 +27,34 @@ type session struct {
 	ready   chan struct{} // Closed when claims may be sent.
 	handle  string        // Set before opened is closed, as is id.
 	id      string
-	lines   lines
+	queues  localQueues
 	waits   waits
+
+	abandoned *abandonedWrites // Of all sessions that the client has had in this shard.
+	hasRunOut atomic.Bool      // The lease was over when the session ended.
 
 	mu      sync.Mutex
 	ttl     time.Duration
 	renewed time.Duration // When the latest renewal was sent that has succeeded, or the first attempt of the open.
 	claims  map[uint64]*claim
 	keys    map[string]*Registration
-	strays  []*task // The releases of writes that were given up, and may still take effect.
 }
 
-func newSession(c *Client, f *family, in *lane, key string) *session {
+func newSessionLocked(c *Client, f *family, at shard, key string) *session {
 	s := &session{
-		client:  c,
-		family:  f,
-		lane:    in,
-		key:     key,
-		lines:   lines{byKey: map[string]*line{}},
-		waits:   waits{added: make(chan struct{}, 1), queued: map[uint64]*call{}},
-		opened:  make(chan struct{}),
-		ready:   make(chan struct{}),
-		ttl:     c.ttl,
-		renewed: c.proxies.now(),
-		claims:  map[uint64]*claim{},
-		keys:    map[string]*Registration{},
+		abandoned: c.abandonedLocked(at),
+		client:    c,
+		family:    f,
+		lane:      c.laneLocked(at),
+		key:       key,
+		queues:    localQueues{byKey: map[string]*localQueue{}},
+		waits:     waits{added: make(chan struct{}, 1), queued: map[uint64]*call{}},
+		opened:    make(chan struct{}),
+		ready:     make(chan struct{}),
+		ttl:       c.ttl,
+		renewed:   c.proxies.now(),
+		claims:    map[uint64]*claim{},
+		keys:      map[string]*Registration{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(c.routines.ctx)
 	return s
@@ -99,6 +102,9 @@ func (s *session) end(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.warnLocked("lost the session and its keys", cause)
+	if s.ctx.Err() == nil {
+		s.hasRunOut.Store(s.leaseLeftLocked() <= 0)
+	}
 	s.cancel(cause)
 }
 
@@ -107,7 +113,7 @@ func (s *session) warnLocked(message string, why any) {
 	const keysShown = 10
 	var keys []string
 	add := func(h *Hold) {
-		if h.isGiven.Load() && h.ctx.Err() == nil && len(keys) < keysShown {
+		if h.isGiven.Load() && h.ended() == nil && len(keys) < keysShown {
 			keys = append(keys, h.key)
 		}
 	}
@@ -127,7 +133,7 @@ func (s *session) run(at shard) {
 	s.client.routines.spawn(func() {
 		for sleep(s.ctx, min(s.remaining(), glance)) {
 		}
-		s.abandonReleases()
+		s.dropClaims()
 		s.family.leave(s)
 	})
 	if err := s.open(at); err != nil {

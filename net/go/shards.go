@@ -142,7 +142,7 @@ func (c *Client) sessionOrNew(at shard, key string) (*session, error) {
 		}
 		c.family = f
 	}
-	s := newSession(c, c.family, c.laneLocked(at), key)
+	s := newSessionLocked(c, c.family, at, key)
 	c.sessions[at.Number], c.family.members = s, append(c.family.members, s)
 	c.routines.spawn(func() { s.run(at) })
 	return s, nil
@@ -164,6 +164,7 @@ func (c *Client) startOver() {
 	for _, s := range c.sessions {
 		s.end(errRestored)
 	}
+	c.dropAbandonedLocked()
 }
 
 // validSessionsLocked returns the sessions that the cluster has opened and the client believes in.
@@ -173,8 +174,14 @@ func (c *Client) validSessionsLocked() []*session {
 
 func (s *session) isValid() bool { return isClosed(s.opened) && s.remaining() > 0 }
 
-func (c *Client) hasOpened(sessionID string) bool {
+// isOwnLeftover tells whether a write was refused for an ephemeral key of a session that this client has lost. The
+// cluster deletes that key when the session expires.
+func (c *Client) isOwnLeftover(err error) bool {
+	other := refused(err, "owned_by_other")
+	if other == nil {
+		return false
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.ids[sessionID]
+	return c.ids[other.SessionID]
 }

@@ -3,7 +3,6 @@ package palisade
 import (
 	"context"
 	"fmt"
-	"time"
 )
 
 var errForced = fmt.Errorf("%w: an operator released the lock by force; "+
@@ -26,6 +25,7 @@ func (c *Client) start(work func() error) *task {
 type claim struct {
 	Hold
 	turn
+	shared    levels // What Hold points to, in the same allocation.
 	ticket    uint64
 	releasing *call // Under the session's mutex.
 }
@@ -33,7 +33,7 @@ type claim struct {
 // record gives a claim its ticket. It is on record before it is sent, so a loss can overtake the grant.
 func (s *session) record(c *claim, ticket uint64, key string) {
 	c.ticket = ticket
-	c.init(s, key, c.giveBack)
+	c.init(&c.shared, s, key, c.giveBack)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.claims[ticket] = c
@@ -58,12 +58,12 @@ func (s *session) forget(ticket uint64) {
 	delete(s.claims, ticket)
 	s.mu.Unlock()
 	if c != nil {
-		c.end(ErrReleased)
-		s.lines.leave(&c.turn)
+		c.endAll(ErrReleased)
+		s.queues.leave(&c.turn)
 	}
 }
 
-// giveBack releases the ticket, once. The release goes on until it is answered, or abandonReleases ends it.
+// giveBack releases the ticket, once. The release goes on until it is answered, or dropClaims ends it.
 func (c *claim) giveBack() *task {
 	s := c.session
 	s.mu.Lock()
@@ -81,7 +81,7 @@ func (c *claim) giveBack() *task {
 	} else {
 		s.lane.add(release)
 	}
-	s.lines.leave(&c.turn)
+	s.queues.leave(&c.turn)
 	return &release.task
 }
 
@@ -92,11 +92,12 @@ func released(release *call) {
 	release.session.forget(release.ticket)
 }
 
-// abandonReleases is for a session that has ended.
-func (s *session) abandonReleases() {
+// dropClaims is for a session that has ended.
+func (s *session) dropClaims() {
 	var releases []*call
 	s.mu.Lock()
 	for _, c := range s.claims {
+		c.endAll(context.Cause(s.ctx))
 		if c.releasing != nil {
 			releases = append(releases, c.releasing)
 		}
@@ -111,27 +112,4 @@ func (s *session) abandonReleases() {
 // lives.
 func (s *session) newRelease(ticket uint64) *call {
 	return s.newCall(request{path: releasePath, ticket: ticket, insists: true})
-}
-
-// write carries a write out under a ticket of its own. It returns that ticket if it may not be finished, or else 0.
-func (s *session) write(ctx context.Context, r request) (uint64, error) {
-	ps := s.client.proxies
-	began := time.Now()
-	for ctx.Err() == nil {
-		r.ticket = s.tickets.Add(1)
-		_, err := ps.ask(ctx, s.ctx, s.lane, s.newCall(r))
-		finished := refused(err, "ticket_finished")
-		switch {
-		case err == nil:
-			return 0, nil
-		case finished == nil:
-			return r.ticket, err
-		case finished.Ticket != r.ticket:
-			return 0, err
-		case finished.Outcome == "done":
-			return 0, nil
-		}
-		// The real answer was missed, and a new ticket gets it again.
-	}
-	return 0, ps.unanswered(ctx, began)
 }

@@ -109,7 +109,11 @@ func (t *tour) warn() {
 	case t.request.failing != nil:
 		t.request.failing()
 	case !t.ps.inOutage.Swap(true):
-		t.ps.log(slog.LevelInfo, "the cluster is unavailable, retrying", "error", t.ps.failures())
+		level := slog.LevelInfo
+		if t.ps.candidates.Load() > 0 {
+			level = slog.LevelWarn
+		}
+		t.ps.log(level, "the cluster is unavailable, retrying", "error", t.ps.failures())
 	}
 	t.hasWarned = true
 }

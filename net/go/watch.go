@@ -50,6 +50,8 @@ type Event struct {
 	Cursor string `json:"-"`
 	// Missed is true for a Listing event if the watch has skipped changes.
 	Missed bool `json:"-"`
+	// Why is the reason for a Listing event: "asked", "compacted", "lagged" or "interrupted".
+	Why string `json:"why"`
 
 	// Space is the kind of key: "lock", "ephemeral", "lasting" or "note".
 	Space string `json:"space"`
@@ -74,10 +76,15 @@ type Event struct {
 	Cause string `json:"cause"`
 	// Coalesced is true if the watch had fallen far behind, and older changes to this key were omitted.
 	Coalesced bool `json:"coalesced"`
+	// Created is the revision at which a lasting or ephemeral key was created.
+	Created uint64 `json:"created,string"`
+	// Modified is the revision of that key's last change. Pass it to [IfRevision] for a compare-and-set.
+	Modified uint64 `json:"modified,string"`
+	// Ending is true for a row whose session has ended, so that the key is about to be released or deleted.
+	Ending bool `json:"ending"`
 
 	hasNext bool // A further event has arrived already.
-	hasID   bool // It completes its revision.
-	isFirst bool // Of its stream.
+	hasID   bool // Cursor is its own, and not that of an earlier event.
 }
 
 // Watch returns an iterator that yields the current state of the selected keys, and then every change.
@@ -105,8 +112,8 @@ type watch struct {
 	yield     func(Event, error) bool
 	cursor    string
 	isListing bool
-	hasPast   bool // Whether a listing would replace something.
-	isFresh   bool // The present stream has yielded nothing yet.
+	hasPast   bool        // Whether a listing would replace something.
+	listsAt   Consistency // Set if the watch serves a list.
 	events    int
 }
 
@@ -126,7 +133,7 @@ func (w *watch) run(ctx context.Context, ps *proxies) error {
 		case refused(err, "cluster_reset") != nil && w.cursor != "":
 			w.cursor = ""
 			continue
-		case from == nil || isFinal(err):
+		case from == nil || isFinal(err) || (w.listsAt != "" && isTurnedAway(err)):
 			return err
 		}
 		ps.failed(from, err)
@@ -135,7 +142,7 @@ func (w *watch) run(ctx context.Context, ps *proxies) error {
 		}
 		pause(ctx, round)
 	}
-	if w.events > 0 {
+	if w.events > 0 && w.listsAt == "" {
 		return context.Cause(ctx)
 	}
 	return ps.unanswered(ctx, began)
@@ -148,7 +155,10 @@ func (w *watch) request() request {
 	}
 	if w.cursor != "" {
 		r.fields = r.fields.with("cursor", w.cursor)
+	} else if w.listsAt == Linearizable {
+		r.fields = r.fields.with("consistency", string(Linearizable))
 	}
+	r.isOptional = w.listsAt != ""
 	return r
 }
 
@@ -161,7 +171,6 @@ func (w *watch) stream(ctx context.Context, ps *proxies) (*route, error) {
 		return nil, err
 	}
 	events := answer.result.(*stream)
-	w.isFresh = true
 	context.AfterFunc(ctx, events.from.cancel)
 	silence := time.AfterFunc(silenceMax, func() { cancel(errNoAnswer) })
 	defer silence.Stop()
@@ -183,7 +192,6 @@ func (w *watch) deliver(m message, hasNext bool) error {
 	var wire struct {
 		Event
 		Hex hexBytes `json:"value_hex"`
-		Why string   `json:"why"`
 	}
 	switch EventKind(m.name) {
 	case Listing, Row, Listed, Change, Progress:
@@ -197,7 +205,10 @@ func (w *watch) deliver(m message, hasNext bool) error {
 	}
 	event := wire.Event
 	event.Kind, event.Value, event.hasNext = EventKind(m.name), event.Value+string(wire.Hex), hasNext
-	event.hasID, event.isFirst, w.isFresh = m.id != "", w.isFresh, false
+	event.hasID = m.id != ""
+	if event.What == "put" {
+		event.Modified = cmp.Or(event.Modified, event.Revision)
+	}
 	switch event.Kind {
 	case Listing:
 		event.Missed = w.hasPast || wire.Why != "asked"

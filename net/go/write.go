@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 )
 
 // A Write is a set of changes that [Client.Write] or [Grant.Write] applies atomically.
@@ -52,8 +50,9 @@ func (g *Grant) fence() (string, *Hold) { return g.Fence, g.Hold }
 // The error tells you whether the write was applied:
 //   - A [*ConflictError] means that a key does not have the required revision. Nothing was changed.
 //   - [ErrLost] means that a grant in a guard is no longer held. Nothing was changed.
-//   - [ErrUnavailable] means that the client got no response. If the request was sent, the write may have been applied,
-//     and the message says so. Read the keys before you retry.
+//   - [ErrUnknownOutcome] means that the write may have been applied, or may still be. The error also matches
+//     [ErrUnavailable].
+//   - After any other error, nothing was changed.
 func (c *Client) Write(ctx context.Context, w Write) (uint64, error) {
 	return c.write(ctx, w, nil)
 }
@@ -62,7 +61,7 @@ func (c *Client) Write(ctx context.Context, w Write) (uint64, error) {
 // revision of the write. All keys must be in the same shard as the grant's key.
 //
 // Nothing is changed if the grant has ended ([ErrLost]) or a revision does not match ([ErrConflict]). If the error
-// matches [ErrUnavailable], the write may have been applied. See [Client.Write].
+// matches [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
 func (g *Grant) Write(ctx context.Context, w Write) (uint64, error) {
 	return g.session.client.write(ctx, w, []Held{g})
 }
@@ -75,19 +74,22 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 	if err = cmp.Or(err, checkHeld(held)); err != nil {
 		return 0, err
 	}
-	// Errors that inSession sees make it send the write again, so the outcome goes past it.
-	var outcome error
-	err = c.inSession(ctx, r.key, false, func(s *session) error {
-		if outcome = checkHeld(held); outcome != nil {
-			return nil
+	// inSession would retry after ErrLost, so the end of a guarding grant goes past it.
+	var ended error
+	err = c.inSession(ctx, r.key, false, func(s *session) (err error) {
+		if err := s.awaitRemovals(ctx, w.Ephemeral); err != nil {
+			return err
 		}
-		var mayRepeat bool
-		if revision, mayRepeat, outcome = s.change(ctx, r); mayRepeat {
-			return outcome
+		for round := 0; ; round++ {
+			if ended = checkHeld(held); ended != nil {
+				return nil
+			}
+			if revision, err = s.change(ctx, r); !c.isOwnLeftover(err) || !pause(ctx, round) {
+				return err
+			}
 		}
-		return nil
 	})
-	if err = cmp.Or(err, outcome); err != nil {
+	if err = cmp.Or(err, ended); err != nil {
 		return 0, c.explain(err, held)
 	}
 	return revision, nil
@@ -148,83 +150,6 @@ func checkHeld(held []Held) error {
 	}
 	return nil
 }
-
-// change sends a write under a new ticket. It tells whether a write that has failed is known to have changed nothing,
-// and may be sent again.
-func (s *session) change(ctx context.Context, r request) (revision uint64, mayRepeat bool, err error) {
-	if err := s.awaitStrays(ctx); err != nil {
-		return 0, true, err
-	}
-	r.ticket = s.tickets.Add(1)
-	c := s.newCall(r)
-	answer, err := s.client.proxies.ask(ctx, s.ctx, s.lane, c)
-	no := answer.refusal
-	switch {
-	case err == nil:
-		return answer.result.(uint64), false, nil
-	case refused(err, "guard_failed") != nil:
-		return 0, false, err
-	case refused(err, "ticket_finished") != nil && no != nil:
-		if no.Outcome == "refused" || no.Outcome == "cancelled" {
-			return 0, true, err
-		}
-		return 0, false, mayBeApplied(ctx, errors.New("the cluster no longer knows the outcome"))
-	}
-	isRefused := errors.As(err, new(*refusal)) && !errors.Is(err, ErrLost)
-	// Only a refusal with status 409 comes after the ticket was looked up. Others say nothing of earlier attempts.
-	isInDoubt := c.unheard.Load() > 0 && !hasStatus(err, http.StatusConflict)
-	isStray := isInDoubt || (!isRefused && c.flight.Load() != nil)
-	release := s.client.start(func() error {
-		_, err := s.client.proxies.ask(context.Background(), s.ctx, s.lane, s.newRelease(r.ticket))
-		return err
-	})
-	if !isStray {
-		return 0, true, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.strays = append(s.strays, release)
-	return 0, false, mayBeApplied(ctx, err)
-}
-
-// awaitStrays waits until no write that was given up can arrive late, and undo the next one.
-func (s *session) awaitStrays(ctx context.Context) error {
-	s.mu.Lock()
-	s.strays = slices.DeleteFunc(s.strays, func(release *task) bool { return isClosed(release.done) })
-	strays := slices.Clone(s.strays)
-	s.mu.Unlock()
-	for _, release := range strays {
-		if err := s.client.proxies.await(ctx, release); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// mayBeApplied never matches [ErrLost], which would say that nothing was changed.
-func mayBeApplied(ctx context.Context, why error) error {
-	err := &unknownOutcome{why: why, matches: []error{ErrUnavailable}}
-	if ctx.Err() != nil {
-		err.matches = append(err.matches, ctx.Err())
-	}
-	if errors.Is(why, ErrClosed) {
-		err.matches = append(err.matches, ErrClosed)
-	}
-	return err
-}
-
-type unknownOutcome struct {
-	why     error
-	matches []error
-}
-
-func (e *unknownOutcome) Error() string {
-	why := strings.TrimPrefix(e.why.Error(), "palisade: ")
-	return withHint("palisade: the write was not confirmed but may have been applied: "+why,
-		"read the key before you retry")
-}
-
-func (e *unknownOutcome) Unwrap() []error { return e.matches }
 
 // explain turns the refusal of a write into the error for the caller.
 func (c *Client) explain(err error, held []Held) error {

@@ -90,6 +90,7 @@ func TestAWriteThatMayHaveBeenAppliedIsNeverSentAgain(t *testing.T) {
 func TestARefusedRetrySaysThatTheWriteMayHaveBeenApplied(t *testing.T) {
 	for code, status := range map[string]int{
 		"unauthenticated": 401, "not_allowed": 403, "no_route": 404, "not_yet": 503, "class_mismatch": 409,
+		"limit_reached": 409,
 	} {
 		t.Run(code, func(t *testing.T) {
 			refuse := problem(status, code, "")
@@ -100,13 +101,16 @@ func TestARefusedRetrySaysThatTheWriteMayHaveBeenApplied(t *testing.T) {
 				says(t, err, code)
 				isInDoubt := strings.Contains(err.Error(), "may have been applied")
 				equal(t, errors.Is(err, ErrUnavailable), isInDoubt)
+				equal(t, errors.Is(err, ErrUnknownOutcome), isInDoubt)
 				equal(t, errors.As(err, new(*Problem)), !isInDoubt)
 				return isInDoubt
 			}
 			equal(t, isInDoubtAfter(refuse), false)
 			equal(t, isInDoubtAfter(problem(429, "too_many_requests", "")), false)
-			for _, unanswered := range []http.HandlerFunc{hangUp, respond(502, ""), problem(503, "unavailable", "")} {
-				equal(t, isInDoubtAfter(unanswered), status != 409)
+			for _, unanswered := range []http.HandlerFunc{
+				hangUp, respond(502, ""), respond(403, "a page"), problem(503, "unavailable", ""),
+			} {
+				equal(t, isInDoubtAfter(unanswered), code != "class_mismatch")
 			}
 		})
 	}
@@ -179,29 +183,6 @@ func TestAWriteToAnOlderClusterSaysWhatToDo(t *testing.T) {
 		_, err := connect(t, Config{URL: m.URL}).Set(background, "a", "x")
 		says(t, err, words)
 	}
-}
-
-func TestAFollowerNeverSeesHalfAWrite(t *testing.T) {
-	put := func(id, key, value string) string {
-		if id != "" {
-			id = "id: " + id + "\n"
-		}
-		return fmt.Sprintf("event: change\n%sdata: {\"space\":\"lasting\",\"what\":\"put\",\"key\":%q,\"value\":%q}\n\n",
-			id, key, value)
-	}
-	m := newMock(t)
-	m.will(watchPath,
-		events("event: listing\ndata: {}\n\nevent: listed\nid: 1\ndata: {}\n\n"+put("", "a", "1")),
-		events(put("2", "other", "shard")),
-		events(put("", "a", "1")+put("3", "b", "1")))
-	var seen []string
-	for members, err := range connect(t, Config{URL: m.URL}).Follow(background, "") {
-		check(t, err)
-		if seen = append(seen, fmt.Sprint(members)); members["b"] != "" {
-			break
-		}
-	}
-	equal(t, strings.Join(seen, " "), "map[] map[other:shard] map[a:1 b:1 other:shard]")
 }
 
 func count(old string, _ bool) (string, error) {
@@ -311,4 +292,58 @@ func TestConcurrentUpdatesLoseNothing(t *testing.T) {
 	item, err := client.Get(background, key)
 	check(t, err)
 	equal(t, item.Value, "12")
+}
+
+func TestEveryKindOfAbandonedWriteIsReleasedInItsOldSession(t *testing.T) {
+	for path, write := range map[string]func(*Lock, *Registration) error{
+		writePath:       func(l *Lock, _ *Registration) error { _, err := l.Set(background, "a", "1"); return err },
+		"/v1/notes/set": func(l *Lock, _ *Registration) error { return l.SetNote(background, "1") },
+		"/v1/keys/put":  func(_ *Lock, r *Registration) error { return r.Set(background, "1") },
+	} {
+		m, answered := newMock(t), make(chan struct{})
+		client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+		suspend := suspender(client)
+		held := lock(t, client, "k")
+		entry, err := client.Register(background, "member", "")
+		check(t, err)
+		m.will(path, func(w http.ResponseWriter, r *http.Request) { suspend(time.Hour); silence(w, r) })
+		m.will(releasePath, problem(401, "unauthenticated", ""), after(answered, problem(410, "session_ended", "")))
+		m.will(writePath, written)
+		is(t, write(held, entry), ErrUnknownOutcome)
+		for range 2 {
+			has(t, <-m.got(releasePath), held.session.handle+`","ticket":3`)
+		}
+
+		lock(t, client, "in a new session")
+		short, cancel := context.WithTimeout(background, 20*time.Millisecond)
+		_, err = client.Set(short, "a", "2")
+		cancel()
+		is(t, err, context.DeadlineExceeded)
+		isNot(t, err, ErrUnknownOutcome)
+		if path == writePath {
+			client.startOver()
+		} else {
+			close(answered)
+		}
+		_, err = client.Set(background, "a", "3")
+		check(t, err)
+	}
+}
+
+func TestAnEphemeralWriteWaitsForTheClientsOldKey(t *testing.T) {
+	m, deleted := newMock(t), make(chan struct{})
+	m.will("/v1/keys/delete", after(deleted, usual))
+	m.will(writePath, problem(409, "owned_by_other", `,"session_id":"0-1"`), written)
+	client, w := connect(t, Config{URL: m.URL}), Write{Ephemeral: map[string]string{"k": "new"}}
+	entry, err := client.Register(background, "k", "old")
+	check(t, err)
+	is(t, entry.Delete(cancelled()), context.Canceled)
+	short, cancel := context.WithTimeout(background, 20*time.Millisecond)
+	defer cancel()
+	_, err = client.Write(short, w)
+	is(t, err, context.DeadlineExceeded)
+	equal(t, len(m.got(writePath)), 0)
+	close(deleted)
+	_, err = client.Write(background, w)
+	check(t, err)
 }

@@ -50,6 +50,28 @@ type command struct {
 	Times      int               `json:"times"`
 	Keys       []string          `json:"keys"`
 	MaxHoldMs  int64             `json:"max_hold_ms"`
+
+	Caller    string `json:"caller"`
+	Reentrant *bool  `json:"reentrant"`
+	Resource  string `json:"resource"`
+	OnLost    string `json:"on_lost"`
+	Work      string `json:"work"`
+	How       string `json:"how"`
+	Callers   int    `json:"callers"`
+	Calls     int    `json:"calls"`
+	What      string `json:"what"`
+	Cursor    string `json:"cursor"`
+	Count     int    `json:"count"`
+}
+
+func (c command) maxHold() time.Duration { return time.Duration(c.MaxHoldMs) * time.Millisecond }
+
+// wait is 0 if the command has no timeout.
+func (c command) wait() time.Duration {
+	if c.TimeoutMs == nil {
+		return 0
+	}
+	return time.Duration(*c.TimeoutMs) * time.Millisecond
 }
 
 // value is empty if the command has none.
@@ -66,8 +88,10 @@ type result map[string]any
 type thing struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
+	caller  *caller       // Nil unless the command names one.
 	settled chan struct{} // Closed when the next fields are set.
 	hold    hold
+	lock    *palisade.Lock
 	grant   *palisade.Grant
 	release func(context.Context) error
 	setNote func(context.Context, string) error
@@ -83,13 +107,14 @@ type hold interface {
 }
 
 type driver struct {
-	client *palisade.Client
-	things map[string]*thing
-	output sync.Mutex
+	client  *palisade.Client
+	things  map[string]*thing
+	callers map[string]*caller
+	output  sync.Mutex
 }
 
 func main() {
-	d := &driver{things: map[string]*thing{}}
+	d := &driver{things: map[string]*thing{}, callers: map[string]*caller{}}
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -115,12 +140,17 @@ func (d *driver) start(c command) {
 		d.client, err = palisade.New(palisade.Config{TTL: ttl, Owner: c.Owner, Tied: c.Tied, ClusterID: c.ClusterID})
 		d.answer(c, nil, err)
 		return
-	case "lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe":
+	case "lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe", "wrap", "job", "watch":
 		t := &thing{settled: make(chan struct{}), stream: stream{changed: make(chan struct{})}}
-		if c.Op == "lead" {
-			t.loopEnded = make(chan struct{})
+		if c.Op == "lead" || c.Op == "wrap" || c.Op == "job" {
+			t.ended = make(chan struct{})
 		}
-		t.ctx, t.cancel = context.WithCancel(context.Background())
+		parent := context.Background()
+		if c.Caller != "" {
+			t.caller = cmp.Or(d.callers[c.Caller], &caller{})
+			d.callers[c.Caller], parent = t.caller, t.caller.context()
+		}
+		t.ctx, t.cancel = context.WithCancel(parent)
 		d.things[c.Name] = t
 	}
 	name := cmp.Or(c.Name, c.IfHeld)
@@ -138,7 +168,7 @@ func (d *driver) start(c command) {
 func (d *driver) answer(c command, r result, err error) {
 	line := result{"id": c.ID}
 	if err != nil {
-		r = result{"error": kind(err), "message": err.Error()}
+		r = result{"error": kind(err), "message": err.Error(), "unknown": errors.Is(err, palisade.ErrUnknownOutcome)}
 	}
 	maps.Copy(line, r)
 	d.output.Lock()
@@ -173,12 +203,17 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 	switch c.Op {
 	case "lock", "lock_all", "elect", "put":
 		defer close(t.settled)
-		return t.acquire(client, c)
+		r, err := t.acquire(client, c)
+		if err == nil {
+			t.caller.enter(t.hold)
+			t.onLost(c.OnLost)
+		}
+		return r, err
 	case "nest":
 		return nest(t.ctx, client, c.Keys)
 	case "cancel":
-		if t.cancel(); t.loopEnded != nil {
-			<-t.loopEnded
+		if t.cancel(); t.ended != nil {
+			<-t.ended
 		}
 		return nil, nil
 	case "write":
@@ -190,9 +225,28 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 	case "is_locked":
 		locked, err := client.IsLocked(ctx, c.Key)
 		return result{"locked": locked}, err
-	case "lead":
-		go t.lead(client, c)
+	case "contend":
+		return contend(client, c), nil
+	case "read":
+		return read(client, c)
+	case "watch":
+		go t.watch(client, c)
 		return nil, nil
+	case "events":
+		return t.awaitEvents(c.Count)
+	case "views":
+		return t.allViews(), nil
+	case "lead", "wrap", "job":
+		go t.work(client, c)
+		return nil, nil
+	case "told":
+		return nil, t.await(func() bool { return t.isTold })
+	case "finish":
+		t.finish(c.How)
+		return nil, nil
+	case "ended":
+		<-t.ended
+		return nil, t.broken
 	case "led":
 		return t.awaitLed(c.Times)
 	case "observe":
@@ -215,7 +269,7 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 		return nil, t.awaitMembers(c.Equal)
 	case "close":
 		return nil, client.Close()
-	case "valid", "await_lost", "release", "set_note", "proclaim":
+	case "valid", "fence", "grant", "await_lost", "release", "set_note", "proclaim":
 		<-t.settled
 		return t.use(c)
 	}
@@ -227,9 +281,6 @@ func nest(ctx context.Context, client *palisade.Client, keys []string) (result, 
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}
-	locking := palisade.Locking[string]{Key: func(key string) (string, palisade.LockOptions) {
-		return key, palisade.LockOptions{Resource: "test://" + key}
-	}}
 	return palisade.Locked(client, locking, func(ctx context.Context, _ *palisade.Lock, _ string) (result, error) {
 		return nest(ctx, client, keys[1:])
 	})(ctx, keys[0])
@@ -265,13 +316,9 @@ func once(client *palisade.Client, c command) (result, error) {
 
 func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 	ctx, take, takeAll := t.ctx, client.Lock, client.LockAll
-	maxHold := time.Duration(c.MaxHoldMs) * time.Millisecond
+	isReentrant := c.Caller != "" && (c.Reentrant == nil || *c.Reentrant)
 	if c.TimeoutMs != nil && *c.TimeoutMs == 0 {
 		take, takeAll = client.TryLock, client.TryLockAll
-	} else if c.TimeoutMs != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(*c.TimeoutMs)*time.Millisecond)
-		defer cancel()
 	}
 	var grant *palisade.Grant
 	r := result{"note": nil, "place": nil}
@@ -283,9 +330,12 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 		}
 		return nil, err
 	case "lock_all":
-		set := palisade.LockSet{Resources: map[string]string{}, Shared: c.Shared, MaxHold: maxHold}
+		set := palisade.LockSet{
+			Resources: map[string]string{}, Shared: c.Shared,
+			MaxHold: c.maxHold(), Wait: c.wait(), Reentrant: isReentrant,
+		}
 		for _, key := range c.Keys {
-			set.Resources[key] = "test://" + key
+			set.Resources[key] = cmp.Or(c.Resource, "test://"+key)
 		}
 		locks, err := takeAll(ctx, set)
 		if err != nil {
@@ -298,18 +348,22 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 		t.hold, t.release = locks, locks.Unlock
 		return result{"fences": fences}, nil
 	case "elect":
-		leadership, err := client.Campaign(ctx, c.Key, c.value())
+		options := palisade.CampaignOptions{MaxHold: c.maxHold(), Wait: c.wait()}
+		leadership, err := client.CampaignWith(ctx, c.Key, c.value(), options)
 		if err != nil {
 			return nil, err
 		}
 		grant, t.release, t.publish = leadership.Grant, leadership.Resign, leadership.Proclaim
 	default:
-		options := palisade.LockOptions{Resource: "test://" + c.Key, Shared: c.Shared, Of: c.Of, MaxHold: maxHold}
+		options := palisade.LockOptions{
+			Resource: "test://" + c.Key, Shared: c.Shared, Of: c.Of,
+			MaxHold: c.maxHold(), Wait: c.wait(), Reentrant: isReentrant,
+		}
 		lock, err := take(ctx, c.Key, options)
 		if err != nil {
 			return nil, err
 		}
-		grant, t.release = lock.Grant, lock.Unlock
+		grant, t.lock, t.release = lock.Grant, lock, lock.Unlock
 		if c.Of != 0 {
 			r["place"] = lock.Place
 		}
@@ -335,7 +389,12 @@ func (t *thing) use(c command) (result, error) {
 			return nil, cause
 		}
 		return nil, nil
+	case c.Op == "fence" && t.grant != nil:
+		return result{"fence": t.grant.Fence}, t.grant.Err()
+	case c.Op == "grant" && t.lock != nil:
+		return result{"result": recordOfLock(t.lock)}, nil
 	case c.Op == "release":
+		t.caller.leave(t.hold)
 		return nil, t.release(ctx)
 	case c.Op == "set_note" && t.setNote != nil:
 		return nil, t.setNote(ctx, c.value())

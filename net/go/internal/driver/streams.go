@@ -1,16 +1,15 @@
 package main
 
 import (
-	"context"
 	"maps"
 	"sync"
 
 	"palisade.invalid/palisade"
 )
 
-// A stream has the latest news of a follower, an observer or a candidate.
+// A stream has the latest news of a follower, a watch, an observer or some work.
 type stream struct {
-	loopEnded chan struct{} // Of a candidate: closed when Lead has returned.
+	ended chan struct{} // Of work: closed when the library's call has returned.
 
 	mu          sync.Mutex
 	changed     chan struct{}
@@ -20,6 +19,11 @@ type stream struct {
 	hasObserved bool
 	elections   int
 	lastFence   string
+	isTold      bool
+	ending      chan string // Tells the latest steered work how to end.
+	views       []map[string]string
+	events      []result
+	hasCursor   bool
 }
 
 func (s *stream) update(err error, change func()) {
@@ -27,7 +31,10 @@ func (s *stream) update(err error, change func()) {
 	defer s.mu.Unlock()
 	change()
 	close(s.changed)
-	s.broken, s.changed = err, make(chan struct{})
+	s.changed = make(chan struct{})
+	if err != nil {
+		s.broken = err
+	}
 }
 
 func (s *stream) await(isReached func() bool) error {
@@ -35,7 +42,9 @@ func (s *stream) await(isReached func() bool) error {
 		s.mu.Lock()
 		isOver, err, changed := isReached(), s.broken, s.changed
 		s.mu.Unlock()
-		if isOver || err != nil {
+		if isOver {
+			return nil
+		} else if err != nil {
 			return err
 		}
 		<-changed
@@ -44,7 +53,7 @@ func (s *stream) await(isReached func() bool) error {
 
 func (t *thing) follow(client *palisade.Client, prefix string) {
 	for members, err := range client.Follow(t.ctx, prefix) {
-		t.update(err, func() { t.members = members })
+		t.update(err, func() { t.members, t.views = members, append(t.views, members) })
 	}
 }
 
@@ -54,7 +63,7 @@ func (s *stream) awaitMembers(want map[string]string) error {
 
 func (t *thing) observe(client *palisade.Client, key string) {
 	for leader, err := range client.Observe(t.ctx, key) {
-		t.update(err, func() { t.leader, t.hasObserved = leader, true })
+		t.update(err, func() { t.leader, t.hasObserved = leader, err == nil })
 	}
 }
 
@@ -67,14 +76,31 @@ func (s *stream) awaitLeader(value *string) error {
 	})
 }
 
-func (t *thing) lead(client *palisade.Client, c command) {
-	defer close(t.loopEnded)
-	work := func(ctx context.Context, leadership *palisade.Leadership) error {
-		t.update(nil, func() { t.elections, t.lastFence = t.elections+1, leadership.Fence })
-		<-ctx.Done()
-		return nil
+func (s *stream) allViews() result {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return result{"views": s.views}
+}
+
+func (t *thing) watch(client *palisade.Client, c command) {
+	for event, err := range client.Watch(t.ctx, palisade.Selector{Prefix: c.Prefix, Cursor: c.Cursor}) {
+		t.update(err, func() {
+			if t.hasCursor = event.Cursor != ""; event.Kind == palisade.Row || event.Kind == palisade.Change {
+				fields := record(event)
+				fields["cursor"] = event.Cursor
+				t.events = append(t.events, fields)
+			}
+		})
 	}
-	t.update(client.Lead(t.ctx, palisade.Candidate{Key: c.Key, Value: c.value(), OnElected: work}), func() {})
+}
+
+func (s *stream) awaitEvents(count int) (result, error) {
+	events := []result{}
+	err := s.await(func() bool {
+		events = append(events, s.events[len(events):]...)
+		return s.hasCursor && len(events) >= count
+	})
+	return result{"events": events}, err
 }
 
 func (s *stream) awaitLed(times int) (result, error) {

@@ -12,8 +12,8 @@ import (
 type Candidate struct {
 	// Key names the election. Value is what other clients read while this candidate leads, such as an address.
 	Key, Value string
-	// OnElected does the leader's work, and is required. Its context ends when the leadership is lost or the context of
-	// [Client.Lead] ends. When OnElected returns, the candidate resigns.
+	// OnElected does the leader's work, and is required. Its context ends when the leadership is lost, the context of
+	// [Client.Lead] ends, or the client is closed. When OnElected returns, the candidate resigns.
 	OnElected func(context.Context, *Leadership) error
 	// OnLost is optional. It is called when a leadership has been lost, after OnElected has returned. The argument
 	// matches [ErrLost], and also wraps any error that OnElected returned.
@@ -27,14 +27,14 @@ type Candidate struct {
 }
 
 // Lead takes part in an election repeatedly. It waits to become the leader, calls [Candidate.OnElected], resigns when
-// OnElected returns, and then campaigns again. Lead keeps retrying during an outage, even if the cluster has never
-// responded to this client.
+// OnElected returns, and campaigns again after a short pause. Lead keeps retrying during an outage, even if the cluster
+// has never responded to this client.
 //
 // Lead returns in these cases:
 //   - ctx ends.
 //   - The client is closed.
 //   - The cluster rejects the campaign.
-//   - OnElected returns an error, and the leadership was not lost.
+//   - OnElected returns an error that does not match [ErrUnavailable], and the leadership was not lost.
 //
 // No callback is running when Lead returns. After ctx has ended, Lead waits for OnElected to return, and then waits at
 // most 2 s for the cluster to confirm the resignation.
@@ -47,8 +47,10 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	}
 	var observer sync.WaitGroup
 	defer observer.Wait()
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
+	ctx, stop, cancel := within(ctx, c.stopping)
+	defer cancel()
+	c.proxies.candidates.Add(1)
+	defer c.proxies.candidates.Add(-1)
 	if candidate.OnLeader != nil {
 		observer.Add(1)
 		go func() {
@@ -56,16 +58,24 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 			stop(c.outlast(ctx, candidate.Key, func() error { return c.report(ctx, candidate) }))
 		}()
 	}
-	for ctx.Err() == nil {
+	options := CampaignOptions{MaxHold: candidate.MaxHold}
+	for outages := 0; ctx.Err() == nil; pause(ctx, outages) {
 		var leadership *Leadership
 		err := c.outlast(ctx, candidate.Key, func() (err error) {
-			leadership, err = c.Campaign(ctx, candidate.Key, candidate.Value)
+			leadership, err = c.CampaignWith(ctx, candidate.Key, candidate.Value, options)
 			return err
 		})
-		if err == nil {
-			err = c.serve(ctx, candidate, leadership)
-		}
 		if err != nil {
+			return err
+		}
+		switch err := c.serve(ctx, candidate, newTerm(leadership)); {
+		case err == nil:
+			outages = 0
+		case errors.Is(err, ErrUnavailable):
+			outages++
+			c.proxies.log(slog.LevelWarn, "resigned because the leader's work could not reach the cluster",
+				"key", candidate.Key, "error", err)
+		default:
 			return err
 		}
 	}
@@ -99,16 +109,16 @@ func (c *Client) report(ctx context.Context, candidate Candidate) error {
 	return nil
 }
 
-// serve does the work of one leadership. It returns an error if Lead has to end.
-func (c *Client) serve(ctx context.Context, candidate Candidate, leadership *Leadership) error {
-	c.limitHolds(candidate.MaxHold, nil, leadership.Hold)
+// serve does the work of one term, and resigns. It returns nil after a loss, whatever the work has returned.
+func (c *Client) serve(ctx context.Context, candidate Candidate, t *term) error {
+	var ended error // Sometimes only the resignation shows that an operator has taken the key away.
 	err := func() error {
-		leading, cancel := leadership.under(ctx)
-		defer cancel()
-		defer c.resign(ctx, leadership)
-		return candidate.OnElected(leading, leadership)
+		defer func() { ended = resign(ctx, t.Leadership) }()
+		return t.run(ctx, candidate.OnElected)
 	}()
-	ended := leadership.Err()
+	if t.hasClosed {
+		_ = c.closing() // The program may exit as soon as Lead returns.
+	}
 	switch {
 	case errors.Is(ended, ErrLost):
 		if !errors.Is(err, ended) {
@@ -118,19 +128,21 @@ func (c *Client) serve(ctx context.Context, candidate Candidate, leadership *Lea
 			candidate.OnLost(err)
 		}
 		return nil
-	case errors.Is(ended, ErrClosed):
-		return ended
+	case c.stopping.Err() != nil:
+		if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) {
+			return ErrClosed
+		}
+		return errors.Join(ErrClosed, err)
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		return context.Cause(ctx)
+		return nil
 	}
 	return err
 }
 
 // resign waits for the release, but not for much longer than ctx lasts.
-func (c *Client) resign(ctx context.Context, leadership *Leadership) {
-	if _ = leadership.Resign(ctx); ctx.Err() != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), grace)
-		defer cancel()
-		_ = leadership.Resign(ctx)
+func resign(ctx context.Context, leadership *Leadership) error {
+	if err := leadership.Resign(ctx); ctx.Err() == nil {
+		return err
 	}
+	return leadership.releaseWithin(context.Background(), grace)
 }

@@ -16,10 +16,10 @@ func isQueued(w http.ResponseWriter, r *http.Request) {
 	respond(202, fmt.Sprintf(`{"state":"queued","ticket":%v,"holder":{"owner":"first"},"of":3}`, asked["ticket"]))(w, r)
 }
 
-func inLineFor(s *session, key string) int {
-	s.lines.mu.Lock()
-	defer s.lines.mu.Unlock()
-	if l := s.lines.byKey[key]; l != nil {
+func inQueueFor(s *session, key string) int {
+	s.queues.mu.Lock()
+	defer s.queues.mu.Unlock()
+	if l := s.queues.byKey[key]; l != nil {
 		return l.callers.Len()
 	}
 	return 0
@@ -60,7 +60,7 @@ func TestOneWaitNamesAllQueuedClaimsAndOutlastsACaller(t *testing.T) {
 	close(grant)
 	got := <-stayer
 	check(t, got.err)
-	equal(t, fmt.Sprint(got.Key, got.Place, got.poolSize), "pool2 3")
+	equal(t, fmt.Sprint(got.Key, got.Place, got.PoolSize), "pool2 3")
 	equal(t, len(m.got(acquirePath)), 2)
 }
 
@@ -85,6 +85,8 @@ func TestAClaimAsksAgainIfTheWaitSaysSoOrIsNotServed(t *testing.T) {
 		{problem(404, "no_route", ""), 60_000},
 		{problem(404, "not_found", ""), 60_000},
 		{respond(404, "a page"), 60_000},
+		{respond(403, "a page"), 60_000},
+		{respond(405, "a page"), 60_000},
 		{problem(503, "not_yet", ""), 60_000},
 	} {
 		m := newMock(t)
@@ -109,7 +111,7 @@ func TestQueuedCallersGoOnInANewSession(t *testing.T) {
 		<-m.got(waitPath)
 	}
 	all = append(all, waitFor(background, client, "k", fenced))
-	until(func() bool { return inLineFor(s, "k") == 1 })
+	until(func() bool { return inQueueFor(s, "k") == 1 })
 	close(expire)
 	for _, ended := range all {
 		check(t, (<-ended).err)
@@ -118,37 +120,37 @@ func TestQueuedCallersGoOnInANewSession(t *testing.T) {
 }
 
 func TestOnlyAFewCallersOfAKeyAreAdmittedAndSparesPassOn(t *testing.T) {
-	ls := lines{byKey: map[string]*line{}}
+	qs := localQueues{byKey: map[string]*localQueue{}}
 	var all []*turn
 	join := func(key string, isShared bool) *turn {
 		all = append(all, &turn{isShared: isShared})
-		ls.join(all[len(all)-1], key, true)
+		qs.join(all[len(all)-1], key, true)
 		return all[len(all)-1]
 	}
 	for range sharedClaimsMax {
 		equal(t, join("shared", true).stage, waiting)
 	}
-	equal(t, join("shared", true).stage, inLine)
+	equal(t, join("shared", true).stage, inQueue)
 	first, second, third, fourth := join("k", false), join("k", false), join("k", false), join("k", false)
-	equal(t, fmt.Sprint(second.stage, third.stage, fourth.stage), fmt.Sprint(waiting, inLine, inLine))
-	ls.leave(third)
-	equal(t, fourth.stage, inLine)
+	equal(t, fmt.Sprint(second.stage, third.stage, fourth.stage), fmt.Sprint(waiting, inQueue, inQueue))
+	qs.leave(third)
+	equal(t, fourth.stage, inQueue)
 
-	for n := 0; ls.spares < sparesMax; n++ {
+	for n := 0; qs.spares < sparesMax; n++ {
 		join(fmt.Sprint(n), false)
 		join(fmt.Sprint(n), false)
 	}
 	owner, starved := join("late", false), join("late", false)
-	ls.hold(owner, Holder{})
-	ls.hold(first, Holder{})
-	equal(t, starved.stage, inLine)
-	ls.leave(second)
+	qs.hold(owner, Holder{})
+	qs.hold(first, Holder{})
+	equal(t, starved.stage, inQueue)
+	qs.leave(second)
 	equal(t, starved.stage, waiting)
 
 	for _, each := range all {
-		ls.leave(each)
+		qs.leave(each)
 	}
-	equal(t, len(ls.byKey)+ls.spares+ls.starved.Len(), 0)
+	equal(t, len(qs.byKey)+qs.spares+qs.starved.Len(), 0)
 }
 
 func TestCallersOfOneKeyAreServedInOrderAndLeaveNothingBehind(t *testing.T) {
@@ -159,13 +161,13 @@ func TestCallersOfOneKeyAreServedInOrderAndLeaveNothingBehind(t *testing.T) {
 	for n := range 6 {
 		ordered = append(ordered, waitFor(background, client, key, fenced))
 		awaitWaiters(t, client, key, min(n+1, claimsMax))
-		until(func() bool { return inLineFor(s, key) == max(n+1-claimsMax, 0) })
+		until(func() bool { return inQueueFor(s, key) == max(n+1-claimsMax, 0) })
 	}
 	ctx, cancel := context.WithCancel(background)
 	for range 5000 {
 		leavers = append(leavers, waitFor(ctx, client, key, fenced))
 	}
-	until(func() bool { return inLineFor(s, key) == 5004 })
+	until(func() bool { return inQueueFor(s, key) == 5004 })
 	cancel()
 	for _, ended := range leavers {
 		is(t, (<-ended).err, context.Canceled)
@@ -179,7 +181,7 @@ func TestCallersOfOneKeyAreServedInOrderAndLeaveNothingBehind(t *testing.T) {
 	}
 	check(t, held.Unlock(background))
 	equal(t, s.tickets.Load(), 7)
-	equal(t, len(s.lines.byKey)+len(s.claims), 0)
+	equal(t, len(s.queues.byKey)+len(s.claims), 0)
 }
 
 func TestATimeoutNamesThePresentHolder(t *testing.T) {
@@ -215,4 +217,36 @@ func TestATimeoutNamesThePresentHolder(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestALateCallerIsAdmittedOnlyAfterTheOthers(t *testing.T) {
+	qs := localQueues{byKey: map[string]*localQueue{}}
+	first, second, late, patient := &turn{}, &turn{}, &turn{deadline: time.Now()}, &turn{}
+	for _, each := range []*turn{first, second, late, patient} {
+		qs.join(each, "k", true)
+	}
+	late.since = late.since.Add(-time.Second)
+	qs.leave(first)
+	qs.leave(second)
+	equal(t, fmt.Sprint(late.stage, patient.stage), fmt.Sprint(passedOver, waiting))
+	qs.leave(patient)
+	equal(t, late.stage, waiting)
+	qs.leave(late)
+	equal(t, len(qs.byKey)+qs.spares, 0)
+}
+
+func TestADeadlineOnAKeyThatIsKnownToBeHeldIsBusy(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	lock(t, client, "k")
+	m.will(acquirePath, silence)
+	var err error
+	// On a slow machine the deadline passes before the request is sent.
+	for len(m.got(acquirePath)) < 2 {
+		ctx, cancel := context.WithTimeout(background, 2*silenceMin)
+		_, err = client.Lock(ctx, "k", fenced)
+		cancel()
+	}
+	is(t, err, ErrBusy, context.DeadlineExceeded)
+	isNot(t, err, ErrUnavailable)
 }

@@ -3,7 +3,9 @@ package palisade
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"net/http"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -138,4 +140,56 @@ func TestLeadWaitsForAClusterThatHasNeverAnswered(t *testing.T) {
 	done := errors.New("done")
 	work := func(context.Context, *Leadership) error { return done }
 	equal(t, connect(t, Config{URL: m.URL, Logger: logger}).Lead(background, Candidate{Key: "k", OnElected: work}), done)
+}
+
+func TestACandidateGoesOnAfterALossThatOnlyItsResignationShows(t *testing.T) {
+	for _, answer := range []http.HandlerFunc{respond(200, `{"outcome":"forced"}`), problem(410, "session_ended", "")} {
+		m, stale, losses := newMock(t), errors.New("stale fence"), 0
+		m.will(releasePath, answer)
+		equal(t, stale, connect(t, Config{URL: m.URL}).Lead(background, Candidate{
+			Key:       "k",
+			OnElected: func(context.Context, *Leadership) error { return stale },
+			OnLost:    func(err error) { is(t, err, ErrLost, stale); losses++ },
+		}))
+		equal(t, losses, 1)
+	}
+}
+
+func TestWorkThatClosesItsClientLeadsUntilItReturns(t *testing.T) {
+	client, key := tagged(t)
+	client.stopTime = time.Hour
+	other, failure := connect(t, Config{}), errors.New("failure")
+	lock(t, client, key+"lock")
+	is(t, client.Lead(background, Candidate{Key: key, OnElected: func(ctx context.Context, l *Leadership) error {
+		check(t, client.Close())
+		for _, told := range []context.Context{ctx, l.Context()} {
+			<-told.Done()
+			is(t, context.Cause(told), ErrClosed)
+		}
+		_, err := l.Set(background, key+"checkpoint", "last")
+		check(t, errors.Join(err, l.Proclaim(background, "stopping")))
+		return failure
+	}}), ErrClosed, failure)
+	equal(t, isLocked(t, other, key) || isLocked(t, other, key+"lock"), false)
+}
+
+func TestCloseKeepsTheTieOfWorkThatGoesOn(t *testing.T) {
+	m, url := socketMock(t)
+	m.will(tiePath, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintln(w, "{}")
+		w.(http.Flusher).Flush()
+		silence(w, r)
+	})
+	client := connect(t, Config{URL: url, Tied: true, TTL: time.Hour})
+	defer client.proxies.close()
+	client.stopTime = 0
+	is(t, client.Lead(background, Candidate{Key: "k", OnElected: func(_ context.Context, l *Leadership) error {
+		closed := make(chan error)
+		go func() { closed <- client.Close() }()
+		says(t, <-closed, "still running")
+		is(t, l.Err(), ErrClosed)
+		return nil
+	}}), ErrClosed)
+	check(t, client.proxies.routines.ctx.Err())
+	equal(t, len(m.got("/v1/sessions/close"))+len(m.got(releasePath)), 0)
 }

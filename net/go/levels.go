@@ -1,0 +1,113 @@
+package palisade
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// levels are the holds of one grant or registration, and what these holds share. The key is released when the last
+// level ends. Only a lock that was re-entered has more than one level.
+type levels struct {
+	session     *session
+	key         string
+	giveUp      func() *task            // Tells the cluster, once.
+	isGiven     atomic.Bool             // The application has the key, and no longer waits for it.
+	hasCallback atomic.Bool             // The work is a callback, which was given a context that names the grant.
+	limit       atomic.Pointer[maxHold] // Nil without a longest hold.
+	first       *Hold
+
+	mu      sync.Mutex
+	inner   map[*Hold]bool // The other levels that have not been released.
+	cause   error          // Set when all levels have ended.
+	writing chan struct{}  // Full during a write. Made by the first write.
+}
+
+// ended returns why the key is no longer held at any level, or nil. It does not read the clock.
+func (ls *levels) ended() error {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.endedLocked()
+}
+
+func (ls *levels) endedLocked() error { return cmp.Or(ls.cause, context.Cause(ls.session.ctx)) }
+
+// check reads the clock, and ends all levels if their time is over. It returns the time that is left.
+func (ls *levels) check() time.Duration {
+	left := ls.session.remaining()
+	if limit := ls.limit.Load(); limit != nil && ls.ended() == nil {
+		left = min(left, limit.check())
+	}
+	return left
+}
+
+// enter adds a level, unless all levels have ended.
+func (ls *levels) enter(grants []*Grant) (*Hold, error) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if err := ls.endedLocked(); err != nil {
+		return nil, err
+	}
+	h := &Hold{levels: ls, grants: grants}
+	h.ctx, h.end = context.WithCancelCause(ls.session.ctx)
+	if ls.inner == nil {
+		ls.inner = map[*Hold]bool{}
+	}
+	ls.inner[h] = true
+	return h, nil
+}
+
+// leave ends one level. It returns the release of the key, or nil while another level is open.
+func (h *Hold) leave() *task {
+	h.check()
+	h.mu.Lock()
+	h.end(cmp.Or(h.endedLocked(), ErrReleased))
+	delete(h.inner, h)
+	isLast := len(h.inner) == 0 && h.first.ctx.Err() != nil
+	if isLast {
+		h.endAllLocked(ErrReleased)
+	}
+	h.mu.Unlock()
+	if !isLast {
+		return nil
+	}
+	return h.giveUp()
+}
+
+func (ls *levels) endAll(cause error) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.endAllLocked(cause)
+}
+
+func (ls *levels) endAllLocked(cause error) {
+	if ls.cause != nil {
+		return
+	}
+	ls.cause = cmp.Or(ls.endedLocked(), cause)
+	ls.first.end(ls.cause)
+	for h := range ls.inner {
+		h.end(ls.cause)
+	}
+	if limit := ls.limit.Load(); limit != nil {
+		limit.forgetKey()
+	}
+}
+
+// stop ends all levels, and only then lets the cluster give the key to another.
+func (ls *levels) stop(cause error) {
+	ls.session.remaining()
+	ls.endAll(cause)
+	ls.giveUp()
+}
+
+// lose gives up a key that is lost while its session lives on.
+func (ls *levels) lose(cause error) {
+	if ls.session.remaining(); ls.ended() == nil && ls.key != "" {
+		ls.session.client.proxies.log(slog.LevelWarn, "lost a key", "key", ls.key, "error", cause)
+	}
+	ls.stop(cause)
+}

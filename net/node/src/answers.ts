@@ -79,6 +79,8 @@ const isNumber = (value: unknown): value is number => typeof value === "number";
 const isDigits = (value: unknown): boolean => isText(value) && /^\d+$/.test(value);
 const isEmpty: Check = (body, _, { echoed }) => echoed || Object.keys(body).length === 0;
 const isRead = (body: Fields): boolean => isText(body.consistency) && isDigits(body.revision);
+const isPage: Check = (body) =>
+  isRead(body) && typeof body.more === "boolean" && Array.isArray(body.items) && body.items.every(isObject);
 
 const isClaim: Check = ({ ticket, state, fence, epoch, key }, request, { status }) => {
   if (ticket !== request.ticket) return false;
@@ -127,8 +129,8 @@ const CHECKS: Record<string, Check | undefined> = {
   "/v1/elections/leader": isRead,
   "/v1/notes/get": isRead,
   "/v1/keys/get": isRead,
-  "/v1/keys/list": (body) =>
-    isRead(body) && typeof body.more === "boolean" && Array.isArray(body.items) && body.items.every(isObject),
+  "/v1/keys/list": isPage,
+  "/v1/jobs/runs": isPage,
   // Its success is a stream of events.
   "/v1/watch": () => false,
 };
@@ -154,6 +156,10 @@ export function checkBody(path: string, request: object, envelope: Envelope, tex
   if (isPassing(status)) throw new Miss(what, { retryAfterMs });
   const tooLarge = status === 413 || (text === undefined && envelope.echoed);
   const facts = { wrong: true, status, retryAfterMs, tooLarge };
+  if (status >= 300 && status < 400) {
+    const hint = "use the proxy's own URL, with https:// if it has TLS, because the client does not follow redirects";
+    throw new Miss(`${what}; hint: ${hint}`, facts);
+  }
   throw new Miss(`${what}; hint: check the URL's path, and ${WHICH_PORT}, not the admin port`, facts);
 }
 

@@ -75,7 +75,7 @@ export interface Repeat {
   leftMs?: () => number;
   /** Attempts that outlive the call stay in this list. Whoever gives it closes them. */
   open?: Attempt[];
-  /** Whether the application loses a key if the outage lasts. Only that is worth a warning. */
+  /** Whether the application loses a key if the outage lasts. That is worth a warning. */
   isUrgent?: () => boolean;
   /** Hears why every attempt so far has failed. */
   onMiss?: (error: () => Error) => void;
@@ -266,7 +266,7 @@ export class Attempts<T> {
       const message = (): string =>
         `cannot ${this.path === "/v1/sessions/renew" ? "renew the session" : `complete the request ${this.path}`}, ` +
         `retrying: ${routes.unavailable(this.#misses).message}`;
-      routes.stuck(this, repeat.isUrgent?.() ? "warn" : "info", message);
+      routes.stuck(this, routes.candidates > 0 || repeat.isUrgent?.() ? "warn" : "info", message);
     }
     if (!isNewest) return;
     const rounds = this.#failures / all.length;

@@ -171,6 +171,8 @@ export class Batches {
     } catch (error) {
       const isUnfit = riders.length > 1 && (this.proxies.fallsBackAt(error) || this.#shrinksAt(error, flight));
       for (const { call, attempt } of riders) {
+        // A batch whose answer is too long has been carried out.
+        if (error instanceof Miss && error.facts.status === 200) call.attempts.repeat.onDoubt?.();
         if (isUnfit) call.attempts.withdraw(attempt);
         else call.attempts.failed(attempt, error);
       }

@@ -1,112 +1,78 @@
-// Knows which grants the present async context holds. On Node 20 and 22, the first use of `AsyncLocalStorage` slows
-// every promise of the process down, so only the callbacks of those who ask for it are tracked.
+// Knows which grants the running task holds, without an explicit holder. Following tasks slows every promise of the
+// process down, so only the callbacks of those who ask for it are tracked.
 
-import { AsyncLocalStorage } from "node:async_hooks";
-
-import { during, type Lock } from "./held.js";
-
-/** How a lock was asked for. */
-export interface Terms {
-  resource?: string;
-  shared?: boolean;
-  of?: number;
-}
-
-export interface Grant {
-  lock: Lock;
-  /** Leaderships and runs have none, and cannot be entered again. */
-  terms?: Terms;
-}
-
-/** What one call has taken. The last of its levels to end releases it. */
-interface Hold {
-  owner: Callers;
-  grants: Grant[];
-  taken?: AsyncDisposable;
-  levels: number;
-}
+import { Context } from "./context.js";
+import type { Grant } from "./grant.js";
+import type { Lock } from "./held.js";
+import type { Log } from "./log.js";
 
 /** One callback. A task that it has started and that outlives it holds nothing. */
-interface Level {
-  hold: Hold;
+interface Scope {
+  owner: Callers;
+  locks: Lock[];
   isOpen: boolean;
 }
 
-const storage = new AsyncLocalStorage<Level[]>();
-const tracked = new WeakSet<object>();
+const USE_HOLDER = "hint: pass a `holder` from client.holder() instead of `reentrant`";
 
-function openLevels(levels = storage.getStore()): Level[] {
-  return levels?.filter(({ isOpen }) => isOpen) ?? [];
-}
+/** The innermost scope comes first. */
+const context = new Context<Scope[]>();
 
-/** Whether the caller that holds this grant is known. */
-export function isTracked(lock: object): boolean {
-  return tracked.has(lock);
+function open(scopes: Scope[] = []): Scope[] {
+  return scopes.filter(({ isOpen }) => isOpen);
 }
 
 /** The result tells, in any context, which grants the present caller still has. The newest comes first. */
-export function callerNow(): () => Lock[] {
-  const levels = storage.getStore() ?? [];
-  return () => openLevels(levels).flatMap(({ hold }) => hold.grants.map(({ lock }) => lock).reverse());
-}
-
-/** `entered` is the lock that this level has asked for again. */
-function nest<T>(hold: Hold, work: () => T, entered?: Lock): Promise<Awaited<T>> {
-  const level = { hold, isOpen: true };
-  hold.levels++;
-  const end = async (): Promise<void> => {
-    level.isOpen = false;
-    if (--hold.levels === 0) await hold.taken?.[Symbol.asyncDispose]();
-    else (entered ? [entered] : hold.grants.map(({ lock }) => lock)).forEach((lock) => lock.throwIfLost());
-  };
-  return during({ [Symbol.asyncDispose]: end }, () => storage.run([level, ...openLevels()], work));
+export function callerNow(): () => Grant[] {
+  const scopes = context.own;
+  return () => open(scopes).flatMap(({ locks }) => locks.map(({ grant }) => grant).reverse());
 }
 
 export class Callers {
-  constructor(readonly tracksAll: boolean) {}
+  constructor(
+    readonly tracksAll: boolean,
+    readonly log: Log,
+  ) {}
 
-  /** Runs the work as the holder of these grants, and then disposes of what was `taken`. */
-  track<T>(grants: Grant[], work: () => T, taken?: AsyncDisposable): Promise<Awaited<T>> {
-    for (const { lock } of grants) tracked.add(lock);
-    return nest({ owner: this, grants, taken, levels: 0 }, work);
+  /** Runs the work as the holder of these locks. */
+  async track<T>(locks: Lock[], work: () => T): Promise<Awaited<T>> {
+    const scope = { owner: this, locks, isOpen: true };
+    for (const { grant } of locks) grant.isTracked = true;
+    try {
+      return await context.run([scope, ...open(context.own)], work);
+    } finally {
+      scope.isOpen = false;
+    }
   }
 
-  /** Runs the work under the caller's grant of this key. Nothing if it has none, or has released it. */
-  reenter<T>(key: string, asked: Terms, work: (lock: Lock) => T): Promise<Awaited<T>> | undefined {
-    for (const [hold, { lock, terms }] of this.#grantsOf(key)) {
+  /** The grant that the caller may re-enter. Throws if the caller has lost it. */
+  grantOf(key: string): Grant | undefined {
+    for (const lock of this.#locksOf(key, context.own)) {
       lock.throwIfLost();
-      if (!terms || !lock.valid) continue;
-      if (terms.shared && !asked.shared) {
-        throw new TypeError(
-          `cannot re-enter the shared lock "${key}" exclusively; hint: take the outer lock exclusively`,
-        );
+      if (!lock.grant.mode || !lock.valid) continue;
+      if (!context.seesPromises) {
+        this.log.warnOnce("runtime", `on this runtime, a socket's callback can re-enter "${key}" too; ${USE_HOLDER}`);
       }
-      if (terms.resource !== asked.resource || terms.of !== asked.of) {
-        throw new TypeError(
-          `cannot re-enter "${key}": the outer lock has different options; ` +
-            "hint: use the same `resource` and `of` as for the outer lock",
-        );
-      }
-      return nest(hold, () => work(lock), lock);
+      return lock.grant;
+    }
+    if (this.#locksOf(key, context.inherited).some(({ valid, grant }) => valid && grant.mode)) {
+      const problem = `a callback of a socket, timer or tick cannot re-enter "${key}", and waits for the holder`;
+      this.log.warnOnce("stranger", `${problem}; ${USE_HOLDER}`);
     }
     return undefined;
   }
 
-  /** `held` are all grants of the key that the client has. An untracked one could be the caller's. */
-  holds(key: string, held: object[]): boolean {
-    if (this.#grantsOf(key).some(([, { lock }]) => lock.valid)) return true;
-    if (this.tracksAll || held.every(isTracked)) return false;
+  /** `held` are all locks of the key that the client has. An untracked one could be the caller's. */
+  holds(key: string, held: Lock[]): boolean {
+    if (this.#locksOf(key, context.own).some(({ valid }) => valid)) return true;
+    if (this.tracksAll || held.every(({ grant }) => grant.isTracked)) return false;
     throw new TypeError(
-      `cannot tell which caller holds "${key}"; hint: take the lock with \`reentrant: true\`, ` +
+      `cannot tell which caller holds "${key}"; hint: take the lock with a \`holder\` and call holder.holds(), ` +
         "or create the client with `trackCallers: true`",
     );
   }
 
-  /** The innermost comes first. */
-  #grantsOf(key: string): [Hold, Grant][] {
-    const holds = openLevels().flatMap(({ hold }) => (hold.owner === this ? [hold] : []));
-    return holds.flatMap((hold) =>
-      hold.grants.filter(({ lock }) => lock.key === key).map((grant): [Hold, Grant] => [hold, grant]),
-    );
+  #locksOf(key: string, scopes?: Scope[]): Lock[] {
+    return open(scopes).flatMap(({ owner, locks }) => (owner === this ? locks.filter((it) => it.key === key) : []));
   }
 }

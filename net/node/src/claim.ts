@@ -4,8 +4,8 @@ import type { Answer } from "./answers.js";
 import { now } from "./clock.js";
 import { BusyError, LostError, problemOf, UnavailableError } from "./errors.js";
 import { Wait, type Explainer } from "./explain.js";
-import type { Lock } from "./held.js";
-import type { Position } from "./lines.js";
+import type { Grant } from "./grant.js";
+import type { Position } from "./local-queue.js";
 import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
@@ -20,6 +20,11 @@ const FIRST_WAIT_MS = 1000;
 export const GRACE_MS = 1000;
 /** How long each request may take even if the timeout is shorter, as that of a call that does not queue is. */
 const REQUEST_MS = 2000;
+/**
+ * Under overload, each caller's turn comes just before its deadline, and its grant would arrive too late. So a caller
+ * from the local queue keeps waiting until this long after the previous grant.
+ */
+const HANDOVER_MS = 250;
 /** Somebody has ended the session on purpose, which also ends the waits in it. */
 const DELIBERATE: readonly LostReason[] = ["evicted", "reported_dead", "closed"];
 
@@ -30,7 +35,6 @@ export interface Claim {
   taken: Trigger;
   position: Position;
   answer: Answer;
-  caller?: AbortSignal;
 }
 
 interface Fields {
@@ -50,8 +54,8 @@ interface Wish {
   closed: Trigger;
   /** A campaign has none. */
   explainer?: Explainer;
-  /** The keys that `lockAll` has taken before this one. */
-  earlier?: readonly Lock[];
+  /** The grants of the call's holder or set, oldest first. */
+  earlier?: () => Iterable<Grant>;
   /** The session in which the caller is known to be queued: at the cluster, or behind a claim that is. */
   queuedIn?: Session;
 }
@@ -63,7 +67,7 @@ export async function claim<F extends Fields>(
   fields: F,
   { timeoutMs = Infinity, signal: caller }: WaitOptions,
   closed: Trigger,
-  earlier?: readonly Lock[],
+  earlier?: () => Iterable<Grant>,
 ): Promise<Claim> {
   const signals = [caller, closed];
   const deadline = deadlineOf(timeoutMs);
@@ -98,11 +102,11 @@ export async function claim<F extends Fields>(
 async function ask(session: Session, wish: Wish): Promise<Claim> {
   const { fields, deadline, caller } = wish;
   const { key } = fields;
-  const { lines } = session;
+  const { queues } = session;
   const taken = new Trigger();
   const signals = [caller, wish.closed, taken, session.lost];
-  const position = lines.enter(key, !fields.shared && !fields.of, wish.queues);
-  const { line } = position;
+  const position = queues.enter(key, !fields.shared && !fields.of, wish.queues);
+  const { queue } = position;
   const wasBehind = position.state === "behind";
   let until = wish.until();
   let ticket: number | undefined;
@@ -111,6 +115,7 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
       wish.explainer?.add(wish, new Wait(session, key, undefined, now(), wish.earlier));
       await turnOf(session, position, signals, deadline);
       until = Math.max(until, now() + GRACE_MS);
+      if (position.state !== "aside") wish.deadline = Math.max(deadline, queue.grantedAt + HANDOVER_MS);
     }
     ticket = session.draw(taken);
     const answer = await wait(session, ticket, wish, position, signals, until);
@@ -118,31 +123,32 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
     session.remainingMs();
     throwIfAborted(signals);
     if (answer.state === "granted") {
-      line.isBusy = true;
-      line.holder = undefined;
-      lines.move(position, "holding");
+      queue.isBusy = true;
+      queue.holder = undefined;
+      if (queue.behind.size > 0) queue.grantedAt = now();
+      queues.move(position, "holding");
     } else {
-      lines.move(position, "left");
+      queues.move(position, "left");
       session.forget(ticket);
     }
-    return { key, session, ticket, taken, position, answer, caller };
+    return { key, session, ticket, taken, position, answer };
   } catch (error) {
     wish.explainer?.forget(wish);
-    lines.move(position, "left");
-    if (wasBehind && line.isBusy) wish.queuedIn = session;
+    queues.move(position, "left");
+    if (wasBehind && queue.isBusy) wish.queuedIn = session;
     if (ticket !== undefined) await finish(session, ticket, wish, error);
     const problem = problemOf(error);
     if (problem?.code === "held") throw new BusyError(key, problem.holder);
     const timedOut = error instanceof UnavailableError && wish.queuedIn === session && now() >= deadline;
-    throw timedOut ? new BusyError(key, line.holder) : error;
+    throw timedOut ? new BusyError(key, queue.holder) : error;
   }
 }
 
 /** A caller whose time ends first steps aside. It then asks without waiting, to learn who holds the key. */
-async function turnOf({ lines }: Session, position: Position, signals: Signals, deadline: number): Promise<void> {
+async function turnOf({ queues }: Session, position: Position, signals: Signals, deadline: number): Promise<void> {
   await waitFor(signals, deadline, (resolve) => {
     position.onTurn = resolve;
-    return () => position.state === "behind" && lines.move(position, "aside");
+    return () => position.state === "behind" && queues.move(position, "aside");
   });
 }
 
@@ -160,7 +166,7 @@ async function wait(
   session: Session,
   ticket: number,
   wish: Wish,
-  { state, line }: Position,
+  { state, queue }: Position,
   signals: Signals,
   until: number,
 ): Promise<Answer> {
@@ -183,7 +189,7 @@ async function wait(
   }
   if (answer.state === "queued") wish.explainer?.add(wish, new Wait(session, fields.key, ticket, sentAt, wish.earlier));
   while (answer.state === "queued") {
-    [wish.queuedIn, line.isBusy, line.holder] = [session, true, answer.holder];
+    [wish.queuedIn, queue.isBusy, queue.holder] = [session, true, answer.holder];
     if (deadline - now() < 1) throw new BusyError(fields.key, answer.holder);
     if (proxies.isPlain) {
       answer = await poll(deadline + GRACE_MS);

@@ -1,24 +1,30 @@
 import { types as is } from "node:util";
 
 import { OUTAGE_MS } from "./attempts.js";
-import { Callers, type Grant } from "./callers.js";
+import { Callers } from "./callers.js";
+import { lead } from "./candidate.js";
 import { claim } from "./claim.js";
 import { now } from "./clock.js";
-import { BusyError, GivenUpError, PalisadeError } from "./errors.js";
+import { BusyError, GivenUpError, LostError, PalisadeError } from "./errors.js";
+import { Grant } from "./grant.js";
 import { during, holding, Leadership, Lock, refuseGenerator, refuseIfGenerator, Run } from "./held.js";
 import type { Registration } from "./held.js";
 import { encodeValue } from "./json.js";
 import { Keys } from "./keys.js";
-import { lead, leaders } from "./lead.js";
-import { inOrder, LockSet, takeAll } from "./lockset.js";
+import { leaders } from "./leaders.js";
+import { complete, list } from "./listing.js";
+import { Locks } from "./locks.js";
+import { inOrder, LockSet } from "./lockset.js";
 import { Proxies } from "./proxies.js";
+import { LockHolder } from "./reentry.js";
 import { Registry } from "./registry.js";
 import { Sessions } from "./sessions.js";
-import { checkMaxHold, checkOptions, deadlineOf, resolveSettings } from "./settings.js";
+import { checkMaxHold, checkOptions, resolveSettings } from "./settings.js";
 import { resolveSlot } from "./slots.js";
+import { Terms } from "./terms.js";
 import { claimTurn } from "./turn.js";
 import type * as types from "./types.js";
-import { ignore, pending, Trigger } from "./waiting.js";
+import { atMost, ignore, pending, Trigger } from "./waiting.js";
 import { batches, members } from "./watch.js";
 
 function checkWork(work: unknown): void {
@@ -26,20 +32,17 @@ function checkWork(work: unknown): void {
   if (is.isGeneratorFunction(work)) refuseGenerator();
 }
 
-const LOCK_OPTIONS = ["resource", "advisory", "shared", "of", "timeoutMs", "maxHoldMs", "reentrant", "signal"];
+/** How long `close` waits for the work of candidates. */
+const STOP_MS = 10_000;
+const SET_OPTIONS = ["advisory", "shared", "timeoutMs", "maxHoldMs", "holder", "reentrant", "signal"];
+const LOCK_OPTIONS = ["resource", "of", ...SET_OPTIONS];
 
-function checkLock(options: types.LockOptions<unknown>, known = LOCK_OPTIONS): void {
+function checkLock(options: types.LockOptions<unknown, unknown>, known = LOCK_OPTIONS): void {
   checkOptions(options, ...known);
   checkMaxHold(options.maxHoldMs);
   if ((options.resource === undefined) === !options.advisory) {
     throw new TypeError("a lock needs either `resource` (the name of what it protects) or `advisory: true`");
   }
-}
-
-/** A proxy of the previous release does not say whether a key is lasting. */
-function complete(item: types.Item): types.Item {
-  item.lasting ??= false;
-  return item;
 }
 
 /**
@@ -58,6 +61,8 @@ export class Client implements AsyncDisposable {
   readonly #registry: Registry;
   readonly #keys: Keys;
   readonly #callers: Callers;
+  readonly #locks: Locks;
+  readonly #terms = new Terms();
   readonly #closed = new Trigger();
   #closing?: Promise<void>;
 
@@ -74,19 +79,26 @@ export class Client implements AsyncDisposable {
     this.#sessions = new Sessions(this.#proxies, settings);
     this.#registry = new Registry(this.#sessions);
     this.#keys = new Keys(this.#sessions, this.#closed);
-    this.#callers = new Callers(settings.trackCallers);
+    this.#callers = new Callers(settings.trackCallers, settings.log);
+    this.#locks = new Locks(this.#sessions, this.#keys, this.#callers, this.#closed, settings.log);
+  }
+
+  /** Creates a holder for re-entrant locks. Create one for each request or task. No request is sent. */
+  holder(): LockHolder {
+    return new LockHolder(this);
   }
 
   /**
    * Acquires a lock, and returns it. Release the lock with {@link Lock.release} or `await using`. Without `timeoutMs`,
-   * the call waits until the lock is granted. Two calls for the same key exclude each other, even within one client.
+   * the call waits until the lock is granted. Two calls for the same key exclude each other, even within one client,
+   * unless they have the same `holder`.
    *
    * @throws {@link BusyError} if the key is still held after `timeoutMs`.
    */
   lock(key: string, options: types.LockOptions): Promise<Lock>;
   /**
    * Acquires a lock, calls `work`, releases the lock when `work` has finished, and returns the result of `work`. Two
-   * calls for the same key exclude each other, even within one client, unless they are nested and `reentrant`.
+   * calls for the same key exclude each other, even within one client, unless they have the same `holder`.
    *
    * @throws {@link BusyError} if the key is still held after `timeoutMs`.
    * @throws {@link LostError} if the lock was lost before `work` finished. An error from `work` takes precedence.
@@ -94,22 +106,9 @@ export class Client implements AsyncDisposable {
   lock<T>(key: string, options: types.LockOptions, work: (lock: Lock) => T): Promise<Awaited<T>>;
   async lock(key: string, options: types.LockOptions, work?: (lock: Lock) => unknown): Promise<unknown> {
     checkLock(options ?? {});
-    if (work) checkWork(work);
-    const { resource, advisory, shared, of, maxHoldMs, reentrant } = options;
-    if (reentrant) {
-      if (!work) throw new TypeError("a `reentrant` lock needs a callback, which identifies the caller");
-      options.signal?.throwIfAborted();
-      const inner = this.#callers.reenter(key, { resource, shared, of }, work);
-      if (inner) return inner;
-    }
-    const fields = { key, resource, advisory: advisory || undefined, shared, of };
-    const granted = await pending(claim(this.#sessions, "/v1/locks/acquire", fields, options, this.#closed));
-    const size = granted.answer.of;
-    if (size) this.#proxies.log.warn(`pool "${key}" has size ${size}, not the requested ${of}`);
-    const lock = new Lock(granted, this.#keys);
-    if (maxHoldMs) lock.limit(now() + maxHoldMs);
-    if (!work || !(reentrant || this.#callers.tracksAll)) return holding(lock, work);
-    return this.#callers.track([{ lock, terms: { resource, shared, of } }], () => work(lock), lock);
+    this.#checkCaller(options, work);
+    const lock = await pending(this.#locks.take(key, options));
+    return work ? during(lock, () => this.#asHolder([lock], () => work(lock), options.reentrant)) : lock;
   }
 
   /**
@@ -149,22 +148,12 @@ export class Client implements AsyncDisposable {
     options: types.LockAllOptions & { advisory?: true } = {},
     work?: (all: LockSet) => unknown,
   ): Promise<unknown> {
-    checkOptions(options, "advisory", "shared", "timeoutMs", "maxHoldMs", "signal");
-    const { advisory, shared, timeoutMs, maxHoldMs, signal } = options;
-    checkMaxHold(maxHoldMs);
-    if (work) checkWork(work);
-    const resources = inOrder(keys, advisory);
-    const take = async (key: string, timeoutMs: number, stop: Trigger, earlier: readonly Lock[]): Promise<Lock> => {
-      const fields = { key, resource: resources.get(key), advisory: advisory || undefined, shared };
-      const granted = await claim(this.#sessions, "/v1/locks/acquire", fields, { timeoutMs, signal }, stop, earlier);
-      return new Lock(granted, this.#keys);
-    };
-    const locks = await pending(takeAll([...resources.keys()], take, deadlineOf(timeoutMs), signal, this.#closed));
-    const [all, grantedAt] = [new LockSet(locks), now()];
-    if (maxHoldMs) for (const lock of locks) lock.limit(grantedAt + maxHoldMs);
-    if (!work) return all;
-    const grants = locks.map((lock) => ({ lock, terms: { resource: resources.get(lock.key), shared } }));
-    return this.#asHolder(grants, () => work(all), all);
+    checkOptions(options, ...SET_OPTIONS);
+    checkMaxHold(options.maxHoldMs);
+    this.#checkCaller(options, work);
+    const locks = await pending(this.#locks.takeSet(inOrder(keys, options.advisory), options));
+    const all = new LockSet(locks);
+    return work ? during(all, () => this.#asHolder(locks, () => work(all), options.reentrant)) : all;
   }
 
   /**
@@ -194,9 +183,12 @@ export class Client implements AsyncDisposable {
   ): (...args: A) => Promise<unknown> {
     checkLock(options ?? {}, [...LOCK_OPTIONS, "skipIfBusy"]);
     checkWork(work);
-    const { skipIfBusy, resource, timeoutMs = skipIfBusy ? 0 : undefined, ...others } = options;
-    const lock = (key: string, resource: string | undefined, work: (lock: Lock) => unknown): Promise<unknown> =>
-      this.lock(key, { ...others, resource, timeoutMs } as types.LockOptions, work);
+    const { skipIfBusy, resource, holder, timeoutMs = skipIfBusy ? 0 : undefined, ...others } = options;
+    if (holder !== undefined && typeof holder !== "function") {
+      throw new TypeError("calls with one `holder` do not exclude each other; hint: pass a function of the arguments");
+    }
+    const lock = (key: string, ofCall: object, work: (lock: Lock) => unknown): Promise<unknown> =>
+      this.lock(key, { ...others, ...ofCall, timeoutMs } as types.LockOptions, work);
     return async function (this: unknown, ...args: A): Promise<unknown> {
       const textOf = (given: types.FromArguments<A>): string => {
         const text = typeof given === "function" ? given.apply(this, args) : given;
@@ -205,7 +197,8 @@ export class Client implements AsyncDisposable {
       };
       let hasBegun = false;
       try {
-        return await lock(textOf(key), resource === undefined ? undefined : textOf(resource), (lock) => {
+        const [name, protects] = [textOf(key), resource === undefined ? undefined : textOf(resource)];
+        return await lock(name, { resource: protects, holder: holder?.apply(this, args) }, (lock) => {
           hasBegun = true;
           return work.call(this, lock, ...args);
         });
@@ -225,12 +218,12 @@ export class Client implements AsyncDisposable {
   /**
    * Returns whether the caller is running inside the callback of a valid grant of this key. No request is sent.
    *
-   * @throws `TypeError` if the client holds the key but cannot tell for which caller. To avoid that, take the lock with
-   *   `reentrant`, or create the client with `trackCallers`.
+   * @throws `TypeError` if the client holds the key but cannot tell for which caller. To avoid that, use
+   *   {@link LockHolder.holds}, or create the client with `trackCallers`.
    */
   holds(key: string): boolean {
-    const held = [...this.#sessions.held()].filter((it) => it.key === key && it instanceof Lock && it.valid);
-    return this.#callers.holds(key, held);
+    const locks = [...this.#sessions.held()].filter((it) => it instanceof Lock);
+    return this.#callers.holds(key, locks.filter((lock) => lock.key === key && lock.valid));
   }
 
   /**
@@ -253,9 +246,9 @@ export class Client implements AsyncDisposable {
     if (work) checkWork(work);
     const fields = { key, ...encodeValue(options.value ?? "") };
     const granted = await pending(claim(this.#sessions, "/v1/elections/campaign", fields, options, this.#closed));
-    const leader = new Leadership(granted, this.#keys);
-    if (options.maxHoldMs) leader.limit(now() + options.maxHoldMs);
-    return work ? this.#asHolder([{ lock: leader }], () => work(leader), leader) : leader;
+    const leader = new Leadership(new Grant(granted), this.#keys, options.signal);
+    leader.grant.startMaxHold(options.maxHoldMs);
+    return work ? during(leader, () => this.#asHolder([leader], () => work(leader))) : leader;
   }
 
   /**
@@ -263,7 +256,8 @@ export class Client implements AsyncDisposable {
    * `onElected` finishes, `lead` resigns and campaigns again. `lead` keeps retrying during an outage, and resolves only
    * when the client is closed.
    *
-   * @throws The reason of `signal` if the signal aborts, or the error that a callback throws.
+   * @throws The reason of `signal` if the signal aborts, or the error that a callback throws. An error from
+   *   `onElected` is only logged if the leadership was lost, or if Palisade was unavailable.
    * @throws {@link RefusedError} if the cluster rejects the campaign.
    */
   async lead(key: string, options: types.LeadOptions, onElected: (leader: Leadership) => unknown): Promise<void> {
@@ -276,7 +270,10 @@ export class Client implements AsyncDisposable {
     const campaign = (signal: AbortSignal): Promise<Leadership> => this.elect(key, { value, maxHoldMs, signal });
     const observe = (signal: AbortSignal): ReturnType<Client["observe"]> => this.observe(key, { signal });
     const election = { key, campaign, observe, closed: this.#closed, log: this.#proxies.log };
-    await pending(lead(election, options, (leader) => this.#asHolder([{ lock: leader }], () => onElected(leader))));
+    const work = (leader: Leadership): Promise<unknown> =>
+      this.#terms.run(leader, () => this.#asHolder([leader], () => onElected(leader)));
+    this.#proxies.routes.candidates++;
+    await pending(lead(election, options, work)).finally(() => this.#proxies.routes.candidates--);
   }
 
   /**
@@ -295,7 +292,7 @@ export class Client implements AsyncDisposable {
    * @throws {@link ConflictError} if `ifRevision` does not match. Nothing was changed.
    * @throws {@link LostError} if the grant in `ifHeld` is no longer held. Nothing was changed.
    * @throws {@link UnavailableError} if the cluster did not respond. The write may have been applied. The same is true
-   *   if `signal` aborts.
+   *   if `signal` aborts. To find out, pass the error to {@link mayHaveBeenApplied}.
    */
   write(options: types.WriteOptions): Promise<bigint> {
     return this.#keys.write(options);
@@ -382,19 +379,21 @@ export class Client implements AsyncDisposable {
    * @throws {@link BusyError} if another caller is still running the job after `timeoutMs`.
    * @throws {@link GivenUpError} if the slot has used all its attempts, or the retry delay would exceed the timeout.
    * @throws {@link LostError} if the job's lock was lost. A success may not have been recorded, so the slot may run
-   *   again.
+   *   again. A run that exceeds `maxHoldMs` is never recorded as a success.
    */
   async once<T>(key: string, options: types.OnceOptions, work: (run: Run) => T): Promise<types.Once<Awaited<T>>> {
-    checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "signal");
+    checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "maxHoldMs", "signal");
+    checkMaxHold(options.maxHoldMs);
     checkWork(work);
     const slot = await this.#slot(options);
     const turn = await pending(claimTurn(this.#sessions, key, slot, options, this.#closed));
     if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
     if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
-    const run = new Run(turn, this.#keys, slot);
+    const run = new Run(new Grant(turn), this.#keys, slot, options.signal);
+    run.grant.startMaxHold(options.maxHoldMs);
     let value: Awaited<T>;
     try {
-      value = await this.#asHolder([{ lock: run }], () => work(run));
+      value = await this.#asHolder([run], () => work(run));
       refuseIfGenerator(value);
     } catch (error) {
       const stopped = options.signal?.aborted && options.tries !== 1;
@@ -403,6 +402,18 @@ export class Client implements AsyncDisposable {
     }
     await pending(run.finish(0));
     return { ran: true, value };
+  }
+
+  /** Returns the runs of a job that the cluster remembers, newest first. */
+  async runs(key: string, options?: types.ReadOptions): Promise<types.RunRecord[]> {
+    const runs: types.RunRecord[] = [];
+    for (let more = true; more; ) {
+      const fields = { key, after: runs.at(-1)?.epoch.toString(), limit: 1000 };
+      const page = await this.#read<{ items: types.RunRecord[]; more: boolean }>("/v1/jobs/runs", fields, options);
+      runs.push(...page.items);
+      more = page.more && page.items.length > 0;
+    }
+    return runs;
   }
 
   /** Returns the holders of a lock, an election or a job, and the number of waiters. */
@@ -427,18 +438,13 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Returns all lasting and ephemeral keys that start with `prefix`, in key order. The keys are fetched in pages of
-   * 1,000. Each page is a separate read, so a longer list is not a consistent snapshot.
+   * Returns all lasting and ephemeral keys that start with `prefix`, in key order. The list shows one moment of each
+   * shard. A long list can need a watch for that, and the client logs a warning if the watch is refused.
    */
-  async list(prefix = "", options?: types.ReadOptions): Promise<types.Item[]> {
-    const items: types.Item[] = [];
-    for (let more = true; more;) {
-      const fields = { prefix: prefix || undefined, after: items.at(-1)?.key, limit: 1000 };
-      const page = await this.#read<{ items: types.Item[]; more: boolean }>("/v1/keys/list", fields, options);
-      items.push(...page.items.map(complete));
-      more = page.more && page.items.length > 0;
-    }
-    return items;
+  list(prefix = "", options: types.ReadOptions = {}): Promise<types.Item[]> {
+    return pending(
+      list(this.#proxies, prefix, options, this.#closed, (fields) => this.#read("/v1/keys/list", fields, options)),
+    );
   }
 
   /**
@@ -468,13 +474,17 @@ export class Client implements AsyncDisposable {
   /**
    * Releases all locks and ephemeral keys, and ends all calls and watches. Locks that are still held count as lost, so
    * stop your work first. If the cluster is unavailable, the keys stay held until the session expires.
+   *
+   * The work of {@link Client.lead} is told to stop, and keeps its leadership until it has returned. If the work is
+   * still running after 10 s, the client leaves its session to expire. Called from that work, `close` resolves
+   * immediately, and finishes in the background.
    */
   close(): Promise<void> {
     if (!this.#closed.aborted) {
       this.#closed.abort(new PalisadeError("closed", "the client is closed"));
-      this.#closing = pending(this.#sessions.close()).then(() => this.#proxies.close());
+      this.#closing = pending(this.#close());
     }
-    return this.#closing ?? Promise.resolve();
+    return this.#closing && !this.#terms.includeCaller ? this.#closing : Promise.resolve();
   }
 
   /** Closes the client at the end of an `await using` block. See {@link Client.close}. */
@@ -482,10 +492,35 @@ export class Client implements AsyncDisposable {
     return this.close();
   }
 
-  /** Runs the work, and then disposes of what was `taken`. */
-  #asHolder<T>(grants: Grant[], work: () => T, taken?: AsyncDisposable): T | Promise<Awaited<T>> {
-    if (this.#callers.tracksAll) return this.#callers.track(grants, work, taken);
-    return taken ? during(taken, work) : work();
+  async #close(): Promise<void> {
+    const stopped = this.#terms.whenIdle();
+    if (!this.#terms.isIdle) {
+      // The work may hold other keys too. They stay held while it stops.
+      const reason = new LostError("closed");
+      for (const held of [...this.#sessions.held()]) held.stepDown(reason);
+      await atMost(STOP_MS, stopped);
+    }
+    for (const session of this.#terms.sessions) {
+      this.#proxies.log.warn(`a leader's work has not stopped, so session ${session.id} is left to expire`);
+      session.lose("closed");
+    }
+    await this.#sessions.close();
+    // Closing the connection of a tie would release the leadership.
+    void stopped.then(() => this.#proxies.close());
+  }
+
+  #checkCaller({ holder, reentrant }: types.LockAllOptions, work: unknown): void {
+    if (work) checkWork(work);
+    if (holder !== undefined && !(holder instanceof LockHolder && holder.belongsTo(this))) {
+      throw new TypeError("`holder` must come from holder() of the same client");
+    }
+    if (reentrant && !holder && !work) {
+      throw new TypeError("a `reentrant` lock needs a callback; hint: pass a `holder` from client.holder() instead");
+    }
+  }
+
+  #asHolder<T>(locks: Lock[], work: () => T, reentrant?: boolean): T | Promise<Awaited<T>> {
+    return reentrant || this.#callers.tracksAll ? this.#callers.track(locks, work) : work();
   }
 
   async #slot({ slot, schedule, zone, signal }: types.OnceOptions): Promise<string> {

@@ -3,6 +3,34 @@ import type { Holder, LostReason, Problem, RunRecord } from "./types.js";
 /** @internal Separates a message from its hint, which comes last. */
 export const HINT = "; hint: ";
 
+/** @internal Begins the message of a write whose outcome is unknown. */
+export const UNCONFIRMED = "the write was not confirmed but may have been applied: ";
+
+/** An aborted write throws the application's own object, which may not take another property. */
+const unknownOutcomes = new WeakSet<object>();
+
+/**
+ * Returns whether the write that threw this error may have been applied, or may still be applied. If the result is
+ * false, the write has changed nothing.
+ *
+ * This also works for the reason of an aborted signal. A reason that is not an object always gives true, and so does a
+ * reason that has aborted any write in flight.
+ */
+export function mayHaveBeenApplied(error: unknown): boolean {
+  return Object(error) !== error || unknownOutcomes.has(error as object);
+}
+
+/** @internal */
+export function markUnknown<E>(error: E): E {
+  unknownOutcomes.add(Object(error) as object);
+  return error;
+}
+
+/** @internal */
+export function inDoubt(cause: unknown): UnavailableError {
+  return new UnavailableError((cause as Error).message, undefined, true);
+}
+
 /** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
 function withHint(message: string, hint: string): string {
   return `${message.split(HINT)[0]}${HINT}${hint}`;
@@ -132,8 +160,8 @@ export function withFailures(
 }
 
 /**
- * No proxy responded in time, or the cluster had no leader. A write that throws this error may have been applied, so
- * read the key before you retry. The `code` is `unavailable`.
+ * No proxy responded in time, or the cluster had no leader. For a write, {@link mayHaveBeenApplied} tells whether the
+ * outcome is unknown. The `code` is `unavailable`.
  */
 export class UnavailableError extends PalisadeError {
   /** The name of the error's class. */
@@ -148,9 +176,10 @@ export class UnavailableError extends PalisadeError {
    */
   constructor(detail: string, advice?: string, isWrite = false) {
     const message = isWrite
-      ? withHint(`the write was not confirmed but may have been applied: ${detail}`, "read the key before you retry")
+      ? withHint(UNCONFIRMED + detail, "the write can still arrive, so guard a retry with `ifRevision`")
       : withFailures("the cluster is unavailable", detail, advice);
     super("unavailable", message);
+    if (isWrite) markUnknown(this);
   }
 }
 

@@ -2,9 +2,10 @@
 // All waits are reviewed once a second, while there are some. Each explanation that has changed is sent.
 
 import { ANSWER_MS, Attempt } from "./attempts.js";
-import { callerNow, isTracked } from "./callers.js";
+import { callerNow } from "./callers.js";
 import { now } from "./clock.js";
 import { Miss } from "./errors.js";
+import type { Grant } from "./grant.js";
 import { Lock } from "./held.js";
 import type { Session } from "./session.js";
 import { afterSilence, ignore, onAbort, pause, type Trigger } from "./waiting.js";
@@ -26,8 +27,8 @@ export class Wait {
     /** Nothing while the caller is in the client's own queue. */
     readonly ticket: number | undefined,
     readonly since: number,
-    /** The keys that `lockAll` has taken before this one. */
-    readonly earlier: readonly Lock[] = [],
+    /** The grants of the call's holder or set, oldest first. */
+    readonly earlier: () => Iterable<Grant> = () => [],
   ) {}
 }
 
@@ -68,11 +69,12 @@ export class Explainer {
   #changes(): [object, Wait, string[]][] {
     const due = now() - DELAY_MS;
     const waits = [...this.#waits].filter(([, { since }]) => since <= due).sort(([, a], [, b]) => a.since - b.since);
-    const held = new Set(waits.length > 0 ? [...this.held()].filter((it) => it instanceof Lock) : []);
+    const locks = waits.length > 0 ? [...this.held()].filter((it) => it instanceof Lock) : [];
+    const held = new Map(locks.map((lock) => [lock.grant, lock.grantedFence]));
     // An untracked grant could be any caller's. Without an explanation, the cluster makes its own guess.
-    const knowsAll = held.size > 0 && [...held].every(isTracked);
+    const knowsAll = held.size > 0 && locks.every(({ grant }) => grant.isTracked || grant.siblings);
     const fencesOf = ({ earlier, caller }: Wait): string[] =>
-      [...[...earlier].reverse(), ...caller()].filter((lock) => held.has(lock)).map((lock) => lock.grantedFence);
+      [...[...earlier()].reverse(), ...caller()].flatMap((grant) => held.get(grant) ?? []);
     // The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.
     const behind = new Map<string, string[]>();
     for (const [, wait] of waits) {

@@ -2,27 +2,25 @@
 
 import { types } from "node:util";
 
-import type { Claim } from "./claim.js";
-import { now } from "./clock.js";
-import { lossOf, LostError, problemOf } from "./errors.js";
+import { LostError, markUnknown, mayHaveBeenApplied, problemOf } from "./errors.js";
+import { Tenure, type Grant } from "./grant.js";
 import { encodeValue, serializable } from "./json.js";
 import type { Keys } from "./keys.js";
 import type { Link } from "./queue.js";
 import type { Session } from "./session.js";
 import type { CallOptions, LostReason, Note, SetOptions, Value, WriteOptions } from "./types.js";
-import { abortable, after, atMost, ignore, onAbort, pending, type Trigger } from "./waiting.js";
+import { abortable, atMost, ignore, onAbort, pending } from "./waiting.js";
+import { writeAsOwner } from "./writes.js";
 
-/** How long the end of a block waits for its release. The release then goes on in the background. */
-const RELEASE_MS = 3000;
+/** How long the end of a block, and a call of `release`, wait for the cluster. The release then goes on unawaited. */
+const DISPOSE_MS = 3000;
+const RELEASE_MS = 10_000;
+/** If a release fails for these reasons, the lease was still valid at the end of the work. */
+const AFTER_THE_WORK: readonly LostReason[] = ["closed", "deadline_passed"];
 
-/** Swallows a loss that is harmless because it came after the end of the work. */
-function unless(reason: LostReason): (error: unknown) => void {
-  return (error) => {
-    if (!(error instanceof LostError) || error.reason !== reason) throw error;
-  };
+function unlessAfterTheWork(error: unknown): void {
+  if (!(error instanceof LostError && AFTER_THE_WORK.includes(error.reason))) throw error;
 }
-
-const unlessClosed = unless("closed");
 
 /**
  * The base class of locks, leaderships, job runs and registrations. Each object is valid until it is released or lost,
@@ -33,7 +31,8 @@ const unlessClosed = unless("closed");
 export abstract class Held implements AsyncDisposable {
   /** The key that is held. */
   readonly key: string;
-  readonly #session: Session;
+  readonly #tenure: Tenure;
+  readonly #isFirstLevel: boolean;
   /** The signal of the call that has asked for it. */
   readonly #caller?: AbortSignal;
   #lostBy?: LostError;
@@ -41,25 +40,23 @@ export abstract class Held implements AsyncDisposable {
   #lost?: AbortController;
   #ended?: Promise<void>;
   #resolveEnded = ignore;
-  readonly #link: Link<{ key: string }>;
+  readonly #link: Link<Held>;
   readonly #forget: () => void;
-  readonly #onEnd?: () => void;
-  #writes: Promise<unknown> = Promise.resolve();
   #release?: Promise<void>;
-  /** When its longest hold has passed, if it has one. */
-  #until?: number;
-  #cancelLimit = ignore;
+  /** Whether its work was told to stop, and its level still counts. */
+  #isSteppingDown = false;
 
   /** @internal */
-  constructor(key: string, session: Session, caller?: AbortSignal, taken?: Trigger, onEnd?: () => void) {
+  constructor(tenure: Tenure, caller?: AbortSignal) {
+    const { key, session, taken } = tenure;
     this.key = key;
-    this.#session = session;
+    this.#tenure = tenure;
     this.#caller = caller;
-    this.#onEnd = onEnd;
+    this.#isFirstLevel = tenure.enter();
     this.#link = session.held.push(this);
     this.#forget = onAbort([session.lost, taken], (reason) => this.#lose(reason as LostError));
     const aborted = session.lost.aborted ? session.lost : taken;
-    if (aborted?.aborted) this.#lose(aborted.reason as LostError);
+    if (aborted.aborted) this.#lose(aborted.reason as LostError);
   }
 
   /**
@@ -67,12 +64,7 @@ export abstract class Held implements AsyncDisposable {
    * on every read, and is 0 after a loss or a release.
    */
   get remainingMs(): number {
-    if (this.#release || this.#lostBy) return 0;
-    const leaseMs = this.#session.remainingMs();
-    if (this.#until === undefined || leaseMs === 0) return leaseMs;
-    const holdMs = this.#until - now();
-    if (holdMs <= 0) this.forfeit(new LostError("max_hold"));
-    return Math.max(Math.min(leaseMs, holdMs), 0);
+    return this.#release || this.#lostBy ? 0 : this.#tenure.remainingMs();
   }
 
   /** Whether the key is still held. Reading this property checks the clock, and sends no request. */
@@ -108,13 +100,15 @@ export abstract class Held implements AsyncDisposable {
   }
 
   /**
-   * Releases the key, and waits for the cluster to confirm the release. For a leadership, this resigns. For a
-   * registration, this deletes the ephemeral key.
+   * Releases the key. For a leadership, this resigns. For a registration, this deletes the ephemeral key. For a lock
+   * that was re-entered, this ends one level, and the key is released when the last level ends.
    *
-   * @throws {@link LostError} if the key was lost before the release was confirmed.
+   * This waits at most 10 s for the cluster's confirmation, and the release then continues in the background.
+   *
+   * @throws {@link LostError} if the key was lost before the release.
    */
-  release(): Promise<void> {
-    return pending(this.leave());
+  async release(): Promise<void> {
+    await pending(atMost(RELEASE_MS, this.leave()));
   }
 
   /**
@@ -124,9 +118,11 @@ export abstract class Held implements AsyncDisposable {
    * @throws {@link LostError} if the key was lost before the end of the block.
    */
   async [Symbol.asyncDispose](): Promise<void> {
-    if (this.#release) await this.briefly(this.#release.catch(ignore));
-    else if (!this.valid) await this.leave();
-    else await this.briefly(this.leave().catch(unless("deadline_passed")));
+    if (this.#isSteppingDown) {
+      this.#isSteppingDown = false;
+      if (this.#tenure.leave() && !this.#tenure.taken.aborted) await this.briefly(this.giveUp().catch(ignore));
+    }
+    await this.briefly(this.#release?.catch(ignore) ?? this.leave());
   }
 
   /** Returns `key` and `valid` for `JSON.stringify`. */
@@ -146,35 +142,21 @@ export abstract class Held implements AsyncDisposable {
     if (loss) throw loss;
   }
 
-  /** @internal Sets the time at which its longest hold has passed. */
-  limit(until: number): void {
+  /** @internal Whether its call has acquired the key, rather than re-entered it. */
+  get isFirstLevel(): boolean {
+    return this.#isFirstLevel;
+  }
+
+  /** @internal Tells the work to stop. The key stays held until the end of the block, or for the max hold. */
+  stepDown(reason: LostError): void {
     if (!this.valid) return;
-    this.#until = until;
-    // A timer can fire a moment before the clock shows its time.
-    this.#cancelLimit = after(Math.ceil(until - now()), () => this.limit(until));
-  }
-
-  /** @internal Tells the holder of a loss, and then releases the key. */
-  protected forfeit(reason: LostError): void {
+    this.#isSteppingDown = true;
     this.#lose(reason);
-    this.giveUp().catch(ignore);
-  }
-
-  /** @internal Tells the holder to stop. The key stays held until the result is called, or for the longest hold. */
-  stepDown(): (() => Promise<unknown>) | undefined {
-    if (!this.valid) return undefined;
-    this.#lose(new LostError("cancelled"));
-    const giveUp = (): Promise<void> => this.giveUp().catch(ignore);
-    const cancel = after((this.#until ?? Infinity) - now(), () => void giveUp());
-    return () => {
-      cancel();
-      return this.briefly(giveUp());
-    };
   }
 
   /** @internal Waits for a release, but does not let an outage hold up the caller. */
   briefly(release: Promise<unknown>): Promise<unknown> {
-    return pending(atMost(RELEASE_MS, release, this.#caller));
+    return pending(atMost(DISPOSE_MS, release, this.#caller));
   }
 
   /** @internal */
@@ -185,45 +167,44 @@ export abstract class Held implements AsyncDisposable {
     if (this.#release) return this.#release;
     if (!this.valid) return (this.#release = Promise.reject(this.#loss()!));
     this.#end();
-    return (this.#release = this.#writes.then(tell).catch(unlessClosed));
+    const isLast = this.#tenure.leave();
+    return (this.#release = isLast ? this.#tenure.writes.then(tell).catch(unlessAfterTheWork) : Promise.resolve());
   }
 
-  /** @internal Writes take effect in the order of their calls, even those that nobody waits for any more. */
+  /** @internal Writes never overtake each other, not even one that nobody waits for any more. */
   protected async inTurn(work: () => Promise<void>, signal?: AbortSignal): Promise<void> {
     this.check();
     signal?.throwIfAborted();
-    const written = this.#writes.then(work);
-    this.#writes = written.catch(ignore);
-    await pending(abortable(written, [signal]));
+    const written = this.#tenure.writes.then(work);
+    this.#tenure.writes = written.catch(ignore);
+    await pending(abortable(written, [signal])).catch((error: unknown) => {
+      throw signal?.aborted && error === signal.reason ? markUnknown(error) : error;
+    });
   }
 
   #end(): void {
     this.#forget();
-    this.#cancelLimit();
-    this.#session.held.remove(this.#link);
+    this.#tenure.session.held.remove(this.#link);
     this.#resolveEnded();
-    this.#onEnd?.();
   }
 
   #lose(reason: LostError): void {
-    const session = this.#session;
     this.#lostBy = reason;
     this.#end();
+    if (!this.#isSteppingDown) this.#tenure.leave();
     this.#lost?.abort(reason);
-    // A session names all its keys in one warning.
-    if (reason === session.lost.reason || reason.reason === "cancelled") return;
-    session.proxies.log.warn(lossOf(this.key, reason));
   }
 
   #loss(): LostError | undefined {
-    // While the session's listeners are being called, this one's turn may not have come yet.
-    return this.#lostBy ?? (this.#release ? undefined : (this.#session.lost.reason as LostError | undefined));
+    const { taken, session } = this.#tenure;
+    // While the listeners of a loss are being called, this one's turn may not have come yet.
+    return this.#lostBy ?? (this.#release ? undefined : ((taken.reason ?? session.lost.reason) as LostError));
   }
 }
 
 /**
  * One grant of a lock, as returned by {@link Client.lock}. The object never shows or releases a later grant of the same
- * key.
+ * key. A call that re-enters the grant gets its own object, with the same fence.
  */
 export class Lock extends Held {
   /** The first number in the fence. The epoch increases with every grant of the key. */
@@ -234,18 +215,23 @@ export class Lock extends Held {
   readonly signature?: string;
   /** The number of the place in the pool, starting at 0. Present only if the lock was requested with `of`. */
   readonly place?: number;
-  readonly #claim: Claim;
+  /** The actual size of the pool. Present only if that size differs from the requested size. */
+  readonly of?: number;
+  readonly #grant: Grant;
   readonly #keys: Keys;
-  #note?: Note;
 
   /** @internal */
-  constructor(claim: Claim, keys: Keys) {
-    const { key, session, caller, taken, position } = claim;
-    super(key, session, caller, taken, () => session.lines.move(position, "left"));
-    this.#claim = claim;
+  constructor(grant: Grant, keys: Keys, caller?: AbortSignal) {
+    super(grant, caller);
+    this.#grant = grant;
     this.#keys = keys;
-    this.place = claim.answer.place;
-    ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, note: this.#note } = claim.answer);
+    ({ epoch: this.epoch, barrier: this.barrier, signature: this.signature, place: this.place } = grant.claim.answer);
+    this.of = grant.claim.answer.of;
+  }
+
+  /** @internal */
+  get grant(): Grant {
+    return this.#grant;
   }
 
   /**
@@ -256,17 +242,17 @@ export class Lock extends Held {
    */
   get fence(): string {
     this.check();
-    return this.#claim.answer.fence;
+    return this.grantedFence;
   }
 
   /** @internal As `fence`, but without the check. */
   get grantedFence(): string {
-    return this.#claim.answer.fence;
+    return this.grant.claim.answer.fence;
   }
 
   /** The note that an earlier holder saved, or that this holder has set since. `undefined` if there is no note. */
   get note(): Note | undefined {
-    return this.#note;
+    return this.#grant.note;
   }
 
   /**
@@ -288,7 +274,7 @@ export class Lock extends Held {
     const note = serializable({ epoch: this.epoch, value: bytes.toString(), bytes: new Uint8Array(bytes) });
     await this.inTurn(async () => {
       await this.writeAsHolder("/v1/notes/set", fields);
-      this.#note = bytes.length > 0 ? note : undefined;
+      this.#grant.note = bytes.length > 0 ? note : undefined;
     }, signal);
   }
 
@@ -328,28 +314,27 @@ export class Lock extends Held {
   refute(writer: Keys): void {
     // Another client may be of another cluster, which knows nothing of this grant.
     if (writer !== this.#keys) return;
-    if (this.valid) this.forfeit(new LostError("unknown"));
+    if (this.#grant.isHeld) this.#grant.forfeit(new LostError("unknown"));
     this.check();
   }
 
   /** @internal */
-  protected async writeAsHolder(path: string, fields: object, options?: { frees: boolean }): Promise<void> {
-    const { session, ticket, taken } = this.#claim;
+  protected async writeAsHolder(path: string, fields: object, { frees = false } = {}): Promise<void> {
+    const { session, ticket, taken } = this.grant.claim;
     try {
-      await session.write(path, { holds: ticket, ...fields }, options);
+      await writeAsOwner(session, path, { holds: ticket, ...fields }, { outlastsToken: frees });
     } catch (error) {
       const problem = problemOf(error);
       if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) throw error;
       this.throwIfLost();
-      taken.abort(new LostError(problem.outcome === "forced" ? "forced" : "unknown"));
-      void session.release(ticket);
+      this.#grant.forfeit(new LostError(problem.outcome === "forced" ? "forced" : "unknown"));
       throw taken.reason as LostError;
     }
   }
 
   /** @internal */
   protected async giveUp(): Promise<void> {
-    const { outcome } = await this.#claim.session.release(this.#claim.ticket);
+    const { outcome } = await this.grant.claim.session.release(this.grant.claim.ticket);
     if (outcome === "forced") throw new LostError("forced");
   }
 }
@@ -376,12 +361,10 @@ export class Leadership extends Lock {
 export class Run extends Lock {
   /** The name of the slot, such as `2026-10-25` if the `slot` option is `day`. */
   readonly slot: string;
-  readonly #claim: Claim;
 
   /** @internal */
-  constructor(claim: Claim, keys: Keys, slot: string) {
-    super(claim, keys);
-    this.#claim = claim;
+  constructor(grant: Grant, keys: Keys, slot: string, caller?: AbortSignal) {
+    super(grant, keys, caller);
     this.slot = slot;
   }
 
@@ -392,7 +375,7 @@ export class Run extends Lock {
 
   /** @internal Records the result, which also releases the job. */
   async finish(status: number, stopped?: boolean): Promise<void> {
-    const { session, ticket } = this.#claim;
+    const { session, ticket } = this.grant.claim;
     let recorded = false;
     await this.leave(async () => {
       try {
@@ -418,7 +401,7 @@ export class Registration extends Held {
 
   /** @internal */
   constructor(key: string, session: Session, caller: AbortSignal | undefined, onGone: () => void) {
-    super(key, session, caller);
+    super(new Tenure(key, session), caller);
     this.#session = session;
     this.#onGone = onGone;
   }
@@ -431,9 +414,10 @@ export class Registration extends Held {
   async set(value: Value, { signal }: CallOptions = {}): Promise<void> {
     const fields = { key: this.key, ...encodeValue(value) };
     await this.inTurn(async () => {
-      await this.#session.write("/v1/keys/put", fields).catch((error: unknown) => {
-        // An earlier attempt, whose answer was lost, may have had a valid token.
-        this.#put ||= problemOf(error)?.status === 401;
+      // An aborted put must not go on, because it could undo a later `Client.write` of the key.
+      await writeAsOwner(this.#session, "/v1/keys/put", fields, { signal }).catch((error: unknown) => {
+        // An older proxy also refuses the token after it has sent the put.
+        this.#put ||= mayHaveBeenApplied(error) || problemOf(error)?.status === 401;
         throw error;
       });
       this.#put = true;
@@ -443,7 +427,7 @@ export class Registration extends Held {
   /** @internal */
   protected async giveUp(): Promise<void> {
     try {
-      if (this.#put) await this.#session.write("/v1/keys/delete", { key: this.key }, { frees: true });
+      if (this.#put) await writeAsOwner(this.#session, "/v1/keys/delete", { key: this.key }, { outlastsToken: true });
     } finally {
       this.#onGone();
     }

@@ -87,7 +87,10 @@ class Connection {
   #isPaused = false;
 
   constructor(readonly pool: Pool) {
-    this.socket = dial(pool, { buffer: received, callback: (length) => this.#read(length) }).unref();
+    // Some versions of Bun pass a buffer of their own.
+    const callback = (length: number, bytes: Uint8Array): boolean =>
+      this.#read(bytes === received ? received : Buffer.from(bytes.buffer, bytes.byteOffset, length), length);
+    this.socket = dial(pool, { buffer: received, callback }).unref();
     const closed = (): void => this.close(new Miss("the connection closed", { stale: this.#mayBeStale }));
     this.socket.on("error", (error) => this.close(missOf(error, this.#mayBeStale)));
     this.socket.on("close", closed).on("end", () => {
@@ -118,9 +121,9 @@ class Connection {
   }
 
   /** Returns whether to go on reading. */
-  #read(length: number): boolean {
+  #read(bytes: Buffer, length: number): boolean {
     const exchange = this.#exchange;
-    exchange?.parser.push(received, length);
+    exchange?.parser.push(bytes, length);
     if (!exchange || exchange.parser.isMalformed) {
       this.close(new Miss(NOT_HTTP, { wrong: true }));
       return false;

@@ -16,10 +16,12 @@ export {
   ConflictError,
   GivenUpError,
   LostError,
+  mayHaveBeenApplied,
   PalisadeError,
   RefusedError,
   UnavailableError,
 } from "./errors.js";
 export type { Held, Leadership, Lock, Registration, Run } from "./held.js";
 export type { LockSet } from "./lockset.js";
+export type { LockHolder } from "./reentry.js";
 export type * from "./types.js";

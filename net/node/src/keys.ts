@@ -5,19 +5,22 @@ import { types as is } from "node:util";
 
 import { ATTEMPTS_MIN, OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
-import { ConflictError, LostError, problemOf, UnavailableError } from "./errors.js";
+import { ConflictError, inDoubt, LostError, problemOf } from "./errors.js";
 import { Lock } from "./held.js";
 import { encodeValue, isObject } from "./json.js";
-import { TICKETS_MAX, type Session } from "./session.js";
+import { TICKETS_MAX } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import { checkOptions, deadlineOf } from "./settings.js";
 import type { ByKey, Item, Revision, SetOptions, UpdateOptions, Updater, Value, WriteOptions } from "./types.js";
-import { abortable, ignore, pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
+import { backoff, pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
+import { send } from "./writes.js";
 
 /** The pause after a conflict is random, below a limit that doubles from the first of these to the second. */
 const CONFLICT_PAUSE_MS = [4, 200] as const;
-/** These refusals can come from one proxy, or before the ticket is looked up. They say nothing of earlier attempts. */
-const SHALLOW = [401, 403, 404, 503];
+
+interface Written {
+  revision: bigint;
+}
 
 interface Request {
   guards: object[];
@@ -65,10 +68,6 @@ function guardsOf(key: string, options: SetOptions): WriteOptions {
   checkOptions(options, "ifRevision", "ifHeld", "signal");
   const ifRevision = "ifRevision" in options ? new Map([[key, options.ifRevision!]]) : undefined;
   return { ...options, ifRevision };
-}
-
-function inDoubt(error: unknown): UnavailableError {
-  return new UnavailableError((error as Error).message, undefined, true);
 }
 
 export class Keys {
@@ -126,15 +125,15 @@ export class Keys {
 
   async #write(request: Request, { ifHeld, signal }: WriteOptions): Promise<bigint> {
     const [sessions, signals, { key }] = [this.#sessions, [signal, this.#closed], request.changes[0]!];
-    for (let tries = 1, misrouted = 0; ; tries++) {
+    const [manner, start] = [{ signal, needsUpgrade: true }, now()];
+    for (let tries = 0, misrouted = 0, rounds = 0; ; ) {
       throwIfAborted(signals);
       const until = now() + OUTAGE_MS;
       const session = sessions.find(key) ?? (await sessions.open(key, signals, () => until));
-      // A write that was given up could arrive late, and undo this one.
-      if (session.strays.size > 0) await abortable(Promise.all(session.strays), signals);
-      if (ifHeld instanceof Lock) ifHeld.check();
       try {
-        return await send(session, request, signal);
+        if (!session.abandonedWrites.isEmpty) await session.abandonedWrites.settle([...signals, session.lost]);
+        if (ifHeld instanceof Lock) ifHeld.check();
+        return (await send<Written>(session, session.nextTicket(), "/v1/keys/write", request, manner)).revision;
       } catch (error) {
         const problem = problemOf(error);
         if (problem?.code === "guard_failed") {
@@ -142,38 +141,17 @@ export class Keys {
           if (ifHeld instanceof Lock) ifHeld.refute(this);
           throw new LostError("unknown");
         }
-        if (error === session.lost.reason) throwIfAborted(signals);
-        const changedNothing = error === session.lost.reason || problem?.code === "ticket_finished";
-        const again = changedNothing || (sessions.forgetShardsAt(error) && ++misrouted < ATTEMPTS_MIN);
-        if (!again || tries === TICKETS_MAX) throw error;
+        if (sessions.isOwnedByLost(error, start)) {
+          await pause(backoff(rounds++), signals);
+          continue;
+        }
+        const [isFinished, isUnsent] = [problem?.code === "ticket_finished", error === session.lost.reason];
+        if (isFinished && problem?.outcome !== "refused" && problem?.outcome !== "cancelled") throw inDoubt(error);
+        if (isUnsent) throwIfAborted(signals);
+        if (isUnsent && ifHeld instanceof Lock) ifHeld.check();
+        const again = isFinished || isUnsent || (sessions.forgetShardsAt(error) && ++misrouted < ATTEMPTS_MIN);
+        if (!again || ++tries === TICKETS_MAX) throw error;
       }
     }
-  }
-}
-
-/** Sends under one ticket. Nothing was changed if it throws a refusal or the loss of the session. */
-async function send(session: Session, request: Request, signal?: AbortSignal): Promise<bigint> {
-  const ticket = session.nextTicket();
-  let [wasSent, wasUnanswered] = [false, false];
-  const body = (): object => {
-    wasSent = true;
-    return { session: session.handle, ticket, ...request };
-  };
-  const repeat = { signals: [signal, session.lost], needsUpgrade: true, onDoubt: () => (wasUnanswered = true) };
-  try {
-    return (await session.call<{ revision: bigint }>("/v1/keys/write", body, repeat)).revision;
-  } catch (error) {
-    const problem = problemOf(error);
-    if (problem?.code === "guard_failed") throw error;
-    if (problem?.code === "ticket_finished") {
-      throw problem.outcome === "refused" || problem.outcome === "cancelled" ? error : inDoubt(error);
-    }
-    const release = session.release(ticket).catch(ignore);
-    if (problem ? wasUnanswered : wasSent) {
-      session.strays.add(release);
-      void release.then(() => session.strays.delete(release));
-    }
-    if (error instanceof TypeError || (signal?.aborted && error === signal.reason)) throw error;
-    throw (problem ? wasUnanswered && SHALLOW.includes(problem.status) : wasSent) ? inDoubt(error) : error;
   }
 }

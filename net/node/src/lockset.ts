@@ -77,9 +77,9 @@ export class LockSet implements AsyncDisposable {
   }
 
   /**
-   * Releases all locks, and waits for the cluster to confirm the releases.
+   * Releases all locks, and waits at most 10 s for the cluster to confirm the releases.
    *
-   * @throws {@link LostError} if a lock was lost before its release was confirmed.
+   * @throws {@link LostError} if a lock was lost before its release.
    */
   release(): Promise<void> {
     return afterAll(this.#all.map((lock) => lock.release()));

@@ -14,6 +14,7 @@ const ON_STDERR: Logger = {
 
 export class Log implements Logger {
   readonly #logger: Logger;
+  readonly #warned = new Set<string>();
 
   constructor(logger = ON_STDERR) {
     if (LEVELS.some((level) => typeof logger?.[level] !== "function")) {
@@ -26,6 +27,12 @@ export class Log implements Logger {
   readonly info = this.#at("info");
   readonly warn = this.#at("warn");
   readonly error = this.#at("error");
+
+  /** Logs only the first warning about a topic. */
+  warnOnce(topic: string, message: string): void {
+    if (!this.#warned.has(topic)) this.warn(message);
+    this.#warned.add(topic);
+  }
 
   #at(level: keyof Logger): (message: string) => void {
     return (message) => {

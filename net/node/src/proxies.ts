@@ -31,7 +31,6 @@ export class Proxies {
   readonly closed = new Trigger();
   readonly #settings: Settings;
   #plainUntil?: number;
-  #warnedOfPin = false;
 
   constructor(settings: Settings) {
     [this.#settings, this.log] = [settings, settings.log];
@@ -54,8 +53,9 @@ export class Proxies {
 
   /** Whether this failure of a batch or a wait shows that a proxy, a gateway or the leader does not serve those. */
   fallsBackAt(error: unknown): boolean {
-    const facts = error instanceof Miss ? error.facts : problemOf(error);
-    const isUnserved = facts?.status === 404 || facts?.code === "not_yet";
+    const { status, code } = (error instanceof Miss ? error.facts : problemOf(error)) ?? {};
+    const isBlocked = status === 403 && code !== "not_allowed" && code !== "foreign_origin";
+    const isUnserved = isBlocked || status === 404 || status === 405 || code === "not_yet";
     if (isUnserved) this.fallBack();
     return isUnserved;
   }
@@ -124,7 +124,7 @@ export class Proxies {
     const awaited = (!bearer && token) || (!trusted && authorities);
     attempt.obstacle = awaited ? `no program has written to the pipe ${awaited.source} and closed it` : undefined;
     if (awaited) return undefined;
-    let headers = `content-type: application/json\r\npalisade-request: ${nonce}\r\n`;
+    let headers = `content-type: application/json\r\naccept-encoding: identity\r\npalisade-request: ${nonce}\r\n`;
     if (bearer) headers += `authorization: Bearer ${bearer}\r\n`;
     if (this.cluster.wanted) headers += `palisade-cluster: ${this.cluster.wanted}\r\n`;
     return (attempt.exchange = route.pool(lane, isRetry, trusted).post(path, headers, body));
@@ -170,8 +170,7 @@ export class Proxies {
 
   #warnOfPin({ endpoint }: Site, remedy: string): void {
     const problem = `cannot check the cluster ID at ${endpoint.url} because the proxy runs an older release`;
-    if (!this.#warnedOfPin) this.log.warn(`${problem}; hint: upgrade the proxy, or ${remedy}`);
-    this.#warnedOfPin = true;
+    this.log.warnOnce("pin", `${problem}; hint: upgrade the proxy, or ${remedy}`);
   }
 }
 

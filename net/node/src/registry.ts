@@ -2,7 +2,7 @@
 
 import { ATTEMPTS_MIN, OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
-import { problemOf, RefusedError } from "./errors.js";
+import { RefusedError } from "./errors.js";
 import { Registration } from "./held.js";
 import type { Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
@@ -51,15 +51,13 @@ export class Registry {
     }
   }
 
-  /** After a loss, the key is that of the old session until the cluster lets it expire. */
   async #put(session: Session, registration: Registration, value: Value, signal?: AbortSignal): Promise<void> {
-    const until = now() + session.ttlMs + OUTAGE_MS;
+    const start = now();
     for (let rounds = 0; ; rounds++) {
       try {
         return await registration.set(value, { signal });
       } catch (error) {
-        const owner = problemOf(error)?.sessionId;
-        if (owner === undefined || !this.#sessions.hasLost(owner) || now() >= until) throw error;
+        if (!this.#sessions.isOwnedByLost(error, start)) throw error;
       }
       await pause(backoff(rounds), [signal, session.lost]);
     }

@@ -110,6 +110,8 @@ export class Site {
 
 export class Routes {
   readonly sites: readonly Site[];
+  /** How many candidates are running. They hide an outage from the application, so it is logged as a warning. */
+  candidates = 0;
   readonly #settings: Settings;
   /** Where calls begin. */
   #preferred: Route;

@@ -1,10 +1,12 @@
 // A session in one shard: its lease, its renewals and its tickets.
 
+import type { AbandonedWrites } from "./abandoned-writes.js";
 import type { Attempt, Repeat } from "./attempts.js";
 import type { Batches } from "./batches.js";
 import { now } from "./clock.js";
 import { lossOf, LostError, problemOf } from "./errors.js";
-import { Lines } from "./lines.js";
+import type { Held } from "./held.js";
+import { LocalQueues } from "./local-queue.js";
 import type { Proxies } from "./proxies.js";
 import { Queue } from "./queue.js";
 import type { LostReason } from "./types.js";
@@ -37,14 +39,12 @@ export class Session {
   /** The secret handle and the public name, once it is open. */
   handle?: string;
   id?: string;
-  /** What the application has. */
-  readonly held = new Queue<{ key: string }>();
+  /** The handles that the application has, one for each level. */
+  readonly held = new Queue<Held>();
   /** Aborts with a `LostError`. */
   readonly lost = new Trigger();
-  readonly lines = new Lines();
+  readonly queues = new LocalQueues();
   readonly waits = new Waits(this);
-  /** The releases of guarded writes that were given up, and may still take effect. They never reject. */
-  readonly strays = new Set<Promise<unknown>>();
   /** How many claims have had no answer yet. */
   asking = 0;
 
@@ -65,8 +65,9 @@ export class Session {
 
   constructor(
     readonly proxies: Proxies,
-    /** Those of its shard. */
+    /** All sessions of a shard share its batches and its abandoned writes. */
     readonly batches: Batches,
+    readonly abandonedWrites: AbandonedWrites,
     /** A key of its shard. */
     readonly key: string,
     public ttlMs: number,
@@ -140,29 +141,6 @@ export class Session {
     return release;
   }
 
-  /**
-   * Retries a write until it is answered or the session is lost, so that no later write can overtake it.
-   * A write that `frees` a key outlasts a change of the token. A token that stays wrong ends the session.
-   */
-  async write(path: string, fields: object, { frees = false } = {}): Promise<void> {
-    for (let tries = 1; ; tries++) {
-      const ticket = this.nextTicket();
-      try {
-        const body = { session: this.handle, ticket, ...fields };
-        await this.call(path, () => body, { signals: [this.lost], outlastsToken: frees });
-        return;
-      } catch (error) {
-        const problem = problemOf(error);
-        if (problem?.code !== "ticket_finished" || problem.ticket !== ticket) {
-          void this.release(ticket);
-          throw error;
-        }
-        if (problem.outcome === "done") return;
-        if (tries === TICKETS_MAX) throw error;
-      }
-    }
-  }
-
   /** Never fails: what cannot be closed expires. A lost session is left alone, for its work may still be stopping. */
   async close(): Promise<void> {
     if (this.remainingMs() === 0) return;
@@ -181,7 +159,8 @@ export class Session {
   lose(reason: LostReason, cause?: Error): void {
     if (this.lost.aborted) return;
     this.#cancelTick();
-    const [error, keys] = [new LostError(reason, cause && { cause }), [...this.held].map(({ key }) => key)];
+    const error = new LostError(reason, cause && { cause });
+    const keys = [...new Set(Array.from(this.held, ({ key }) => key))];
     this.lost.abort(error);
     for (const renewal of this.#renewals.splice(0)) renewal.close();
     const more = keys.length > KEYS_LOGGED ? ` and ${keys.length - KEYS_LOGGED} more keys` : "";

@@ -2,9 +2,12 @@
 
 import { randomBytes } from "node:crypto";
 
+import { AbandonedWrites } from "./abandoned-writes.js";
+import { OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
 import { LostError, problemOf, UnavailableError } from "./errors.js";
 import { Explainer } from "./explain.js";
+import type { Held } from "./held.js";
 import type { Proxies } from "./proxies.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -43,6 +46,7 @@ export class Sessions {
   readonly #proxies: Proxies;
   readonly #settings: Settings;
   readonly #entries = new Map<Shard, Entry>();
+  readonly #abandonedWrites = new Map<Shard, AbandonedWrites>();
   #family?: Family;
   #lostIds: string[] = [];
 
@@ -53,6 +57,8 @@ export class Sessions {
     this.explainer = new Explainer(() => this.held(), settings.holding);
     proxies.cluster.onMoved = () => {
       this.#forgetShards();
+      for (const { moved } of this.#abandonedWrites.values()) moved.abort();
+      this.#abandonedWrites.clear();
       for (const { session } of [...this.#entries.values()]) session.lose("cluster_reset");
     };
   }
@@ -86,7 +92,7 @@ export class Sessions {
   }
 
   /** All that the application has. */
-  *held(): Generator<{ key: string }> {
+  *held(): Generator<Held> {
     for (const { session } of this.#entries.values()) yield* session.held;
   }
 
@@ -102,9 +108,10 @@ export class Sessions {
     return isMisrouted;
   }
 
-  /** Whether this client has lately given that session up. The cluster may still keep it. */
-  hasLost(id: string): boolean {
-    return this.#lostIds.includes(id);
+  /** Whether a call that began at `start` should wait for a session that this client has given up to expire. */
+  isOwnedByLost(error: unknown, start: number): boolean {
+    const owner = problemOf(error)?.sessionId;
+    return owner !== undefined && this.#lostIds.includes(owner) && now() < start + this.#settings.ttlMs + OUTAGE_MS;
   }
 
   async close(): Promise<void> {
@@ -128,7 +135,9 @@ export class Sessions {
   }
 
   #begin(key: string, shard: Shard): Entry {
-    const session = new Session(this.#proxies, this.shards.batchesOf(shard), key, this.#settings.ttlMs);
+    const abandoned = this.#abandonedWrites.get(shard) ?? new AbandonedWrites();
+    this.#abandonedWrites.set(shard, abandoned);
+    const session = new Session(this.#proxies, this.shards.batchesOf(shard), abandoned, key, this.#settings.ttlMs);
     const family = this.#familyFor(shard);
     const entry: Entry = { session, opened: Promise.resolve(), isOpen: false };
     this.#entries.set(shard, entry);

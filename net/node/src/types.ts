@@ -2,6 +2,7 @@
 
 import type { LostError } from "./errors.js";
 import type { Lock } from "./held.js";
+import type { LockHolder } from "./reentry.js";
 
 /** The settings of a {@link Client}. */
 export interface ClientOptions {
@@ -85,34 +86,43 @@ export interface WaitOptions extends CallOptions {
   timeoutMs?: number | undefined;
 }
 
-/** The options of a call that acquires a lock or a leadership. */
+/** The options of a call that acquires a lock, a leadership or a job. */
 export interface HoldOptions extends WaitOptions {
   /**
    * The maximum time to hold the key, in milliseconds from the grant. After that time, the key is lost with the reason
-   * `max_hold`, and the client then releases the key. By default, there is no limit.
+   * `max_hold`, and the client then releases the key. By default, there is no limit. The option is ignored for a key
+   * that the call re-enters.
    */
   maxHoldMs?: number | undefined;
 }
 
 /** The options of {@link Client.lockAll}. `timeoutMs` covers all keys, and `maxHoldMs` counts from the last grant. */
-export interface LockAllOptions extends HoldOptions {
+export interface LockAllOptions<Who = LockHolder> extends HoldOptions {
   /** Requests a shared lock, which other shared holders can hold at the same time. */
   shared?: boolean | undefined;
+  /**
+   * Makes the lock re-entrant. If this holder from {@link Client.holder} already has the key, the call gets another
+   * level of that grant without waiting. The call must use the same `resource` and `of` as the first level, and cannot
+   * be exclusive if the first level is shared.
+   */
+  holder?: Who | undefined;
+  /**
+   * Makes the lock re-entrant without a `holder`. This option requires a callback. The holder is that callback, with
+   * all code that the callback reaches through calls and promises.
+   *
+   * @deprecated Use `holder`. The client cannot tell when your callback runs another request's code, for example by
+   *   draining a shared queue. That code then re-enters the lock.
+   */
+  reentrant?: boolean | undefined;
 }
 
 /** The options of {@link Client.lock}. Set either `resource` or `advisory: true`, but not both. */
-export type LockOptions<Resource = string> = LockAllOptions & {
+export type LockOptions<Resource = string, Who = LockHolder> = LockAllOptions<Who> & {
   /**
    * Requests one free place in the pool (semaphore) that has this key, and gives the pool's size. {@link Lock.place} is
    * the place that was granted. An existing pool keeps its size, and the client logs a warning if that size differs.
    */
   of?: number | undefined;
-  /**
-   * Lets a holder lock the same key again. Inside the callback of a `reentrant` lock on this key, the call gets the
-   * same lock without waiting. This option requires a callback. The nested call must use the same `resource` and `of`,
-   * and cannot be exclusive if the outer lock is shared.
-   */
-  reentrant?: boolean | undefined;
 } & (
     | {
         /** The name of what the lock protects, such as a database. That resource should check the lock's fence. */
@@ -131,8 +141,13 @@ export type LockOptions<Resource = string> = LockAllOptions & {
 /** A fixed string, or a function that computes the string from the arguments of each call. */
 export type FromArguments<A extends unknown[]> = string | ((...args: A) => string);
 
-/** The options of {@link Client.locked}. `resource` can be a function of each call's arguments. */
-export type LockedOptions<A extends unknown[]> = LockOptions<FromArguments<A>> & {
+/**
+ * The options of {@link Client.locked}. `resource` can be a function of each call's arguments, and `holder` must be.
+ */
+export type LockedOptions<A extends unknown[]> = LockOptions<
+  FromArguments<A>,
+  (...args: A) => LockHolder | undefined
+> & {
   /**
    * Makes a call that does not get the lock return `undefined` instead of throwing. The call waits for the lock only if
    * you also set `timeoutMs`.
@@ -226,7 +241,7 @@ export type Updater<V extends Value> = (value: string | undefined, item: Item | 
  * The options of {@link Client.once}. A slot is one occurrence of a job, such as the backup for one day. Set either
  * `slot`, or both `schedule` and `zone`.
  */
-export interface OnceOptions extends WaitOptions {
+export interface OnceOptions extends HoldOptions {
   /** `day`, `hour` or `week` for the current period in this host's time zone, or a name such as `v42`. */
   slot?: string | undefined;
   /** A cron expression, to use instead of `slot`. The slot is the scheduled time nearest to the current time. */
@@ -312,8 +327,35 @@ export interface Holder extends Owned {
   standing: string;
 }
 
-/** The state of a lock, an election or a job, as returned by {@link Client.describe}. */
-export interface Description {
+/** A session in the cluster's queue for a key. */
+export interface Waiter extends Owned {
+  /** Whether the waiter requested shared mode. */
+  shared: boolean;
+  /** How long the wait has lasted, in milliseconds. */
+  waitedMs: number;
+}
+
+/** The start or the end of a grant. */
+export interface Transition extends Owned {
+  /** What happened, such as `granted` or `released`. */
+  what: string;
+  /** Why the holder's session ended. */
+  cause?: string;
+  /** The epoch of the grant. */
+  epoch: bigint;
+  /** Milliseconds since the transition. */
+  agoMs: number;
+  /** The operator who ended the grant. */
+  by?: string;
+  /** The reason that the operator gave. */
+  reason?: string;
+}
+
+/**
+ * The state of a lock, an election or a job, as returned by {@link Client.describe}. For an election, `value` and
+ * `bytes` are the leader's value.
+ */
+export interface Description extends Partial<Contents> {
   /** The kind of key, such as `fenced`, `advisory` or `election`. Absent if the cluster has no record of the key. */
   class?: string;
   /** The resource that the key protects, if any. */
@@ -326,6 +368,10 @@ export interface Description {
   holders: Holder[];
   /** The number of waiters in the cluster's queue. Callers that are still queued inside a client are not counted. */
   waiting: number;
+  /** The first 100 waiters. */
+  waiters?: Waiter[];
+  /** The last 8 transitions, newest first. */
+  transitions?: Transition[];
 }
 
 /** The leader of an election and its published value, as yielded by {@link Client.observe}. */

@@ -6,12 +6,23 @@ import { Miss, problemOf } from "./errors.js";
 import { EventParser, type ServerEvent } from "./events.js";
 import { decode, parse, serializable } from "./json.js";
 import type { Proxies } from "./proxies.js";
-import type { KeyEvent, Problem, WatchEvent, WatchOptions } from "./types.js";
+import type { KeyEvent, Problem, WatchEvent } from "./types.js";
 import { abortable, afterSilence, backoff, ignore, onAbort, pause, pending, throwIfAborted } from "./waiting.js";
 import type { Signals, Trigger } from "./waiting.js";
 
 /** A proxy sends `progress` three times as often. */
 const SILENCE_MS = 15_000;
+
+interface Request {
+  key?: string;
+  prefix?: string;
+  cursor?: string;
+  consistency?: string;
+  signal?: AbortSignal | Trigger;
+}
+
+/** Can turn the failure of an attempt, which would be retried, into an error that ends the watch. */
+type Judge = (miss: Miss) => Error;
 
 /** Where a watch stands, over all its streams. */
 class Position {
@@ -19,6 +30,7 @@ class Position {
   /** Whether a listing now would take the place of changes. */
   #begun: boolean;
   #listing = false;
+  #isWithinRevision = false;
 
   constructor(cursor?: string) {
     this.cursor = cursor;
@@ -38,10 +50,12 @@ class Position {
       return { type, missed };
     }
     if (type === "listed") this.#listing = false;
-    // Half a listing cannot be resumed.
-    if (!this.#listing) this.cursor = id ?? this.cursor;
+    if (type === "listed" || type === "change") this.#isWithinRevision = id === undefined;
+    // Half a listing cannot be resumed. An older proxy can send `progress` in the middle of a revision.
+    if (!this.#listing && !this.#isWithinRevision) this.cursor = id ?? this.cursor;
     const cursor = this.#listing ? undefined : id;
     if (type === "listed") return { type, cursor };
+    if (fields.what === "put") fields.modified ??= fields.revision;
     return type === "row" || type === "change" ? serializable({ ...fields, type, cursor } as KeyEvent) : undefined;
   }
 }
@@ -49,8 +63,9 @@ class Position {
 /** The events of a watch, as many at a time as have arrived. It ends quietly when the client is closed. */
 export async function* batches(
   proxies: Proxies,
-  { key, prefix, cursor, signal }: WatchOptions,
+  { key, prefix, cursor, consistency, signal }: Request,
   closed: Trigger,
+  judge?: Judge,
 ): AsyncGenerator<WatchEvent[], void> {
   const [position, signals] = [new Position(cursor), [signal, closed]];
   throwIfAborted([closed]);
@@ -59,7 +74,7 @@ export async function* batches(
     let [stream, forget]: [Attempt | undefined, () => void] = [undefined, ignore];
     try {
       if (rounds > 0) await pending(pause(backoff(rounds - 1), signals));
-      stream = await pending(connect(proxies, { key, prefix, cursor: position.cursor }, signals));
+      stream = await pending(connect(proxies, { key, prefix, cursor: position.cursor, consistency }, signals, judge));
       const [parser, cluster] = [new EventParser(), proxies.cluster.id];
       forget = onAbort(signals, () => stream?.close());
       for (;;) {
@@ -94,8 +109,12 @@ export async function* batches(
   }
 }
 
-async function connect(proxies: Proxies, body: object, signals: Signals): Promise<Attempt> {
-  const send = (attempt: Attempt): Promise<Attempt> => proxies.send(attempt, "/v1/watch", body).then(() => attempt);
+async function connect(proxies: Proxies, body: object, signals: Signals, judge?: Judge): Promise<Attempt> {
+  const fail = (error: unknown): never => {
+    throw judge && error instanceof Miss ? judge(error) : error;
+  };
+  const send = (attempt: Attempt): Promise<Attempt> =>
+    proxies.send(attempt, "/v1/watch", body).then(() => attempt, fail);
   return proxies.run("/v1/watch", { signals }, send, proxies.turns);
 }
 
@@ -107,6 +126,10 @@ function read(stream: Attempt, signals: Signals): Promise<string> {
     stream.exchange!.read().then((text) => (text ? resolve(text) : ended()), reject);
   });
   return abortable(piece, signals).finally(cancel);
+}
+
+export function hasValue({ space }: KeyEvent): boolean {
+  return space === "ephemeral" || space === "lasting";
 }
 
 /** The keys and values that these events tell of, whenever they are whole and have changed. */
@@ -127,8 +150,7 @@ export async function* members(events: AsyncIterable<WatchEvent[]>): AsyncGenera
         isListing = false;
       } else {
         const exists = (event.what === "stands" || event.what === "put") && !event.ending;
-        const hasValue = event.space === "ephemeral" || event.space === "lasting";
-        if (hasValue) staged.set(event.key, exists ? (event.value ?? "") : undefined);
+        if (hasValue(event)) staged.set(event.key, exists ? (event.value ?? "") : undefined);
         if (event.cursor === undefined) continue;
       }
       for (const [key, value] of staged) {

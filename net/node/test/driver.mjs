@@ -5,8 +5,14 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { isDeepStrictEqual } from "node:util";
 
-import { Client, GivenUpError } from "palisade-client";
+// The driver also runs on released libraries, which lack some names.
+import * as palisade from "palisade-client";
 
+import { NestingCaller } from "./driver-released.mjs";
+
+const { Client, GivenUpError } = palisade;
+const FAILURE = new Error("the application fails");
+const READS = { item: "get", list: "list", leader: "leader", describe: "describe", note: "note", runs: "runs" };
 const KINDS = ["busy", "conflict", "lost", "unavailable", "not_allowed", "unauthenticated"];
 
 let client;
@@ -14,6 +20,39 @@ const held = new Map();
 const stops = new Map();
 const views = new Map();
 const loops = new Map();
+const callers = new Map();
+/** Promises that the work or the loss callback of a name was told to stop. */
+const told = new Map();
+const finishers = new Map();
+
+function fail() {
+  throw FAILURE;
+}
+
+// Node reports the error of a signal's listener as uncaught.
+process.on("uncaughtException", (error) => {
+  if (error !== FAILURE) throw error;
+});
+
+function callerOf(name) {
+  if (name !== undefined && !callers.has(name)) callers.set(name, client.holder?.() ?? new NestingCaller(client));
+  return callers.get(name);
+}
+
+/** Returns a function that listens to the signal of a lock for `told`. */
+function teller(name, then) {
+  let tell;
+  told.set(name, new Promise((resolve) => (tell = resolve)));
+  return ({ signal }) => (signal.aborted ? tell() : signal.addEventListener("abort", () => (tell(), then?.())));
+}
+
+/** With the names of the HTTP API. */
+function recordOf(value) {
+  if (Array.isArray(value)) return value.map(recordOf);
+  if (typeof value !== "object") return typeof value === "bigint" ? String(value) : (value ?? null);
+  const fields = Object.entries(value).filter(([name]) => name !== "bytes");
+  return Object.fromEntries(fields.map(([name, it]) => [name.replace(/[A-Z]/g, "_$&").toLowerCase(), recordOf(it)]));
+}
 
 function stoppable(name) {
   stops.set(name, new AbortController());
@@ -42,20 +81,43 @@ async function until(name, isReached) {
   return view.state;
 }
 
+/** Begins a call that runs work under a lock. */
+function begin(name, manner, call) {
+  const [fences, listen] = [[], teller(name)];
+  const steered = async (key) => {
+    const how = await new Promise((resolve) => finishers.set(name, resolve));
+    if (how === "fail") fail();
+    if (how === "read") await client.get(key);
+  };
+  const task = (signal, show) =>
+    call(signal, (lock) => {
+      fences.push(granted(name, lock).fence);
+      listen(lock);
+      show(fences);
+      if (manner !== "return") return manner === "steered" ? steered(lock.key) : lock.ended();
+    });
+  loops.set(name, background(name, task));
+}
+
 const operations = {
   client({ ttl_ms, owner, tied, cluster_id }) {
     client = new Client({ ttlMs: ttl_ms, owner, tied, clusterId: cluster_id });
   },
-  async lock({ name, key, shared, of, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs }) {
+  async lock({ name, key, shared, of, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs, caller, reentrant, on_lost }) {
     const options = { resource: `test://${key}`, shared, of, timeoutMs, maxHoldMs, signal: stoppable(name) };
-    return granted(name, await client.lock(key, options));
+    const holder = reentrant === false ? undefined : callerOf(caller);
+    if (holder instanceof NestingCaller) return granted(name, await holder.lock(key, options));
+    const lock = await client.lock(key, holder ? { ...options, holder } : options);
+    if (on_lost) teller(name, { fail, block: () => new Promise(() => {}) }[on_lost])(lock);
+    return granted(name, lock);
   },
-  async elect({ name, key, value, timeout_ms }) {
-    return granted(name, await client.elect(key, { value, timeoutMs: timeout_ms, signal: stoppable(name) }));
+  async elect({ name, key, value, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs }) {
+    return granted(name, await client.elect(key, { value, timeoutMs, maxHoldMs, signal: stoppable(name) }));
   },
-  async lock_all({ name, keys, timeout_ms }) {
-    const resources = new Map(keys.map((key) => [key, `test://${key}`]));
-    held.set(name, await client.lockAll(resources, { timeoutMs: timeout_ms, signal: stoppable(name) }));
+  async lock_all({ name, keys, resource, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs, caller }) {
+    const resources = new Map(keys.map((key) => [key, resource ?? `test://${key}`]));
+    const options = { timeoutMs, maxHoldMs, holder: callerOf(caller), signal: stoppable(name) };
+    held.set(name, await client.lockAll(resources, options));
     return { fences: held.get(name).fences };
   },
   nest({ name, keys }) {
@@ -67,16 +129,48 @@ const operations = {
     return enter(keys);
   },
   is_locked: async ({ key }) => ({ locked: await client.isLocked(key) }),
-  lead({ name, key, value }) {
-    const fences = [];
-    const campaign = (signal, show) =>
-      client.lead(key, { value, signal }, (leader) => {
-        fences.push(granted(name, leader).fence);
-        show(fences);
-        return leader.ended();
-      });
-    loops.set(name, background(name, campaign));
+  lead({ name, key, value, work: manner, max_hold_ms: maxHoldMs, on_leader }) {
+    const options = { value, maxHoldMs, onLeader: on_leader && fail };
+    begin(name, manner, (signal, work) => client.lead(key, { ...options, signal }, work));
   },
+  wrap({ name, key }) {
+    begin(name, "steered", (signal, work) => client.locked(key, { resource: `test://${key}`, signal }, work)());
+  },
+  job({ name, key, slot, max_hold_ms: maxHoldMs }) {
+    begin(name, "steered", (signal, work) => client.once(key, { slot, maxHoldMs, signal }, work));
+  },
+  told: ({ name }) => told.get(name),
+  finish: ({ name, how }) => finishers.get(name)?.(how),
+  async ended({ name }) {
+    await loops.get(name);
+    if (views.get(name).error) throw views.get(name).error;
+  },
+  fence: ({ name }) => ({ fence: held.get(name).fence }),
+  grant({ name }) {
+    const lock = held.get(name);
+    return { result: recordOf({ ...lock, fence: lock.fence, note: lock.note }) };
+  },
+  async contend({ key, callers: length, calls, timeout_ms: timeoutMs }) {
+    const counts = { granted: 0, busy: 0, unavailable: 0 };
+    const call = () => client.lock(key, { resource: `test://${key}`, timeoutMs }, () => "granted");
+    const caller = async () => {
+      for (let n = 0; n < calls; n++) counts[await call().catch(({ code }) => code)]++;
+    };
+    await Promise.all(Array.from({ length }, caller));
+    return counts;
+  },
+  read: async ({ what, key }) => ({ result: recordOf(await client[READS[what]](key)) }),
+  watch({ name, prefix, cursor }) {
+    background(name, async (signal, show) => {
+      const events = [];
+      let isListed = cursor !== undefined;
+      for await (const event of client.watch({ prefix, cursor, signal })) {
+        if ("key" in event) events.push(recordOf(event));
+        if ((isListed ||= event.type === "listed")) show(events);
+      }
+    });
+  },
+  events: async ({ name, count }) => ({ events: await until(name, ({ length }) => length >= count) }),
   led: async ({ name, times }) => ({ fence: (await until(name, ({ length }) => length >= times)).at(-1) }),
   observe({ name, key }) {
     background(name, async (signal, show) => {
@@ -137,12 +231,17 @@ const operations = {
   },
   follow({ name, prefix }) {
     background(name, async (signal, show) => {
-      for await (const members of client.follow(prefix, { signal })) show(members);
+      const all = [];
+      for await (const members of client.follow(prefix, { signal })) {
+        all.push(Object.fromEntries(members));
+        show(all);
+      }
     });
   },
   async members({ name, equal }) {
-    await until(name, (members) => isDeepStrictEqual(members, new Map(Object.entries(equal))));
+    await until(name, (all) => isDeepStrictEqual(all.at(-1), equal));
   },
+  views: ({ name }) => ({ views: views.get(name).state ?? [] }),
   close: () => client.close(),
 };
 
@@ -151,7 +250,7 @@ async function answer(command) {
     return await operations[command.op](command);
   } catch (error) {
     const kind = error.name === "AbortError" ? "cancelled" : KINDS.includes(error.code) ? error.code : "other";
-    return { error: kind, message: error.message };
+    return { error: kind, message: error.message, unknown: palisade.mayHaveBeenApplied?.(error) || undefined };
   }
 }
 
@@ -161,3 +260,4 @@ for await (const line of createInterface({ input: process.stdin })) {
 }
 // Waits and watches would keep the program alive. What it holds is left to the client.
 for (const stop of stops.values()) stop.abort();
+for (const finish of finishers.values()) finish("return");

@@ -148,7 +148,7 @@ describe("re-entrance", () => {
     const [client, other, key, [entered, checked]] = [clientOf(t), clientOf(t), fresh(), times(2, gate)];
     const isBusy = (who) => assert.rejects(who.lock(key, { ...REENTRANT, timeoutMs: 0 }, assert.fail), BusyError);
     const holder = client.lock(key, REENTRANT, async (outer) => {
-      assert.equal(await client.lock(key, REENTRANT, (inner) => inner), outer);
+      assert.equal(await client.lock(key, REENTRANT, (inner) => inner.fence), outer.fence);
       assert.deepEqual([outer.valid, client.holds(key), other.holds(key)], [true, true, false]);
       await isBusy(other);
       entered.open();
@@ -185,7 +185,7 @@ describe("re-entrance", () => {
       return lock;
     });
     outerEnded.open();
-    assert.deepEqual([await stray, lock.valid, proxy.bodies("release")], [false, true, []]);
+    assert.deepEqual([await stray, lock.valid, proxy.bodies("release")], [false, false, []]);
     checked.open();
     assert.deepEqual([await inner, lock.valid, proxy.bodies("release").length], [true, false, 1]);
   });

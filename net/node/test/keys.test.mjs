@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 
-import { ConflictError } from "palisade-client";
+import { ConflictError, LostError, mayHaveBeenApplied } from "palisade-client";
 
 import { ADVISORY, clientOf, CLUSTER, fresh, gate, mock, READ, recorder, silent, times } from "./support.mjs";
 
@@ -165,6 +165,52 @@ describe("a write", { concurrency: true }, () => {
     released.open({ outcome: "cancelled" });
     await third;
     assert.deepEqual(values(), new Set(["1", "3"]));
+  });
+
+  test("is in doubt after silence, unless the refusal has looked its ticket up", async (t) => {
+    for (const [code, isUnknown] of Object.entries({ limit_reached: true, other_shard: true, class_mismatch: false })) {
+      const { client, tickets } = await writer(t, badGateway, () => ({ status: 409, code }));
+      await assert.rejects(client.set("k", "v"), (error) => mayHaveBeenApplied(error) === isUnknown);
+      assert.deepEqual(tickets("keys/write"), [1, 1]);
+    }
+  });
+
+  test("is in doubt if any signal aborts it in flight, and does not then claim a failed guard", async (t) => {
+    for (const reason of [undefined, "enough", new TypeError(), new LostError("forced")]) {
+      const stop = new AbortController();
+      const { client } = await writer(t, () => stop.abort(reason));
+      const error = await client.set("k", "v", { signal: stop.signal }).catch((error) => error);
+      assert.deepEqual([mayHaveBeenApplied(error), error instanceof LostError], [true, false]);
+      await assert.rejects(client.set("k", "v", { signal: AbortSignal.abort() }), (it) => !mayHaveBeenApplied(it));
+    }
+  });
+
+  test("of any kind waits for an abandoned write, also in the statement after the abort", async (t) => {
+    const kinds = [(client) => client.set.bind(client, "k"), (_, registration) => registration.set.bind(registration)];
+    for (const [first, second] of kinds.flatMap((first) => kinds.map((second) => [first, second]))) {
+      const [stop, arrived, released] = [new AbortController(), gate(), gate()];
+      const route = (answer) => ({ ticket }) => (ticket === 2 ? arrived.open() : answer);
+      const proxy = await mock(t, { "keys/write": route(written()), "keys/put": route({}), release: () => released });
+      const client = clientOf(t, proxy.url);
+      const registration = await client.register("k", "0");
+      const abandoned = first(client, registration)("1", { signal: stop.signal });
+      await arrived;
+      stop.abort();
+      const later = second(client, registration)("2");
+      await assert.rejects(abandoned, mayHaveBeenApplied);
+      await proxy.until("release", 1);
+      await client.get("k");
+      assert.ok(proxy.seen.every(({ body }) => body.ticket !== 3));
+      released.open({ outcome: "cancelled" });
+      await later;
+    }
+  });
+
+  test("waits for the end of the client's own lost session, which still has the key", async (t) => {
+    const owned = () => ({ status: 409, code: "owned_by_other", session_id: "0-1" });
+    const { client } = await writer(t, () => ({ status: 410, code: "session_ended" }), owned, written);
+    await assert.rejects(client.set("k", "v"), IN_DOUBT);
+    await client.write({ ephemeral: { k: "v" } });
   });
 
   test("with a false fence loses its lock, which then sends nothing more", async (t) => {

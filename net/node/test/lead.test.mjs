@@ -5,6 +5,8 @@ import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
+import { UnavailableError } from "palisade-client";
+
 import { ADVISORY, clientOf, CLUSTER, fresh, gate, granted, mock, recorder, times, untilWaiting } from "./support.mjs";
 
 const isEnough = (reason) => reason === "enough";
@@ -54,7 +56,6 @@ test("errors of the callbacks and refusals end the loop, and leave no leader", C
   const [fail, wait] = [() => Promise.reject(new RangeError()), (leader) => leader.ended()];
   for (const [options, work] of [
     [{}, fail],
-    [{ maxHoldMs: 100 }, (leader) => wait(leader).then(fail)],
     [{ maxHoldMs: 100, onLost: fail }, wait],
     [{ onLeader: (leader) => leader && fail() }, wait],
   ]) {
@@ -82,6 +83,30 @@ test("a waiting candidate outlasts an eviction, and a closed client ends the loo
   await client.lead("k", { onLost: lost.open }, (leader) => Promise.all([leader.ended(), client.close()]));
   assert.equal((await lost).reason, "closed");
   await assert.rejects(client.lead("k", {}, assert.fail), { code: "closed" });
+});
+
+test("an error is no end if the release shows a loss, or if an outage has caused the error", async (t) => {
+  const wrapped = new Error("cannot load", { cause: new UnavailableError("silence") });
+  for (const [outcome, error] of [["forced", new RangeError()], ["released", wrapped]]) {
+    const { client, stop } = await candidate(t, { release: () => ({ outcome }) });
+    let terms = 0;
+    const work = () => (++terms === 1 ? Promise.reject(error) : stop.abort("enough"));
+    await assert.rejects(client.lead("k", { signal: stop.signal }, work), isEnough);
+  }
+});
+
+test("work that closes its own client does not wait for itself, and keeps its keys until it returns", async (t) => {
+  const { client, proxy } = await candidate(t);
+  const sent = () => ["release", "sessions/close"].map((path) => proxy.bodies(path).length);
+  await client.lead("k", {}, async (leader) => {
+    const lock = await client.lock("other", ADVISORY);
+    await client.close();
+    await clientOf(t, proxy.url).get("k");
+    assert.deepEqual([leader.signal.aborted, lock.signal.aborted, sent()], [true, true, [0, 0]]);
+  });
+  await client.close();
+  // A close that had waited for itself would have left the session to expire.
+  assert.equal(sent()[1], 1);
 });
 
 test("an observer sees the present leader and each change, without repeats or gaps", CLUSTER, async (t) => {

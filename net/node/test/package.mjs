@@ -63,7 +63,7 @@ async function compiles(project, node) {
       client.lock("k", { advisory: true, signal, timeoutMs });
       client.once("k", { slot: text, signal }, () => {});
       client.watch({ prefix: "", cursor: text, signal });
-      client.lockAll({ a: "r" }, { signal, maxHoldMs: timeoutMs }, (all) => all.fences.a);
+      client.lockAll({ a: "r" }, { signal, holder: client.holder(), maxHoldMs: timeoutMs }, (all) => all.fences.a);
       // @ts-expect-error: an array names no resources
       client.lockAll(["a"], {});
       const pay = client.locked((id: string) => id, { resource: (id) => id }, (lock, _: string, sum: number) => sum);

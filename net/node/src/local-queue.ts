@@ -11,7 +11,7 @@ const SHARED_MAX = 16;
 const AHEAD_MAX = 64;
 
 /** The callers of one key. */
-class Line {
+class LocalQueue {
   readonly behind = new Queue<Position>();
   /** All its positions, in any state. */
   members = 0;
@@ -22,10 +22,12 @@ class Line {
   exclusiveHolders = 0;
   /** Whether the cluster has queued or granted one of the claims. */
   isBusy = false;
+  /** When a claim was last granted while callers were behind it. */
+  grantedAt = -Infinity;
   /** As the cluster has named it last. */
   holder?: Holder;
   /** Set while only `AHEAD_MAX` keeps its first caller from being sent. */
-  stalled?: Link<Line>;
+  stalled?: Link<LocalQueue>;
 
   constructor(readonly key: string) {}
 }
@@ -41,22 +43,22 @@ export class Position {
   onTurn = ignore;
 
   constructor(
-    readonly line: Line,
+    readonly queue: LocalQueue,
     readonly isExclusive: boolean,
   ) {}
 }
 
-export class Lines {
-  readonly #lines = new Map<string, Line>();
-  readonly #stalled = new Queue<Line>();
+export class LocalQueues {
+  readonly #queues = new Map<string, LocalQueue>();
+  readonly #stalled = new Queue<LocalQueue>();
   #ahead = 0;
 
   /** A caller that does not wait skips the queue. */
   enter(key: string, isExclusive: boolean, waits: boolean): Position {
-    let line = this.#lines.get(key);
-    if (!line) this.#lines.set(key, (line = new Line(key)));
-    line.members++;
-    const position = new Position(line, isExclusive);
+    let queue = this.#queues.get(key);
+    if (!queue) this.#queues.set(key, (queue = new LocalQueue(key)));
+    queue.members++;
+    const position = new Position(queue, isExclusive);
     if (waits) this.move(position, "behind");
     return position;
   }
@@ -64,45 +66,45 @@ export class Lines {
   /** Sends the callers whose turn has come by this change. */
   move(position: Position, state: "behind" | "aside" | "holding" | "left"): void {
     if (position.state === "left") return;
-    const { line } = position;
+    const { queue } = position;
     this.#set(position, state);
-    if (state === "left" && --line.members === 0) this.#lines.delete(line.key);
-    this.#advance(line);
+    if (state === "left" && --queue.members === 0) this.#queues.delete(queue.key);
+    this.#advance(queue);
     while (this.#ahead < AHEAD_MAX && this.#stalled.first) this.#advance(this.#stalled.first.value);
   }
 
-  #advance(line: Line): void {
+  #advance(queue: LocalQueue): void {
     let isStalled = false;
-    for (let first; (first = line.behind.first?.value); ) {
-      const isAhead = line.waiting + line.exclusiveHolders > 0;
-      if (line.waiting >= (first.isExclusive ? EXCLUSIVE_MAX : SHARED_MAX)) break;
+    for (let first; (first = queue.behind.first?.value); ) {
+      const isAhead = queue.waiting + queue.exclusiveHolders > 0;
+      if (queue.waiting >= (first.isExclusive ? EXCLUSIVE_MAX : SHARED_MAX)) break;
       // Claims can pass each other on their way, and a reader must not pass a writer.
-      if (line.waiting > 0 && line.isExclusive !== first.isExclusive) break;
+      if (queue.waiting > 0 && queue.isExclusive !== first.isExclusive) break;
       if ((isStalled = isAhead && this.#ahead >= AHEAD_MAX)) break;
-      line.isExclusive = first.isExclusive;
+      queue.isExclusive = first.isExclusive;
       this.#set(first, isAhead ? "ahead" : "sent");
       first.onTurn();
     }
     if (isStalled) {
-      line.stalled ??= this.#stalled.push(line);
-    } else if (line.stalled) {
-      this.#stalled.remove(line.stalled);
-      line.stalled = undefined;
+      queue.stalled ??= this.#stalled.push(queue);
+    } else if (queue.stalled) {
+      this.#stalled.remove(queue.stalled);
+      queue.stalled = undefined;
     }
   }
 
   #set(position: Position, state: State): void {
-    const { line } = position;
-    if (position.link) line.behind.remove(position.link);
+    const { queue } = position;
+    if (position.link) queue.behind.remove(position.link);
     this.#count(position, -1);
     position.state = state;
     this.#count(position, 1);
-    position.link = state === "behind" ? line.behind.push(position) : undefined;
+    position.link = state === "behind" ? queue.behind.push(position) : undefined;
   }
 
-  #count({ line, state, isExclusive }: Position, change: number): void {
-    if (state === "sent" || state === "ahead") line.waiting += change;
+  #count({ queue, state, isExclusive }: Position, change: number): void {
+    if (state === "sent" || state === "ahead") queue.waiting += change;
     if (state === "ahead") this.#ahead += change;
-    if (state === "holding" && isExclusive) line.exclusiveHolders += change;
+    if (state === "holding" && isExclusive) queue.exclusiveHolders += change;
   }
 }

@@ -1,0 +1,129 @@
+// A candidate campaigns, runs the application's work for one term, and campaigns again.
+
+import { inspect } from "node:util";
+
+import { LostError, PalisadeError, problemOf, UnavailableError } from "./errors.js";
+import { refuseIfGenerator, type Leadership } from "./held.js";
+import type { Log } from "./log.js";
+import type { LeadOptions, ObservedLeader } from "./types.js";
+import { backoff, ignore, onAbort, pause, throwIfAborted, type Trigger } from "./waiting.js";
+
+/** How many wrappers around an error of the work are examined. */
+const CAUSES_MAX = 8;
+
+type Work = (leader: Leadership) => unknown;
+
+/** What the loop needs of its client. */
+export interface Election {
+  key: string;
+  campaign(signal: AbortSignal): Promise<Leadership>;
+  observe(signal: AbortSignal): AsyncGenerator<ObservedLeader | undefined, void>;
+  closed: Trigger;
+  log: Log;
+}
+
+/** Returns when the client is closed. It never ends while a callback runs. */
+export async function lead(election: Election, { signal, onLost, onLeader }: LeadOptions, work: Work): Promise<void> {
+  const { closed } = election;
+  throwIfAborted([signal, closed]);
+  const stop = new AbortController();
+  const forget = onAbort([signal], (reason) => stop.abort(reason));
+  const campaign = async (): Promise<never> => {
+    for (;;) {
+      const leader = await outlasting(election, stop.signal, () => election.campaign(stop.signal));
+      await term(election, leader, work, stop.signal, onLost);
+      // Work that returns immediately must not make a busy loop.
+      await pause(backoff(0), [stop.signal, closed]);
+    }
+  };
+  const errors: unknown[] = [];
+  const fail = (error: unknown): void => {
+    if (![signal, closed].some((asked) => asked?.aborted && asked.reason === error)) errors.push(error);
+    stop.abort(error);
+  };
+  await Promise.all([campaign().catch(fail), onLeader && report(election, stop.signal, onLeader).catch(fail)]);
+  forget();
+  if (errors.length > 0) throw errors[0];
+  signal?.throwIfAborted();
+}
+
+async function report(election: Election, stop: AbortSignal, onLeader: LeadOptions["onLeader"]): Promise<void> {
+  let stream = election.observe(stop);
+  const read = (): ReturnType<typeof stream.next> =>
+    stream.next().catch((error: unknown) => {
+      stream = election.observe(stop);
+      throw error;
+    });
+  try {
+    for (let next; !(next = await outlasting(election, stop, read)).done; ) await onLeader?.(next.value);
+  } finally {
+    await stream.return();
+  }
+}
+
+/** Repeats a call that fails because it has not reached the cluster, or because an operator has ended its session. */
+async function outlasting<T>({ key, closed, log }: Election, stop: AbortSignal, call: () => Promise<T>): Promise<T> {
+  for (let rounds = 0; ; rounds++) {
+    try {
+      return await call();
+    } catch (error) {
+      throwIfAborted([stop, closed]);
+      if (!(error instanceof LostError || isOutage(error))) throw error;
+      log[rounds === 0 ? "warn" : "debug"](`cannot campaign for "${key}", retrying: ${(error as Error).message}`);
+    }
+    await pause(backoff(rounds), [stop, closed]);
+  }
+}
+
+/** Does the leader's work, and resigns. At `stop` the work is told first, and the key stays held until it has ended. */
+async function term(
+  { key, closed, log }: Election,
+  leader: Leadership,
+  work: Work,
+  stop: AbortSignal,
+  onLost: LeadOptions["onLost"],
+): Promise<void> {
+  const resign = (): Promise<unknown> => leader[Symbol.asyncDispose]().then(ignore, (error: unknown) => error);
+  if (stop.aborted || closed.aborted || !leader.valid) return void (await resign());
+  const forget = onAbort([stop], () => leader.stepDown(new LostError("cancelled")));
+  const failures: unknown[] = [];
+  try {
+    refuseIfGenerator(await work(leader));
+  } catch (error) {
+    failures.push(error);
+  }
+  forget();
+  // The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
+  const ending: unknown = (await resign()) ?? leader.signal.reason;
+  const loss = ending instanceof LostError ? ending : undefined;
+  if (loss && loss.reason !== "cancelled") await onLost?.(loss);
+  for (const error of failures) {
+    if (loss && isCausedBy(error, isStop)) return;
+    const wasStopped = loss?.reason === "cancelled" || (loss?.reason === "closed" && closed.aborted);
+    if ((!loss || wasStopped) && !isCausedBy(error, isOutage)) throw error;
+    log.warn(`a term as the leader of "${key}" ended with an error: ${messageOf(error)}`);
+  }
+}
+
+/** Whether a call has not reached the cluster. A gateway that has no route yet looks like a wrong URL. */
+function isOutage(error: unknown): boolean {
+  if (error instanceof LostError) return error.reason === "deadline_passed" || error.reason === "expired";
+  if (error instanceof UnavailableError || problemOf(error)?.status === 404) return true;
+  return error instanceof PalisadeError && error.code === "misconfigured";
+}
+
+/** Whether this is how work usually ends when it is told to stop. */
+function isStop(error: Error): boolean {
+  return error instanceof PalisadeError ? ["lost", "closed"].includes(error.code) : error.name === "AbortError";
+}
+
+function isCausedBy(error: unknown, test: (cause: Error) => boolean): boolean {
+  for (let depth = 0; error && depth < CAUSES_MAX; depth++, error = (error as Error).cause) {
+    if (test(error as Error)) return true;
+  }
+  return false;
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : inspect(error);
+}

@@ -1,0 +1,104 @@
+// What all handles of one key share. Each handle is a level, and the key is released when the last level ends.
+
+import type { Claim } from "./claim.js";
+import { now } from "./clock.js";
+import { lossOf, LostError } from "./errors.js";
+import type { Session } from "./session.js";
+import type { Note } from "./types.js";
+import { after, ignore, Trigger } from "./waiting.js";
+
+const NO_WRITES = Promise.resolve();
+
+/** A key that a session has: an ephemeral key, or a `Grant`. */
+export class Tenure {
+  /** The latest write of any level. It never rejects. */
+  writes: Promise<unknown> = NO_WRITES;
+  #levels = 0;
+
+  constructor(
+    readonly key: string,
+    readonly session: Session,
+    /** Aborts with a `LostError` when the key is lost although the session lives. */
+    readonly taken = new Trigger(),
+  ) {}
+
+  /** Reads the clock, which can show a loss. */
+  remainingMs(): number {
+    return this.taken.aborted ? 0 : this.session.remainingMs();
+  }
+
+  get isHeld(): boolean {
+    return this.#levels > 0 && this.remainingMs() > 0;
+  }
+
+  /** Returns whether this level is the first. */
+  enter(): boolean {
+    return this.#levels++ === 0;
+  }
+
+  /** Returns whether this level was the last. */
+  leave(): boolean {
+    return --this.#levels === 0;
+  }
+}
+
+/** How a lock was asked for. */
+export interface Mode {
+  resource?: string;
+  shared?: boolean;
+  of?: number;
+}
+
+export class Grant extends Tenure {
+  note?: Note;
+  /** Whether the async context shows who holds it. */
+  isTracked = false;
+  /** The grants of its explicit holder, if it has one. */
+  siblings?: Map<string, Grant>;
+  #maxHoldEnd?: number;
+  #cancelMaxHold = ignore;
+
+  constructor(
+    readonly claim: Claim,
+    /** Leaderships and runs have none, and cannot be re-entered. */
+    readonly mode?: Mode,
+  ) {
+    super(claim.key, claim.session, claim.taken);
+    this.note = claim.answer.note;
+  }
+
+  override remainingMs(): number {
+    const leaseMs = super.remainingMs();
+    if (this.#maxHoldEnd === undefined || leaseMs === 0) return leaseMs;
+    const holdMs = this.#maxHoldEnd - now();
+    if (holdMs <= 0) this.forfeit(new LostError("max_hold"));
+    return Math.max(Math.min(leaseMs, holdMs), 0);
+  }
+
+  override leave(): boolean {
+    if (!super.leave()) return false;
+    const { key, session, taken } = this;
+    this.#cancelMaxHold();
+    if (this.siblings?.get(key) === this) this.siblings.delete(key);
+    session.queues.move(this.claim.position, "left");
+    // A lost session names all its keys in one warning of its own.
+    if (taken.aborted) session.proxies.log.warn(lossOf(key, taken.reason as LostError));
+    return true;
+  }
+
+  startMaxHold(maxHoldMs?: number): void {
+    if (maxHoldMs === undefined) return;
+    const end = (this.#maxHoldEnd = now() + maxHoldMs);
+    // A timer can fire a moment before the clock shows its time.
+    const watch = (): void => {
+      if (this.remainingMs() > 0) this.#cancelMaxHold = after(Math.ceil(end - now()), watch);
+    };
+    watch();
+  }
+
+  /** Tells every level of a loss, and then releases the key. */
+  forfeit(reason: LostError): void {
+    this.taken.abort(reason);
+    void this.session.release(this.claim.ticket);
+  }
+}

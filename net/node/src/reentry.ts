@@ -1,0 +1,79 @@
+// Decides whether a call gets another level of a grant that its caller has already.
+
+import { now } from "./clock.js";
+import type { Grant, Mode } from "./grant.js";
+import { ignore, waitFor, type Signals } from "./waiting.js";
+
+/** How long a call with a shorter timeout still waits for its holder's earlier call, which may find the key free. */
+const EARLIER_CALL_MS = 1000;
+
+/**
+ * Identifies one caller, such as one request to your service, so that the caller can lock a key again. Create a holder
+ * with {@link Client.holder}, and pass it as the `holder` option at every level. Calls with the same holder do not
+ * exclude each other, so never share a holder between requests.
+ */
+export class LockHolder {
+  readonly #client: object;
+  readonly #grants = new Map<string, Grant>();
+  /** For each key that is being requested: settles when all those calls have. */
+  readonly #calls = new Map<string, Promise<unknown>>();
+
+  /** @internal */
+  constructor(client: object) {
+    this.#client = client;
+  }
+
+  /** Returns whether this holder has a valid grant of the key. No request is sent. */
+  holds(key: string): boolean {
+    return this.grantOf(key) !== undefined;
+  }
+
+  /** @internal */
+  belongsTo(client: object): boolean {
+    return client === this.#client;
+  }
+
+  /** @internal */
+  grantOf(key: string): Grant | undefined {
+    const grant = this.#grants.get(key);
+    return grant?.isHeld ? grant : undefined;
+  }
+
+  /** @internal The oldest comes first. */
+  grants(): Iterable<Grant> {
+    return this.#grants.values();
+  }
+
+  /** @internal The grant removes itself when its last level ends. */
+  adopt(grant: Grant): void {
+    grant.siblings = this.#grants.set(grant.key, grant);
+  }
+
+  /** @internal Concurrent calls for one key take turns, so that the later call re-enters the grant of the earlier. */
+  inTurn<T>(key: string, signals: Signals, deadline: number, take: () => Promise<T>): Promise<T> {
+    const earlier = this.#calls.get(key);
+    const afterEarlier = (resolve: () => void): (() => void) => {
+      void earlier?.then(resolve);
+      return ignore;
+    };
+    const until = Math.max(deadline, now() + EARLIER_CALL_MS);
+    const call = earlier && !this.holds(key) ? waitFor(signals, until, afterEarlier).then(take) : take();
+    const all: Promise<unknown> = Promise.allSettled([earlier, call]).then(
+      () => this.#calls.get(key) === all && this.#calls.delete(key),
+    );
+    this.#calls.set(key, all);
+    return call;
+  }
+}
+
+export function checkReentry({ key, mode = {} }: Grant, asked: Mode): void {
+  if (mode.shared && !asked.shared) {
+    throw new TypeError(`cannot re-enter the shared lock "${key}" exclusively; hint: take the outer lock exclusively`);
+  }
+  if (mode.resource !== asked.resource || mode.of !== asked.of) {
+    throw new TypeError(
+      `cannot re-enter "${key}": the outer lock has different options; ` +
+        "hint: use the same `resource` and `of` as for the outer lock",
+    );
+  }
+}

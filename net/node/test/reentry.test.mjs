@@ -1,0 +1,143 @@
+// Who can re-enter a lock: an explicit holder, and the task of a `reentrant` callback.
+
+import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
+import { EventEmitterAsyncResource, once } from "node:events";
+import { stat } from "node:fs/promises";
+import net from "node:net";
+import process from "node:process";
+import { describe, test } from "node:test";
+import { clearInterval, setImmediate, setInterval, setTimeout } from "node:timers";
+import timers from "node:timers/promises";
+import { MessageChannel } from "node:worker_threads";
+
+import { ADVISORY, clientOf, gate, granted, listen, mock, program, recorder, times } from "./support.mjs";
+
+const REENTRANT = { advisory: true, reentrant: true };
+
+/** Its proxy grants every claim with a new epoch, so only a call that re-enters repeats an epoch. */
+async function mocked(t) {
+  const proxy = await mock(t, { "locks/acquire": (body) => ({ ...granted(body), epoch: String(body.ticket) }) });
+  const logger = recorder();
+  return { proxy, warnings: logger.lines.warn, client: clientOf(t, { url: proxy.url, logger }) };
+}
+
+describe("a holder", () => {
+  test("shares one grant and one note among its concurrent calls", async (t) => {
+    const { client, proxy } = await mocked(t);
+    const holder = client.holder();
+    const [last, ...others] = await Promise.all(times(5, () => client.lock("k", { ...ADVISORY, holder })));
+    await others[0].setNote("shared");
+    for (const level of others) await level.release();
+    assert.deepEqual([last.note.value, holder.holds("k"), proxy.bodies("release")], ["shared", true, []]);
+    await last.release();
+    assert.deepEqual([holder.holds("k"), proxy.bodies("release").map(({ ticket }) => ticket)], [false, [1]]);
+  });
+
+  test("loses every level at the max hold of the first, also after that level has ended", async (t) => {
+    const { client, proxy, warnings } = await mocked(t);
+    const options = { ...ADVISORY, holder: client.holder() };
+    const first = await client.lock("k", { ...options, maxHoldMs: 1000 });
+    const inner = [await client.lock("k", options), await client.lockAll(["k"], { ...options, maxHoldMs: 3_600_000 })];
+    await first.release();
+    await proxy.until("release", 1);
+    assert.deepEqual([inner.map(({ signal }) => signal.reason.reason), warnings.length], [["max_hold", "max_hold"], 1]);
+    assert.notEqual((await client.lock("k", options)).epoch, first.epoch);
+  });
+
+  test("keeps no lock that has ended", async (t) => {
+    const source = `
+      import { setImmediate } from "node:timers/promises";
+      import { setFlagsFromString } from "node:v8";
+      import { runInNewContext } from "node:vm";
+      import { Client } from "palisade-client";
+      const client = new Client();
+      globalThis.holder = client.holder();
+      const use = async (key, maxHoldMs) => {
+        const lock = await client.lock(key, { advisory: true, holder, maxHoldMs });
+        await (maxHoldMs ? lock.ended() : lock.release());
+        return new WeakRef(lock.grant);
+      };
+      const grants = [await use("expired", 1), await use("released")];
+      await setImmediate();
+      setFlagsFromString("--expose-gc");
+      runInNewContext("gc")();
+      console.log(grants.filter((grant) => grant.deref()).length);`;
+    assert.equal(await program(source, { PALISADE_URL: (await mock(t)).url }), "0");
+  });
+
+  test("belongs to one client, and to one call of a locked function", async (t) => {
+    const [{ client }, { client: other }] = [await mocked(t), await mocked(t)];
+    for (const holder of [other.holder(), {}, null]) {
+      await assert.rejects(client.lock("k", { ...ADVISORY, holder }), /same client/);
+    }
+    assert.throws(() => client.locked("k", { ...ADVISORY, holder: client.holder() }, assert.fail), TypeError);
+    const epochs = client.locked("k", { ...ADVISORY, holder: (holder) => holder }, async (lock, holder, depth) =>
+      depth === 0 ? [] : [lock.epoch, ...(await epochs(holder, depth - 1))],
+    );
+    assert.deepEqual(await epochs(client.holder(), 2), [1n, 1n]);
+  });
+});
+
+describe("a reentrant callback", () => {
+  test("re-enters after any await, in its tasks, and in a callback that it has bound", async (t) => {
+    const { client, warnings } = await mocked(t);
+    const enter = () => client.lock("k", REENTRANT, ({ epoch }) => epoch);
+    const thenable = () => ({ then: (resolve) => setImmediate(resolve) });
+    const waits = [() => {}, () => timers.setImmediate(), () => stat("."), () => client.get("k"), thenable];
+    const epochs = await client.lock("k", REENTRANT, () =>
+      Promise.all([
+        ...waits.map(async (wait) => (await wait(), enter())),
+        new Promise((resolve) => setImmediate(AsyncResource.bind(() => resolve(enter())))),
+      ]),
+    );
+    assert.deepEqual([new Set(epochs), warnings], [new Set([1n]), []]);
+  });
+
+  test("keeps its key when an inner level is released, and nests with sets", async (t) => {
+    const { client, proxy } = await mocked(t);
+    await client.lockAll(["a", "b"], REENTRANT, async (outer) => {
+      await client.lock("a", REENTRANT, (inner) => inner.release());
+      await client.lockAll(["b", "c"], REENTRANT, (inner) => inner.release());
+      assert.deepEqual([outer.valid, proxy.bodies("release").map(({ ticket }) => ticket)], [true, [3]]);
+    });
+    assert.equal(proxy.bodies("locks/acquire").length, 3);
+  });
+
+  // The holder is the first to use each resource, which then calls back for somebody else.
+  const resources = {
+    async socket(t, callback) {
+      const { port } = new URL(await listen(t, net.createServer((socket) => socket.end("row"))));
+      await once(net.connect(port, "127.0.0.1").once("data", callback), "close");
+    },
+    port(t, callback) {
+      const { port1, port2 } = new MessageChannel();
+      t.after(() => port1.close());
+      port1.once("message", callback);
+      port2.postMessage("row");
+    },
+    interval(_, callback) {
+      const timer = setInterval(() => (clearInterval(timer), callback()));
+    },
+    emitter: (_, callback) => new EventEmitterAsyncResource({ name: "shared" }).once("row", callback).emit("row"),
+    timer: (_, callback) => setTimeout(callback),
+    tick: (_, callback) => process.nextTick(callback),
+  };
+  const detours = [(call) => call(), process.nextTick, async (call) => (await timers.setImmediate(), call())];
+
+  for (const [name, open] of Object.entries(resources)) {
+    test(`is not re-entered from a shared ${name}`, async (t) => {
+      const { client, warnings } = await mocked(t);
+      await client.lock("k", REENTRANT, async (lock) => {
+        for (const detour of detours) {
+          const seen = gate();
+          const stranger = () => Promise.all([client.holds("k"), client.lock("k", REENTRANT, ({ epoch }) => epoch)]);
+          await open(t, () => detour(() => seen.open(stranger())));
+          const [holds, epoch] = await seen;
+          assert.deepEqual([holds, epoch === lock.epoch], [false, false]);
+        }
+      });
+      assert.deepEqual(warnings.map((warning) => /cannot re-enter "k".*holder/.test(warning)), [true]);
+    });
+  }
+});

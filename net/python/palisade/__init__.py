@@ -35,7 +35,7 @@ from ._errors import (
     Unauthenticated,
     Unavailable,
 )
-from ._records import Consistency, Description, Event, Fence, Holder, Item, Leader, RunRecord
+from ._records import Consistency, Description, Event, Fence, Holder, Item, Leader, Note, RunRecord, Transition, Waiter
 from ._sync import (
     Client,
     Election,
@@ -60,11 +60,11 @@ __version__ = "0.1.1"
 __all__ = [
     "Busy", "Client", "Closed", "Conflict", "Consistency", "Description", "Election", "Error", "Event", "Fence",
     "GivenUp", "Grant", "Holder", "Item", "Job", "Leader", "Lock", "LockLost", "Locked", "Locks", "Lost", "NotAllowed",
-    "NotRecorded", "Refused", "Registration", "Run", "RunRecord", "Superseded", "Unauthenticated", "Unavailable",
-    "Watch",
+    "NotRecorded", "Note", "Refused", "Registration", "Run", "RunRecord", "Superseded", "Transition",
+    "Unauthenticated", "Unavailable", "Waiter", "Watch",
     "configure", "current_lock", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note",
     "holds", "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
-    "register", "runs", "sql", "update", "watch", "write",
+    "read_note", "register", "runs", "sql", "update", "watch", "write",
 ]  # fmt: skip
 
 _default = _DefaultClient()
@@ -91,6 +91,7 @@ list_keys = _default.list_keys
 leader = _default.leader
 describe = _default.describe
 get_note = _default.get_note
+read_note = _default.read_note
 runs = _default.runs
 
 # Tracebacks show `palisade.Busy`, which is what one catches.

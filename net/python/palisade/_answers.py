@@ -28,6 +28,8 @@ WAIT = "/v1/wait"
 CLOSE = "/v1/sessions/close"
 FREES = (RELEASE, CLOSE, "/v1/keys/delete", "/v1/jobs/finish")
 
+# The statuses with which gateways block a path.
+BLOCKED = (403, 404, 405)
 WHICH_PORT = "use the HTTP port (7701 under `palisade dev`)"
 # A maintenance page may ask for a pause of hours, and be gone in a minute.
 PAUSE_MAX = 60.0
@@ -64,7 +66,7 @@ _DIGITS = re.compile(r"[0-9]{1,20}")
 _FENCE = re.compile(r".+(?:@|%40)[0-9]+/[0-9]+")
 _VALUE = {"value?": str, "value_hex?": re.compile(r"(?:[0-9a-fA-F]{2})*")}
 _READ = {"consistency": str, "revision": _DIGITS}
-_NOTE = Shape(_VALUE)
+_NOTE = Shape({"epoch?": _DIGITS, **_VALUE})
 _HOLDER = Shape({"session_id": str, "epoch": _DIGITS, "shared": bool, "held_ms": int, "standing": str})
 _RUN = Shape({"slot": str, "state": str, "tries": int, "epoch": _DIGITS, "ago_ms": int, "time": str})
 _ITEM = Shape({"key": str, "modified?": _DIGITS, "created?": _DIGITS, "lasting?": bool, **_VALUE})
@@ -77,14 +79,18 @@ _STATES = {
     "given_up": Shape({"ticket": int, "run?": _RUN}),
 }
 _WAITED = Shape({"granted": [Shape({"state": str, "ticket": int})], "ask_again": [int]})
-CHANGE = Shape({"what": str, "space": str, "key": str, "revision": _DIGITS, "epoch?": _DIGITS, **_VALUE})
+_NUMBERS = dict.fromkeys(("epoch?", "barrier?", "created?", "modified?"), _DIGITS)
+CHANGE = Shape({"what": str, "space": str, "key": str, "revision": _DIGITS, **_NUMBERS, **_VALUE})
+_WAITER = Shape({"session_id": str, "shared": bool, "waited_ms": int})
+_TRANSITION = Shape({"what": str, "session_id": str, "epoch": _DIGITS, "ago_ms": int})
+_DETAILS = {"holders": [_HOLDER], "waiters?": [_WAITER], "transitions?": [_TRANSITION], **_VALUE}
 READS = {
     "/v1/keys/get": Shape({**_READ, "item?": _ITEM}),
     "/v1/keys/list": Shape({**_READ, "items": [_ITEM], "more": bool}),
     "/v1/notes/get": Shape({**_READ, "note?": _NOTE}),
     "/v1/jobs/runs": Shape({**_READ, "items": [_RUN], "more": bool}),
     "/v1/elections/leader": Shape({**_READ, "leader?": Shape({"session_id": str, "epoch": _DIGITS, **_VALUE})}),
-    "/v1/locks/describe": Shape({**_READ, "epoch": _DIGITS, "holding": int, "holders": [_HOLDER], "waiting": int}),
+    "/v1/locks/describe": Shape({**_READ, "epoch": _DIGITS, "holding": int, "waiting": int, **_DETAILS}),
 }
 _SHAPES = {
     **READS,
@@ -98,29 +104,41 @@ _SHAPES = {
 }
 
 _decode = json.JSONDecoder().decode
-_encode = json.JSONEncoder(check_circular=False, separators=(",", ":")).encode
+_encode = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
 _quote = json.encoder.encode_basestring_ascii
 
 
 class Request:
     """The `parts` of a batch are its calls, and those of a wait are the requests of its claims."""
 
-    __slots__ = ("body", "parts", "path", "size", "text")
+    __slots__ = ("body", "data", "parts", "path", "size", "unanswered")
 
     def __init__(self, path: str, body: Json, parts: Sequence[Request] = ()) -> None:
         self.path = path
         self.body = body
         self.parts = parts
+        # How many attempts have been sent without a definite rejection. Each of them may have taken effect.
+        self.unanswered = 0
         if path == BATCH:
-            calls = ",".join([f'{{"path":"{part.path}","body":{part.text}}}' for part in parts])
-            self.text: str = f'{{"calls":[{calls}]}}'
+            calls = b",".join([b'{"path":"%b","body":%b}' % (part.path.encode(), part.data) for part in parts])
+            self.data: bytes = b'{"calls":[%b]}' % calls
         elif path == RELEASE:
             # Half of all calls are releases, and the encoder takes longer to start than this to finish.
-            self.text = f'{{"session":{_quote(body["session"])},"ticket":{body["ticket"]}}}'
+            self.data = f'{{"session":{_quote(body["session"])},"ticket":{body["ticket"]}}}'.encode()
         else:
-            self.text = _encode(body)
+            # A lone surrogate becomes a JSON escape, which the proxy rejects.
+            self.data = _encode(body).encode("utf-8", "backslashreplace")
         # With what a batch puts around it.
-        self.size = len(self.text) + len(path) + 20
+        self.size = len(self.data) + len(path) + 20
+
+    def count_attempt(self, step: int = 1) -> None:
+        for call in self.parts or (self,):
+            call.unanswered += step
+
+    def count_error(self, status: int) -> None:
+        """An older proxy can respond with 429 after it has passed the request on."""
+        if status < 500 and status != 429:
+            self.count_attempt(-1)
 
 
 def parse(body: bytes | bytearray) -> Json | None:
@@ -220,11 +238,16 @@ def failure_of_stranger(status: int) -> Failure:
     return Unusable(f"{what}; hint: check the URL's path, and {WHICH_PORT}, not the admin port")
 
 
+def is_blocked(problem: Json) -> bool:
+    """Whether a gateway or an older proxy does not serve the path at all."""
+    return problem["status"] in BLOCKED and problem["code"] not in ("not_allowed", "foreign_origin")
+
+
 def error_of(problem: Json, path: str) -> Exception:
     """`Refused` for the cluster's last word, and `Failure` where another route or moment may do better."""
     status, code = problem["status"], problem["code"]
     # These are no fault of the route. The calls or claims then go in another way.
-    if (path in (BATCH, WAIT) and (status == 404 or code == "bad_request")) or (path, code) == (WAIT, "not_yet"):
+    if (path in (BATCH, WAIT) and (is_blocked(problem) or code == "bad_request")) or (path, code) == (WAIT, "not_yet"):
         return refusal(problem)
     if (path, code) == (WRITE, "not_yet"):
         return refusal(problem)
@@ -235,6 +258,7 @@ def error_of(problem: Json, path: str) -> Exception:
     if code == "no_route":
         return Unusable(str(refusal({**problem, "detail": "the proxy does not serve this path"})))
     failure = Failure(str(problem.get("detail") or code))
+    failure.status = status
     if status in (408, 421, 429) or status >= 500:
         failure.is_real = True
     elif status == 401 or code == "foreign_origin" or (code == "bad_request" and not problem.get("field")):

@@ -9,8 +9,8 @@ from contextvars import Context
 from functools import partial
 from typing import Any
 
-from ._bells import Sockets
-from ._io import NEVER, Bell, Io, Signal, now
+from ._bells import Sockets, poll
+from ._io import BLOCKING, NEVER, Bell, Io, Signal, now
 
 
 def call_from_anywhere(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
@@ -38,6 +38,14 @@ class _Bell:
     def ring_nearby(self) -> None:
         if not self._future.done():
             self._future.set_result(None)
+
+    async def ring_when_ready(self, sockets: Sockets) -> None:
+        """Polls on a thread, for an event loop that cannot watch sockets, such as the default loop on Windows."""
+        # The owner may have stopped waiting, and closed a socket.
+        with suppress(OSError, ValueError):
+            while not (self._future.done() or self.loop.is_closed() or poll(sockets, 0.1)):
+                pass
+        self.ring()
 
     def sleep(self, until: float) -> Awaitable[None]:
         if self._is_used:
@@ -80,10 +88,14 @@ class _Asyncio:
         bell = _Bell(asyncio.get_running_loop())
         try:
             signal.listen(bell.ring)
-            for fd, writes in sockets:
-                bell.loop.add_reader(fd, bell.ring_nearby)
-                if writes:
-                    bell.loop.add_writer(fd, bell.ring_nearby)
+            try:
+                for fd, writes in sockets:
+                    bell.loop.add_reader(fd, bell.ring_nearby)
+                    if writes:
+                        bell.loop.add_writer(fd, bell.ring_nearby)
+            except NotImplementedError:
+                polled, sockets = sockets, ()
+                BLOCKING.start(partial(bell.ring_when_ready, polled))
             await bell.sleep(until)
         finally:
             signal.forget(bell.ring)

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from ._answers import (
     BATCH,
+    BLOCKED,
     FREES,
     OPEN,
     READS,
@@ -109,11 +110,11 @@ class Attempt:
         if (address := self.route.address) is None:
             return
         settings, endpoint = self._sender.settings, self.route.url.endpoint
-        self._id, text = os.urandom(8).hex(), self.request.text
-        request = (
+        self._id, data = os.urandom(8).hex(), self.request.data
+        head = (
             f"POST {endpoint.prefix}{self._path} HTTP/1.1\r\nHost: {endpoint.authority}\r\n"
-            f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\nPalisade-Request: {self._id}\r\n"
-            f"{self._sender.cluster.header}{settings.authorization()}\r\n{text}"
+            f"Content-Type: application/json\r\nContent-Length: {len(data)}\r\nPalisade-Request: {self._id}\r\n"
+            f"Accept-Encoding: identity\r\n{self._sender.cluster.header}{settings.authorization()}\r\n"
         )
         self.connection = self.route.take(self._path in (OPEN, RENEW)) if self.is_reused else None
         if self.connection is None:
@@ -121,7 +122,8 @@ class Attempt:
             self.route.url.look_up()
             tls = settings.tls() if settings.tls and endpoint.scheme == "https" else None
             self.connection = Connection(address, tls, endpoint.host)
-        self.connection.send(request.encode())
+        self.request.count_attempt()
+        self.connection.send(head.encode() + data)
 
     def _check(self, response: Response) -> bool:
         is_named, status = check_envelope(response, self._id), response.status
@@ -133,11 +135,11 @@ class Attempt:
             return False
         answer = parse(self.body)
         if answer is None or not is_real(self.request, status, answer, is_named):
-            if status in (404, 413) and self._path in (BATCH, WAIT):
+            if status in (*BLOCKED, 413) and self._path in (BATCH, WAIT):
                 self.close()
-                raise refusal({"code": "no_route" if status == 404 else "too_large", "status": status})
+                raise refusal({"code": "too_large" if status == 413 else "no_route", "status": status})
             failure = failure_of_stranger(status)
-            failure.pause, failure.pauses_frees = pause_of(response, None), True
+            failure.status, failure.pause, failure.pauses_frees = status, pause_of(response, None), True
             raise failure
         self.answer = answer
         return self._identify(response, is_named)
@@ -186,6 +188,7 @@ class Attempt:
             if response.reusable:
                 self.route.keep(kept, self._path in (OPEN, RENEW))
         if error:
+            self.request.count_error(response.status)
             raise error
         return True
 

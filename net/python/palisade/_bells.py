@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import _socket
 import os
 import select
+import selectors
+import socket
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
@@ -16,41 +19,48 @@ from ._runtime import green_select, original, raise_if_foreign
 Sockets = Sequence[tuple[int, bool]]
 
 
-def poll(sockets: Sockets, seconds: float) -> None:
-    """The system's `select` takes no descriptor above 1023. That of eventlet does, and eventlet has no `poll`."""
+def poll(sockets: Sockets, seconds: float) -> bool:
+    """Returns whether a socket is ready, and may return early. Windows, eventlet and some macOS builds lack `poll`."""
     green = green_select()
     if new_poll := getattr(green, "poll", None) if green else original("select", "poll"):
         polling = new_poll()
         for fd, writes in sockets:
             polling.register(fd, select.POLLIN | select.POLLOUT if writes else select.POLLIN)
-        polling.poll(seconds * 1000)
-    else:
-        (green or select).select([fd for fd, _ in sockets], [fd for fd, writes in sockets if writes], [], seconds)
+        return bool(polling.poll(seconds * 1000))
+    if green:
+        return any(green.select([fd for fd, _ in sockets], [fd for fd, writes in sockets if writes], [], seconds))
+    with selectors.DefaultSelector() as selector:
+        for fd, writes in sockets:
+            selector.register(fd, selectors.EVENT_READ | (selectors.EVENT_WRITE if writes else 0))
+        # On Windows, Ctrl-C does not interrupt this call.
+        return bool(selector.select(min(seconds, 0.25)))
 
 
 class Doorbell:
-    """Wakes whoever polls it among sockets. It stays open for as long as somebody could ring it."""
+    """Wakes whoever polls it among sockets. It stays open for as long as somebody could ring it.
 
-    _ends: tuple[int, ...] = ()
+    It is a pair of sockets, because Windows cannot poll a pipe. gevent and eventlet do not patch `_socket`.
+    """
+
+    _ends: Sequence[_socket.socket] = ()
 
     def __init__(self) -> None:
-        self._read, self._write, self._close = (original("os", name) for name in ("read", "write", "close"))
-        self._ends = os.pipe()
+        self._ends = getattr(_socket, "socketpair", socket.socketpair)()
         for end in self._ends:
-            os.set_blocking(end, False)
-        self.interest = (self._ends[0], False)
+            end.setblocking(False)
+        self.interest = (self._ends[0].fileno(), False)
 
     def ring(self) -> None:
         with suppress(BlockingIOError):
-            self._write(self._ends[1], b"!")
+            self._ends[1].send(b"!")
 
     def clear(self) -> None:
         with suppress(BlockingIOError):
-            self._read(self._ends[0], 65536)
+            self._ends[0].recv(65536)
 
     def __del__(self) -> None:
         for end in self._ends:
-            self._close(end)
+            end.close()
 
 
 class ThreadBell:

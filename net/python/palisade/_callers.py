@@ -49,6 +49,12 @@ def is_on_loop() -> bool:
     return asyncio is not None and asyncio._get_running_loop() is not None
 
 
+def current_task() -> weakref.ref[Any] | None:
+    """For a caller on an event loop."""
+    task = sys.modules["asyncio.tasks"].current_task()
+    return weakref.ref(task) if task else None
+
+
 def _awaiting(future: Any) -> Iterator[Any]:
     """The futures that wait for this one by `await`, `gather` or a `TaskGroup`. asyncio has no public way to ask."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
@@ -76,8 +82,9 @@ class Caller:
         self.latest: weakref.WeakKeyDictionary[object, Any] = weakref.WeakKeyDictionary()
         self._work = weakref.ref(work) if work else None
         self._token = _probe.set(None)
-        task = sys.modules["asyncio.tasks"].current_task() if is_on_loop() else None
-        self._task = weakref.ref(task) if task else None
+        self._task = current_task() if is_on_loop() else None
+        # The names under which clients have filed its places in pools.
+        self.places: dict[tuple[object, bool, str], None] = {}
 
     @property
     def task(self) -> object:

@@ -8,15 +8,17 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from ._answers import CAMPAIGN, PUT, Request
-from ._callers import Block, Caller, is_on_loop
+from ._callers import Block, Caller, current_task, is_on_loop
 from ._core import Core
-from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable
+from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
-from ._proxies import Race, Terms
-from ._queues import Place
+from ._local_queue import Place
+from ._proxies import ANSWER_TIME, Race, Terms
 from ._records import Json, holder_of
+from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
 from ._session import FORCED, Ticket
 
@@ -31,6 +33,9 @@ GRACE = 1.0
 LEAST_TIME = 3.0
 # How long a block that has raised waits for its release, which then goes on in the background.
 HURRY = 0.5
+RELEASE_TIME = 10.0
+# How long a claim may need to be granted while its key passes quickly from caller to caller.
+TURN_TIME = 0.25
 MISSES_MAX = 8
 
 
@@ -39,6 +44,8 @@ class Claim:
 
     max_hold: float | None = None
     is_reentrant = False
+    # A weak reference to the task that has asked.
+    task: Callable[[], Any] | None = None
     # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
     levels: list[Claim] | None = None
     _listeners: tuple[Callable[[], object], ...] = ()
@@ -65,9 +72,9 @@ class Claim:
         self.ended_at = NEVER
         # Returns the object through which it can be released, unless the application has dropped that.
         self._user = user
-        self._path = path
+        self.path = path
         self._names: list[tuple[object, bool, str]] = []
-        self._fields: Json = {}
+        self.fields: Json = {}
         self._queued: Json = {}
         self._place: Place | None = None
         # Whether another caller of this client wanted its key first.
@@ -118,14 +125,16 @@ class Claim:
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
         """Returns the grant, or the answer that a job's slot is over."""
-        is_put, loop = self._path == PUT, io.loop()
+        is_put, loop = self.path == PUT, io.loop()
         self.is_on_loop = loop is not None or is_on_loop()
         # One caller may hold several places.
         own = (self if "of" in fields else self.caller, is_put, self.key)
         self._names = [own] if "of" in fields else [own, (self.thread, is_put, self.key)]
-        if self.is_reentrant and isinstance(holder := self.core.claims.get(own), Claim) and not holder.is_over:
-            return self._reenter(holder, fields)
-        self._fields = fields
+        self.fields = fields
+        if self.is_on_loop:
+            self.task = current_task()
+        if self.is_reentrant and (outer := outer_level(self)):
+            return self._reenter(outer)
         if "of" not in fields and self._would_wait_for_itself(io, timeout):
             raise RuntimeError(
                 f"this thread or task already holds {self.key!r}, which is not re-entrant; "
@@ -134,6 +143,8 @@ class Claim:
         self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
         queues, is_shared = self.core.queues, "of" in fields or bool(fields.get("shared"))
         self._place = place = Place((is_put, self.key), is_shared, loop, self.abandon)
+        if timeout:
+            place.late_at = self._deadline - min(timeout * 0.75, TURN_TIME)
         self._is_behind = timeout != 0 and queues.join(place, io)
         if self._is_behind and not place.is_admitted:
             self._explain(None, now())
@@ -144,26 +155,16 @@ class Claim:
             queues.hold(place)
             self.ticket.lost.listen(self._leave_queue)
             if self.max_hold is not None:
-                self.core.expiry.add(self.ticket, now() + self.max_hold)
+                self.core.max_holds.add(self.ticket, now() + self.max_hold)
         else:
             self._leave_queue()
         return answer
 
-    def _reenter(self, holder: Claim, fields: Json) -> Json:
+    def _reenter(self, holder: Claim) -> Json:
         """A grant that is lost is not replaced, because the outer hold's work depends on it."""
-        held = holder._fields
-        if holder._path != self._path or held.get("resource") != fields.get("resource"):
-            raise RuntimeError(
-                f"cannot re-enter {self.key!r}: the outer hold has different options or is not a lock; "
-                "hint: use the same resource as for the outer lock"
-            )
-        if held["shared"] and not fields["shared"]:
-            raise RuntimeError(
-                f"cannot re-enter the shared lock {self.key!r} exclusively; hint: take the outer lock exclusively"
-            )
         self.levels = holder.levels = holder.levels or [holder]
         ticket = holder.check()
-        self._fields, self._place, self.grant = held, holder._place, holder.grant
+        self.fields, self._names, self._place, self.grant = holder.fields, holder._names, holder._place, holder.grant
         self.ticket = ticket
         self.levels.append(self)
         # Another thread may have begun to release it, and not have seen this hold.
@@ -175,15 +176,15 @@ class Claim:
     def _leave_level(self, levels: list[Claim]) -> None:
         """If another hold is open, leaves the ticket to it, and keeps a finished one that tells how this hold ended."""
         self.ended_at = min(self.ended_at, now())
-        ticket, others = self.ticket, [level for level in levels if not level.is_over]
-        if ticket and ticket.number and others:
+        ticket, other = self.ticket, next((level for level in levels.copy() if not level.is_over), None)
+        if ticket and ticket.number and other:
             ended = Ticket(ticket.session)
             ended.given_up, ended.loss = True, ticket.why_lost()
             for listener in () if ended.loss else self._listeners:
                 ticket.lost.forget(listener)
             for name in self._names:
                 if self.core.claims.get(name) is self:
-                    self.core.claims[name] = others[0]
+                    self.core.claims[name] = other
             self._place, self.ticket = None, ended
         with suppress(ValueError):
             levels.remove(self)
@@ -215,7 +216,7 @@ class Claim:
         return None
 
     def _explain(self, ticket: Ticket | None, since: float) -> None:
-        if self._path not in (CAMPAIGN, PUT):
+        if self.path not in (CAMPAIGN, PUT):
             self.core.explainer.add(self, ticket, since)
 
     def _leave_queue(self) -> None:
@@ -265,7 +266,7 @@ class Claim:
                 session.draw(ticket)
                 # The end of the program or of the wait may have passed over the ticket while it had no number.
                 self._check_wanted()
-                if answer := await (self._put if self._path == PUT else self._queue)(io, ticket, fields):
+                if answer := await (self._put if self.path == PUT else self._queue)(io, ticket, fields):
                     return answer
             except (Refused, Unavailable) as error:
                 self.core.check_open()
@@ -301,13 +302,13 @@ class Claim:
     async def _new_ticket(self, io: Io, shard: int | None) -> Ticket | None:
         core, deadline = self.core, self._deadline
         with core.mutex:
-            rival = core.registered.get(self.key) if self._path == PUT else None
+            rival = core.registered.get(self.key) if self.path == PUT else None
             # A session may overwrite its own key, so two registrations of one client exclude each other here.
             if not (rival and rival.is_open and rival.session.remaining()):
                 session = core.session(shard, self.key)
-                self.ticket = ticket = Ticket(session, self.key if self._path == PUT else None)
+                self.ticket = ticket = Ticket(session, self.key if self.path == PUT else None)
                 session.tickets.add(ticket)
-                if self._path == PUT:
+                if self.path == PUT:
                     core.registered[self.key] = ticket
                 return ticket
         if now() >= deadline and not rival.given_up:
@@ -320,7 +321,7 @@ class Claim:
     async def _queue(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         try:
             if (sent := now()) >= self._deadline:
-                answer = await ticket.send(io, self._path, fields, self._terms(ticket.session.ended))
+                answer = await ticket.send(io, self.path, fields, self._terms(ticket.session.ended))
             else:
                 answer = await self._ask(io, ticket, fields)
             while answer["state"] == "queued":
@@ -349,13 +350,13 @@ class Claim:
         lane = session.lanes.of(io, session.shard)
         if (self._is_behind or not lane.is_busy) and (answer := await self._poll(io, ticket, fields, SHORT_WAIT)):
             return answer
-        return await lane.send(ticket.call(self._path, {**fields, "wait_ms": 1}, self._terms(session.ended)))
+        return await lane.send(ticket.call(self.path, {**fields, "wait_ms": 1}, self._terms(session.ended)))
 
     async def _wait(self, io: Io, ticket: Ticket, fields: Json) -> Json:
         """Returns the next answer of a queued claim. At the deadline it asks again, to name the present holder."""
         session, fields = ticket.session, {**fields, "wait_ms": 1}
         if not session.proxies.is_plain:
-            claim = Request(self._path, {"ticket": ticket.number, **fields})
+            claim = Request(self.path, {"ticket": ticket.number, **fields})
             if grant := await session.waits.wait(io, session, claim, self._deadline, self._abandon_if_orphaned):
                 if "of" in fields and grant["key"] != self.key:
                     grant.update(place=int(grant["key"].rpartition("#")[2]), of=self._queued.get("of"))
@@ -365,7 +366,7 @@ class Claim:
         else:
             # All claims without a connection together ask about `PLAIN_POLLS` times a second.
             await io.wait(session.ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
-        return await ticket.send(io, self._path, fields, self._terms(session.ended))
+        return await ticket.send(io, self.path, fields, self._terms(session.ended))
 
     async def _poll(self, io: Io, ticket: Ticket, fields: Json, longest: float) -> Json | None:
         """Waits on a request of its own, or returns None if too many claims do."""
@@ -376,7 +377,7 @@ class Claim:
             if len(session.polling) > most:
                 return None
             wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, session.waits.wait_ms)))
-            call = ticket.call(self._path, {**fields, "wait_ms": wait_ms}, self._terms(session.ended))
+            call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(session.ended))
             return (await Race(session.proxies, call, call.terms, session.shard).finish(io)).answer
         except Refused as error:
             session.hear(error)
@@ -391,7 +392,8 @@ class Claim:
     async def _put(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         deadline = self._deadline
         try:
-            await _write(io, ticket, PUT, fields, self._terms(ticket.session.ended))
+            await self.core.shards.abandoned_writes(ticket.session.shard).settle(io, self._terms(ticket.session.ended))
+            await self._write(io, ticket, PUT, fields, self._terms(ticket.session.ended))
         except Refused as error:
             if error.code != "owned_by_other":
                 raise
@@ -412,6 +414,8 @@ class Claim:
         if ticket.remaining() and not self.core.closed.is_set:
             ticket.holds = self.key
             self.core.claims.update(dict.fromkeys(self._names, self))
+            if "of" in self.fields:
+                self.caller.places[self._names[0]] = None
             return grant
         self.grant = {}
         self.core.check_open()
@@ -426,18 +430,24 @@ class Claim:
         return busy
 
     async def write(self, io: Io, path: str, fields: Json) -> None:
-        held = self.check()
-        await self._write_under(io, held, path, fields, self.core.patience())
+        held, patience = self.check(), self.core.patience()
+        try:
+            await self.core.shards.abandoned_writes(held.session.shard).settle(io, held.session.terms(patience))
+        except Error:
+            self.check()
+            raise
+        await self._write_under(io, self.check(), path, fields, patience)
 
     async def _write_under(self, io: Io, held: Ticket, path: str, fields: Json, patience: float) -> None:
         ticket = Ticket(held.session)
         try:
-            terms = held.session.terms(patience)
-            await held.settle(io, terms)
-            held.writes.add(held.session.draw(ticket))
+            held.session.draw(ticket)
+            if path == PUT:
+                held.updates.add(ticket)
             subject = {"key": self.key} if path == PUT else {"holds": held.number}
-            await _write(io, ticket, path, {**subject, **fields}, terms)
+            await self._write(io, ticket, path, {**subject, **fields}, held.session.terms(patience))
             ticket.finish()
+            held.updates.discard(ticket)
         except BaseException as error:
             ticket.abandon()
             if (
@@ -447,7 +457,17 @@ class Claim:
             ):
                 raise self.refuted(FORCED) from None
             if isinstance(error, Error) and not held.session.remaining():
-                raise self._lost(held.session.end_reason) from None
+                raise in_doubt(self.key, self._lost(held.session.end_reason), LockLost) from None
+            if isinstance(error, Unavailable) or (isinstance(error, Refused) and error.in_doubt):
+                raise in_doubt(self.key, error) from None
+            raise
+
+    async def _write(self, io: Io, ticket: Ticket, path: str, fields: Json, terms: Terms) -> None:
+        abandoned = self.core.shards.abandoned_writes(ticket.session.shard)
+        try:
+            await _send_write(io, ticket, path, fields, terms)
+        except BaseException:
+            abandoned.add(ticket)
             raise
 
     async def finish_run(self, io: Io, status: int, stopped: bool, is_hurried: bool = False) -> None:
@@ -476,29 +496,39 @@ class Claim:
 
     async def release(self, io: Io) -> None:
         """Raises `LockLost` if the claim did not last until now."""
-        if self.levels:
-            self._leave_level(self.levels)
-        ticket = self.ticket
-        assert ticket is not None
-        self.ended_at = min(self.ended_at, now())
+        if self.end():
+            await self.send_release(io, *self._release_times())
         if why := self.why_lost():
             raise self._lost(why)
-        if ticket.given_up:
-            return
-        # An exception may be the end of the caller's time.
-        session = ticket.session
-        terms = session.terms(now(), now() + HURRY) if self.is_cut_short else session.terms(self.core.patience())
+
+    def end(self) -> bool:
+        """Ends the work under this hold, so that a later outage is not a loss. Says whether to send a release."""
+        if self.levels:
+            self._leave_level(self.levels)
+        self.ended_at = min(self.ended_at, now())
+        if not (ticket := self.ticket) or not self.grant or ticket.why_lost() or ticket.given_up:
+            return False
+        ticket.given_up = True
+        return True
+
+    def _release_times(self) -> tuple[float, float]:
+        """The patience and the limit of a release. An exception may be the end of the caller's time."""
+        time, patience = now(), min(self.core.settings.patience, RELEASE_TIME)
+        return (time, time + HURRY) if self.is_cut_short else (time + patience, time + max(patience, ANSWER_TIME))
+
+    async def send_release(self, io: Io, patience: float, limit: float) -> None:
+        ticket = self.ticket
+        assert ticket is not None
         try:
-            if await ticket.withdraw(io, terms) == "forced":
+            if await ticket.withdraw(io, ticket.session.terms(patience, limit)) == "forced":
                 ticket.record_loss(FORCED)
         except Error as error:
-            if isinstance(error, Refused) and error.status == 410 and not self.core.closed.is_set:
+            has_ended_since = self.core.closed.is_set or ticket.session.has_run_out
+            if isinstance(error, Refused) and error.status == 410 and not has_ended_since:
                 ticket.record_loss(ticket.session.end_reason)
             else:
                 log(INFO, "cannot release %r, retrying in the background: %s", self.key, error)
             ticket.abandon()
-        if ticket.loss:
-            raise self._lost(ticket.loss)
 
     def abandon(self) -> None:
         """Leaves to the background whatever is not yet released."""
@@ -520,10 +550,11 @@ class Claim:
         """Says whether the application has dropped the object through which it could release the key."""
         if not self.remaining():
             # Until a lost hold ends, a call that re-enters it must find it.
-            if self.is_over or not (self.is_block or self.is_reentrant or self.levels) or self._user() is None:
+            is_open = not self.is_over and (self.is_block or self.is_reentrant or self.levels)
+            if not is_open or was_left_to_run_out(self) or self._user() is None:
                 self._forget()
             return False
-        return self._path != PUT and self._user() is None
+        return self.path != PUT and self._user() is None
 
     def warn_if_orphaned(self) -> None:
         if self._user() is None and not self.thread.is_alive():
@@ -535,21 +566,22 @@ class Claim:
         for name in self._names:
             if self.core.claims.get(name) is self:
                 self.core.claims.pop(name, None)
+                self.caller.places.pop(name, None)
 
 
-async def _write(io: Io, ticket: Ticket, path: str, fields: Json, terms: Terms) -> None:
+async def _send_write(io: Io, ticket: Ticket, path: str, fields: Json, terms: Terms) -> None:
     while True:
+        call = ticket.call(path, fields, terms)
         try:
-            await ticket.send(io, path, fields, terms)
-        except Unauthenticated:
-            # The result of a job outlasts a change of the token. A token that stays wrong ends the session.
-            if terms.patience != NEVER or not ticket.session.remaining():
-                raise
-            await io.wait(terms.stop, now() + jitter(0.2))
-            continue
+            await ticket.session.send(io, call)
+            return
         except Refused as error:
-            outcome = (error.code, error.problem.get("ticket"), error.problem.get("outcome"))
-            # The repeat of a write that was carried out.
-            if outcome != ("ticket_finished", ticket.number, "done"):
+            is_repeat = (error.code, error.problem.get("ticket")) == ("ticket_finished", ticket.number)
+            outcome = error.problem.get("outcome") if is_repeat else None
+            if outcome == "done":
+                return
+            # The result of a job outlasts a change of the token. A token that stays wrong ends the session.
+            if not (isinstance(error, Unauthenticated) and terms.patience == NEVER and ticket.session.remaining()):
+                error.in_doubt = outcome == "unknown" or (error.status != 409 and call.unanswered > 0)
                 raise
-        return
+        await io.wait(terms.stop, now() + jitter(0.2))

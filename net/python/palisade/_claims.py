@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 
-from ._claim import HURRY, Claim
+from ._claim import Claim
 from ._core import Core
 from ._errors import Busy, LockLost
 from ._io import NEVER, Io, Signal, now
@@ -72,7 +72,7 @@ class Claims(Claim):
         for part in self.parts:
             part.listen(self._any_lost.set)
             if expires != NEVER and part.ticket and not part.levels:
-                self.core.expiry.add(part.ticket, expires)
+                self.core.max_holds.add(part.ticket, expires)
         return self.grant
 
     async def _take_each(self, io: Io, fields: Json, deadline: float) -> str:
@@ -80,7 +80,7 @@ class Claims(Claim):
         parts: list[Claim] = []
         self.parts = parts
         for key, own_fields in fields.items():
-            part = Claim(self.core, key, self._path, self.is_block, self._user)
+            part = Claim(self.core, key, self.path, self.is_block, self._user)
             part.is_reentrant = self.is_reentrant
             parts.append(part)
             if why := _first_loss(parts):
@@ -96,14 +96,11 @@ class Claims(Claim):
 
     async def _release_each(self, io: Io) -> None:
         """In an outage only one release waits, and the others go on in the background."""
-        limit = now() + HURRY if self.is_cut_short else self.core.patience()
+        patience, limit = self._release_times()
+        unreleased = [part for part in self.parts if part.end()]
         for part in reversed(self.parts):
-            part.is_cut_short = self.is_cut_short
-            if part.remaining() and now() < limit:
-                try:
-                    await part.release(io)
-                except LockLost:
-                    self._any_lost.set()
+            if part in unreleased and now() < limit:
+                await part.send_release(io, patience, limit)
             part.abandon()
 
     async def release(self, io: Io) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._errors import Failure, Unusable
 from ._http import Response, Unanswered
-from ._runtime import raise_if_foreign
+from ._runtime import after_fork, raise_if_foreign
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -38,9 +38,11 @@ class Connection:
         try:
             self._socket = _socket.socket(address[0])
             self._socket.setblocking(False)
-            if address[0] != _socket.AF_UNIX:
+            if is_tcp := address[0] in (_socket.AF_INET, _socket.AF_INET6):
                 self._socket.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
-            if (code := self._socket.connect_ex(address[1])) not in (0, errno.EINPROGRESS):
+            code = self._socket.connect_ex(address[1])
+            # Windows reports a pending connection as EWOULDBLOCK. For a Unix socket, that code means a full backlog.
+            if code not in (0, errno.EINPROGRESS) and not (is_tcp and code == errno.EWOULDBLOCK):
                 raise OSError(code, os.strerror(code))
         except OSError as error:
             self.close()
@@ -94,12 +96,12 @@ class Connection:
     def _check(self, error: OSError) -> None:
         """Returns if the socket is merely not ready."""
         failure = self._failure(error)
-        if error.errno != errno.EAGAIN and not (self._is_connecting and error.errno == errno.ENOTCONN):
+        if not isinstance(error, BlockingIOError) and not (self._is_connecting and error.errno == errno.ENOTCONN):
             raise failure from None
 
     def _failure(self, error: OSError) -> Failure:
         raise_if_foreign(error)
-        is_cut = error.errno in (errno.ECONNRESET, errno.EPIPE) and not self.response.status
+        is_cut = error.errno in (errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE) and not self.response.status
         return (Unanswered if is_cut else Failure)(error.errno, error.strerror or str(error))
 
     def interrupt(self) -> None:
@@ -164,4 +166,4 @@ def _close_inherited() -> None:
         connection.close()
 
 
-os.register_at_fork(after_in_child=_close_inherited)
+after_fork(_close_inherited)

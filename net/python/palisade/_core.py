@@ -10,31 +10,29 @@ import threading
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from ._callers import Caller, modules_on_stack
 from ._errors import Closed, Error
-from ._expiry import Expiry
-from ._explain import Claiming, Explainer
-from ._io import BLOCKING, Io, Signal, now, run
+from ._explain import Explainer
+from ._io import BLOCKING, NEVER, Io, Signal, now, run
 from ._lanes import LISTS, Call
+from ._local_queue import LocalQueues
+from ._max_hold import MaxHolds
 from ._proxies import Proxies, Terms
-from ._queues import Queues
 from ._records import Json
-from ._runtime import Worker, flush_log, green_select, spawn_for_application
-from ._session import Session, Ticket, close
+from ._runtime import WARNING, Worker, flush_log, green_select, log, spawn, spawn_for_application
+from ._session import CLOSED, Session, Ticket, close
 from ._settings import Settings
 from ._shards import Shards
+from ._term import Term
+
+if TYPE_CHECKING:
+    from ._claim import Claim
 
 EXIT_TIME = 2.0
-
-
-class Holding(Claiming, Protocol):
-    ticket: Ticket | None
-
-    def review(self) -> bool: ...
-
-    def warn_if_orphaned(self) -> None: ...
+# How long a close waits for the work of leaders.
+STOP_TIME = 10.0
 
 
 class Core:
@@ -44,20 +42,26 @@ class Core:
         self.proxies = Proxies(settings)
         self.shards = Shards(self.proxies, weakref.ref(self))
         self.closed = Signal()
-        self.queues = Queues()
+        self.queues = LocalQueues()
         self.closed.listen(self.queues.wake_all)
-        self.expiry = Expiry()
+        self.max_holds = MaxHolds()
         self.callbacks = Worker("on-lost", spawn_for_application)
         # The grants, by the caller or the thread that has taken them, the kind of key, and the key.
-        self.claims: dict[tuple[object, bool, str], Holding] = {}
+        self.claims: dict[tuple[object, bool, str], Claim] = {}
         self.explainer = Explainer(self.proxies, self.claims, self.closed)
         self.registered: weakref.WeakValueDictionary[str, Ticket] = weakref.WeakValueDictionary()
+        self.terms: set[Term] = set()
+        # Is set when a close that had to wait for terms is complete.
+        self._closing: Signal | None = None
         self._is_exiting = False
         # Re-entrant, because a signal handler may call the client.
         self.mutex = _thread.RLock()
 
     def patience(self) -> float:
         return now() + self.settings.patience
+
+    def read_terms(self) -> Terms:
+        return Terms(self.closed, self.patience())
 
     def check_open(self) -> None:
         if self._is_exiting:
@@ -90,18 +94,20 @@ class Core:
             # Their threads may be greenlets, which a thread of the client must not touch.
             self.callbacks.add(warn)
         self.queues.abandon_orphans()
+        self.max_holds.resume()
+        self.callbacks.resume()
+
+    def claims_of(self, caller: Caller, key: str) -> list[Claim]:
+        """One level of each grant that a caller has of a key, newest first. Only a pool can have several."""
+        names = [(caller, False, key), *(name for name in reversed(caller.places.copy()) if name[2] == key)]
+        return [claim for name in names if (claim := self.claims.get(name))]
 
     def holds(self, key: str) -> bool:
-        caller = Caller.current()
-        # The place of a pool is not filed under its caller.
-        return any(
-            name[1:] == (False, key) and claim.caller is caller and claim.remaining()
-            for name, claim in self.claims.copy().items()
-        )
+        return any(claim.remaining() for claim in self.claims_of(Caller.current(), key))
 
     async def read(self, io: Io, path: str, body: Json) -> Json:
         self.check_open()
-        terms, shards = Terms(self.closed, self.patience()), self.shards
+        terms, shards = self.read_terms(), self.shards
         # A stale read needs no leader, so it must not wait with calls that do.
         key = None if body.get("consistency") == "stale" else body.get("key")
         lane = await shards.lane_of_read(io, key, terms) if isinstance(key, str) else shards.lanes.of(io, LISTS)
@@ -110,6 +116,60 @@ class Core:
     async def close(self, io: Io) -> None:
         with self.mutex:
             self.closed.set()
+            terms, must_close_here = self.terms.copy(), False
+            if terms and not self._closing:
+                # A thread does this, because the caller may be the work itself, or be cancelled while it waits.
+                done = Signal()
+                must_close_here = not spawn("close", lambda: run(self._close_after_terms(BLOCKING, done)))
+                self._closing = done
+        if not self._closing:
+            return await self._close_sessions(io)
+        self._stop_callers()
+        if must_close_here:
+            return await self._close_after_terms(io, self._closing)
+        return await self.until_closed(io)
+
+    async def until_closed(self, io: Io, limit: float = NEVER) -> None:
+        """Waits for a close that goes on in the background, unless that close is waiting for the caller."""
+        if self._closing and self.pid == os.getpid() and not any(term.needs_caller(io) for term in self.terms.copy()):
+            await io.wait(self._closing, limit)
+
+    def _stop_callers(self) -> None:
+        """Tells the holders and ends the waits, while the sessions are still renewed."""
+        for session in self.shards.sessions.copy().values():
+            for ticket in session.tickets.copy():
+                ticket.lose(CLOSED)
+                if not ticket.holds:
+                    ticket.abandon()
+
+    async def _close_after_terms(self, io: Io, done: Signal) -> None:
+        try:
+            limit = now() + STOP_TIME
+            for term in self.terms.copy():
+                await io.wait(term.ended, limit)
+            await self._leave_to_expire(io, self.terms.copy())
+            await self._close_sessions(io)
+        finally:
+            done.set()
+
+    async def _leave_to_expire(self, io: Io, terms: set[Term]) -> None:
+        """Stops renewing what these terms rely on, and releases the other keys in the same sessions."""
+        claims = [*self.claims.copy().values(), *(term.leadership for term in terms)]
+        kept = {claim.ticket for claim in claims if claim.ticket and any(term.relies_on(claim) for term in terms)}
+        sessions = {ticket.session for ticket in kept if ticket.is_open and ticket.session.remaining()}
+        for term in terms if sessions else ():
+            log(WARNING, "the leader of %r has not stopped, so its keys stay held for the TTL", term.leadership.key)
+        free = [ticket for session in sessions for ticket in session.tickets.copy() if ticket not in kept]
+        for ticket in free:
+            ticket.abandon()
+        limit = now() + EXIT_TIME
+        while any(ticket.is_open for ticket in free) and now() < limit:
+            await io.wait(Signal(), now() + 0.01)
+        for session in sessions:
+            session.is_left_to_expire = True
+            session.end(CLOSED)
+
+    async def _close_sessions(self, io: Io) -> None:
         await close(io, list(self.shards.sessions.values()), now() + max(self.settings.patience, EXIT_TIME))
         self.proxies.routes.drop_connections()
 
@@ -217,9 +277,12 @@ class _Exit:
 
     def _leave(self) -> None:
         with suppress(KeyboardInterrupt):
-            live = [
-                session for reference in self._sessions.keyrefs() if (session := reference()) and session.remaining()
-            ]
+            sessions = [session for reference in self._sessions.keyrefs() if (session := reference())]
+            for closing in {self._sessions[session]() for session in sessions}:
+                # A leader's work may have closed its client, and then have called `sys.exit`.
+                if closing and not closing.terms:
+                    run(closing.until_closed(BLOCKING, now() + EXIT_TIME))
+            live = [session for session in sessions if session.remaining()]
             cores = {core for session in live if (core := self._sessions[session]())}
             run(_leave(live, {ticket for core in cores for ticket in core.worked_under()}, now() + EXIT_TIME))
             limit = now() + EXIT_TIME / 4

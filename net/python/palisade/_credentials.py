@@ -58,6 +58,9 @@ def _text(path: str) -> str:
 
 def _is_left_open(path: str, status: os.stat_result) -> bool:
     """Whether the command line would refuse this secret. It accepts secrets as platforms mount them."""
+    if not (hasattr(os, "geteuid") and hasattr(os, "statvfs")):
+        # On Windows, the mode does not show who can access a file.
+        return False
     mode, user = status.st_mode, os.geteuid()
     if not mode & (0o037 if status.st_uid == 0 else 0o077) or os.statvfs(path).f_flag & os.ST_RDONLY:
         return False

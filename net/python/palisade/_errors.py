@@ -11,7 +11,12 @@ class Error(Exception):
     """The base class of all Palisade exceptions.
 
     Invalid arguments and misuse of the API raise `ValueError`, `TypeError` or `RuntimeError` instead.
+
+    Attributes:
+        in_doubt: Whether the call was a write that may have been applied, or may still be applied.
     """
+
+    in_doubt: bool = False
 
 
 class Busy(Error):
@@ -72,7 +77,7 @@ class Superseded(Error):
 class Unavailable(Error):
     """The cluster did not respond in time through any proxy.
 
-    If the call was a write, the write may have been applied. Read the key before you retry.
+    If the call was a write, `in_doubt` says whether the write may have been applied.
     """
 
 
@@ -105,6 +110,8 @@ class NotAllowed(Refused):
 class Failure(OSError):
     """One attempt has failed, and another may succeed. It never reaches the application."""
 
+    # The status of the response, if there was one.
+    status = 0
     # For how many seconds the server wants no further request.
     pause = 0.0
     # Whether that includes releases. A proxy that defers another call still wants keys to be freed.
@@ -126,6 +133,13 @@ class OtherCluster(Unusable):
 def with_hint(message: str, hint: str) -> str:
     """Replaces the message's hint, if it has one, so that the message ends with a single hint."""
     return message.partition(HINT)[0] + HINT + hint
+
+
+def in_doubt(key: str, cause: object, kind: type[Error] = Unavailable) -> Error:
+    problem = f"the write of {key!r} was not confirmed but may have been applied: {cause}"
+    error = kind(with_hint(problem, "retry only if the write is safe to repeat, for example with if_revision="))
+    error.in_doubt = True
+    return error
 
 
 def refusal(problem: Json) -> Refused:

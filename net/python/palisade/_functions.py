@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Generic, TypeVar
 
-from ._io import BLOCKING, Io
+from ._io import BLOCKING, NEVER, Io, Signal, run
 
 F = TypeVar("F", bound=Callable[..., object])
 T = TypeVar("T")
@@ -38,39 +38,87 @@ def check_function(function: Callable[..., object], is_async: bool) -> None:
         raise TypeError(f"{_name(function)} is async; hint: use palisade.aio")
 
 
-def check_result(function: Callable[..., object], result: T, was_awaited: bool = False) -> T:
+def _check_result(function: Callable[..., object], result: T, was_awaited: bool = False) -> T:
     """Another decorator can hide the kind of a function. It may also run the body itself, so only the result tells."""
     if _is_deferred(function, result, was_awaited):
-        if isinstance(result, (CoroutineType, GeneratorType)):
-            result.close()
-        elif cancel := getattr(result, "cancel", None):
-            cancel()
-        advice = "await it under palisade.aio" if isinstance(result, Awaitable) else "take the lock inside it"
-        kind = type(result).__name__
-        raise Deferred(f"{_name(function)} returns a {kind}, which would run after the key is released; hint: {advice}")
+        raise _rejected(function, result)
     return result
+
+
+def _rejected(function: Callable[..., object], result: object) -> Deferred:
+    if isinstance(result, (CoroutineType, GeneratorType)):
+        result.close()
+    elif cancel := getattr(result, "cancel", None):
+        cancel()
+    advice = "await it under palisade.aio" if isinstance(result, Awaitable) else "take the lock inside it"
+    kind = type(result).__name__
+    return Deferred(f"{_name(function)} returns a {kind}, which would run after the key is released; hint: {advice}")
+
+
+def _is_future(result: object) -> bool:
+    return hasattr(type(result), "add_done_callback") and hasattr(type(result), "cancelled")
 
 
 def _is_deferred(function: Callable[..., object], result: object, was_awaited: bool) -> bool:
     if isinstance(result, (CoroutineType, AsyncGeneratorType, GeneratorType)) and result.__name__ != "<genexpr>":
         return True
-    is_future = isinstance(result, Awaitable) or hasattr(type(result), "add_done_callback")
+    is_future = isinstance(result, Awaitable) or _is_future(result)
     if not (is_future or isinstance(result, _LAZY)):
         return False
     import inspect
 
-    # A plain function may return a file, a task or a generator expression, and has run by then.
+    # A plain function may return a file or a generator expression, and has run by then.
     inner = inspect.unwrap(function)
     if inspect.iscoroutinefunction(inner):
         return is_future and not was_awaited
     return inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner)
 
 
-async def awaited(function: Callable[..., object], call: Any) -> Any:
-    """Awaits what a function has returned, and checks the result."""
-    if not isinstance(call, Awaitable):
-        check_result(function, call)
-    return check_result(function, await call, was_awaited=True)
+def finished(function: Callable[..., object], result: T, must_succeed: bool = False) -> T:
+    """Returns a blocking function's result when its work is over. With `must_succeed`, a failed future raises."""
+    if _is_future(_check_result(function, result)):
+        run(_until_finished(BLOCKING, function, result, must_succeed))
+    return result
+
+
+async def awaited(io: Io, function: Callable[..., object], call: Any, must_succeed: bool = False) -> Any:
+    """Awaits what a function has returned, and then does as `finished`."""
+    if not isinstance(call, Awaitable) and _is_future(_check_result(function, call)):
+        await _until_done(io, call)
+        result = call.result()
+    else:
+        result = await call
+    if _is_future(_check_result(function, result, was_awaited=True)):
+        await _until_finished(io, function, result, must_succeed)
+    return result
+
+
+async def _until_finished(io: Io, function: Callable[..., object], future: Any, must_succeed: bool) -> None:
+    """The result of a future can be another future."""
+    while _is_future(future):
+        # Blocking would stop the event loop that a task needs.
+        if io is BLOCKING and hasattr(future, "get_loop") and not future.done():
+            raise _rejected(function, future)
+        await _until_done(io, future)
+        if not must_succeed and (future.cancelled() or future.exception()):
+            return
+        future = future.result()
+
+
+async def _until_done(io: Io, future: Any) -> None:
+    """An interrupt cancels the future, but work that is running needs the lock until it ends or a second one comes."""
+    if future.done():
+        return
+    done = Signal()
+    future.add_done_callback(lambda _: done.set())
+    try:
+        await io.wait(done, NEVER)
+    except GeneratorExit:
+        raise
+    except BaseException:
+        future.cancel()
+        await io.wait(done, NEVER)
+        raise
 
 
 async def call_back(io: Io, function: Callable[[Any], object], argument: object) -> Any:
@@ -111,16 +159,18 @@ class JobFunction(Generic[T]):
         call = self._call(args, kwargs, is_method)
 
         def checked(run: object) -> T:
-            result = check_result(self._function, call(run))
+            result = finished(self._function, call(run), must_succeed=True)
             if isinstance(result, Awaitable):
                 raise TypeError(f"{_name(self._function)} returns an awaitable; hint: use palisade.aio")
             return result
 
         return checked
 
-    def bind_async(self, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool) -> Callable[[object], Any]:
+    def bind_async(
+        self, io: Io, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool
+    ) -> Callable[[object], Any]:
         call = self._call(args, kwargs, is_method)
-        return lambda run: awaited(self._function, call(run))
+        return lambda run: awaited(io, self._function, call(run), must_succeed=True)
 
     def _call(self, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool) -> Callable[[object], T]:
         import inspect

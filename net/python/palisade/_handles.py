@@ -40,6 +40,12 @@ def checked_timeout(timeout: float | None) -> float | None:
     return None if timeout is None else seconds("timeout", timeout)
 
 
+def _checked_max_hold(max_hold: float) -> float:
+    if not seconds("max_hold", max_hold):
+        raise ValueError("max_hold must be greater than 0; hint: omit it for no limit")
+    return max_hold
+
+
 class BaseClient:
     def __init__(
         self,
@@ -106,15 +112,9 @@ class Handle:
         max_hold: float | None = None,
         reentrant: bool = False,
     ) -> None:
-        if max_hold is not None and not seconds("max_hold", max_hold):
-            raise ValueError("max_hold must be greater than 0; hint: omit it for no limit")
-        if reentrant and "of" in fields and self._claim_type is Claim:
-            raise ValueError(
-                "a pool cannot be re-entrant, because one caller may hold several places; hint: omit reentrant="
-            )
         self.key = checked_key(key)
         """The name of the key. For `Locks`, this is a summary of the keys for use in messages."""
-        self._max_hold = max_hold
+        self._max_hold = None if max_hold is None else _checked_max_hold(max_hold)
         self._is_reentrant = reentrant
         self._core = core
         self._io = io
@@ -238,7 +238,7 @@ class Handle:
         if path == PUT:
             (self._origin or self)._fields = field
         elif path == "/v1/notes/set":
-            claim.grant["note"] = field if value else None
+            claim.grant["note"] = {**field, "epoch": claim.grant["epoch"]} if value else None
 
 
 class Granted(Handle):
@@ -269,6 +269,12 @@ class Granted(Handle):
         """The note that this holder or an earlier holder saved with `set_note`, or `None` if there is no note."""
         return value_of(self._claim().grant.get("note"))
 
+    @property
+    def note_epoch(self) -> int | None:
+        """The epoch of the grant that wrote `note`, or `None` if there is no note."""
+        note = self._claim().grant.get("note")
+        return int(note.get("epoch") or 0) if note else None
+
 
 def guard_of(held: Granted | str | None) -> Claim | Fence | None:
     """What `if_held` names."""
@@ -286,6 +292,12 @@ class BaseLock(Granted):
     def place(self) -> int | None:
         """The number of the granted place in a pool, starting at 0. `None` unless the lock was created with `of`."""
         return self._claim().grant.get("place")
+
+    @property
+    def pool_size(self) -> int | None:
+        """The number of places in the pool. This can differ from `of`, because an existing pool keeps its size."""
+        claim = self._claim()
+        return claim.grant.get("of") or claim.fields.get("of")
 
 
 class BaseLocks(Handle):
@@ -380,6 +392,7 @@ class BaseJob:
         retry_after: float,
         timeout: float | None,
         on_lost: Callable[[Any], object] | None,
+        max_hold: float | None = None,
     ) -> None:
         if (slot is None) == (schedule is None) or (schedule is None) != (zone is None):
             raise TypeError("a job needs either slot=, or schedule= with a zone= such as Europe/Berlin or UTC")
@@ -394,6 +407,7 @@ class BaseJob:
         self._slot = slot
         self._schedule = {"schedule": schedule, "zone": zone}
         self._tries = tries
+        self._max_hold = None if max_hold is None else _checked_max_hold(max_hold)
         self._retry_after = seconds("retry_after", retry_after)
         self._timeout = checked_timeout(timeout)
         self._on_lost = on_lost

@@ -18,19 +18,22 @@ from typing import Any, Protocol, TypeVar
 
 from ._bells import GreenBell, Sockets, ThreadBell, poll
 from ._errors import Error
-from ._runtime import green_library, original, spawn
+from ._runtime import after_fork, green_library, original, spawn
 
 T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, None]]
 
-# Leases run on while the machine sleeps. Where there is no CLOCK_BOOTTIME, as on macOS, CLOCK_MONOTONIC does.
-_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+# A lease must keep running while the machine sleeps. On Linux, only CLOCK_BOOTTIME does. On macOS, CLOCK_MONOTONIC
+# does, unlike `time.monotonic`. Windows has neither clock, but its `time.monotonic` does.
+_CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 # Timers stand still while the machine sleeps, so whoever watches a lease looks at the clock this often.
 GLANCE = 1.0
 NEVER = float("inf")
 
-now: Callable[[], float] = partial(time.clock_gettime, _CLOCK)
+now: Callable[[], float] = time.monotonic
+if _CLOCK is not None and hasattr(time, "clock_gettime"):
+    now = partial(time.clock_gettime, _CLOCK)
 
 
 class Signal:
@@ -47,7 +50,12 @@ class Signal:
         self.is_set = True
         for listener in self.listeners.copy():
             if self.listeners.pop(listener, False):
-                listener()
+                try:
+                    listener()
+                except MemoryError:
+                    # The thread that watches a lease sets the signal again.
+                    self.listeners[listener] = True
+                    raise
 
     def listen(self, listener: Callable[[], object]) -> None:
         self.listeners[listener] = True
@@ -96,8 +104,8 @@ class _Blocking:
     def __init__(self) -> None:
         self._work: deque[Work] = deque()
         self._idle: deque[ThreadBell] = deque()
-        os.register_at_fork(after_in_child=self._work.clear)
-        os.register_at_fork(after_in_child=self._idle.clear)
+        after_fork(self._work.clear)
+        after_fork(self._idle.clear)
 
     def loop(self) -> None:
         return None

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 
-from ._answers import BATCH, FREES, Request, error_of, pause_of
+from ._answers import BATCH, FREES, Request, error_of, is_blocked, pause_of
 from ._attempt import Attempt
 from ._errors import Failure, Refused, Unavailable
 from ._io import BLOCKING, NEVER, Io, Loop, Signal, now
@@ -347,7 +347,10 @@ class _Flight(Race):
             request.settle(attempt.answer)
         for call, item in zip(request.parts, attempt.answer["answers"] if request.parts else (), strict=True):
             assert isinstance(call, Call)
-            outcome = item["body"] if item["status"] < 400 else error_of(item["body"], call.path)
+            outcome = item["body"]
+            if item["status"] >= 400:
+                call.count_error(item["status"])
+                outcome = error_of(outcome, call.path)
             if not isinstance(outcome, Failure):
                 call.settle(outcome)
                 self._lane.answered_at = now()
@@ -368,7 +371,7 @@ class _Flight(Race):
         request = self.request
         if isinstance(request, Call):
             request.settle(refusal)
-        elif refusal.status == 404:
+        elif is_blocked(refusal.problem):
             self._proxies.fall_back()
         elif refusal.code == "too_large":
             self._lane.shrink(request.size // 2)

@@ -10,6 +10,9 @@ from typing import Any, Generic, TypeVar
 
 L = TypeVar("L")
 
+# As in `<Account object at 0x7f3a>`.
+_ADDRESS = re.compile(r" at (0x[0-9a-fA-F]+)[>;,]")
+
 Name = str | Callable[..., str]
 Arguments = tuple[tuple[object, ...], dict[str, Any]]
 
@@ -58,13 +61,15 @@ class BaseLocked(Generic[L]):
 
 def _namer(name: Name, function: Callable[..., object]) -> Callable[[Arguments], str]:
     if not isinstance(name, str):
-        return lambda call: name(*call[0], **call[1])
+        return lambda call: _computed(name, call)
     import inspect
     import string
 
     signature = inspect.signature(function)
-    for _, field, _, _ in string.Formatter().parse(name):
-        if field is not None and (parameter := re.split(r"[.\[]", field)[0]) not in signature.parameters:
+    formatter = string.Formatter()
+    fields = [field for _, field, _, _ in formatter.parse(name) if field is not None]
+    for field in fields:
+        if (parameter := re.split(r"[.\[]", field)[0]) not in signature.parameters:
             problem = f"{name!r} refers to {parameter!r}, which is not a parameter of the function"
             raise ValueError(
                 f"{problem}; hint: use one of {list(signature.parameters)}, or write a shard tag as {{{{tag}}}}"
@@ -73,6 +78,33 @@ def _namer(name: Name, function: Callable[..., object]) -> Callable[[Arguments],
     def format_name(call: Arguments) -> str:
         bound = signature.bind(*call[0], **call[1])
         bound.apply_defaults()
-        return name.format_map(bound.arguments)
+        text = name.format_map(bound.arguments)
+        for field in fields:
+            value = formatter.get_field(field, (), bound.arguments)[0]
+            # The order of a set depends on hashes, which differ between processes.
+            is_unordered = isinstance(value, (set, frozenset)) and len(value) > 1
+            if is_unordered or (not isinstance(value, str) and _shows_address(text, value)):
+                raise _unstable(text, value)
+        return text
 
     return format_name
+
+
+def _shows_address(text: str, value: object) -> bool:
+    return any(address in f"{value!s}{value!r}" for address in _ADDRESS.findall(text))
+
+
+def _computed(name: Callable[..., str], call: Arguments) -> str:
+    """Only the arguments are known here. A `str` among them may contain anything."""
+    text = name(*call[0], **call[1])
+    for value in (*call[0], *call[1].values()) if isinstance(text, str) else ():
+        if not isinstance(value, str) and _shows_address(text, value):
+            raise _unstable(text, value)
+    return text
+
+
+def _unstable(text: str, value: object) -> TypeError:
+    return TypeError(
+        f"cannot use {text!r} for a lock, because the text of this {type(value).__name__} differs between processes; "
+        "hint: use an attribute that identifies the value, such as {account.id}"
+    )

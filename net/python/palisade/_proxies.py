@@ -49,6 +49,8 @@ class Proxies:
         self.outages: dict[int | None, int] = {}
         # A key of each shard's session, which the client can watch to check the cluster of an older proxy.
         self.keys: dict[int | None, str] = {}
+        # A candidate has no caller who would notice an outage, so an outage is then worth a warning.
+        self.candidates: set[object] = set()
         self._plain_until = 0.0
 
     @property
@@ -116,7 +118,7 @@ class Race:
         # In a batch it differs between attempts, and is that of the latest one to be answered.
         self.request = request
         self.terms = terms
-        # Whether the application loses a key if an outage lasts. Only that is worth a warning.
+        # Whether the application loses a key if an outage lasts. That is worth a warning.
         self.is_urgent: Callable[[], bool] = bool
         self.failures: dict[Route, Failure] = {}
         self._proxies = proxies
@@ -326,7 +328,7 @@ class Race:
         self.failures[route] = failure
         self._failed += 1
         is_outage = self._failed > 1 and proxies.cluster.is_reached and self.has_failed_everywhere
-        level = WARNING if self.is_urgent() else INFO
+        level = WARNING if proxies.candidates or self.is_urgent() else INFO
         if is_outage and not self._only and level > proxies.outages.get(self._shard, 0):
             proxies.outages[self._shard] = level
             doing = "renew the session" if self._path == RENEW else f"complete the request {self._path}"

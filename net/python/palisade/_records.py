@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal, NamedTuple
+import re
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 Json = dict[str, Any]
 Value = str | bytes
@@ -46,9 +50,29 @@ class Fence(str):
         raise ValueError(f"invalid fence {text!r}; hint: a fence has the form key@epoch/barrier")
 
 
-class Holder(NamedTuple):
-    """A session that holds a key."""
+class _Extended:
+    """Gives a named tuple attributes beyond its items, as `os.stat_result` has.
 
+    Programs unpack these tuples, so a new field must not change their length.
+    """
+
+    def _with(self, **attributes: object) -> Self:
+        self.__dict__.update(attributes)
+        return self
+
+    if not TYPE_CHECKING:
+
+        def _replace(self, **changes: object) -> Self:
+            attributes = {name: changes.pop(name) for name in type(self).__annotations__ if name in changes}
+            return super()._replace(**changes)._with(**self.__dict__ | attributes)
+
+        __replace__ = _replace
+
+    def __repr__(self) -> str:
+        return super().__repr__()[:-1] + "".join(f", {name}={value!r}" for name, value in self.__dict__.items()) + ")"
+
+
+class _Holder(NamedTuple):
     owner: str | None
     """The name of the holder's client, `HOST:PID` by default."""
     session_id: str
@@ -62,13 +86,61 @@ class Holder(NamedTuple):
     standing: str
     """The state of the session: `live`, `ending` (the key is about to be released) or `quarantined`."""
 
+
+class Holder(_Extended, _Holder):
+    """A session that holds a key."""
+
+    incarnation: str | None = None
+    """The incarnation that the holder's client gave when it opened the session."""
+
     def __str__(self) -> str:
         return f"{self.owner or 'somebody'} (session {self.session_id}, epoch {self.epoch}, for {self.held:.1f} s)"
 
 
-class Description(NamedTuple):
-    """The state of a lock, election or job, as returned by `Client.describe`."""
+class Waiter(NamedTuple):
+    """A session that waits for a key in the cluster's queue."""
 
+    owner: str | None
+    """The name of the waiter's client."""
+    session_id: str
+    """The ID of the waiter's session."""
+    shared: bool
+    """Whether the waiter has requested a shared lock."""
+    waited: float
+    """How long the session has waited, in seconds."""
+
+
+class Transition(NamedTuple):
+    """The start or end of a grant."""
+
+    what: str
+    """What happened: `granted`, `released`, `downgraded`, `forced` or `session_ended`."""
+    session_id: str
+    """The ID of the holder's session."""
+    epoch: int
+    """The epoch of the grant."""
+    ago: float
+    """Seconds since the transition."""
+    owner: str | None
+    """The name of the holder's client."""
+    cause: str | None
+    """Why the session ended."""
+    by: str | None
+    """The operator who ended the grant."""
+    reason: str | None
+    """The reason that the operator gave."""
+
+
+class Note(NamedTuple):
+    """The note of a lock, election or job, as returned by `Client.read_note`."""
+
+    value: str
+    """The text of the note."""
+    epoch: int
+    """The epoch of the grant that wrote the note."""
+
+
+class _Description(NamedTuple):
     kind: str | None
     """The class of the key: `fenced`, `advisory`, `election` or `once`. `None` if the key has no record."""
     resource: str | None
@@ -87,9 +159,18 @@ class Description(NamedTuple):
     """The revision of the key's shard at the time of the read."""
 
 
-class Leader(NamedTuple):
-    """The leader of an election, as returned by `Client.leader` and `Client.observe`."""
+class Description(_Extended, _Description):
+    """The state of a lock, election or job, as returned by `Client.describe`."""
 
+    waiters: tuple[Waiter, ...] = ()
+    """The first 100 waiters."""
+    transitions: tuple[Transition, ...] = ()
+    """The last 8 starts and ends of grants, newest first."""
+    value: str | None = None
+    """The leader's value, if the key is an election."""
+
+
+class _Leader(NamedTuple):
     value: str
     """The value that the leader has published."""
     owner: str | None
@@ -100,9 +181,14 @@ class Leader(NamedTuple):
     """The epoch of the leadership. The epoch increases with every new leadership."""
 
 
-class Item(NamedTuple):
-    """A lasting or ephemeral key with its value and revisions."""
+class Leader(_Extended, _Leader):
+    """The leader of an election, as returned by `Client.leader` and `Client.observe`."""
 
+    standing: str = "live"
+    """The state of the leader's session. See `Holder.standing`."""
+
+
+class _Item(NamedTuple):
     key: str
     """The name of the key."""
     value: str
@@ -119,9 +205,14 @@ class Item(NamedTuple):
     """The ID of the session that owns an ephemeral key. `None` for a lasting key."""
 
 
-class RunRecord(NamedTuple):
-    """The latest run of one slot of a job, as returned by `Client.runs`."""
+class Item(_Extended, _Item):
+    """A lasting or ephemeral key with its value and revisions."""
 
+    ending: bool = False
+    """Whether the key's session has ended, so that the key is about to be deleted."""
+
+
+class _RunRecord(NamedTuple):
     slot: str
     """The name of the slot."""
     state: Literal["running", "done", "failed", "lost"]
@@ -140,14 +231,14 @@ class RunRecord(NamedTuple):
     """The moment that `ago` refers to, as a UTC timestamp such as `2026-10-25T04:00:07Z`."""
 
 
-class Event(NamedTuple):
-    """An event from `Client.watch`.
+class RunRecord(_Extended, _RunRecord):
+    """The latest run of one slot of a job, as returned by `Client.runs`."""
 
-    A watch first reports the current state: one `listing` event, any number of `row` events, and one `listed` event.
-    Each later change is a `change` event. Changes to rows that were already reported can arrive before `listed`.
-    Whenever you receive a `listing` event, discard the state that you have built from earlier events.
-    """
+    key: str = ""
+    """The name of the job."""
 
+
+class _Event(NamedTuple):
     kind: Literal["listing", "row", "listed", "change"]
     """The type of the event."""
     what: str = ""
@@ -172,6 +263,26 @@ class Event(NamedTuple):
     """The position after this event, from which a new watch can resume. Not every event has a cursor."""
 
 
+class Event(_Extended, _Event):
+    """An event from `Client.watch`.
+
+    A watch first reports the current state: one `listing` event, any number of `row` events, and one `listed` event.
+    Each later change is a `change` event. Changes to rows that were already reported can arrive before `listed`.
+    Whenever you receive a `listing` event, discard the state that you have built from earlier events.
+    """
+
+    modified: int | None = None
+    """The key's own revision, for a key that exists. Pass it as `if_revision` for compare-and-set."""
+    created: int | None = None
+    """The revision at which the key was created."""
+    barrier: int | None = None
+    """The barrier of the grant's fence."""
+    ending: bool = False
+    """Whether the row's session has ended, so that the lock or key is about to be removed."""
+    coalesced: bool = False
+    """Whether the watch was far behind, and has skipped older changes that this change supersedes."""
+
+
 def checked_key(key: object) -> str:
     if not isinstance(key, str):
         raise TypeError(f"a key must be a str, not {type(key).__name__}")
@@ -187,7 +298,10 @@ def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | No
 
 def value_field(value: object) -> Json:
     if isinstance(value, bytes):
-        return {"value_hex": value.hex()}
+        # Text is half as long as hexadecimal digits, unless it has control characters, which JSON must escape.
+        if re.search(rb"[\0-\x08\x0b\x0e-\x1f]", value):
+            return {"value_hex": value.hex()}
+        value = value.decode(errors="surrogateescape")
     if not isinstance(value, str):
         raise TypeError(f"a value must be str or bytes, not {type(value).__name__}")
     try:
@@ -208,15 +322,27 @@ def value_of(item: Json | None) -> str | None:
 
 def holder_of(item: Json) -> Holder:
     held = item["held_ms"] / 1000
-    return Holder(item.get("owner"), item["session_id"], int(item["epoch"]), item["shared"], held, item["standing"])
+    holder = Holder(item.get("owner"), item["session_id"], int(item["epoch"]), item["shared"], held, item["standing"])
+    return holder._with(incarnation=item.get("incarnation"))
+
+
+def waiter_of(item: Json) -> Waiter:
+    return Waiter(item.get("owner"), item["session_id"], item["shared"], item["waited_ms"] / 1000)
+
+
+def transition_of(item: Json) -> Transition:
+    optional = map(item.get, ("owner", "cause", "by", "reason"))
+    return Transition(item["what"], item["session_id"], int(item["epoch"]), item["ago_ms"] / 1000, *optional)
 
 
 def item_of(item: Json) -> Item:
     revisions, lasting = (int(item.get("modified") or 0), int(item.get("created") or 0)), bool(item.get("lasting"))
-    session_id = None if lasting else item.get("session_id")
-    return Item(item["key"], value_of(item) or "", *revisions, lasting, item.get("owner"), session_id)
+    session_id = None if item.get("session_id") == "0-0" else item.get("session_id")
+    found = Item(item["key"], value_of(item) or "", *revisions, lasting, item.get("owner"), session_id)
+    return found._with(ending=bool(item.get("ending")))
 
 
 def run_of(item: Json) -> RunRecord:
     epoch, owner, ago = int(item["epoch"]), item.get("owner"), item["ago_ms"] / 1000
-    return RunRecord(item["slot"], item["state"], item.get("status"), item["tries"], epoch, owner, ago, item["time"])
+    run = RunRecord(item["slot"], item["state"], item.get("status"), item["tries"], epoch, owner, ago, item["time"])
+    return run._with(key=item.get("key", ""))

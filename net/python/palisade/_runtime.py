@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from functools import partial
@@ -25,6 +26,11 @@ _mail: deque[Callable[[], object]] = deque()
 _has_messenger = False
 
 
+def after_fork(in_child: Callable[[], object]) -> None:
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=in_child)
+
+
 def _patcher() -> str | None:
     if "gevent.monkey" in sys.modules or "eventlet.patcher" in sys.modules:
         for name, question in (("gevent.monkey", "is_module_patched"), ("eventlet.patcher", "is_monkey_patched")):
@@ -34,10 +40,13 @@ def _patcher() -> str | None:
 
 
 def original(module: str, name: str) -> Any:
-    """An attribute of a standard module, as it was before any patch."""
+    """An attribute of a standard module, as it was before any patch, or None if this system lacks it."""
     patcher = _patcher()
     if patcher == "gevent.monkey":
-        return sys.modules[patcher].get_original(module, name)
+        try:
+            return sys.modules[patcher].get_original(module, name)
+        except AttributeError:
+            return None
     return getattr(sys.modules[patcher].original(module) if patcher else sys.modules[module], name, None)
 
 
@@ -110,11 +119,30 @@ def _deliver() -> None:
         _has_messenger = False
 
 
-def _report(name: str, work: Callable[[], object]) -> None:
+def _report(name: str, work: Callable[[], object]) -> bool:
+    """Returns whether the work has succeeded, and never raises."""
     try:
         work()
     except BaseException as error:
-        log(ERROR, "unexpected exception in the thread palisade-%s", name, error=error)
+        try:
+            log(ERROR, "unexpected exception in the thread palisade-%s", name, error=error)
+        except Exception:
+            # The memory may be full.
+            return False
+        return False
+    return True
+
+
+def persist(name: str, work: Callable[[], object]) -> None:
+    """Repeats the work of one of the client's threads until it succeeds, because a holder relies on that work."""
+    while not _report(name, work):
+        time.sleep(0.1)
+
+
+def run_apart(name: str, callback: Callable[[], object]) -> None:
+    """Gives a callback of the application its own thread, or runs it here if no thread can be started."""
+    if not _start(name, partial(_report, name, callback)):
+        callback()
 
 
 def raise_if_foreign(error: BaseException) -> None:
@@ -142,7 +170,11 @@ class Worker:
 
     def add(self, chore: Callable[[], object]) -> None:
         self._chores.append(chore)
-        if not self._busy.locked():
+        self.resume()
+
+    def resume(self) -> None:
+        """Starts the thread if there are chores. An earlier start may have failed."""
+        if self._chores and not self._busy.locked():
             self._start(self._name, self.work)
 
     def work(self) -> None:
@@ -180,4 +212,4 @@ def _forget_parent() -> None:
         state.clear()
 
 
-os.register_at_fork(after_in_child=_forget_parent)
+after_fork(_forget_parent)

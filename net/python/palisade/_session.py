@@ -13,7 +13,7 @@ from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._lanes import Call, Lanes
 from ._proxies import ANSWER_TIME, Proxies, Race, Terms
 from ._records import Json
-from ._runtime import INFO, WARNING, Worker, log, spawn
+from ._runtime import INFO, WARNING, Worker, log, persist, spawn
 from ._waits import Waits
 
 _WHO = "; hint: run `palisade describe` with the key to see who did it and why"
@@ -52,7 +52,7 @@ class Ticket:
         "lost",
         "number",
         "session",
-        "writes",
+        "updates",
     )
 
     def __init__(self, session: Session, deletes: str | None = None) -> None:
@@ -66,7 +66,8 @@ class Ticket:
         self.expires = NEVER
         self.loss = ""
         self.lost = Signal()
-        self.writes: set[Ticket] = set()
+        # The unconfirmed updates of an ephemeral key, which must not land after its deletion.
+        self.updates: set[Ticket] = set()
         self.deletes = deletes
         self.deletion: Ticket | None = None
 
@@ -129,8 +130,9 @@ class Ticket:
         if not self.number:
             self.finish()
             return "cancelled"
-        if self.deletes is not None:
-            await self.settle(io, terms)
+        for update in self.updates.copy() if self.updates else ():
+            if update.is_open:
+                await update.withdraw(io, terms)
         if not self.session.remaining():
             raise self.session.failure()
         outcome = str((await self.send(io, RELEASE, {}, terms))["outcome"])
@@ -150,13 +152,12 @@ class Ticket:
             await deletion.withdraw(io, terms)
         deletion.finish()
 
-    async def settle(self, io: Io, terms: Terms) -> None:
-        """Withdraws the writes under this ticket that were left unanswered, so that none lands after a later one."""
-        for write in self.writes.copy():
-            if write.is_open and (write.given_up or self.given_up):
-                await write.withdraw(io, terms)
-            if not write.is_open:
-                self.writes.discard(write)
+    async def may_be_done(self, io: Io, write: Call, patience: float) -> bool:
+        """Whether a write may have been applied although it was refused. The release looks the ticket up."""
+        try:
+            return await self.withdraw(io, self.session.terms(patience)) in ("done", "unknown")
+        except Error as error:
+            return write.unanswered > 0 or not isinstance(error, Refused) or error.status == 410
 
     def call(self, path: str, fields: Json, terms: Terms) -> Call:
         return Call(path, {"session": self.session.handle, "ticket": self.number, **fields}, terms, self.session.hear)
@@ -185,8 +186,6 @@ class Session:
         self.tickets: set[Ticket] = set()
         # The claims that wait on requests of their own.
         self.polling: set[Ticket] = set()
-        # The guarded writes that may still be applied, with the keys that they change.
-        self.writes: dict[Ticket, frozenset[str]] = {}
         self.waits = Waits(proxies.settings.ttl / 3)
         self.ready = Signal()
         self.ended = Signal()
@@ -194,6 +193,8 @@ class Session:
         # Whether it merely ran out, so that those who wait may go on in a new session.
         self.has_lapsed = False
         self.is_misplaced = False
+        # Whether its client was closed while a leader was still working, so that only the TTL may end it.
+        self.is_left_to_expire = False
         self.sweeper = Worker("sweeper")
         self._owner = owner
         self._on_open = on_open
@@ -207,13 +208,16 @@ class Session:
         self.key = proxies.keys[shard] = opening["key"]
 
     def start(self) -> None:
-        if not spawn("keeper", lambda: run(self._keep())):
+        if not spawn("keeper", self._keep):
             # The interpreter is ending. One lease is still good for a handler of `atexit`.
             run(self._open(now() + self.proxies.settings.patience))
             self.ready.set()
 
     def terms(self, patience: float, limit: float = NEVER) -> Terms:
         return Terms(self.ended, patience, limit)
+
+    def send(self, io: Io, call: Call) -> Awaitable[Json]:
+        return self.lanes.of(io, self.shard).send(call)
 
     def draw(self, ticket: Ticket) -> Ticket:
         with self._drawing:
@@ -244,9 +248,14 @@ class Session:
         return self.ready.is_set and not self.end_reason
 
     @property
+    def has_run_out(self) -> bool:
+        return self.has_lapsed and now() >= self._deadline()
+
+    @property
     def may_be_relied_on(self) -> bool:
         """The work under a lost session may still be stopping, until the cluster has surely ended the session."""
-        return self.end_reason != CLOSED and now() < self._renewed + 2 * self._ttl + ANSWER_TIME
+        is_closed = self.end_reason == CLOSED and not self.is_left_to_expire
+        return not is_closed and now() < self._renewed + 2 * self._ttl + ANSWER_TIME
 
     def end(self, why: str, has_lapsed: bool = False) -> None:
         if not self.end_reason:
@@ -290,12 +299,12 @@ class Session:
             return Unavailable(self.end_reason or untied)
         return self.proxies.unavailable(self._race.failures)
 
-    async def _keep(self) -> None:
+    def _keep(self) -> None:
         try:
-            if await self._open(NEVER):
-                await self._renew()
+            if run(self._open(NEVER)):
+                persist("keeper", lambda: self.remaining() and run(self._renew()))
         finally:
-            self.end("the thread that renews the session failed")
+            persist("keeper", lambda: self.end("the thread that renews the session failed"))
 
     async def _open(self, patience: float) -> bool:
         race = self._race

@@ -53,6 +53,8 @@ def endpoints(urls: str | Iterable[str]) -> tuple[Endpoint, ...]:
 
 def _endpoint(url: str) -> Endpoint:
     if url[:6].lower() == "unix:/":
+        if not hasattr(socket, "AF_UNIX"):
+            raise ValueError(f"cannot use {url!r} because this system has no Unix sockets; hint: use http://HOST:PORT")
         return Endpoint("unix", "/" + url[6:].strip("/"))
     if "@" in url:
         raise ValueError("a URL cannot contain a user name or password; hint: pass a token, or set PALISADE_TOKEN_FILE")

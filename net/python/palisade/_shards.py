@@ -6,6 +6,7 @@ import os
 import socket
 from collections.abc import Callable
 
+from ._abandoned_writes import AbandonedWrites
 from ._io import Io
 from ._lanes import LOOKUPS, Call, Lane, Lanes
 from ._proxies import Proxies, Terms
@@ -44,6 +45,7 @@ class Shards:
         # 0 while it is unknown.
         self.count = 0
         self._of_keys: dict[str, int] = {}
+        self._abandoned: dict[int | None, AbandonedWrites] = {}
         proxies.cluster.on_move = self._reset
 
     async def shard_of(self, io: Io, key: str, terms: Terms) -> int | None:
@@ -69,6 +71,9 @@ class Shards:
         self.count, self._of_keys[key] = answer["shards"], answer["shard"]
         return None if answer["shards"] == 1 else int(answer["shard"])
 
+    def abandoned_writes(self, shard: int | None) -> AbandonedWrites:
+        return self._abandoned.get(shard) or self._abandoned.setdefault(shard, AbandonedWrites(self._proxies, shard))
+
     def forget(self) -> None:
         self.count, self._of_keys, self._family = 0, {}, None
 
@@ -85,5 +90,8 @@ class Shards:
 
     def _reset(self) -> None:
         self.forget()
+        abandoned, self._abandoned = self._abandoned, {}
+        for writes in abandoned.copy().values():
+            writes.forget()
         for session in self.sessions.copy().values():
             session.end(RESET, has_lapsed=True)

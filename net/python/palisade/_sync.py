@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, NoReturn, 
 from . import _reads
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
 from ._callers import Block, exit_of_block
+from ._candidate import Candidate, OnLeader
 from ._claim import Claim
 from ._claims import fields_of_all
 from ._core import DEFAULT
 from ._errors import Busy
-from ._functions import JobFunction, check_function, check_result
+from ._functions import JobFunction, check_function, finished
 from ._handles import (
     BaseClient,
     BaseJob,
@@ -28,11 +29,11 @@ from ._handles import (
     guard_of,
 )
 from ._io import BLOCKING, run
-from ._leading import Campaign, OnLeader
 from ._locked import BaseLocked, Current, Name
-from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, lock_fields, value_field
-from ._runtime import spawn_for_application
+from ._records import Consistency, Description, Event, Item, Leader, Note, RunRecord, Value, lock_fields, value_field
+from ._runtime import run_apart, spawn_for_application
 from ._settings import Settings
+from ._term import Term
 from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 
@@ -70,7 +71,7 @@ class _Handle(Handle):
         return Lost(self._claim(must_be_sure=False))
 
     def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
-        return lambda: claim.core.callbacks.add(lambda: on_lost(self))
+        return lambda: claim.core.callbacks.add(lambda: run_apart("on-lost", lambda: on_lost(self)))
 
 
 class _Held(_Handle):
@@ -134,7 +135,7 @@ class _Held(_Handle):
         @functools.wraps(function)
         def holding(*args: P.args, **kwargs: P.kwargs) -> T:
             with self:
-                return check_result(function, function(*args, **kwargs))
+                return finished(function, function(*args, **kwargs))
 
         return holding
 
@@ -206,7 +207,7 @@ class Locked(BaseLocked[Lock], Generic[Skipped]):
             shared, lock = lock_of((args, kwargs)), None
             try:
                 with shared as lock, _current.set(lock):
-                    return check_result(function, function(*args, **kwargs))
+                    return finished(function, function(*args, **kwargs))
             except Busy:
                 if lock is not None or not self._skips:
                     raise
@@ -264,7 +265,8 @@ class Job(BaseJob):
         return job.posed_by(once)
 
     def _run(self, function: Callable[[Run], T]) -> list[T]:
-        this = Run(self._core, BLOCKING, ONCE, self.key, run(self._fields()), self._timeout, self._on_lost)
+        fields = run(self._fields())
+        this = Run(self._core, BLOCKING, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
             if not run(this._begin(claim, self._retry_after)):
@@ -348,7 +350,7 @@ class Client(BaseClient):
             on_lost: Called with the grant's handle, on a background thread, if the lock is lost.
             max_hold: Treat the lock as lost this many seconds after the grant, and then release the key.
             reentrant: Reuse the grant if this thread already holds the key, instead of raising `RuntimeError`. The key
-                is released when the last hold ends. A pool cannot be re-entrant.
+                is released when the last hold ends. In a pool, the call gets the same place again.
         """
         fields = lock_fields(resource, advisory, shared, of)
         return Lock(self._core, BLOCKING, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
@@ -421,11 +423,12 @@ class Client(BaseClient):
         on_lost: Callable[[Election], object] | None = None,
         on_leader: OnLeader | None = None,
         max_hold: float | None = None,
+        stop_on_leader_error: bool = False,
     ) -> None:
         """Campaigns repeatedly, and calls `on_elected` whenever this client is the leader.
 
         The call continues through lost leaderships and outages. It returns when the client is closed. A rejected
-        request, or any other exception from `on_elected`, ends the call and propagates.
+        request, or any other exception that `on_elected` raises while it leads, ends the call and propagates.
 
         Args:
             key: The name of the election.
@@ -434,28 +437,28 @@ class Client(BaseClient):
             on_lost: Called with a lost leadership, after `on_elected` has ended.
             on_leader: Called on a separate thread with the current leader or `None`, and again after each change.
             max_hold: Treat each leadership as lost after this many seconds.
+            stop_on_leader_error: If `on_leader` raises an exception, stop the work and raise that exception. By
+                default, the exception is only logged.
         """
         check_function(on_elected, is_async=False)
         election = self.elect(key, value, max_hold=max_hold)
-        campaign = Campaign(self._core(), BLOCKING, key, on_leader)
+        candidate = Candidate(election, on_leader, stop_on_leader_error)
         try:
-            while campaign.goes_on:
+            while run(candidate.goes_on()):
                 leadership, failure = None, None
                 try:
-                    if run(campaign.must_start_observer()):
-                        spawn_for_application("on-leader", lambda: run(campaign.observe()))
-                    with election as leadership:
-                        check_result(on_elected, on_elected(leadership))
+                    if run(candidate.must_start_observer()):
+                        spawn_for_application("on-leader", lambda: run(candidate.observe()))
+                    with election as leadership, Term(leadership._claim()):
+                        candidate.check()
+                        finished(on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:
                     failure = error
-                is_lost = leadership is not None and leadership.lost.is_set()
-                if on_lost and leadership and is_lost:
+                if on_lost and leadership and leadership.lost:
                     on_lost(leadership)
-                if failure and not campaign.outlasts(failure, leadership is not None, is_lost):
-                    raise failure
-                run(campaign.recover(failure, is_lost))
+                run(candidate.recover(failure, leadership))
         finally:
-            campaign.close()
+            candidate.close()
 
     def observe(self, key: str) -> Watch[Leader | None]:
         """Returns an iterator that yields an election's current leader (or `None`), and again after each change."""
@@ -486,6 +489,7 @@ class Client(BaseClient):
         retry_after: float = 0.0,
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
+        max_hold: float | None = None,
     ) -> Job:
         """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
 
@@ -498,8 +502,9 @@ class Client(BaseClient):
             retry_after: The minimum number of seconds between the end of one attempt and the start of the next.
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on a background thread, if the run's lock is lost.
+            max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
         """
-        return Job(self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
+        return Job(self._core, BLOCKING, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.
@@ -527,8 +532,8 @@ class Client(BaseClient):
     ) -> int:
         """Changes up to 8 keys in one shard atomically, and returns their new revision.
 
-        If the call raises `Unavailable` or is interrupted, the write may have been applied. A write can have at most 8
-        guards: each entry of `if_revision` is a guard, and so is `if_held`.
+        If the error is `in_doubt` or the call is interrupted, the write may have been applied. A write can have at
+        most 8 guards: each entry of `if_revision` is a guard, and so is `if_held`.
 
         Args:
             set: Lasting (persistent) keys and their new values. A value can be at most 16 KiB.
@@ -572,7 +577,7 @@ class Client(BaseClient):
         return run(_reads.get_item(self._core(), BLOCKING, key, consistency))
 
     def list_items(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> list[Item]:
-        """Returns the items whose keys begin with `prefix`, ordered by key. Each 1,000 items are a separate read."""
+        """Returns the items whose keys begin with `prefix`, ordered by key, as of one moment of each shard."""
         return run(_reads.list_items(self._core(), BLOCKING, prefix, consistency))
 
     def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
@@ -580,7 +585,7 @@ class Client(BaseClient):
         return run(_reads.get(self._core(), BLOCKING, key, consistency))
 
     def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
-        """Returns the lasting and ephemeral keys under `prefix` with their values. Each 1,000 are a separate read."""
+        """Returns the lasting and ephemeral keys under `prefix` with their values, as of one moment of each shard."""
         return run(_reads.list_keys(self._core(), BLOCKING, prefix, consistency))
 
     def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:
@@ -599,12 +604,20 @@ class Client(BaseClient):
         """Returns the note of a lock, election or job, or `None` if there is no note."""
         return run(_reads.get_note(self._core(), BLOCKING, key, consistency))
 
+    def read_note(self, key: str, *, consistency: Consistency = "linearizable") -> Note | None:
+        """Returns a note with the epoch of the grant that wrote it, or `None` if there is no note."""
+        return run(_reads.read_note(self._core(), BLOCKING, key, consistency))
+
     def runs(self, key: str, *, consistency: Consistency = "linearizable") -> list[RunRecord]:
         """Returns the latest run of each recorded slot of a job, newest first."""
         return run(_reads.runs(self._core(), BLOCKING, key, consistency))
 
     def close(self) -> None:
-        """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too."""
+        """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too.
+
+        The work of `lead` is told to stop first, and keeps its leadership until it returns. After 10 s, the client
+        stops waiting and leaves that leadership to the TTL. A call from inside the work does not wait.
+        """
         run(self._core().close(BLOCKING))
 
     def __enter__(self) -> Self:

@@ -22,7 +22,7 @@ from ._runtime import INFO, log
 SILENCE = 15.0
 # Far more changes than one revision makes.
 REPEATS_MAX = 1_000_000
-_OF_KEYS = ("ephemeral", "lasting")
+OF_KEYS = ("ephemeral", "lasting")
 
 
 T_co = TypeVar("T_co", covariant=True)
@@ -133,43 +133,67 @@ class Stream:
             raise Failure("the watch was silent for too long")
 
     def _hear(self, message: Message) -> None:
-        if (data := parse(message.data)) is None:
-            raise Malformed("an event is not valid JSON")
-        if message.event == "error":
-            raise error_of(data, WATCH) if is_problem(data) else Malformed("an error event is malformed")
-        if message.event == "listing":
+        event = event_of(message)
+        if event is None:
+            # An older proxy can report progress in the middle of a revision.
+            if self._since_cursor:
+                return
+        elif event.kind == "listing":
             self._is_listing, self._cursor = True, None
             self._since_cursor.clear()
-            self.events.append(Event("listing", cause=data.get("why")))
-        elif message.event == "listed":
+            self.events.append(event)
+        elif event.kind == "listed":
             self._is_listing = False
-            self.events.append(Event("listed", cursor=message.id))
-        elif message.event in ("row", "change"):
-            if not CHANGE.fits(data):
-                raise Malformed("a change event is malformed")
-            event = _event_of(message.event, data)
-            if (digest := hash(repr(event))) not in self._since_cursor:
-                self.events.append(event if self._is_listing else event._replace(cursor=message.id))
-            if not self._is_listing and len(self._since_cursor) < REPEATS_MAX:
+            self.events.append(event)
+        elif self._is_listing:
+            self.events.append(event._replace(cursor=None) if event.cursor else event)
+        else:
+            if (digest := hash((repr(event[:-1]), event.coalesced))) not in self._since_cursor:
+                self.events.append(event)
+            if len(self._since_cursor) < REPEATS_MAX:
                 self._since_cursor.add(digest)
         if message.id and not self._is_listing:
             self._cursor, self._backoff = message.id, 0.0
             self._since_cursor.clear()
 
 
-def _event_of(kind: str, data: Json) -> Event:
+def event_of(message: Message) -> Event | None:
+    """Returns None for a message that the application does not see. Raises the error that ends a stream."""
+    if (data := parse(message.data)) is None:
+        raise Malformed("an event is not valid JSON")
+    if message.event == "error":
+        raise error_of(data, WATCH) if is_problem(data) else Malformed("an error event is malformed")
+    if message.event == "listing":
+        return Event("listing", cause=data.get("why"))
+    if message.event == "listed":
+        return Event("listed", cursor=message.id)
+    if message.event not in ("row", "change"):
+        return None
+    if not CHANGE.fits(data):
+        raise Malformed("a change event is malformed")
     return Event(
-        kind="row" if kind == "row" else "change",
+        kind="row" if message.event == "row" else "change",
         what=data["what"],
         space=data["space"],
         key=data["key"],
         value=value_of(data),
-        epoch=None if data.get("epoch") is None else int(data["epoch"]),
+        epoch=_number(data, "epoch"),
         revision=int(data["revision"]),
         owner=data.get("owner"),
         session_id=data.get("session_id"),
         cause=data.get("cause"),
+        cursor=message.id,
+    )._with(
+        modified=_number(data, "modified") or (int(data["revision"]) if data["what"] == "put" else None),
+        created=_number(data, "created"),
+        barrier=_number(data, "barrier"),
+        ending=bool(data.get("ending")),
+        coalesced=bool(data.get("coalesced")),
     )
+
+
+def _number(data: Json, name: str) -> int | None:
+    return None if data.get(name) is None else int(data[name])
 
 
 class _View:
@@ -201,6 +225,7 @@ class Leaders(_View):
         while event := await self._stream.next(io):
             if event.space == "lock" and event.what in ("leads", "elected", "proclaimed"):
                 self._leader = Leader(event.value or "", event.owner, event.session_id or "", event.epoch or 0)
+                self._leader.standing = "ending" if event.ending else "live"
             elif event.space == "lock" or event.kind == "listing":
                 self._leader = None
             if _ends_revision(event) and (self._leader,) != self._shown:
@@ -221,11 +246,12 @@ class Members(_View):
         while event := await self._stream.next(io):
             if event.kind == "listing":
                 self._members = {}
-            elif event.space in _OF_KEYS and event.what in ("stands", "put"):
+            elif event.space in OF_KEYS and event.what in ("stands", "put"):
                 self._members[event.key] = event.value or ""
-            elif event.space in _OF_KEYS:
+            elif event.space in OF_KEYS:
                 self._members.pop(event.key, None)
-            if _ends_revision(event) and not self._stream.events and self._members != self._shown:
+            is_newest = _ends_revision(event) and not any(map(_ends_revision, self._stream.events))
+            if is_newest and self._members != self._shown:
                 self._shown = self._members.copy()
                 return self._members.copy()
         return None

@@ -9,9 +9,10 @@ from . import _reads
 from ._answers import WRITE
 from ._claim import LEAST_TIME, Claim
 from ._core import Core
-from ._errors import Conflict, Error, LockLost, Refused, Unavailable, with_hint
+from ._errors import Conflict, Error, LockLost, Refused, Unavailable, in_doubt
 from ._functions import call_back
 from ._io import NEVER, Io, jitter, now
+from ._lanes import Call
 from ._proxies import Terms
 from ._records import Fence, Json, Value, checked_key, value_field
 from ._session import Ticket
@@ -102,21 +103,23 @@ class Write:
         with core.mutex:
             session = core.session(shard, self._key)
         ticket, terms, was_ready = Ticket(session), session.terms(patience), False
+        abandoned, call = core.shards.abandoned_writes(shard), None
         try:
             if not (session.is_ready or await session.until_ready(io, session.terms(patience, patience + LEAST_TIME))):
                 raise session.failure()
             was_ready = True
-            await self._settle(io, ticket, terms)
+            await abandoned.settle(io, terms)
+            await self._finish_deletions(core, io, terms)
             self._check(core)
             if not session.remaining():
                 return None
-            session.writes[session.draw(ticket)] = self._keys
-            answer = await ticket.send(io, WRITE, self._fields, terms)
+            call = session.draw(ticket).call(WRITE, self._fields, terms)
+            answer = await session.send(io, call)
             ticket.finish()
             return int(answer["revision"])
         except (Refused, Unavailable) as error:
-            if ticket.number:
-                await self._explain(core, io, ticket, error)
+            if call:
+                await self._explain(core, io, ticket, call, error)
                 return None
             core.check_open()
             if session.is_misplaced:
@@ -125,23 +128,19 @@ class Write:
                 raise
             return None
         finally:
+            abandoned.add(ticket)
             ticket.abandon()
-            if not ticket.is_open:
-                session.writes.pop(ticket, None)
 
-    async def _settle(self, io: Io, ticket: Ticket, terms: Terms) -> None:
-        """Withdraws the unanswered writes of these keys, so that none lands after this one."""
-        writes = ticket.session.writes
-        for earlier, keys in writes.copy().items():
-            if earlier.given_up and earlier.is_open and keys & self._keys:
-                await earlier.withdraw(io, terms)
-            if not earlier.is_open:
-                writes.pop(earlier, None)
+    async def _finish_deletions(self, core: Core, io: Io, terms: Terms) -> None:
+        """A registration that is being removed in the background must not delete what this write sets."""
+        for ended in map(core.registered.get, self._keys) if core.registered else ():
+            if ended and ended.given_up and ended.is_open and ended.session.remaining():
+                await ended.withdraw(io, terms)
 
-    async def _explain(self, core: Core, io: Io, ticket: Ticket, error: Refused | Unavailable) -> None:
+    async def _explain(self, core: Core, io: Io, ticket: Ticket, call: Call, error: Refused | Unavailable) -> None:
         """Raises the error for the caller, or returns if the write is to be sent again."""
         if not isinstance(error, Refused) or error.status == 410:
-            raise self._uncertain(error) from None
+            raise in_doubt(self._key, error) from None
         if error.code == "guard_failed":
             ticket.finish()
             raise self._false_guard(core, error.problem) from None
@@ -149,17 +148,16 @@ class Write:
             ticket.finish()
             if error.problem.get("outcome") in ("refused", "cancelled"):
                 return
-            raise self._uncertain("the cluster no longer knows the outcome") from None
+            raise in_doubt(self._key, "the cluster no longer knows the outcome") from None
         if error.code == "other_shard":
             core.shards.forget()
             return
-        if error.status != 409 and await _may_be_done(core, io, ticket):
-            raise self._uncertain(error) from None
+        # Other refusals can come before the cluster has looked the ticket up.
+        if error.code in ("class_mismatch", "owned_by_other"):
+            ticket.finish()
+        elif (error.status != 409 or call.unanswered) and await ticket.may_be_done(io, call, core.patience()):
+            raise in_doubt(self._key, error) from None
         raise error
-
-    def _uncertain(self, cause: object) -> Unavailable:
-        problem = f"the write of {self._key!r} was not confirmed but may have been applied: {cause}"
-        return Unavailable(with_hint(problem, "read the key before you retry"))
 
     def _false_guard(self, core: Core, problem: Json) -> Error:
         guard, held = self._guards[problem["guard"]], self._held
@@ -176,14 +174,6 @@ class Write:
         if isinstance(held, Claim) and held.core is core:
             return held.refuted(why)
         return LockLost(f"the key is no longer held: {why}")
-
-
-async def _may_be_done(core: Core, io: Io, ticket: Ticket) -> bool:
-    """One proxy can refuse a retry although another has carried the write out. Its release tells."""
-    try:
-        return await ticket.withdraw(io, ticket.session.terms(core.patience())) in ("done", "unknown")
-    except Error as error:
-        return not isinstance(error, Refused) or error.status == 410
 
 
 async def update_key(

@@ -24,6 +24,7 @@ from . import _reads
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
 from ._asyncio import ASYNCIO, call_from_anywhere
 from ._callers import Block, exit_of_block
+from ._candidate import Candidate, OnLeader
 from ._claim import Claim
 from ._claims import fields_of_all
 from ._core import DEFAULT
@@ -43,9 +44,9 @@ from ._handles import (
     guard_of,
 )
 from ._io import Io
-from ._leading import Campaign, OnLeader
 from ._locked import BaseLocked, Current, Name
-from ._records import Consistency, Description, Event, Item, Leader, RunRecord, Value, lock_fields, value_field
+from ._records import Consistency, Description, Event, Item, Leader, Note, RunRecord, Value, lock_fields, value_field
+from ._term import Term
 from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 from .sql import fenced_async as fenced
@@ -58,7 +59,7 @@ __all__ = [
     "Client", "Election", "Grant", "Job", "Lock", "Locked", "Locks", "Lost", "Registration", "Run", "Watch",
     "current_lock", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note", "holds",
     "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
-    "register", "runs", "update", "watch", "write",
+    "read_note", "register", "runs", "update", "watch", "write",
 ]  # fmt: skip
 
 P = ParamSpec("P")
@@ -170,7 +171,7 @@ class _Held(_Handle):
         @functools.wraps(function)
         async def holding(*args: P.args, **kwargs: P.kwargs) -> T:
             async with self:
-                result: T = await awaited(function, function(*args, **kwargs))
+                result: T = await awaited(ASYNCIO, function, function(*args, **kwargs))
                 return result
 
         return holding
@@ -244,7 +245,7 @@ class Locked(BaseLocked[Lock], Generic[Skipped]):
             try:
                 async with shared as lock:
                     with _current.set(lock):
-                        return await awaited(function, function(*args, **kwargs))
+                        return await awaited(ASYNCIO, function, function(*args, **kwargs))
             except Busy:
                 if lock is not None or not self._skips:
                     raise
@@ -285,7 +286,9 @@ class Job(BaseJob):
         self, function: Callable[Concatenate[Run, P], Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs
     ) -> bool:
         """Awaits `function(run, *args, **kwargs)` unless the slot is already done. Returns whether the function ran."""
-        return bool(await self._run(JobFunction(function, is_async=True).bind_async(args, kwargs, is_method=False)))
+        return bool(
+            await self._run(JobFunction(function, is_async=True).bind_async(self._io, args, kwargs, is_method=False))
+        )
 
     @overload
     def __call__(
@@ -302,13 +305,14 @@ class Job(BaseJob):
         job = JobFunction(function, is_async=True)
 
         async def once(*args: object, **kwargs: object) -> T | None:
-            results: list[T] = await self._run(job.bind_async(args, kwargs, job.is_method))
+            results: list[T] = await self._run(job.bind_async(self._io, args, kwargs, job.is_method))
             return results[0] if results else None
 
         return job.posed_by(once)
 
     async def _run(self, function: Callable[[Run], Awaitable[T]]) -> list[T]:
-        this = Run(self._core, self._io, ONCE, self.key, await self._fields(), self._timeout, self._on_lost)
+        fields = await self._fields()
+        this = Run(self._core, self._io, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
             if not await this._begin(claim, self._retry_after):
@@ -393,7 +397,7 @@ class Client(BaseClient):
             on_lost: Called with the grant's handle, on the event loop, if the lock is lost.
             max_hold: Treat the lock as lost this many seconds after the grant, and then release the key.
             reentrant: Reuse the grant if this task already holds the key, instead of raising `RuntimeError`. The key is
-                released when the last hold ends. A pool cannot be re-entrant.
+                released when the last hold ends. In a pool, the call gets the same place again.
         """
         fields = lock_fields(resource, advisory, shared, of)
         return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
@@ -461,35 +465,35 @@ class Client(BaseClient):
         on_lost: Callable[[Election], object] | None = None,
         on_leader: OnLeader | None = None,
         max_hold: float | None = None,
+        stop_on_leader_error: bool = False,
     ) -> None:
         """Campaigns repeatedly, and awaits `on_elected` whenever this client is the leader.
 
         The call continues through lost leaderships and outages, until it is cancelled or the client is closed. A
-        rejected request, or any other exception from `on_elected`, ends the call and propagates. A loss cancels
-        `on_elected`. `on_leader` runs in a separate task. See `palisade.lead` for the arguments.
+        rejected request, or any other exception that `on_elected` raises while it leads, ends the call and propagates.
+        A loss cancels `on_elected`. `on_leader` runs in a separate task. See `palisade.lead` for the arguments.
         """
         check_function(on_elected, is_async=True)
         election = self.elect(key, value, max_hold=max_hold)
-        campaign = Campaign(self._core(), self._io, key, on_leader)
+        candidate = Candidate(election, on_leader, stop_on_leader_error)
         observer: asyncio.Task[None] | None = None
         try:
-            while campaign.goes_on:
+            while await candidate.goes_on():
                 leadership, failure = None, None
                 try:
-                    if await campaign.must_start_observer():
-                        observer = asyncio.create_task(campaign.observe())
+                    if await candidate.must_start_observer():
+                        observer = asyncio.create_task(candidate.observe())
                     async with election as leadership:
-                        await awaited(on_elected, on_elected(leadership))
+                        with Term(leadership._claim()):
+                            candidate.check()
+                            await awaited(self._io, on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:
                     failure = error
-                is_lost = leadership is not None and leadership.lost.is_set()
-                if on_lost and leadership and is_lost:
+                if on_lost and leadership and leadership.lost:
                     await call_back(self._io, on_lost, leadership)
-                if failure and not campaign.outlasts(failure, leadership is not None, is_lost):
-                    raise failure
-                await campaign.recover(failure, is_lost)
+                await candidate.recover(failure, leadership)
         finally:
-            campaign.close()
+            candidate.close()
             if observer:
                 observer.cancel()
 
@@ -522,6 +526,7 @@ class Client(BaseClient):
         retry_after: float = 0.0,
         timeout: float | None = 3600.0,
         on_lost: Callable[[Run], object] | None = None,
+        max_hold: float | None = None,
     ) -> Job:
         """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
 
@@ -534,8 +539,9 @@ class Client(BaseClient):
             retry_after: The minimum number of seconds between the end of one attempt and the start of the next.
             timeout: How many seconds to wait while the job is running elsewhere. The call then raises `Busy`.
             on_lost: Called with the run, on the event loop, if the run's lock is lost.
+            max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
         """
-        return Job(self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost)
+        return Job(self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold)
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.
@@ -563,8 +569,8 @@ class Client(BaseClient):
     ) -> int:
         """Changes up to 8 keys in one shard atomically, and returns their new revision.
 
-        If the call raises `Unavailable` or is cancelled, the write may have been applied. A write can have at most 8
-        guards: each entry of `if_revision` is a guard, and so is `if_held`.
+        If the error is `in_doubt` or the call is cancelled, the write may have been applied. A write can have at
+        most 8 guards: each entry of `if_revision` is a guard, and so is `if_held`.
 
         Args:
             set: Lasting (persistent) keys and their new values. A value can be at most 16 KiB.
@@ -607,7 +613,7 @@ class Client(BaseClient):
         return await _reads.get_item(self._core(), self._io, key, consistency)
 
     async def list_items(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> list[Item]:
-        """Returns the items whose keys begin with `prefix`, ordered by key. Each 1,000 items are a separate read."""
+        """Returns the items whose keys begin with `prefix`, ordered by key, as of one moment of each shard."""
         return await _reads.list_items(self._core(), self._io, prefix, consistency)
 
     async def get(self, key: str, *, consistency: Consistency = "linearizable") -> str | None:
@@ -615,7 +621,7 @@ class Client(BaseClient):
         return await _reads.get(self._core(), self._io, key, consistency)
 
     async def list_keys(self, prefix: str = "", *, consistency: Consistency = "linearizable") -> dict[str, str]:
-        """Returns the lasting and ephemeral keys under `prefix` with their values. Each 1,000 are a separate read."""
+        """Returns the lasting and ephemeral keys under `prefix` with their values, as of one moment of each shard."""
         return await _reads.list_keys(self._core(), self._io, prefix, consistency)
 
     async def leader(self, key: str, *, consistency: Consistency = "linearizable") -> Leader | None:
@@ -634,12 +640,20 @@ class Client(BaseClient):
         """Returns the note of a lock, election or job, or `None` if there is no note."""
         return await _reads.get_note(self._core(), self._io, key, consistency)
 
+    async def read_note(self, key: str, *, consistency: Consistency = "linearizable") -> Note | None:
+        """Returns a note with the epoch of the grant that wrote it, or `None` if there is no note."""
+        return await _reads.read_note(self._core(), self._io, key, consistency)
+
     async def runs(self, key: str, *, consistency: Consistency = "linearizable") -> list[RunRecord]:
         """Returns the latest run of each recorded slot of a job, newest first."""
         return await _reads.runs(self._core(), self._io, key, consistency)
 
     async def aclose(self) -> None:
-        """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too."""
+        """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too.
+
+        The work of `lead` is told to stop first, and keeps its leadership until it returns. After 10 s, the client
+        stops waiting and leaves that leadership to the TTL. A call from inside the work does not wait.
+        """
         await self._core().close(self._io)
 
     async def __aenter__(self) -> Self:
@@ -680,4 +694,5 @@ list_keys = _default.list_keys
 leader = _default.leader
 describe = _default.describe
 get_note = _default.get_note
+read_note = _default.read_note
 runs = _default.runs

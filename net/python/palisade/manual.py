@@ -77,6 +77,9 @@ class _Call(Core):
     def patience(self) -> float:
         return self.limit
 
+    def read_terms(self) -> Terms:
+        return self._terms
+
     def shard_of(self, key: str) -> int | None:
         return run(self.shards.shard_of(BLOCKING, key, self._terms))
 
@@ -155,7 +158,7 @@ class Session:
         Raises:
             Conflict: A key does not have the revision that `if_revision` requires.
             LockLost: The session is known to have ended.
-            Unavailable: `timeout` seconds have passed. The write may have been applied.
+            Unavailable: `timeout` seconds have passed. If `in_doubt` is set, the write may have been applied.
         """
         write, call = Write(set, delete, ephemeral, if_revision, None), _Call(self._client, timeout, self._lease)
         # The write's own lookup has no time limit, so it must find the answer ready.
@@ -174,6 +177,6 @@ def get_item(client: Client, key: str, *, timeout: float) -> Item | None:
 def list_items(client: Client, prefix: str, *, timeout: float) -> list[Item]:
     """Returns the items whose keys begin with `prefix`, ordered by key.
 
-    Each 1,000 items are a separate linearizable read. The call raises `Unavailable` after `timeout` seconds in total.
+    The list shows one moment of each shard. The call raises `Unavailable` after `timeout` seconds in total.
     """
     return run(_reads.list_items(_Call(client, timeout), BLOCKING, prefix, "linearizable"))

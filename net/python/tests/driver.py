@@ -1,11 +1,15 @@
 """The driver of the conformance suite: `driver.py sync` or `driver.py aio`, with commands on stdin."""
 
 import asyncio
+import contextvars
 import ctypes
 import json
+import queue
 import signal
 import sys
 import threading
+from collections import defaultdict
+from concurrent.futures import Future
 from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from pathlib import Path
@@ -35,6 +39,31 @@ class Failed(Exception):
     """What the body of a job raises when it is told to."""
 
 
+def record(value):
+    """All public fields of a result, under the names of the HTTP API."""
+    if not hasattr(value, "_asdict"):
+        return list(map(record, value)) if isinstance(value, (list, tuple)) else value
+    fields = {name: record(field) for name, field in (value._asdict() | getattr(value, "__dict__", {})).items()}
+    for name in fields.keys() & {"held", "waited", "ago"}:
+        fields[f"{name}_ms"] = round(fields.pop(name) * 1000)
+    if isinstance(value, palisade.Description):
+        fields["class"] = fields.pop("kind")
+    return fields
+
+
+def in_future(function, *arguments):
+    def work():
+        try:
+            future.set_result(function(*arguments))
+        except Exception as error:
+            future.set_exception(error)
+
+    future = Future()
+    future.set_running_or_notify_cancel()
+    threading.Thread(target=work, daemon=True).start()
+    return future
+
+
 class Driver:
     """The commands. `call` runs a method of the client in the manner of the API under test."""
 
@@ -44,6 +73,11 @@ class Driver:
         self.views = {}
         self.campaigns = {}
         self.followers = []
+        self.callers = defaultdict(self.new_caller)
+        self.caller_of = {}
+        self.seen = defaultdict(list)
+        self.told = defaultdict(asyncio.Event)
+        self.orders = defaultdict(self.new_queue)
         self.changed = asyncio.Condition()
 
     async def op_client(self, ttl_ms=None, owner=None, tied=False, cluster_id=None):
@@ -51,15 +85,50 @@ class Driver:
             ttl=(ttl_ms or 30_000) / 1000, owner=owner, tied=bool(tied), cluster_id=cluster_id
         )
 
-    async def op_lock(self, name, key, shared=False, timeout_ms=None, of=None, max_hold_ms=None):
-        limits = {"timeout": seconds(timeout_ms), "max_hold": seconds(max_hold_ms)}
-        lock = self.client.lock(key, resource=f"test://{key}", shared=shared, of=of, **limits)
+    async def op_lock(self, name, key, shared=False, of=None, on_lost=None, **options):
+        on_lost = on_lost and partial(self.on_lost, name, on_lost)
+        options = self.options(name, **options)
+        lock = self.client.lock(key, resource=f"test://{key}", shared=shared, of=of, on_lost=on_lost, **options)
         return {**await self.take(name, lock), "place": lock.place}
 
-    async def op_lock_all(self, name, keys, timeout_ms=None):
-        self.held[name] = self.client.lock_all({key: f"test://{key}" for key in keys}, timeout=seconds(timeout_ms))
+    async def op_lock_all(self, name, keys, resource=None, **options):
+        resources = {key: resource or f"test://{key}" for key in keys}
+        self.held[name] = self.client.lock_all(resources, **self.options(name, **options))
         await self.enter(name, self.held[name])
         return {"fences": self.held[name].fences}
+
+    def options(self, name, timeout_ms=None, max_hold_ms=None, caller=None, reentrant=True):
+        limits = {"timeout": seconds(timeout_ms), "max_hold": seconds(max_hold_ms)}
+        if caller is None:
+            return limits
+        self.caller_of[name] = self.callers[caller]
+        return {**limits, "reentrant": reentrant}
+
+    def on_lost(self, name, then, _):
+        self.tell(name)
+        if then == "fail":
+            raise Failed
+        return self.new_queue().get() if then == "block" else None
+
+    def tell(self, name):
+        self.loop.call_soon_threadsafe(lambda: self.told[name].set())
+
+    async def op_told(self, name):
+        await self.told[name].wait()
+
+    async def op_fence(self, name):
+        return {"fence": self.held[name].fence}
+
+    async def op_grant(self, name):
+        lock = self.held[name]
+        fields = {"fence": lock.fence, "signature": lock.signature, "place": lock.place, "of": lock.pool_size}
+        return {"result": {**vars(lock.fence), **fields, "note": {"value": lock.note, "epoch": lock.note_epoch}}}
+
+    async def op_contend(self, key, callers, calls, timeout_ms):
+        lock = self.client.lock(key, resource=f"test://{key}", timeout=seconds(timeout_ms))
+        outcomes = []
+        await asyncio.gather(*(self.call(self.contend, lock, calls, outcomes) for _ in range(callers)))
+        return {outcome: outcomes.count(outcome) for outcome in ("granted", "busy", "unavailable")}
 
     async def op_nest(self, name, keys):
         locks = [self.client.lock(key, resource=f"test://{key}") for key in keys]
@@ -68,26 +137,61 @@ class Driver:
     async def op_is_locked(self, key):
         return {"locked": await self.call(self.client.is_locked, key)}
 
-    async def op_elect(self, name, key, value, timeout_ms=None):
-        return await self.take(name, self.client.elect(key, value, timeout=seconds(timeout_ms)))
+    async def op_elect(self, name, key, value, **options):
+        return await self.take(name, self.client.elect(key, value, **self.options(name, **options)))
 
-    async def op_lead(self, name, key, value):
-        loop, fences = asyncio.get_running_loop(), []
+    async def op_lead(self, name, key, value, work=None, on_leader=None, max_hold_ms=None):
+        def fail(_):
+            raise Failed
 
-        def on_elected(leadership):
-            fences.append(leadership.fence)
-            asyncio.run_coroutine_threadsafe(self.show(name, fences.copy()), loop)
-            return leadership.lost.wait()
+        options = {"on_leader": fail, "stop_on_leader_error": True} if on_leader else {}
+        on_elected = self.work(name, work)
+        await self.begin(
+            name, partial(self.client.lead, key, value, on_elected, max_hold=seconds(max_hold_ms), **options)
+        )
 
-        async def lead():
+    async def op_wrap(self, name, key, future=False):
+        locked, work = (
+            self.client.locked(lambda: key, resource=lambda: f"test://{key}"),
+            self.work(name, "steered", future),
+        )
+        await self.begin(name, locked(lambda: work(self.api.current_lock())))
+
+    async def op_job(self, name, key, slot, future=False, max_hold_ms=None):
+        job = self.client.once(key, slot=slot, max_hold=seconds(max_hold_ms))
+        await self.begin(name, partial(job.run, self.work(name, "steered", future)))
+
+    def work(self, name, kind, future=False):
+        fences, orders = [], self.orders[name]
+
+        def work(grant):
+            fences.append(grant.fence)
+            asyncio.run_coroutine_threadsafe(self.show(name, fences.copy()), self.loop)
+            if kind != "steered":
+                return grant.lost.wait(0 if kind == "return" else None)
+            steered = partial(self.steered, name, grant, orders)
+            return self.in_future(steered) if future else steered()
+
+        return work
+
+    async def begin(self, name, function):
+        async def call():
             try:
-                await self.cancellable(name, partial(self.client.lead, key, value, on_elected))
-            except palisade.Error as error:
+                await self.cancellable(name, function)
+            except Exception as error:
                 await self.show(name, error)
 
-        self.campaigns[name] = asyncio.create_task(lead())
+        self.campaigns[name] = asyncio.create_task(call())
         # From its first step on, it can be cancelled.
         await asyncio.sleep(0)
+
+    async def op_finish(self, name, how):
+        self.orders[name].put_nowait(how)
+
+    async def op_ended(self, name):
+        await asyncio.wait([self.campaigns[name]])
+        if isinstance(error := self.views.get(name), Exception):
+            raise error
 
     async def op_led(self, name, times):
         return {"fence": (await self.until(name, lambda fences: len(fences) >= times))[-1]}
@@ -136,6 +240,23 @@ class Driver:
             return {"value": None, "modified": "0", "lasting": False}
         return {"value": item.value, "modified": str(item.modified), "lasting": item.lasting}
 
+    async def op_read(self, what, key):
+        method = {"item": "get_item", "list": "list_items", "note": "read_note"}.get(what, what)
+        return {"result": record(await self.call(getattr(self.client, method), key))}
+
+    async def op_watch(self, name, prefix, cursor=None):
+        self.follow(name, self.client.watch(prefix=prefix, cursor=cursor))
+
+    async def op_events(self, name, count):
+        def of(*kinds):
+            return [event for event in self.seen[name] if event.kind in kinds]
+
+        await self.until(name, lambda _: len(of("row", "change")) >= count and (of("listed") or not of("listing")))
+        return {"events": record(of("row", "change"))}
+
+    async def op_views(self, name):
+        return {"views": self.seen[name]}
+
     async def op_write(self, set=None, delete=None, if_revision=None, if_held=None, if_fence=None):
         revisions = {key: int(revision) for key, revision in (if_revision or {}).items()}
         held = self.held[if_held] if if_held else if_fence
@@ -167,6 +288,7 @@ class Driver:
         async def follow():
             try:
                 while (view := await self.next(views)) is not END:
+                    self.seen[name].append(view)
                     await self.show(name, view)
             except palisade.Error as error:
                 await self.show(name, error)
@@ -200,23 +322,83 @@ class Driver:
         except (Exception, asyncio.CancelledError) as error:
             kind = next((kind for type_, kind in KINDS.items() if isinstance(error, type_)), "other")
             result = {"error": kind, "message": f"{type(error).__name__}: {error}"}
+            if getattr(error, "in_doubt", False):
+                result["unknown"] = True
         print(json.dumps({"id": number, **result}), flush=True)
 
     async def serve(self):
-        commands = set()
+        self.loop, commands = asyncio.get_running_loop(), set()
         while line := await in_thread(sys.stdin.buffer.readline):
             commands.add(task := asyncio.create_task(self.answer(json.loads(line))))
             task.add_done_callback(commands.discard)
+        for orders in self.orders.values():
+            orders.put_nowait("return")
 
 
 class Asyncio(Driver):
     api = palisade.aio
+    new_queue = asyncio.Queue
 
     async def call(self, method, *arguments):
         return await method(*arguments)
 
     async def enter(self, name, claim):
-        await self.cancellable(name, claim.__aenter__)
+        if name not in self.caller_of:
+            return await self.cancellable(name, claim.__aenter__)
+        done = self.loop.create_future()
+        self.waits[name] = done.cancel
+        self.caller_of[name].put_nowait((name, claim, done))
+        return await done
+
+    def new_caller(self):
+        """A task that takes its locks without a block, in which a loss would cancel its later calls."""
+
+        async def take(claim):
+            if not await claim.acquire():
+                raise palisade.Busy
+
+        async def serve():
+            while True:
+                name, claim, done = await calls.get()
+                try:
+                    if not done.cancelled():
+                        done.set_result(await self.cancellable(name, partial(take, claim)))
+                except asyncio.CancelledError:
+                    # At the end of the program, the command is cancelled too.
+                    if not done.cancel():
+                        raise
+                except Exception as error:
+                    done.set_exception(error)
+
+        calls = asyncio.Queue()
+        self.followers.append(asyncio.create_task(serve()))
+        return calls
+
+    def in_future(self, function):
+        return asyncio.create_task(function())
+
+    async def steered(self, name, grant, orders):
+        how = stop = None
+        while not how:
+            try:
+                how = await orders.get()
+            except asyncio.CancelledError as error:
+                stop = error
+                self.tell(name)
+        if how == "fail":
+            raise Failed
+        if how == "read":
+            await self.client.get(grant.key)
+        if stop and not grant.lost:
+            raise stop
+
+    async def contend(self, lock, calls, outcomes):
+        for _ in range(calls):
+            try:
+                async with lock:
+                    outcomes.append("granted")
+            except (palisade.Busy, palisade.Unavailable) as error:
+                outcomes.append(KINDS[type(error)])
 
     async def cancellable(self, name, function):
         self.waits[name] = asyncio.current_task().cancel
@@ -249,6 +431,10 @@ class Blocking(Driver):
     """Each command has a thread. Only the main thread gets Ctrl-C, so `cancel` raises KeyboardInterrupt in another."""
 
     api = palisade
+    new_queue = queue.SimpleQueue
+    in_future = staticmethod(in_future)
+    # A caller is a context, whichever thread runs it.
+    new_caller = contextvars.Context
 
     async def call(self, method, *arguments):
         return await in_thread(method, *arguments)
@@ -277,7 +463,8 @@ class Blocking(Driver):
                         raise KeyboardInterrupt
                     state["thread"] = threading.get_ident()
                 try:
-                    function()
+                    if isinstance(result := function(), Future):
+                        result.result()
                 finally:
                     with gate:
                         state["thread"] = None
@@ -287,9 +474,34 @@ class Blocking(Driver):
 
         self.waits[name] = cancel
         try:
-            await in_thread(work)
+            await in_thread(self.caller_of.get(name, contextvars.Context()).run, work)
         finally:
             self.waits.pop(name, None)
+
+    def steered(self, name, grant, orders):
+        how = stop = None
+        while not how:
+            try:
+                with suppress(queue.Empty):
+                    how = orders.get(timeout=0.02)
+            except KeyboardInterrupt as error:
+                stop = error
+            if stop or grant.lost:
+                self.tell(name)
+        if how == "fail":
+            raise Failed
+        if how == "read":
+            self.client.get(grant.key)
+        if stop:
+            raise stop
+
+    def contend(self, lock, calls, outcomes):
+        for _ in range(calls):
+            try:
+                with lock:
+                    outcomes.append("granted")
+            except (palisade.Busy, palisade.Unavailable) as error:
+                outcomes.append(KINDS[type(error)])
 
     def nest(self, locks):
         with ExitStack() as stack:

@@ -12,7 +12,8 @@ from .support import HOUR, PATIENCE, Server, granting, in_thread, problem, respo
 ACQUIRE, BATCH, GET, RELEASE, WAIT = "/v1/locks/acquire", "/v1/batch", "/v1/keys/get", "/v1/release", "/v1/wait"
 KEYS = [f"k{number}" for number in range(40)]
 # From a proxy of the previous release, a web server, and a gateway that writes problems too.
-NOT_FOUND = (problem(404, "no_route"), response("not found", 404), problem(404, "not_found"))
+BLOCKED = (problem(404, "no_route"), response("not found", 404), problem(404, "not_found"))
+BLOCKED += (response("forbidden", 403), response("not allowed", 405), problem(403, "forbidden"))
 
 
 def calls_of(server):
@@ -163,7 +164,7 @@ class Batches(unittest.TestCase):
             for _ in range(5):
                 self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
 
-        for refusal in NOT_FOUND:
+        for refusal in BLOCKED:
             self.run_with(lambda path, body, no=refusal: no if path == BATCH else granting(path, body), main)
             self.assertEqual([path for path, _ in self.server.requests].count(BATCH), 1)
             self.assertLessEqual(self.server.connections, len(KEYS) + 2)
@@ -181,7 +182,7 @@ class Batches(unittest.TestCase):
         async def main(client):
             self.assertTrue(all(await asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in KEYS))))
 
-        for refusal in (*NOT_FOUND, problem(503, "not_yet")):
+        for refusal in (*BLOCKED, problem(503, "not_yet")):
 
             def answer(path, body, refusal=refusal):
                 if path == ACQUIRE and 0 < body.get("wait_ms", 0) <= 1000:

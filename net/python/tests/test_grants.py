@@ -7,11 +7,11 @@ import functools
 import gc
 import unittest
 import weakref
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 
 import palisade
 
-from .support import HOUR, PATIENCE, WithCluster, elsewhere, until
+from .support import HOUR, PATIENCE, Server, WithCluster, elsewhere, granting, until
 
 
 def wrapped(function):
@@ -218,3 +218,43 @@ class Decorators(WithCluster, unittest.TestCase):
 
         lock = self.lock()
         self.assertEqual(list(lock(functools.wraps(body)(lambda: asyncio.run(body())))()), [1])
+
+    def test_a_blocking_wrapper_cancels_and_refuses_a_task(self):
+        async def main():
+            task = asyncio.create_task(asyncio.Event().wait())
+            self.assertRaisesRegex(TypeError, "palisade.aio", self.lock()(lambda: task))
+            await asyncio.wait([task])
+
+        asyncio.run(main())
+
+    def test_a_coroutine_holds_its_lock_until_the_future_that_it_returns_is_done(self):
+        async def main(client):
+            async def start():
+                began.set()
+                return future
+
+            began, running = asyncio.Event(), Future()
+            running.set_running_or_notify_cancel()
+            for future in (asyncio.Future(), Future(), running):
+                began.clear()
+                call = asyncio.create_task(self.lock(client)(start)())
+                await began.wait()
+                if future is running:
+                    call.cancel()
+                await client.set(self.a, "a release that is too early arrives during this write")
+                self.assertEqual((call.done(), self.claims()), (False, (1, 0)))
+                future.set_result(None)
+                await asyncio.wait([call])
+                self.assertTrue(call.cancelled() if future is running else call.result() is future)
+
+        self.run_with(main)
+
+    def test_a_set_succeeds_although_its_session_runs_out_during_the_release(self):
+        def answer(path, body):
+            if path != "/v1/release":
+                return granting(path, body)
+            client._core().shards.sessions[None]._renewed -= HOUR
+            return None
+
+        client = self.new_client(Server(self, answer).url)
+        self.assertEqual(client.lock_all(["a", "b"], advisory=True)(lambda: "paid")(), "paid")

@@ -1,12 +1,15 @@
 """The maximum hold time, re-entrance, and the decorator `locked`."""
 
 import asyncio
+import contextvars
 import gc
 import queue
+import sys
 import threading
 import unittest
 import weakref
 from types import SimpleNamespace
+from unittest import mock
 
 import palisade
 
@@ -35,9 +38,33 @@ class LongestHold(WithCluster, unittest.TestCase):
         held = in_thread(self.lock(self.new_client(Server(self, answer).url), max_hold=0.05).acquire)
         self.assertTrue(seen.get(timeout=PATIENCE))
 
+    def test_the_watchers_of_a_longest_hold_and_of_a_lease_survive_a_full_memory(self):
+        for client, runs_out in [(self.client, True), (self.new_client(ttl=6), False)]:
+            told = mock.Mock(side_effect=[MemoryError, MemoryError, None])
+            other = client.lock(f"{self.a}{runs_out}", advisory=True).acquire()
+            lock = client.lock(self.b, advisory=True).acquire()
+            lock._claim().listen(told)
+            with mock.patch("palisade._runtime.log", side_effect=MemoryError):
+                if runs_out:
+                    client._core().max_holds.add(lock._claim().ticket, 0)
+                else:
+                    self.force(lock)
+                until(lambda told=told: told.call_count == 3 and not self.rival.is_locked(self.b))
+            self.assertTrue(other.valid)
+
+    def test_a_lock_that_is_left_to_run_out_is_forgotten_unless_a_block_is_open(self):
+        lock = self.lock(max_hold=0.01, reentrant=True)
+        for epoch in (1, 2):
+            self.assertEqual((lock.acquire().epoch, lock.lost.wait(PATIENCE)), (epoch, True))
+        self.client._core().review()
+        self.assertEqual(self.client._core().claims, {})
+        with self.assertRaises(palisade.LockLost), lock:
+            lock.lost.wait(PATIENCE)
+            self.assertRaises(palisade.LockLost, lock.acquire)
+
     def test_many_locks_share_a_thread_that_ends_with_them(self):
         def threads():
-            return sum(thread.name == "palisade-expiry" for thread in threading.enumerate())
+            return sum(thread.name == "palisade-max-hold" for thread in threading.enumerate())
 
         locks = [self.client.lock(f"{self.a}{n}", advisory=True, max_hold=HOUR).acquire() for n in range(10)]
         until(lambda: threads() == 1)
@@ -127,6 +154,27 @@ class Reentrance(WithCluster, unittest.TestCase):
             self.assertTrue(self.client.holds(self.key) and self.client.is_locked(self.key))
             self.assertFalse(elsewhere(self.client.holds, self.key))
 
+    def test_a_pool_keeps_nothing_of_levels_that_have_ended(self):
+        first, second, inner = self.lock(of=2).acquire(), self.lock(of=2).acquire(), self.again(of=2).acquire()
+        self.assertEqual(inner.place, second.place)
+        for level in (second, first, inner):
+            self.assertTrue(self.client.holds(self.key))
+            level.release()
+        self.assertEqual((self.claims(), self.client._core().claims), ((0, 0), {}))
+        self.assertNotIn(self.key, [key for *_, key in inner._claim().caller.places])
+
+    @unittest.skipIf(sys.version_info < (3, 11), "tasks cannot share a context")
+    def test_a_task_that_shares_the_context_of_the_holder_does_not_reenter(self):
+        async def hold(client):
+            async with self.again(client):
+                await asyncio.create_task(self.again(client).acquire(), context=context)
+
+        async def main(client):
+            await asyncio.create_task(hold(client), context=context)
+
+        context = contextvars.Context()
+        self.assertRaisesRegex(RuntimeError, "already holds", self.run_with, main)
+
     def test_only_a_grant_that_covers_the_call_is_reentered(self):
         with self.again(shared=True), self.again(shared=True):
             self.assertRaisesRegex(RuntimeError, "exclusively", self.again().acquire)
@@ -149,7 +197,7 @@ class Reentrance(WithCluster, unittest.TestCase):
             pass
         inner = lock.acquire()
         self.force(inner)
-        self.assertEqual([id(told.get(timeout=PATIENCE)) for _ in range(2)], [id(outer), id(inner)])
+        self.assertCountEqual([id(told.get(timeout=PATIENCE)) for _ in range(2)], [id(outer), id(inner)])
         client._core().review()
         self.assertEqual((bool(ended.lost), client.holds(self.key)), (False, False))
         for step in (lock.acquire, lock.release, lock.acquire, lock.release):
@@ -191,6 +239,18 @@ class Decorator(WithCluster, unittest.TestCase):
             self.client.locked(lambda account: account.id, advisory=True)(which)(account), (self.key, None)
         )
         self.assertRaises(RuntimeError, palisade.current_lock)
+
+    def test_a_key_that_differs_between_processes_is_refused(self):
+        def call(key, value, resource="r"):
+            return self.client.locked(key, resource=resource)(lambda value: palisade.current_lock().key)(value)
+
+        for value in (object(), [object()], SimpleNamespace(owner=object()), call, iter([]), weakref.ref(self)):
+            for key in ("k/{value}", "k/{value!r}", lambda value: f"k/{value}"):
+                self.assertRaisesRegex(TypeError, "differs between processes", call, key, value)
+        self.assertRaisesRegex(TypeError, "differs between processes", call, "k", object(), "r/{value}")
+        self.assertRaisesRegex(TypeError, "differs between processes", call, "k/{value}", {"a", "b"})
+        for value in ("<text at 0x1f>", 7, (1, "a"), None):
+            self.assertEqual(call(self.key + "{value}", value, self.key + "{value}"), f"{self.key}{value}")
 
     def test_only_a_call_whose_own_key_is_busy_is_skipped(self):
         @self.client.locked("{key}", advisory=True, skip_if_busy=True)

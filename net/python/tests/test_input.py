@@ -89,7 +89,7 @@ class Arguments(unittest.TestCase):
             ("1 to 64", lambda: client.lock_all([], advisory=True)),
             ("1 to 64", lambda: client.lock_all(map(str, range(65)), advisory=True)),
             ("greater than 0", lambda: client.lock("k", advisory=True, max_hold=0)),
-            ("pool", lambda: client.lock("k", advisory=True, of=2, reentrant=True)),
+            ("greater than 0", lambda: client.once("k", slot="day", max_hold=0)),
             ("advisory", lambda: client.locked("k")),
             ("wait", lambda: client.locked("k", advisory=True, wait=1)),
             ("shard tag", lambda: client.locked("{acme}/k", advisory=True)(lambda account: None)),

@@ -1,8 +1,10 @@
 """Lasting keys and the guarded write."""
 
 import asyncio
+import itertools
 import json
 import pickle
+import sys
 import threading
 import unittest
 
@@ -112,6 +114,14 @@ class Keys(WithCluster, unittest.TestCase):
         self.assertRaises(palisade.Conflict, self.client.update, self.a, overtaken, timeout=0.05)
         self.assertEqual(self.client.get(self.a), "theirs")
 
+    def test_a_record_keeps_its_length_and_its_further_fields(self):
+        revision = self.client.set(self.a, "1")
+        with self.client.watch(self.a) as events:
+            event = next(event for event in events if event.space == "lasting")
+        copy = pickle.loads(pickle.dumps(event))._replace(value="2", coalesced=True)
+        self.assertEqual((len(copy), copy.value, copy.modified, copy.coalesced), (11, "2", revision, True))
+        self.assertRegex(repr(copy), r"^Event\(.*coalesced=True\)$")
+
     def test_a_follower_sees_both_kinds_of_keys(self):
         self.client.set(self.a, "1")
         with self.client.follow(self.a[:-1]) as views:
@@ -156,6 +166,56 @@ class Answers(unittest.TestCase):
             client = self.writing(answer, release=release, patience=0.1)
             self.assertRaisesRegex(palisade.Unavailable, "may have been applied", client.update, "k", lambda _: "v")
             self.assertEqual(set(self.tickets()), {1})
+
+    def test_a_revoked_token_leaves_a_write_in_doubt_only_after_an_unanswered_attempt(self):
+        def answer(path, body):
+            return granting(path, body) if answers is None else next(answers, problem(401, "unauthenticated"))
+
+        for first, is_note in itertools.product(([], [None], [problem(429, "too_many_requests")]), (False, True)):
+            answers = None
+            with palisade.Client(Server(self, answer).url, ttl=HOUR) as client:
+                lock, answers = client.lock("k", advisory=True).acquire(), iter(first)
+                with self.assertRaises(palisade.Error) as caught:
+                    lock.set_note("v") if is_note else client.set("k", "v")
+                self.assertEqual(caught.exception.in_doubt, bool(first))
+
+    def test_the_steps_of_a_write_do_not_grow_with_the_number_of_concurrent_writes(self):
+        async def steps_of_one(count):
+            async with palisade.aio.Client(self.server.url, ttl=HOUR, patience=PATIENCE) as client:
+                await client.set("first", "v")
+                steps = itertools.count()
+                sys.setprofile(lambda *_: next(steps))
+                try:
+                    await asyncio.gather(*(client.set(str(key), "v") for key in range(count)))
+                finally:
+                    sys.setprofile(None)
+                return next(steps) / count
+
+        self.writing(response({"revision": "7"}))
+        self.assertLess(asyncio.run(steps_of_one(1500)), 2 * asyncio.run(steps_of_one(100)))
+
+    def test_text_is_not_inflated_by_escapes(self):
+        client, text = self.writing(response({"revision": "7"})), "ü🔒" * 2700
+        for value in (text, text.encode()):
+            client.set("k", value)
+            self.assertEqual(self.server.requests[-1][1]["changes"][0]["value"], text)
+            self.assertLess(int(self.server.heads[-1]["Content-Length"]), 17 * 1024)
+
+    def test_a_list_begins_again_if_its_watch_breaks_or_lists_again(self):
+        def row(key):
+            data = {"what": "stands", "space": "lasting", "key": key, "revision": "5"}
+            return f"event: row\ndata: {json.dumps(data)}\n\n"
+
+        def answer(path, body):
+            if path == "/v1/watch":
+                return ("HTTP/1.1 200 X\r\nContent-Type: text/event-stream\r\n\r\n" + listing + streams.pop(0)).encode()
+            page = {"items": [{"key": "paged"}], "more": True, "consistency": "linearizable"}
+            return response({**page, "revision": "2" if body["after"] else "1"})
+
+        listing = "event: listing\ndata: {}\n\n"
+        streams = [row("cut"), row("old") + listing + row("b") + row("a") + "event: listed\ndata: {}\n\n"]
+        with palisade.Client(Server(self, answer, keep_alive=False).url, patience=PATIENCE) as client:
+            self.assertEqual(list(client.list_keys()), ["a", "b"])
 
     def test_an_old_cluster_or_proxy_is_named(self):
         for answer in (problem(503, "not_yet"), problem(404, "no_route")):

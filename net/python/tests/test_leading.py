@@ -8,7 +8,7 @@ from unittest import mock
 
 import palisade
 
-from .support import PATIENCE, Server, WithCluster, granting, in_thread, problem, until
+from .support import HOUR, PATIENCE, Server, WithCluster, elsewhere, granting, in_thread, problem, until
 
 
 class Lead(WithCluster, unittest.TestCase):
@@ -62,6 +62,60 @@ class Lead(WithCluster, unittest.TestCase):
         self.assertFalse(second.done())
         self.assertRaises(palisade.Closed, third.lead, self.key, "c", self.fail)
 
+    def test_a_close_from_inside_the_work_keeps_the_leadership_until_the_work_returns(self):
+        def work(leadership):
+            self.client.close()
+            self.assertEqual((leadership.lost.is_set(), self.claims()), (True, (1, 0)))
+
+        async def main(client):
+            await client.lead(self.key, "v", lambda _: asyncio.gather(client.aclose()))
+
+        with mock.patch("palisade._core.STOP_TIME", HOUR):
+            elsewhere(self.client.lead, self.key, "v", work)
+            self.run_with(main)
+        self.until_claims(0, 0)
+
+    def test_a_leader_that_closes_its_client_and_exits_leaves_nothing_held(self):
+        source = """
+            import sys, palisade
+            client = palisade.Client(ttl=3600)
+            client.lock(KEY + "/other", advisory=True).acquire()
+            client.lead(KEY, "v", lambda _: sys.exit(client.close()))
+        """
+        self.output(self.script(source))
+        until(lambda: self.claims() == self.claims(self.key + "/other") == (0, 0))
+
+    def test_a_close_ends_the_waits_of_the_work(self):
+        with self.lock(self.rival), mock.patch("palisade._core.STOP_TIME", HOUR):
+            leading = in_thread(self.client.lead, self.a, "v", lambda _: self.lock().acquire())
+            self.until_claims(1, 1)
+            elsewhere(self.client.close)
+            leading.result(PATIENCE)
+
+    def test_a_close_leaves_only_the_keys_of_hung_work_to_the_ttl(self):
+        def work(_):
+            with self.client.lock(self.b, advisory=True):
+                inside.set()
+                go_on.wait()
+
+        inside, go_on = threading.Event(), threading.Event()
+        self.addCleanup(go_on.set)
+        self.client.lock(self.c, advisory=True).acquire()
+        in_thread(self.client.lead, self.a, "v", work)
+        self.assertTrue(inside.wait(PATIENCE))
+        with mock.patch("palisade._core.STOP_TIME", 0):
+            self.client.close()
+        self.client.close()
+        until(lambda: not self.rival.is_locked(self.c))
+        self.assertTrue(self.rival.is_locked(self.a) and self.rival.is_locked(self.b))
+
+    def test_an_outage_that_the_work_has_wrapped_does_not_end_it(self):
+        def work(leadership):
+            raise KeyError(leadership.epoch) from (palisade.Unavailable() if leadership.epoch == 1 else None)
+
+        with mock.patch("palisade._candidate.PAUSE", 0.01):
+            self.assertRaisesRegex(KeyError, "2", self.client.lead, self.key, "v", work)
+
     def test_it_waits_for_a_cluster_that_has_never_answered(self):
         def answer(path, body):
             if not is_up.is_set():
@@ -72,7 +126,7 @@ class Lead(WithCluster, unittest.TestCase):
 
         is_up = threading.Event()
         client = self.new_client(Server(self, answer).url, patience=0)
-        with mock.patch("palisade._leading.PAUSE", 0.01), self.assertLogs("palisade", "INFO") as logged:
+        with mock.patch("palisade._candidate.PAUSE", 0.01), self.assertLogs("palisade", "INFO") as logged:
             leading = in_thread(client.lead, self.key, "v", lambda _: client.close())
             until(lambda: sum("cannot campaign" in line for line in logged.output) > 1)
             is_up.set()

@@ -9,7 +9,7 @@ import _thread
 from collections import OrderedDict
 from collections.abc import Callable
 
-from ._io import Bell, Io, Loop
+from ._io import NEVER, Bell, Io, Loop, now
 
 # How many claims wait in the cluster for one key, so that the next holder is there when the key is released.
 AHEAD = 2
@@ -21,7 +21,7 @@ EXTRAS_MAX = 64
 class Place:
     """The position of one caller, from when it asks until it has given the key up."""
 
-    __slots__ = ("abandon", "bell", "failure", "is_admitted", "is_shared", "loop", "name")
+    __slots__ = ("abandon", "bell", "failure", "is_admitted", "is_shared", "late_at", "loop", "name")
 
     def __init__(self, name: object, is_shared: bool, loop: Loop | None, abandon: Callable[[], object]) -> None:
         self.name = name
@@ -31,6 +31,8 @@ class Place:
         # Only a caller that has to queue has one.
         self.bell: Bell | None = None
         self.is_admitted = False
+        # From then on, the caller would probably time out just before its grant arrives.
+        self.late_at = NEVER
         # Why the waits of all callers of its key are over.
         self.failure = ""
 
@@ -49,7 +51,7 @@ class _Line:
         self.holder: Place | None = None
 
 
-class Queues:
+class LocalQueues:
     """Each method can be repeated after an interrupt, and then finishes its work."""
 
     def __init__(self) -> None:
@@ -124,6 +126,10 @@ class Queues:
                 if line.sent or line.holder:
                     if len(line.sent) >= (AHEAD_SHARED if first.is_shared else AHEAD):
                         return
+                    if first.late_at < now() < next(reversed(line.queued)).late_at:
+                        # A later caller can make use of the turn. This one still asks once, at its deadline.
+                        line.queued.pop(first, None)
+                        continue
                     # Claims can pass each other on their way, and a reader must not pass a writer.
                     if any(other.is_shared != first.is_shared for other in line.sent.copy()):
                         return

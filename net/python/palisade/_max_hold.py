@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from ._bells import ThreadBell
 from ._io import BLOCKING, NEVER, run
-from ._runtime import original, spawn
+from ._runtime import original, persist, spawn
 from ._session import OVERHELD, Ticket
 
 
-class Expiry:
+class MaxHolds:
     def __init__(self) -> None:
         self._tickets: set[Ticket] = set()
         self._bell = ThreadBell()
@@ -18,10 +18,14 @@ class Expiry:
     def add(self, ticket: Ticket, expires: float) -> None:
         ticket.expires = expires
         self._tickets.add(ticket)
-        if not self._busy.locked():
-            spawn("expiry", self._work)
-        elif expires < self._wakes_at:
+        self.resume()
+        if expires < self._wakes_at:
             self._bell.ring()
+
+    def resume(self) -> None:
+        """Starts the thread if it is needed. An earlier start may have failed."""
+        if self._tickets and not self._busy.locked():
+            spawn("max-hold", lambda: persist("max-hold", self._work))
 
     def _work(self) -> None:
         while self._tickets and self._busy.acquire(False):
@@ -44,8 +48,8 @@ class Expiry:
             if ticket.remaining():
                 soonest = min(soonest, ticket.expires)
                 continue
-            self._tickets.discard(ticket)
             # Asking tells the holder, which comes before the release.
             if ticket.why_lost() == OVERHELD:
                 ticket.abandon()
+            self._tickets.discard(ticket)
         return soonest

@@ -94,6 +94,7 @@ mod operations {
     mod tls;
 }
 
+mod contract;
 mod java;
 mod judge;
 mod own;

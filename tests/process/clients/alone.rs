@@ -14,15 +14,25 @@ use crate::support::{Process, format_alone, our_program, palisade, program, unti
 /// Its directory is `node`, in a folder that also has the files of the case.
 pub(super) struct Alone {
     pub(super) http: String,
-    endpoint: SocketAddr,
+    pub(super) endpoint: SocketAddr,
     process: Option<Process>,
     folder: tempfile::TempDir,
 }
 
 impl Alone {
     pub(super) fn start() -> Alone {
+        Alone::listening_above_its_address(0)
+    }
+
+    /// Nothing listens at the address that this node advertises, so a client cannot bypass a relay.
+    pub(super) fn hidden() -> Alone {
+        Alone::listening_above_its_address(2)
+    }
+
+    fn listening_above_its_address(ports: u16) -> Alone {
         let folder = tempfile::tempdir().expect("a folder");
-        let endpoint: SocketAddr = format_alone(&folder.path().join("node")).parse().expect("an address");
+        let mut endpoint: SocketAddr = format_alone(&folder.path().join("node")).parse().expect("an address");
+        endpoint.set_port(endpoint.port() + ports);
         let http = SocketAddr::new(endpoint.ip(), endpoint.port() + 1).to_string();
         let mut alone = Alone { http, endpoint, process: None, folder };
         alone.restart();
@@ -42,6 +52,8 @@ impl Alone {
         self.kill();
         let mut serve = palisade();
         serve.env("PALISADE_HTTP", &self.http).env("PALISADE_SEGMENT_BYTES", "1048576");
+        serve.env("PALISADE_LISTEN", self.endpoint.to_string());
+        serve.env("PALISADE_HTTP_ENDPOINTS", self.endpoint.to_string());
         let process =
             self.process.insert(Process::start(serve.arg("serve").arg(self.folder.path().join("node"))));
         until("the node is ready", || {

@@ -1,11 +1,11 @@
 //! A client at work: its driver's process, which takes commands and answers them in any order.
 
 use std::collections::HashMap;
-use std::io::{self, BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
@@ -29,7 +29,7 @@ pub(super) fn allowed(arrived: Instant, ttl: Duration) -> Instant {
 
 /// The way to a driver's stdin.
 pub(super) struct Commands {
-    stdin: Mutex<Option<ChildStdin>>,
+    stdin: Mutex<Option<Box<dyn Write + Send>>>,
     next_id: AtomicU64,
     waiting: Waiting,
 }
@@ -39,7 +39,9 @@ impl Commands {
     fn complete(&self, op: &str, command: &mut Value) -> u64 {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         (command["id"], command["op"]) = (id.into(), op.into());
-        if ["lock", "lock_all", "nest", "elect", "lead", "observe", "put", "follow"].contains(&op) {
+        if ["lock", "lock_all", "nest", "elect", "lead", "observe", "put", "follow", "wrap", "job", "watch"]
+            .contains(&op)
+        {
             command["name"] = format!("name-{id}").into();
         }
         id
@@ -49,7 +51,7 @@ impl Commands {
         let (sender, answer) = channel();
         locked(&self.waiting).insert(id, sender);
         let line = format!("{command}\n");
-        locked(&self.stdin).as_ref().ok_or(io::ErrorKind::BrokenPipe)?.write_all(line.as_bytes())?;
+        locked(&self.stdin).as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(line.as_bytes())?;
         Ok(answer)
     }
 
@@ -72,7 +74,7 @@ pub(super) struct Driver {
     pub(super) owner: String,
     ttl: Duration,
     log: Arc<Mutex<String>>,
-    child: Mutex<Child>,
+    child: Option<Mutex<Child>>,
     pub(super) commands: Arc<Commands>,
     pub(super) prelude: Prelude,
 }
@@ -83,17 +85,41 @@ impl Driver {
     }
 
     /// `options` has further fields of the command `client`.
-    pub(super) fn start_with(
-        command: &mut Command,
-        owner: &str,
-        ttl: Duration,
-        mut options: Value,
-    ) -> Driver {
+    pub(super) fn start_with(command: &mut Command, owner: &str, ttl: Duration, options: Value) -> Driver {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}"));
         let (stdout, stderr) = (child.stdout.take().expect("a pipe"), child.stderr.take().expect("a pipe"));
+        let mut driver = Driver::over(child.stdin.take().expect("a pipe"), stdout, owner, ttl);
+        driver.child = Some(Mutex::new(child));
+        let (logged, name) = (Arc::clone(&driver.log), owner.to_owned());
+        std::thread::spawn(move || {
+            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
+                eprintln!("{name}: {line}");
+                locked(&logged).extend([&line, "\n"]);
+            }
+        });
+        driver.make_client(options)
+    }
+
+    /// A driver that is a function of its input and output. It has no log, and cannot be paused or killed.
+    pub(super) fn on_thread(
+        serve: impl FnOnce(BufReader<PipeReader>, PipeWriter) + Send + 'static,
+        owner: &str,
+        ttl: Duration,
+    ) -> Driver {
+        let [(input, stdin), (stdout, output)] = [(); 2].map(|()| io::pipe().expect("a pipe"));
+        std::thread::spawn(|| serve(BufReader::new(input), output));
+        Driver::over(stdin, stdout, owner, ttl).make_client(json!({}))
+    }
+
+    fn over(
+        stdin: impl Write + Send + 'static,
+        stdout: impl Read + Send + 'static,
+        owner: &str,
+        ttl: Duration,
+    ) -> Driver {
         let waiting = Waiting::default();
-        let (answered, name) = (Arc::clone(&waiting), owner.to_owned());
+        let answered = Arc::clone(&waiting);
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let answer: Value = serde_json::from_str(&line).unwrap_or_else(|e| panic!("{line}: {e}"));
@@ -102,20 +128,20 @@ impl Driver {
             }
             locked(&answered).clear();
         });
-        let log = Arc::<Mutex<String>>::default();
-        let logged = Arc::clone(&log);
-        std::thread::spawn(move || {
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                eprintln!("{name}: {line}");
-                locked(&logged).extend([&line, "\n"]);
-            }
-        });
-        (options["ttl_ms"], options["owner"]) = ((ttl.as_millis() as u64).into(), owner.into());
-        let (stdin, owner, next_id) = (Mutex::new(child.stdin.take()), owner.to_owned(), AtomicU64::new(1));
-        let (commands, prelude) = (Arc::new(Commands { stdin, next_id, waiting }), Box::new(|_: &Value| ()));
-        let driver = Driver { owner, ttl, log, child: Mutex::new(child), commands, prelude };
-        driver.run("client", options);
-        driver
+        let commands =
+            Commands { stdin: Mutex::new(Some(Box::new(stdin))), next_id: AtomicU64::new(1), waiting };
+        let (commands, prelude) = (Arc::new(commands), Box::new(|_: &Value| ()));
+        Driver { owner: owner.to_owned(), ttl, log: Arc::default(), child: None, commands, prelude }
+    }
+
+    fn make_client(self, mut options: Value) -> Driver {
+        (options["ttl_ms"], options["owner"]) = (json!(self.ttl.as_millis() as u64), json!(self.owner));
+        self.run("client", options);
+        self
+    }
+
+    fn child(&self) -> MutexGuard<'_, Child> {
+        locked(self.child.as_ref().expect("a driver in a process of its own"))
     }
 
     /// Sends a command.
@@ -159,30 +185,32 @@ impl Driver {
 
     /// Stops all its threads.
     pub(super) fn pause(&self) {
-        let pid = Pid::from_child(&locked(&self.child));
+        let pid = Pid::from_child(&self.child());
         kill_process(pid, Signal::STOP).and(waitpid(Some(pid), WaitOptions::UNTRACED)).expect("a child");
     }
 
     pub(super) fn resume(&self) {
-        kill_process(Pid::from_child(&locked(&self.child)), Signal::CONT).expect("a child");
+        kill_process(Pid::from_child(&self.child()), Signal::CONT).expect("a child");
     }
 
     /// Has it end as an ordinary program does.
     pub(super) fn exit(&self) {
         locked(&self.commands.stdin).take();
-        let status = until("the driver ends", || locked(&self.child).try_wait().expect("a child"));
+        let status = until("the driver ends", || self.child().try_wait().expect("a child"));
         assert!(status.success(), "{status}");
     }
 
     pub(super) fn kill(&self) {
-        let mut child = locked(&self.child);
+        let mut child = self.child();
         let _ = child.kill().and(child.wait());
     }
 }
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.kill();
+        if self.child.is_some() {
+            self.kill();
+        }
     }
 }
 
@@ -195,13 +223,25 @@ pub(super) struct Asked<'a> {
 }
 
 impl<'a> Asked<'a> {
+    #[track_caller]
+    fn receive(&self) -> (Value, Instant) {
+        let Ok(answer) = self.answer.recv_timeout(PATIENCE) else {
+            panic!("{} does not answer {}", self.driver.owner, self.command)
+        };
+        answer
+    }
+
+    /// The whole answer, whether it is a result or an error.
+    #[track_caller]
+    pub(super) fn answer(self) -> Value {
+        self.receive().0
+    }
+
     /// What it has made, or the kind of its error and the message.
     #[track_caller]
     pub(super) fn end(self) -> Result<Held<'a>, (String, String)> {
-        let Asked { driver, command, sent, answer } = self;
-        let Ok((answer, received)) = answer.recv_timeout(PATIENCE) else {
-            panic!("{} does not answer {command}", driver.owner)
-        };
+        let (answer, received) = self.receive();
+        let Asked { driver, command, sent, .. } = self;
         match answer["error"].as_str() {
             Some(kind) => Err((kind.to_owned(), format!("{command}: {}", answer["message"]))),
             None => Ok(Held { driver, name: command["name"].clone(), answer, sent, received }),

@@ -606,9 +606,18 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    fn send(&self, bytes: &[u8]) -> bool {
+    pub(super) fn send(&self, bytes: &[u8]) -> bool {
         let chunk = [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
         (&*self.call.client).write_all(&chunk).is_ok()
+    }
+
+    /// Reads the next event, and does not pass it on.
+    pub(super) fn next_event(&mut self) -> String {
+        let mut event = String::new();
+        while !event.ends_with("\n\n") {
+            assert!(self.events.read_line(&mut event).is_ok_and(|length| length > 0), "the stream has ended");
+        }
+        event
     }
 
     /// Passes all on up to the end of this text, each byte as a chunk of its own.

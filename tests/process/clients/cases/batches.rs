@@ -27,6 +27,7 @@ for_each_client!(
     a_batch_that_is_too_large_for_a_balancer_is_divided,
     calls_travel_alone_to_a_proxy_without_batches,
     calls_travel_alone_through_a_gateway_that_lacks_the_new_paths,
+    calls_travel_alone_through_a_gateway_that_forbids_the_new_paths,
     claims_wait_alone_while_the_cluster_has_no_shared_wait,
 );
 
@@ -255,6 +256,12 @@ fn calls_travel_alone_to_a_proxy_without_batches(scene: &Scene) {
 
 fn calls_travel_alone_through_a_gateway_that_lacks_the_new_paths(scene: &Scene) {
     falls_back_at(scene, &[BATCH, WAIT], &Answer::page(404));
+}
+
+fn calls_travel_alone_through_a_gateway_that_forbids_the_new_paths(scene: &Scene) {
+    for status in [403, 405] {
+        falls_back_at(scene, &[BATCH, WAIT], &Answer::page(status));
+    }
 }
 
 fn claims_wait_alone_while_the_cluster_has_no_shared_wait(scene: &Scene) {

@@ -1,0 +1,41 @@
+//! The scenarios of docs/clients/contract.md, which all libraries run. tests/CONTRACT.md lists them.
+
+/// Makes a test of each function of a [`row::Row`] for each flavour.
+///
+/// - `a, b`: for all seven.
+/// - `http; a, b`: for those that use the HTTP API.
+/// - `[node Node, go Go]; a, b`: for these.
+macro_rules! rows {
+    ($($row:ident),+ $(,)?) => {
+        rows!([python_sync PythonSync, python_aio PythonAio, node Node, go Go, java Java,
+            rust_async RustAsync, rust_blocking RustBlocking]; $($row),+);
+    };
+    (http; $($row:ident),+ $(,)?) => {
+        rows!([python_sync PythonSync, python_aio PythonAio, node Node, go Go, java Java]; $($row),+);
+    };
+    ($flavours:tt; $($row:ident),+ $(,)?) => {
+        $(rows!(@module $row $flavours);)+
+    };
+    (@module $row:ident [$($name:ident $flavour:ident),+]) => {
+        mod $row {$(
+            #[test]
+            fn $name() {
+                crate::clients::contract::row::Flavour::$flavour.play(super::$row);
+            }
+        )+}
+    };
+}
+
+mod relay;
+mod row;
+
+mod candidates;
+mod fields;
+mod gateways;
+mod holds;
+mod model;
+mod reads;
+mod reentry;
+mod released;
+mod timeouts;
+mod writes;

@@ -1,0 +1,132 @@
+//! Work never outlives its lock unknowingly.
+
+use serde_json::{Value, json};
+
+use super::row::{Flavour, Row};
+use crate::support::until;
+
+rows!(
+    a_wrapper_holds_until_its_work_has_finished,
+    work_that_outlives_its_lock_is_told_and_fails,
+    no_loss_callback_holds_up_another,
+    a_lost_lock_gives_no_fence,
+    a_set_a_term_and_a_run_end_after_their_longest_hold,
+    one_resource_twice_in_a_set_is_refused_or_logged,
+);
+rows!(
+    [python_sync PythonSync, python_aio PythonAio, node Node, java Java];
+    a_returned_future_is_awaited_or_rejected,
+);
+
+/// The state in which the newest run of a job has ended.
+fn result_of(row: &Row, key: &str) -> Value {
+    let state = || row.post("/v1/jobs/runs", json!({ "key": key }))["items"][0]["state"].clone();
+    until("the run ends", || Some(state()).filter(|state| state != "running"))
+}
+
+fn a_wrapper_holds_until_its_work_has_finished(row: &Row) {
+    holds_until_finished(row, false);
+}
+
+fn a_returned_future_is_awaited_or_rejected(row: &Row) {
+    holds_until_finished(row, true);
+}
+
+fn holds_until_finished(row: &Row, is_future: bool) {
+    let client = row.client();
+    for (op, how) in [("wrap", "return"), ("wrap", "fail"), ("job", "return"), ("job", "fail")] {
+        let key = row.key(&format!("{op}/{how}"));
+        let mut command = json!({ "key": key, "future": is_future });
+        if op == "job" {
+            command["slot"] = "a".into();
+        }
+        let work = client.ask(op, command).done();
+        let has_begun = work.ask("led", json!({ "times": 1 })).outcome().is_ok();
+        // A release that the wrapper has sent too early arrives during this cycle.
+        client.lock(&row.key("other")).release();
+        let is_held = has_begun && row.is_held(&key);
+        assert!(is_held || is_future, "the work of {key} runs without its lock");
+        work.ask("finish", json!({ "how": how })).answer();
+        let is_success = is_held && how == "return";
+        assert_eq!(work.ended().outcome().err().as_deref(), (!is_success).then_some("other"), "{key}");
+        row.until_free(&key);
+        assert!(op != "job" || (result_of(row, &key) == "done") == is_success, "{key} has a wrong result");
+    }
+}
+
+fn work_that_outlives_its_lock_is_told_and_fails(row: &Row) {
+    let client = row.client();
+    let wrapped = client.ask("wrap", json!({ "key": row.key("k") })).done();
+    let run = client.ask("job", json!({ "key": row.key("job"), "slot": "a" })).done();
+    wrapped.until_begun(1);
+    run.until_begun(1);
+    row.lose(&client);
+    for work in [wrapped, run] {
+        work.until_told();
+        work.ask("finish", json!({ "how": "return" })).answer();
+        work.ended().fails("lost");
+    }
+}
+
+fn no_loss_callback_holds_up_another(row: &Row) {
+    let client = row.client();
+    // The second round shows that the first has not ended whatever watches the locks.
+    for round in 0..2 {
+        let lock = |(n, how)| {
+            client.ask("lock", json!({ "key": row.key(&format!("{round}/{n}")), "on_lost": how })).done()
+        };
+        let locks: Vec<_> =
+            ["block", "fail", "return", "fail", "block"].into_iter().enumerate().map(lock).collect();
+        row.lose(&client);
+        locks.iter().for_each(|lock| lock.until_told());
+    }
+    client.ask("lock", json!({ "key": row.key("brief"), "max_hold_ms": 50, "on_lost": "block" })).answer();
+    row.until_free(&row.key("brief"));
+}
+
+fn a_lost_lock_gives_no_fence(row: &Row) {
+    let client = row.client();
+    let lock = client.lock(&row.key("k"));
+    assert_eq!(lock.ask("fence", json!({})).done().answer["fence"], lock.answer["fence"]);
+    row.lose(&client);
+    lock.until_lost();
+    lock.ask("fence", json!({})).fails("lost");
+}
+
+fn a_set_a_term_and_a_run_end_after_their_longest_hold(row: &Row) {
+    let (client, [a, b, term, led, job]) =
+        (row.client(), ["a", "b", "term", "led", "job"].map(|name| row.key(name)));
+    let kept = client.lock(&row.key("kept"));
+    let begin = |op, mut command: Value| {
+        // The driver must get to read the fence within this time.
+        command["max_hold_ms"] = 2000.into();
+        client.ask(op, command).done()
+    };
+    let set = begin("lock_all", json!({ "keys": [a, b] }));
+    let leadership = begin("elect", json!({ "key": term, "value": "v" }));
+    let candidate = begin("lead", json!({ "key": led, "value": "v" }));
+    let run = begin("job", json!({ "key": job, "slot": "a" }));
+    set.until_lost();
+    leadership.until_lost();
+    [a, b, term].iter().for_each(|key| row.until_free(key));
+    candidate.until_begun(2);
+    run.until_told();
+    run.ask("finish", json!({ "how": "return" })).answer();
+    run.ended().fails("lost");
+    assert_ne!(result_of(row, &job), "done");
+    assert!(kept.is_valid());
+}
+
+fn one_resource_twice_in_a_set_is_refused_or_logged(row: &Row) {
+    let (client, resource) = (row.client(), row.key("resource"));
+    let set = client.ask("lock_all", json!({ "keys": [row.key("a"), row.key("b")], "resource": resource }));
+    match row.flavour {
+        Flavour::PythonSync | Flavour::PythonAio | Flavour::Java => drop(set.fails("other")),
+        Flavour::Node | Flavour::Go => {
+            set.done();
+            client.until_logged(&resource);
+        }
+        // The driver has no log.
+        Flavour::RustAsync | Flavour::RustBlocking => drop(set.done()),
+    }
+}

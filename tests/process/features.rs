@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use palisade_client::testing::TestCluster;
 use palisade_client::{
-    AcquireError, CallError, Client, Fence, Holder, LeadError, LockedError, LostReason, Outcome, Refusal,
-    Session, SetError, blocking,
+    AcquireError, CallError, Client, Fence, Holder, LeadError, LockedError, LostReason, Once, OnceError,
+    Outcome, Refusal, Session, SetError, blocking,
 };
 use tokio::sync::mpsc::unbounded_channel;
 
@@ -325,4 +325,87 @@ fn a_blocking_candidate_waits_out_an_outage_and_tells_its_work_of_a_cancellation
     assert_eq!(running.join().unwrap(), Ok(()));
     assert_eq!(ends.iter().last(), Some(Some(LostReason::ShuttingDown)));
     assert!(losses.iter().all(|reason| reason != LostReason::ShuttingDown));
+}
+
+#[test]
+fn a_job_that_blocks_the_client_beyond_its_longest_hold_is_not_a_success() {
+    with_session(async |_, session| {
+        let late = session.job("j", "s").max_hold(SHORT).run(async |run| {
+            until("the hold is over", || (!run.is_valid()).then_some(()));
+            Ok::<(), ()>(())
+        });
+        assert_eq!(late.await, Err(OnceError::Lost(LostReason::MaxHold)));
+        let timely = session.job("j", "s").max_hold(PATIENCE).run(async |_| Ok::<(), ()>(()));
+        assert_eq!(timely.await, Ok(Once::Ran(())));
+    });
+}
+
+#[test]
+fn a_free_key_is_granted_although_the_timeout_ends_before_the_request_is_sent() {
+    let _one = one_cluster();
+    let cluster = Cluster::start_sharded(4);
+    let client = blocking::Client::connect(palisade_client::ClientConfig::new(cluster.endpoints())).unwrap();
+    let (first, second) = (client.session().open().unwrap(), client.session().open().unwrap());
+    let briefly = Duration::from_millis(1);
+    // Each session must first open its part in the key's shard.
+    for key in (0..16).map(|key| key.to_string()) {
+        assert!(!client.is_locked(&key).unwrap());
+        let _held = first.advisory(&key).wait(briefly).acquire().unwrap();
+        assert_eq!(second.advisory(&key).wait(briefly).acquire().unwrap_err(), AcquireError::TimedOut);
+    }
+}
+
+#[test]
+fn a_reentrant_set_and_a_list_can_be_used_in_a_spawned_task() {
+    with_session(async |client, session| {
+        let task = tokio::spawn(async move {
+            let mut holder = Holder::new();
+            let outer = session.advisory("b").acquire_reentrant(&mut holder).await.unwrap();
+            let set = session.lock_all(["c", "b", "a"]).acquire_reentrant(&mut holder).await.unwrap();
+            assert_eq!(set.fence("b"), Some(outer.fence()));
+            outer.release_level().await.unwrap();
+            assert!(holder.holds("b"));
+            set.release().await.unwrap();
+            session.lock_all(["a", "b", "c"]).no_wait().acquire().await.unwrap().release().await.unwrap();
+            client.list("").await.unwrap()
+        });
+        assert_eq!(task.await.unwrap(), []);
+    });
+}
+
+#[test]
+fn a_leader_callback_that_blocks_or_panics_stops_neither_the_client_nor_later_calls() {
+    with_blocking_session(|client, session| {
+        let first = session.campaign("e", "first").lead().unwrap();
+        let ((seen, leaders), (proceed, gate)) = (mpsc::channel(), mpsc::channel::<()>());
+        let candidate = client.session().lead("e", "me").on_leader(move |leader| {
+            seen.send(leader.map(|it| it.value.to_vec())).unwrap();
+            gate.recv().expect("this callback fails on purpose");
+        });
+        let canceller = candidate.canceller();
+        let running = thread::spawn(|| candidate.run(|_| Ok::<(), ()>(())));
+        assert_eq!(leaders.recv_timeout(PATIENCE).unwrap().unwrap(), b"first");
+        first.proclaim("ready").unwrap();
+        drop(proceed);
+        assert_eq!(leaders.recv_timeout(PATIENCE).unwrap().unwrap(), b"ready");
+        canceller.cancel();
+        assert_eq!(running.join().unwrap(), Ok(()));
+    });
+}
+
+#[test]
+fn work_that_cancels_its_own_candidate_returns_its_error_even_after_a_loss() {
+    with_blocking_session(|client, _| {
+        let candidate = client.session().lead("e", "me").max_hold(SHORT);
+        let canceller = candidate.canceller();
+        let end = candidate.run(|leadership| {
+            assert_eq!(leadership.lost_within(PATIENCE), Some(LostReason::MaxHold));
+            let term = leadership.fence().epoch().0;
+            if term == 2 {
+                canceller.cancel();
+            }
+            Err(term)
+        });
+        assert_eq!(end, Err(LeadError::Failed(2)));
+    });
 }

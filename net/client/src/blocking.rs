@@ -118,7 +118,9 @@ impl Client {
     /// Returns [`ConnectError::System`] if the thread cannot be started. Also fails for the same reasons as
     /// [`crate::Client::connect`].
     pub fn connect(config: ClientConfig) -> Result<Client, ConnectError> {
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(ConnectError::System)?;
+        // Callbacks run on the pool for blocking work. With a lower limit, blocked callbacks could delay the others.
+        let runtime = Builder::new_current_thread().max_blocking_threads(usize::MAX / 2).enable_all().build();
+        let runtime = runtime.map_err(ConnectError::System)?;
         let handle = runtime.handle().clone();
         let (started, start) = mpsc::channel();
         let run = move || {
@@ -277,8 +279,7 @@ impl Session {
 
     /// Runs [`Session::shut_down`] on SIGTERM or SIGINT, so that a service stops gracefully.
     ///
-    /// `tell` is called with the result on the client's background thread, and must not block. See
-    /// [`crate::Session::shut_down_at_signal`].
+    /// `tell` is called with the result on a separate thread. See [`crate::Session::shut_down_at_signal`].
     ///
     /// # Errors
     /// Fails for the same reasons as [`crate::Session::shut_down_at_signal`].
@@ -289,7 +290,11 @@ impl Session {
     ) -> std::io::Result<()> {
         let _inside = self.thread.enter();
         let shutting_down = self.inner.shut_down_at_signal(within)?;
-        self.thread.spawn(async move { tell(shutting_down.await) });
+        self.thread.spawn(async move {
+            let result = shutting_down.await;
+            // The runtime may end with this session, and would discard a callback that its pool has not started.
+            thread::spawn(move || tell(result));
+        });
         Ok(())
     }
 
@@ -458,11 +463,14 @@ impl Guard {
     /// Calls `tell` once if the lock is lost before the guard is released or dropped. Use it to interrupt work with a
     /// flag or a signal.
     ///
-    /// The callback runs on the thread that renews the sessions, so it must not block.
+    /// The callback runs on a separate thread. If it blocks or panics, it delays no renewal and no other callback.
     pub fn on_lost(&self, tell: impl FnOnce(LostReason) + Send + 'static) {
         let lost = self.inner.lost();
-        let watcher = self.thread.spawn(async move { tell(lost.await) }).abort_handle();
-        self.watchers.0.lock().unwrap_or_else(PoisonError::into_inner).push(watcher);
+        let watcher = self.thread.spawn(async move {
+            let reason = lost.await;
+            tokio::task::spawn_blocking(move || tell(reason));
+        });
+        self.watchers.0.lock().unwrap_or_else(PoisonError::into_inner).push(watcher.abort_handle());
     }
 
     /// Turns an exclusive lock into a shared lock. See [`crate::Guard::downgrade`].

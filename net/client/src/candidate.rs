@@ -1,17 +1,25 @@
 //! A candidate that campaigns repeatedly, and replaces its session when the session is lost.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use palisade_client_core::Leader;
+use palisade_types::Time;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::client::Client;
+use crate::clock;
 use crate::election::Leadership;
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::observe::ObserveError;
 use crate::session::{Session, SessionBuilder};
 use crate::watch::WatchError;
+
+/// The pause between terms, so that work that returns immediately does not flood the cluster with elections.
+const TERM_PAUSE: Duration = Duration::from_millis(25);
+/// How long work may take to clean up and return its error, after an outage has failed one of its calls.
+const CLEANUP_TIME: Duration = Duration::from_secs(10);
 
 type OnLeader = Box<dyn FnMut(Option<&Leader>) + Send>;
 
@@ -77,6 +85,8 @@ pub struct Candidate {
     on_leader: Option<OnLeader>,
     canceller: Canceller,
     session: Option<Session>,
+    /// When the latest term began.
+    term_began: Option<Time>,
     /// The task that calls `on_leader`. It ends when this is dropped.
     observer: JoinSet<()>,
 }
@@ -97,6 +107,7 @@ impl SessionBuilder {
             on_leader: None,
             canceller: Canceller(Ending::default()),
             session: None,
+            term_began: None,
             observer: JoinSet::new(),
         }
     }
@@ -114,8 +125,8 @@ impl Candidate {
         Candidate { on_lost: Some(Box::new(tell)), ..self }
     }
 
-    /// Calls `tell` with the current leader or `None`, and again on every change. The callback runs in a separate task,
-    /// and must not block.
+    /// Calls `tell` with the current leader or `None`, and again on every change. The callback runs on a separate
+    /// thread. A panic in the callback is logged, and the candidate continues.
     pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
         Candidate { on_leader: Some(Box::new(tell)), ..self }
     }
@@ -127,8 +138,13 @@ impl Candidate {
 
     /// Campaigns repeatedly, and runs `on_elected` each time this candidate wins.
     ///
-    /// When `on_elected` returns, the candidate resigns and campaigns again. When the leadership is lost, the future of
-    /// `on_elected` is dropped. During an outage, the candidate keeps retrying.
+    /// When `on_elected` returns, the candidate resigns, pauses and campaigns again. When the leadership is lost, the
+    /// future of `on_elected` is dropped. During an outage, the candidate keeps retrying.
+    ///
+    /// An error from `on_elected` ends the candidate, unless the leadership was lost or Palisade was unavailable. The
+    /// candidate cannot inspect your error type. It assumes an outage if, during the last 10 s of the term, any call of
+    /// this client failed as unavailable or any of its sessions expired. To end the candidate with an error in every
+    /// case, call [`Canceller::cancel`] immediately before you return the error.
     ///
     /// After [`Canceller::cancel`], the candidate drops the work, resigns, closes its session and returns `Ok`.
     /// Dropping the future of `run` has the same effect, but does not wait for the cluster to confirm.
@@ -150,13 +166,12 @@ impl Candidate {
                 _ = leadership.lost() => Ok(()),
                 worked = on_elected(&leadership) => worked,
             };
-            self.tell_loss(leadership.guard.release_after_work().await);
-            if let Err(error) = worked {
-                break Err(LeadError::Failed(error));
+            let term = self.resign(leadership).await;
+            if let Err(error) = self.conclude(term, worked) {
+                break Err(error);
             }
         };
-        self.close().await;
-        end
+        self.close(end).await
     }
 
     /// Waits for the next leadership. The error is what `run` returns.
@@ -176,9 +191,15 @@ impl Candidate {
             let client = Client::of(self.sessions.shared.clone());
             self.observer.spawn(observe(client, self.election.clone(), tell, self.canceller()));
         }
+        if self.term_began.is_some() {
+            tokio::time::sleep(TERM_PAUSE).await;
+        }
         loop {
             match self.campaign().await {
-                Ok(leadership) => return Ok(leadership),
+                Ok(leadership) => {
+                    self.term_began = Some(clock::now());
+                    return Ok(leadership);
+                }
                 Err(AcquireError::Call(error)) if is_permanent(&error) => return Err(error),
                 Err(error) => tracing::warn!(election = self.election, %error, "a campaign failed; retrying"),
             }
@@ -196,21 +217,54 @@ impl Candidate {
         request.lead().await
     }
 
-    pub(crate) fn tell_loss(&mut self, lost: Option<LostReason>) {
-        // Only the cancellation of a blocking candidate shuts its session down.
-        let lost = lost.filter(|reason| *reason != LostReason::ShuttingDown);
+    /// Ends a term whose work has just ended. This borrows mutably, so that its future is `Send`.
+    pub(crate) async fn resign(&mut self, leadership: Leadership) -> Term {
+        let is_recent = |at: Time| Some(at) >= self.term_began && clock::now().since(at) < CLEANUP_TIME;
+        let met_outage = self.sessions.shared.diagnosis.last_outage().is_some_and(is_recent);
+        let was_cancelled = self.canceller.0.borrow().is_some();
+        // `ShuttingDown` is how blocking work is told of a cancellation, which is not a loss.
+        let lost = leadership.guard.release_after_work().await.filter(|it| *it != LostReason::ShuttingDown);
+        Term { lost, met_outage, was_cancelled }
+    }
+
+    /// Reports a loss, and returns the work's error if that error ends the candidate.
+    pub(crate) fn conclude<E>(&mut self, term: Term, worked: Result<(), E>) -> Result<(), LeadError<E>> {
+        let Term { lost, met_outage, was_cancelled } = term;
+        let after = if lost.is_some() { Some("a loss") } else { met_outage.then_some("an outage") };
         if let Some((tell, reason)) = self.on_lost.as_mut().zip(lost) {
             tell(reason);
         }
+        if let (Err(_), Some(after), false) = (&worked, after, was_cancelled) {
+            tracing::warn!(election = self.election, "the work failed after {after}; campaigning again");
+            return Ok(());
+        }
+        worked.map_err(LeadError::Failed)
     }
 
-    pub(crate) async fn close(mut self) {
+    pub(crate) async fn close<E>(mut self, end: Result<(), LeadError<E>>) -> Result<(), LeadError<E>> {
+        // A program that has spawned the candidate may never read its result.
+        if let Err(error) = &end {
+            let error = match error {
+                LeadError::Campaign(error) => error.to_string(),
+                LeadError::Observe(error) => error.to_string(),
+                LeadError::Failed(_) => "the work failed".to_owned(),
+            };
+            tracing::error!(election = self.election, error, "the candidate has stopped");
+        }
         self.observer.shutdown().await;
         if let Some(session) = self.session {
             // A session that cannot be closed expires.
             let _ = session.close().await;
         }
+        end
     }
+}
+
+/// How a term has ended.
+pub(crate) struct Term {
+    lost: Option<LostReason>,
+    met_outage: bool,
+    was_cancelled: bool,
 }
 
 /// Whether a new session would fail in the same way.
@@ -231,7 +285,18 @@ async fn observe(client: Client, election: String, mut tell: OnLeader, candidate
         loop {
             match observer.next().await {
                 Ok(seen) if last.as_ref() == Some(&seen.leader) => {}
-                Ok(seen) => tell(last.insert(seen.leader).as_ref()),
+                Ok(seen) => {
+                    let leader = last.insert(seen.leader).clone();
+                    // On this thread, a callback that blocks could stop the renewals.
+                    let call = tokio::task::spawn_blocking(move || {
+                        if catch_unwind(AssertUnwindSafe(|| tell(leader.as_ref()))).is_err() {
+                            tracing::error!("the on_leader callback panicked");
+                        }
+                        tell
+                    });
+                    let Ok(returned) = call.await else { return };
+                    tell = returned;
+                }
                 Err(ObserveError::Watch(WatchError::ClusterReset)) => break,
                 Err(error) => return candidate.end(Err(error)),
             }

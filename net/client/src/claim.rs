@@ -34,6 +34,8 @@ pub(crate) enum End {
     /// Its slot is not to run.
     SlotOver(Box<SlotRun>),
     Failed(Box<AcquireError>),
+    /// The time to wait ran out before the cluster said whether the key is free.
+    Unanswered,
     /// The driver has ended, or has forgotten a claim that was abandoned.
     Stopped,
 }
@@ -92,6 +94,16 @@ impl Report {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn tell(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state());
+        self.changed.notify_waiters();
+    }
+
+    /// A loss is final: a later reason does not replace an earlier one.
+    pub(crate) fn lose(&self, reason: LostReason) {
+        self.tell(|state| state.lost = state.lost.take().or(Some(Box::new(reason))));
+    }
+
     async fn wait_for<T>(&self, mut find: impl FnMut(&mut State) -> Option<T>) -> T {
         loop {
             // From here on no change is missed.
@@ -118,7 +130,7 @@ impl Report {
     /// Waits for the end of a claim that was granted, and is being released.
     pub(crate) async fn released(&self) -> Result<(), CallError> {
         match self.wait_for(|state| state.end.clone()).await {
-            End::Released | End::SlotOver(_) => Ok(()),
+            End::Released | End::SlotOver(_) | End::Unanswered => Ok(()),
             End::Failed(error) => match *error {
                 AcquireError::Call(error) => Err(error),
                 _ => Ok(()),
@@ -159,11 +171,6 @@ impl Reporter {
         Reporter { report, end: End::Stopped }
     }
 
-    fn tell(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state());
-        self.changed.notify_waiters();
-    }
-
     pub(crate) fn queue(&self, place: u32, holder: Box<HolderInfo>) {
         self.tell(|state| state.places.push((place, holder)));
     }
@@ -174,11 +181,6 @@ impl Reporter {
 
     pub(crate) fn warn(&self, conflict: Conflict) {
         self.tell(|state| state.conflict = Some(Box::new(conflict)));
-    }
-
-    /// A loss is final: a later reason does not replace an earlier one.
-    pub(crate) fn lose(&self, reason: LostReason) {
-        self.tell(|state| state.lost = state.lost.take().or(Some(Box::new(reason))));
     }
 
     pub(crate) fn end(mut self, end: End) {

@@ -79,7 +79,7 @@ impl Shared {
         answer: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let (waited, began) = (time.min(self.given.call_timeout), clock::now());
-        let unavailable = |waited| Err(CallError::Unavailable { waited, last: self.diagnosis.text() });
+        let unavailable = |waited| Err(self.diagnosis.unavailable(waited));
         tokio::select! {
             biased;
             answer = tokio::time::timeout(waited, answer) => answer.unwrap_or_else(|_| unavailable(waited)),

@@ -9,6 +9,7 @@ use palisade_client_core::{
 };
 use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{LogIndex, PoolSize, Refusal, Reply, SessionId, ShardId, Time, Value};
+use palisade_wire::Wait;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::claim::{Report, Reporter, Shown};
@@ -66,6 +67,8 @@ pub(crate) enum Command {
     Acquire {
         session: SessionHandle,
         spec: ClaimSpec,
+        /// The caller's time to wait has already run out.
+        is_late: bool,
         reporter: Reporter,
     },
     /// Releases a granted claim, which ends when that is done.
@@ -122,11 +125,29 @@ pub(crate) enum Work {
 pub(crate) type Written = Result<LogIndex, FailedGuard>;
 
 /// What a claim is for.
+#[derive(Clone)]
 pub(crate) enum ClaimSpec {
     Acquire(AcquireSpec),
     Once(OnceSpec),
     /// Any free place of a pool, which gets this size if it is new.
     Place(AcquireSpec, PoolSize),
+}
+
+impl ClaimSpec {
+    pub(crate) fn wait(&self) -> Wait {
+        match self {
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait,
+            ClaimSpec::Once(spec) => spec.wait,
+        }
+    }
+
+    pub(crate) fn without_wait(mut self) -> ClaimSpec {
+        match &mut self {
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait = Wait::No,
+            ClaimSpec::Once(spec) => spec.wait = Wait::No,
+        }
+        self
+    }
 }
 
 /// What a holder writes.
@@ -195,6 +216,11 @@ impl Lease {
     pub(crate) fn void(&self) {
         self.deadline.store(0, Ordering::Release);
         self.end.store(0, Ordering::Release);
+    }
+
+    /// Whether the deadline is after `now`. This saves the system call that detects a fork.
+    pub(crate) fn covers(&self, now: Time) -> bool {
+        now < Time(self.deadline.load(Ordering::Acquire))
     }
 
     /// How long the lease may still be trusted.

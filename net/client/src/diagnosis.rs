@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use palisade_client_core::{Layout, LinkError};
-use palisade_types::{ClusterId, ShardId};
+use palisade_types::{ClusterId, ShardId, Time};
 use palisade_wire::RefusedReason;
 use tokio::sync::watch;
 
-use crate::error::IS_FULL;
-use crate::link;
+use crate::error::{CallError, IS_FULL};
 use crate::rejections::AuthenticationError;
+use crate::{clock, link};
 
 /// The description of the cluster that a node sends to each client on connection. Returned by
 /// [`crate::Client::known_cluster`].
@@ -48,6 +49,8 @@ struct Notes {
     /// Endpoints that were reported as nodes of another cluster.
     strangers: BTreeSet<String>,
     layout: Option<Layout>,
+    /// When an outage last failed a call or ended a session.
+    outage: Option<Time>,
     /// Why authentication has failed, until a node lets the client in again.
     rejection: Option<AuthenticationError>,
 }
@@ -154,6 +157,20 @@ impl Diagnosis {
             LinkError::Refusing(refusal) => refusal.to_string(),
         };
         self.note(Some(shard), format!("{endpoint}: {text}"));
+    }
+
+    /// The error for a call that the cluster has not answered in time.
+    pub(crate) fn unavailable(&self, waited: Duration) -> CallError {
+        self.note_outage();
+        CallError::Unavailable { waited, last: self.text() }
+    }
+
+    pub(crate) fn note_outage(&self) {
+        self.lock().outage = Some(clock::now());
+    }
+
+    pub(crate) fn last_outage(&self) -> Option<Time> {
+        self.lock().outage
     }
 
     /// The last problem of a shard.

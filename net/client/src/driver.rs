@@ -144,7 +144,9 @@ impl Driver {
             Command::Reconnect => self.links.ids().for_each(|link| self.router.reconnect(now, link)),
             Command::Close { tag, reply } => self.close(now, tag, reply),
             Command::Drain { tag, reply } => self.drain(now, tag, reply),
-            Command::Acquire { session, spec, reporter } => self.acquire(now, session, spec, reporter),
+            Command::Acquire { session, spec, is_late, reporter } => {
+                self.acquire(now, session, spec, is_late, reporter)
+            }
             Command::Release(claim) => self.release(now, &claim),
             Command::LimitHold(claim, until) => self.limit_hold(&claim, until),
             Command::Downgrade { claim, reply } => self.downgrade(now, &claim, reply),
@@ -171,9 +173,7 @@ impl Driver {
     /// The router repeats what a follower refuses, unless it has given up on a key's shard.
     fn refused(&self, refusal: Refusal, session: Option<SessionHandle>) -> CallError {
         match (refusal, session.and_then(|session| self.sessions.get(&session))) {
-            (Refusal::NotLeader { .. }, Some(entry)) => {
-                CallError::Unavailable { waited: entry.ttl, last: self.links.diagnosis.text() }
-            }
+            (Refusal::NotLeader { .. }, Some(entry)) => self.links.diagnosis.unavailable(entry.ttl),
             (refusal, _) => CallError::Refused(refusal),
         }
     }
@@ -214,6 +214,9 @@ impl Driver {
         let held = self.claim_of(claim).filter(|(_, entry)| may(entry));
         let (claim, &mut ClaimEntry { session, .. }) =
             held.ok_or(CallError::SessionLost(LostReason::Closed))?;
+        if matches!(what, HolderWrite::FinishRun { .. }) {
+            self.lift_limit(claim);
+        }
         let write = match what {
             HolderWrite::Proclaim(value) => self.router.proclaim(now, claim, value),
             HolderWrite::Note { value, release } => self.router.set_note(now, claim, value, release),

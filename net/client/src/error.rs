@@ -60,6 +60,11 @@ impl LostReason {
         true
     }
 
+    /// Whether the lease ran out, which cannot happen before the deadline that the client knows.
+    pub(crate) fn is_expiry(&self) -> bool {
+        matches!(self, LostReason::DeadlinePassed | LostReason::Ended(Cause::Expired { .. }))
+    }
+
     pub(crate) fn of_core(reason: core::LostReason) -> LostReason {
         match reason {
             core::LostReason::Ended(cause) => LostReason::Ended(cause),

@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use palisade_client_core::{Driven, Input, LinkError, LinkId, LinkRole, Output, Relay};
-use palisade_types::{ShardId, Time};
+use palisade_types::{Refusal, ShardId, Time};
+use palisade_wire::RefusedReason;
 use tokio::io::ReadBuf;
 use tokio::sync::mpsc;
 
@@ -101,6 +102,8 @@ impl Entry {
 pub(crate) struct Links {
     pub(crate) dialer: Dialer,
     pub(crate) diagnosis: Diagnosis,
+    /// How often a node has rejected the client because of a limit.
+    pub(crate) limits_met: usize,
     alarm: Alarm,
     teller: mpsc::Sender<LinkEvent>,
     events: mpsc::Receiver<LinkEvent>,
@@ -115,7 +118,18 @@ impl Links {
     pub(crate) fn new(config: &ClientConfig, dialer: Dialer, diagnosis: Diagnosis) -> io::Result<Links> {
         let ((teller, events), (all, rejections, rejected)) = (mpsc::channel(EVENTS_MAX), Default::default());
         let (alarm, nodes) = (Alarm::new()?, config.endpoints.clone());
-        Ok(Links { dialer, diagnosis, alarm, teller, events, all, nodes, rejections, rejected })
+        Ok(Links {
+            dialer,
+            diagnosis,
+            limits_met: 0,
+            alarm,
+            teller,
+            events,
+            all,
+            nodes,
+            rejections,
+            rejected,
+        })
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = LinkId> {
@@ -161,6 +175,11 @@ impl Links {
                 Output::Down { shard, endpoint, error } => {
                     tracing::debug!(endpoint, ?error, "disconnected");
                     self.diagnosis.note_link(shard, &endpoint, &error);
+                    if let LinkError::Refusing(Refusal::QuotaExceeded { .. })
+                    | LinkError::Refused { reason: RefusedReason::Full, .. } = error
+                    {
+                        self.limits_met += 1;
+                    }
                     let rejection = self.rejections(shard).left(&endpoint, &error);
                     self.rejected.extend(rejection.map(|error| (shard, error)));
                 }

@@ -14,11 +14,14 @@ use tokio::sync::oneshot;
 use crate::claim::{End, Progress, Report, Reporter, Shown};
 use crate::command::{ClaimSpec, Command};
 use crate::error::{AcquireError, CallError, LostReason, NotDowngraded, name};
-use crate::hold;
 use crate::pool::Place;
 use crate::renewals::Renewals;
 use crate::session::Handle;
 use crate::values::value;
+use crate::{clock, max_hold};
+
+/// How long finished work waits for its release. The release then continues in the background.
+const RELEASE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The state of a waiting request, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why the program
 /// waits.
@@ -85,7 +88,7 @@ impl Request {
 
     pub(crate) async fn acquire(mut self) -> Result<Guard, AcquireError> {
         let spec = self.spec()?;
-        hold::check(self.max_hold)?;
+        max_hold::check(self.max_hold)?;
         let claimed = match self.place.take() {
             None => self.claim(ClaimSpec::Acquire(spec)).await,
             Some(place) => Box::pin(place.claim(&mut self, spec)).await,
@@ -104,13 +107,28 @@ impl Request {
 
     /// A job asks several times through one request.
     pub(crate) async fn claim(&mut self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
+        let timed = matches!(spec.wait(), Wait::Millis(_)).then(|| spec.clone());
+        if let Some(claimed) = self.attempt(spec, false).await? {
+            return Ok(claimed);
+        }
+        // A timeout limits only the wait for a holder, and no holder is known yet.
+        match self.attempt(timed.ok_or(AcquireError::TimedOut)?.without_wait(), true).await {
+            Err(AcquireError::Held { .. }) => Err(AcquireError::TimedOut),
+            result => result?.ok_or(AcquireError::TimedOut),
+        }
+    }
+
+    /// Returns `None` for [`End::Unanswered`].
+    async fn attempt(&mut self, spec: ClaimSpec, is_late: bool) -> Result<Option<Claimed>, AcquireError> {
         let (handle, class, mode) = (self.handle.clone(), self.class, self.mode);
-        let (names_resource, is_place) = (self.resource.is_some(), matches!(spec, ClaimSpec::Place(..)));
+        let names_resource =
+            matches!(&spec, ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) if it.resource.is_some());
+        let is_place = matches!(spec, ClaimSpec::Place(..));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
         let report = Arc::new(Report::of_caller());
         let reporter = Reporter::of(report.clone());
-        handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, reporter })?;
+        handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;
         // Dropping the future from here on abandons the claim, also one that is granted meanwhile.
         let mut claim = Claim { handle, report, is_settled: false };
         let end = loop {
@@ -124,14 +142,15 @@ impl Request {
                     let note = Mutex::new(note);
                     let guard =
                         Guard { claim, class, mode, shown, note, names_resource, is_place, until: None };
-                    return Ok(Claimed::Granted(guard));
+                    return Ok(Some(Claimed::Granted(guard)));
                 }
                 Progress::Over(end) => break end,
             }
         };
         claim.is_settled = true;
         match end {
-            End::SlotOver(run) => Ok(Claimed::SlotOver(run)),
+            End::SlotOver(run) => Ok(Some(Claimed::SlotOver(run))),
+            End::Unanswered => Ok(None),
             End::Failed(error) => Err(explain(*error, &claim.handle)),
             End::Released => Err(AcquireError::TimedOut),
             End::Stopped => Err(CallError::Stopped.into()),
@@ -186,7 +205,7 @@ macro_rules! waiting_methods {
         impl $name {
             #[doc = concat!("Limits how long the request waits. By default, ", $default, ".")]
             ///
-            /// If no leader answers in this time, the request fails with
+            /// A free key is granted however short the time is. If no leader answers, the request fails with
             /// [`CallError::Unavailable`](crate::CallError::Unavailable).
             pub fn wait(mut self, time: Duration) -> $name {
                 self.0.wait = $crate::lock::wait_of(time);
@@ -473,6 +492,11 @@ impl Guard {
         }
     }
 
+    /// Why the guard is not valid, even if the driver has not yet noticed that the lease has run out.
+    pub(crate) fn loss(&self) -> Option<LostReason> {
+        (!self.is_valid()).then(|| self.why(LostReason::DeadlinePassed))
+    }
+
     /// Why it is lost, if it is.
     pub(crate) fn lost_by_now(&self) -> Option<LostReason> {
         self.claim.report.lost_now().or_else(|| self.hold_left().is_zero().then_some(LostReason::MaxHold))
@@ -585,16 +609,39 @@ impl Guard {
     /// - [`CallError::Unavailable`] if the cluster did not confirm in time. The client keeps trying to release the
     ///   lock, and the key becomes free when the session ends at the latest.
     pub async fn release(self) -> Result<(), CallError> {
+        self.release_within(Duration::MAX).await
+    }
+
+    async fn release_within(self, time: Duration) -> Result<(), CallError> {
         // It keeps its handle to the end: the last handle of a session closes it.
         let Guard { mut claim, .. } = self;
-        claim.handle.shared.send(Command::Release(claim.report.clone()))?;
+        let (shared, began) = (&claim.handle.shared, clock::now());
+        let had_lease = claim.handle.lease.covers(began) && claim.report.lost_now().is_none();
+        shared.send(Command::Release(claim.report.clone()))?;
         claim.is_settled = true;
-        match claim.handle.shared.limit(Duration::MAX, claim.report.released()).await {
+        match shared.limit(time, claim.report.released()).await {
+            // The lock was held until the release, so only the confirmation is missing.
+            Err(CallError::SessionLost(reason)) if had_lease && reason.is_expiry() => {
+                Err(shared.diagnosis.unavailable(clock::now().since(began)))
+            }
             Err(CallError::SessionLost(reason)) => {
                 Err(CallError::SessionLost(claim.report.lost_now().unwrap_or(reason)))
             }
             end => end,
         }
+    }
+
+    /// Releases after the work has ended, and returns why the lock may not have been held until then.
+    pub(crate) async fn release_after_work(self) -> Option<LostReason> {
+        let lost = self.loss();
+        lost.or(match self.release_within(RELEASE_WITHIN).await {
+            // This process causes these losses, so they came after the work.
+            Err(CallError::SessionLost(
+                LostReason::MaxHold | LostReason::Closed | LostReason::ShuttingDown,
+            )) => None,
+            Err(CallError::SessionLost(reason)) => Some(reason),
+            _ => None,
+        })
     }
 }
 

@@ -52,6 +52,9 @@ macro_rules! locked_methods {
             /// If the lock is lost, the future of `work` is dropped. Dropping the future of this method drops `work`
             /// and releases the lock.
             ///
+            /// Work that finishes under a valid lease succeeds, even if the cluster does not confirm the release. The
+            /// call waits at most 10 s for that confirmation.
+            ///
             /// # Errors
             /// Returns a [`LockedError`], which says whether the work ran.
             pub async fn locked<T, E>(

@@ -8,11 +8,11 @@ use palisade_client_core::OnceSpec;
 use palisade_types::{Class, Refusal, RunState, SlotRun};
 use palisade_wire::Wait;
 
-use crate::clock;
 use crate::command::{ClaimSpec, HolderWrite};
 use crate::error::{AcquireError, CallError, LostReason, name};
 use crate::lock::{Claimed, Guard, Queued, Request, wait_of, waiting_methods};
 use crate::session::Session;
+use crate::{clock, max_hold};
 
 const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
@@ -98,6 +98,15 @@ impl JobRequest {
         self
     }
 
+    /// Ends the run `time` after it began, so that hung work does not block the job.
+    ///
+    /// The run then reports [`LostReason::MaxHold`], and counts as an attempt without a result. A time of zero is
+    /// rejected.
+    pub fn max_hold(mut self, time: Duration) -> JobRequest {
+        self.0.max_hold = Some(time);
+        self
+    }
+
     /// Calls `tell` before each pause between attempts, with the failed run and the remaining pause. Use it to log why
     /// the program waits.
     pub fn on_pause(mut self, tell: impl FnMut(&SlotRun, Duration) + Send + 'static) -> JobRequest {
@@ -136,6 +145,7 @@ impl JobRequest {
     /// paused](AcquireError::is_paused). Also fails for the same reasons as [`crate::FencedRequest::acquire`].
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest(mut request, mut slot) = self;
+        max_hold::check(request.max_hold)?;
         let no_tries =
             || CallError::Refused(Refusal::BadRequest { reason: "`tries` must be at least 1".into() });
         let most = NonZeroU16::new(slot.tries).ok_or_else(no_tries)?;
@@ -154,7 +164,10 @@ impl JobRequest {
         };
         loop {
             let last = match request.claim(ClaimSpec::Once(spec.clone())).await? {
-                Claimed::Granted(guard) => return Ok(Turn::Run(Run { guard, may_repeat: most.get() > 1 })),
+                Claimed::Granted(mut guard) => {
+                    guard.limit_hold(request.max_hold);
+                    return Ok(Turn::Run(Run { guard, may_repeat: most.get() > 1 }));
+                }
                 Claimed::SlotOver(last) => *last,
             };
             let rest = slot.pause.saturating_sub(Duration::from_millis(last.ago_ms));
@@ -209,7 +222,7 @@ impl Run {
     /// Returns [`CallError::SessionLost`] if the lock was lost before the cluster confirmed the result. The slot may
     /// then run again.
     pub async fn finish(self, status: u8) -> Result<(), CallError> {
-        self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped: false }).await
+        self.record(status, false).await
     }
 
     /// Records the exit status of a run that was stopped from outside, for example by a host shutdown, and releases the
@@ -221,14 +234,26 @@ impl Run {
     /// # Errors
     /// Fails for the same reasons as [`Run::finish`].
     pub async fn stopped(self, status: u8) -> Result<(), CallError> {
-        self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped: self.may_repeat }).await
+        self.record(status, self.may_repeat).await
+    }
+
+    async fn record(&self, status: u8, stopped: bool) -> Result<(), CallError> {
+        // Work that blocks the driver's thread can exceed its longest hold before the driver notices.
+        if self.hold_left().is_zero() {
+            return Err(CallError::SessionLost(self.why(LostReason::MaxHold)));
+        }
+        self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped }).await
     }
 
     pub(crate) async fn conclude<T, E>(self, result: Result<T, E>) -> Result<Once<T>, OnceError<E>> {
         let recorded = self.finish(u8::from(result.is_err())).await;
         // A failure counts as a try whether it was recorded or not.
         let value = result.map_err(OnceError::Failed)?;
-        recorded.map(|()| Once::Ran(value)).map_err(OnceError::NotRecorded)
+        match recorded {
+            Ok(()) => Ok(Once::Ran(value)),
+            Err(CallError::SessionLost(LostReason::MaxHold)) => Err(OnceError::Lost(LostReason::MaxHold)),
+            Err(error) => Err(OnceError::NotRecorded(error)),
+        }
     }
 }
 
@@ -262,7 +287,8 @@ pub enum OnceError<E> {
     /// The work ran, and returned this error.
     #[error("{0}")]
     Failed(E),
-    /// The lock was lost while the work ran, so the work was dropped.
+    /// The lock was lost while the work ran, so the work was dropped. Also reports blocking work that exceeded
+    /// [`JobRequest::max_hold`].
     #[error("the job lost its lock: {0}")]
     Lost(LostReason),
     /// The work succeeded, but the cluster did not confirm the result. The slot may run again.

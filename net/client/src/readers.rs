@@ -27,6 +27,7 @@ macro_rules! with_reads {
             fn members() -> $crate::Answer<$crate::ClusterReport>;
             fn get(key: &str) -> $crate::Answer<Option<$crate::ValueRow>>;
             fn values(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::ValueRow>;
+            fn list_range(prefix: &str, after: Option<&str>, most: usize, page_rows: u32) -> $crate::KeyList;
             fn note(key: &str) -> $crate::Answer<Option<$crate::Note>>;
             fn notes(prefix: &str, after: Option<&str>, rows: u32) -> $crate::Page<$crate::NoteRow>;
             fn runs(key: &str, before: Option<$crate::Epoch>, rows: u32) -> $crate::Page<$crate::SlotRun>;

@@ -1,20 +1,24 @@
 //! Lock sets: several locks in one session. Every client takes the keys in the same order, so requests for {a, b} and
 //! {b, a} cannot deadlock.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::future::poll_fn;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::Poll;
+use std::sync::{Arc, Once};
+use std::task::{Poll, ready};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use palisade_types::{Class, Fence, Mode, Time};
 use palisade_wire::Wait;
 
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::lock::{Guard, Request, wait_of};
+use crate::reentry::{self, Grants, Holder, Level};
 use crate::session::{Handle, Session};
-use crate::{clock, hold};
+use crate::{clock, max_hold};
 
 /// The most keys of [`Session::lock_all`], in every client.
 const LOCK_ALL_MAX: usize = 64;
@@ -192,12 +196,70 @@ impl SetRequest {
     /// Returns a [`SetError`] if any lock is not acquired. The locks granted so far are released, and no more are
     /// granted.
     pub async fn acquire(mut self) -> Result<SetGuard, SetError> {
+        self.prepare()?;
+        self.acquire_prepared().await
+    }
+
+    /// Acquires the locks that `holder` does not hold yet, and adds a level to the others. The holder can then re-enter
+    /// any key of the set. See [`crate::FencedRequest::acquire_reentrant`].
+    ///
+    /// [`SetRequest::max_hold`] applies only to the locks that this call acquires.
+    ///
+    /// # Errors
+    /// Returns a [`SetError`] if any lock is not acquired or cannot be re-entered. The holder keeps its earlier levels.
+    pub async fn acquire_reentrant(self, holder: &mut Holder) -> Result<SetGuard<Arc<Guard>>, SetError> {
+        self.acquire_levels(&mut holder.0, |guard| guard).await
+    }
+
+    pub(crate) async fn acquire_levels<G: Level>(
+        mut self,
+        grants: &mut Grants<G>,
+        wrap: impl Fn(Guard) -> G,
+    ) -> Result<SetGuard<Arc<G>>, SetError> {
+        self.prepare()?;
+        let mut set = SetGuard { guards: Vec::new() };
+        for mut request in std::mem::take(&mut self.requests) {
+            request.mode = self.mode;
+            match grants.reenter(&request) {
+                Ok(Some(level)) => set.guards.push(level),
+                Ok(None) => self.requests.push(request),
+                Err(error) => return Err(SetError::Acquire { key: request.key, error: error.into() }),
+            }
+        }
+        let new = tokio::select! {
+            biased;
+            (key, reason) = set.lost() => return Err(SetError::Lost { key, reason }),
+            new = self.acquire_prepared() => new?,
+        };
+        set.guards
+            .extend(new.guards.into_iter().map(|guard| grants.add(key_of(&guard).to_owned(), wrap(guard))));
+        set.guards.sort_by(|a, b| key_of(a).cmp(key_of(b)));
+        Ok(set)
+    }
+
+    /// Sorts and checks the requests.
+    fn prepare(&mut self) -> Result<(), SetError> {
+        static WARNING: Once = Once::new();
         self.requests.sort_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
         if self.is_lock_all {
             // One key with two resources stays an error.
             self.requests.dedup_by(|a, b| (&a.key, a.class, &a.resource) == (&b.key, b.class, &b.resource));
         }
         self.check()?;
+        let mut seen = HashSet::new();
+        let mut resources = self.requests.iter().filter_map(|request| request.resource.as_deref());
+        if let Some(resource) = resources.find(|resource| !seen.insert(*resource)) {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    resource,
+                    "two keys of a set protect one resource; hint: give each key its own resource"
+                );
+            });
+        }
+        Ok(())
+    }
+
+    async fn acquire_prepared(mut self) -> Result<SetGuard, SetError> {
         let deadline = match self.wait {
             Wait::Millis(ms) => Some(clock::now() + Duration::from_millis(u64::from(ms))),
             Wait::No | Wait::Forever => None,
@@ -214,6 +276,7 @@ impl SetRequest {
     /// It borrows mutably, so that its future is `Send`.
     async fn attempt(&mut self, deadline: Option<Time>) -> Result<SetGuard, SetError> {
         let mut set = SetGuard { guards: Vec::with_capacity(self.requests.len()) };
+        let mut losses = FuturesUnordered::new();
         for named in &mut self.requests {
             let mut request = Request::new(self.handle.clone(), named.key.clone(), named.class);
             (request.resource, request.mode) = (named.resource.clone(), self.mode);
@@ -226,11 +289,14 @@ impl SetRequest {
             // Asked for all the same when the time is over: it may be free.
             let acquired = tokio::select! {
                 biased;
-                (key, reason) = set.lost() => return Err(SetError::Lost { key, reason }),
+                Some((key, reason)) = losses.next() => return Err(SetError::Lost { key, reason }),
                 acquired = request.acquire() => acquired,
             };
             match acquired {
-                Ok(guard) => set.guards.push(guard),
+                Ok(guard) => {
+                    losses.push(loss_of(&guard));
+                    set.guards.push(guard);
+                }
                 Err(AcquireError::Held { .. }) if late => {
                     return Err(SetError::Acquire { key, error: AcquireError::TimedOut });
                 }
@@ -258,10 +324,22 @@ impl SetRequest {
             let key = || request.key.clone();
             request
                 .spec()
-                .and(hold::check(self.max_hold))
+                .and(max_hold::check(self.max_hold))
                 .map_err(|e: CallError| SetError::Acquire { key: key(), error: e.into() })?;
         }
         Ok(())
+    }
+}
+
+fn key_of(level: &impl Level) -> &str {
+    level.guard().fence().key()
+}
+
+fn loss_of(guard: &Guard) -> impl Future<Output = (String, LostReason)> + Send + use<> {
+    let (key, lost) = (guard.fence().key().clone(), guard.lost());
+    async move {
+        let reason = lost.await;
+        (key.to_string(), reason)
     }
 }
 
@@ -269,16 +347,18 @@ impl SetRequest {
 ///
 /// The locks are in the byte order of their keys. The set is lost when any of its locks is lost. The limitations of a
 /// [`Guard`] also apply to a set.
+///
+/// A set from [`SetRequest::acquire_reentrant`] has one level of each lock, and ends only those levels.
 #[must_use = "a set releases its locks when it is dropped"]
-pub struct SetGuard {
-    guards: Vec<Guard>,
+pub struct SetGuard<L = Guard> {
+    guards: Vec<L>,
 }
 
-impl SetGuard {
+impl<L: Level> SetGuard<L> {
     /// Returns the guard of one key, for example to get its signature or note. Returns `None` if the key is not in the
     /// set.
     pub fn guard(&self, key: &str) -> Option<&Guard> {
-        self.guards.iter().find(|guard| &**guard.fence().key() == key)
+        self.guards.binary_search_by_key(&key, key_of).ok().map(|at| self.guards[at].guard())
     }
 
     /// Returns the fence to send with every write under `key`, or `None` if the key is not in the set.
@@ -288,39 +368,30 @@ impl SetGuard {
 
     /// Returns the fences of all keys, for a write that affects all of them.
     pub fn fences(&self) -> impl Iterator<Item = &Fence> {
-        self.guards.iter().map(Guard::fence)
+        self.guards.iter().map(L::guard).map(Guard::fence)
     }
 
     /// Returns `true` if you can still rely on every lock in the set. Check it between steps of the work. See
     /// [`Guard::is_valid`].
     pub fn is_valid(&self) -> bool {
-        self.guards.iter().all(Guard::is_valid)
+        self.guards.iter().map(L::guard).all(Guard::is_valid)
     }
 
     /// Returns how long you can rely on all the locks without another renewal, or zero if any lock is lost. Use it as
     /// the timeout of a call made under the locks.
     pub fn remaining(&self) -> Duration {
-        self.guards.iter().map(Guard::remaining).min().unwrap_or_default()
+        self.guards.iter().map(L::guard).map(Guard::remaining).min().unwrap_or_default()
     }
 
     /// Returns a future that completes with the key and the reason when any lock is lost. You can call this method any
     /// number of times.
-    pub fn lost(&self) -> impl Future<Output = (String, LostReason)> + Send + use<> {
-        type Loss = Pin<Box<dyn Future<Output = LostReason> + Send>>;
-        let watched = |guard: &Guard| (guard.fence().key().to_string(), Box::pin(guard.lost()) as Loss);
-        let mut all: Vec<(String, Loss)> = self.guards.iter().map(watched).collect();
-        poll_fn(move |cx| {
-            for (key, loss) in &mut all {
-                if let Poll::Ready(reason) = loss.as_mut().poll(cx) {
-                    return Poll::Ready((key.clone(), reason));
-                }
-            }
-            Poll::Pending
-        })
+    pub fn lost(&self) -> impl Future<Output = (String, LostReason)> + Send + use<L> {
+        let mut losses: FuturesUnordered<_> = self.guards.iter().map(L::guard).map(loss_of).collect();
+        poll_fn(move |cx| ready!(losses.poll_next_unpin(cx)).map_or(Poll::Pending, Poll::Ready))
     }
 
     /// Splits the set into independent guards, for example to release some locks early.
-    pub fn into_guards(self) -> Vec<Guard> {
+    pub fn into_guards(self) -> Vec<L> {
         self.guards
     }
 
@@ -328,18 +399,16 @@ impl SetGuard {
     /// without waiting.
     ///
     /// # Errors
-    /// Returns the first error from [`Guard::release`]. The other locks are still released.
+    /// Returns an error from [`Guard::release`], and prefers a loss to an outage. The other locks are still released.
     pub async fn release(self) -> Result<(), CallError> {
-        let mut first = Ok(());
-        for guard in self.guards.into_iter().rev() {
-            let end = guard.release().await;
-            first = first.and(end);
-        }
-        first
+        // Concurrently, so that an outage costs one timeout for the whole set.
+        let releases: Vec<_> = self.guards.into_iter().rev().map(reentry::release).collect();
+        let errors = join_all(releases).await.into_iter().filter_map(Result::err);
+        errors.min_by_key(|error| !matches!(error, CallError::SessionLost(_))).map_or(Ok(()), Err)
     }
 }
 
-impl fmt::Debug for SetGuard {
+impl<L: fmt::Debug> fmt::Debug for SetGuard<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(&self.guards).finish()
     }

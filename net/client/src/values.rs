@@ -2,10 +2,9 @@
 //! configuration of a running process.
 
 use palisade_client_core::WriteSpec;
-use palisade_types::limits::{PAGE_ROWS_MAX, VALUE_BYTES_MAX};
-use palisade_types::{Refusal, Value, ValueRow};
+use palisade_types::limits::VALUE_BYTES_MAX;
+use palisade_types::{Refusal, Value};
 
-use crate::client::Client;
 use crate::command::Work;
 use crate::error::{CallError, name};
 use crate::session::Session;
@@ -66,24 +65,4 @@ pub(crate) fn value(bytes: &[u8]) -> Result<Value, Refusal> {
     let reason =
         format!("a value can be at most {VALUE_BYTES_MAX} bytes, but this value is {} bytes", bytes.len());
     Err(Refusal::BadRequest { reason })
-}
-
-impl Client {
-    /// Reads all ephemeral and lasting keys under `prefix` in key order, for example to discover a service's instances.
-    /// If the result spans several pages, it may miss changes made during the call.
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`Client::describe`].
-    pub async fn list(&self, prefix: &str) -> Result<Vec<ValueRow>, CallError> {
-        let mut all: Vec<ValueRow> = Vec::new();
-        loop {
-            let after = all.last().map(|row| row.key.clone());
-            let page = self.values(prefix, after.as_deref(), PAGE_ROWS_MAX).await?;
-            let is_last = !page.more || page.rows.is_empty();
-            all.extend(page.rows);
-            if is_last {
-                return Ok(all);
-            }
-        }
-    }
 }

@@ -67,11 +67,17 @@ pub struct WatchRequest {
     shard: Option<ShardId>,
     selector: Selector,
     from: WatchFrom,
+    waits_for_capacity: bool,
 }
 
 impl WatchRequest {
     pub(crate) fn new(shared: Arc<Shared>, shard: Option<ShardId>, selector: Selector) -> WatchRequest {
-        WatchRequest { shared, shard, selector, from: WatchFrom::Present }
+        WatchRequest { shared, shard, selector, from: WatchFrom::Present, waits_for_capacity: true }
+    }
+
+    /// Makes the watch stop, instead of waiting, if the nodes are at capacity.
+    pub(crate) fn unless_full(self) -> WatchRequest {
+        WatchRequest { waits_for_capacity: false, ..self }
     }
 
     /// Skips the listing of the current state. Use it when only future changes matter.
@@ -104,6 +110,9 @@ impl WatchRequest {
 ///
 /// A watch over several shards is one stream with one cursor, but order and revisions are meaningful only within a
 /// shard.
+///
+/// A write of several keys arrives as several changes with the same revision. To keep a view that never shows part of
+/// a write, apply a change only when an item's cursor has reached the change's revision in the key's shard.
 ///
 /// ```no_run
 /// # async fn example(client: palisade_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -193,7 +202,7 @@ impl Drop for Watch {
 
 /// The task of a watch. When it ends without a word, the watch has stopped.
 async fn run(
-    WatchRequest { shared, shard, selector, from }: WatchRequest,
+    WatchRequest { shared, shard, selector, from, waits_for_capacity }: WatchRequest,
     items: mpsc::Sender<Result<(Watched, Option<Actor>), WatchError>>,
 ) -> Option<()> {
     let seed = u64::from_le_bytes(random().ok()?);
@@ -222,6 +231,9 @@ async fn run(
             };
             // Nothing is read while the application does not read either.
             items.send(Ok((watched, actor))).await.ok()?;
+        }
+        if !waits_for_capacity && links.limits_met > shared.given.endpoints.len() {
+            break WatchError::Stopped;
         }
         links.wait(&mut watch, Time::FAR, Time::FAR).await.ok()?;
     };

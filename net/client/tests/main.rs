@@ -3,6 +3,7 @@
 mod blocking;
 mod costs;
 mod kit;
+mod listing;
 mod resources;
 mod runtimes;
 mod sets;

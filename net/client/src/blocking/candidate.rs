@@ -5,6 +5,9 @@ use std::time::Duration;
 use super::{Leadership, SessionBuilder, Thread, Watchers};
 use crate::{CallError, Canceller, LeadError, Leader, LostReason};
 
+/// How long a canceled candidate renews its session while its work is still running.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
+
 /// A candidate that campaigns in an election repeatedly. Created by [`SessionBuilder::lead`]. See [`crate::Candidate`].
 #[must_use = "this does nothing until `run` is called"]
 pub struct Candidate {
@@ -31,8 +34,7 @@ impl Candidate {
         Candidate { inner: self.inner.on_lost(tell), ..self }
     }
 
-    /// Calls `tell` with the current leader or `None`, and again on every change. The callback runs on the thread that
-    /// renews the sessions, so it must not block.
+    /// Calls `tell` with the current leader or `None`, and again on every change. See [`crate::Candidate::on_leader`].
     pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
         Candidate { inner: self.inner.on_leader(tell), ..self }
     }
@@ -46,6 +48,9 @@ impl Candidate {
     ///
     /// The client cannot interrupt `on_elected`, so the closure must return once [`Leadership::lost_within`] or
     /// `is_valid` reports a loss. The closure sees a cancellation as [`LostReason::ShuttingDown`].
+    ///
+    /// A canceled candidate keeps the leadership until the closure returns. After 10 s the client stops renewing, so
+    /// the next leader begins when the lease has ended.
     ///
     /// # Errors
     /// Returns a [`LeadError`] if the work fails or the candidate cannot continue. The candidate has resigned by then.
@@ -65,13 +70,12 @@ impl Candidate {
             let watchers = leadership.lose_when_cancelled(inner.canceller());
             let worked = on_elected(&leadership);
             drop(watchers);
-            inner.tell_loss(thread.block_on(leadership.inner.guard.release_after_work()));
-            if let Err(error) = worked {
-                break Err(LeadError::Failed(error));
+            let term = thread.block_on(inner.resign(leadership.inner));
+            if let Err(error) = inner.conclude(term, worked) {
+                break Err(error);
             }
         };
-        thread.block_on(inner.close());
-        end
+        thread.block_on(inner.close(end))
     }
 }
 
@@ -79,8 +83,11 @@ impl Leadership {
     /// Tells the work of a cancellation, until the result is dropped. The key stays held while the work stops.
     fn lose_when_cancelled(&self, canceller: Canceller) -> Watchers {
         let session = crate::Session { handle: self.handle().clone() };
+        let report = self.report();
         let task = self.thread.spawn(async move {
             canceller.ended().await;
+            report.lose(LostReason::ShuttingDown);
+            tokio::time::sleep(STOP_WITHIN).await;
             // The candidate closes the session when the work has returned.
             let _ = session.shut_down(Duration::ZERO).await;
         });

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::{AdvisoryRequest, FencedRequest, Guard, Watchers};
-use crate::reentrant::{AnyGuard, Grants};
-use crate::{AcquireError, LockedError};
+use crate::reentry::{self, Grants, Level};
+use crate::{AcquireError, CallError, LockedError};
 
 /// The identity of a caller for reentrant locking. See [`crate::Holder`].
 #[derive(Debug, Default)]
-pub struct Holder(Grants<Guard>);
+pub struct Holder(pub(super) Grants<Guard>);
 
 impl Holder {
     /// Creates a holder that holds no locks.
@@ -22,13 +22,25 @@ impl Holder {
     }
 }
 
-impl AnyGuard for Guard {
+impl Level for Guard {
     fn guard(&self) -> &crate::Guard {
         &self.inner
+    }
+
+    fn end(self) -> Option<crate::Guard> {
+        Some(self.inner)
     }
 }
 
 impl Guard {
+    /// Ends one level of a reentrant lock. See [`crate::Guard::release_level`].
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`crate::Guard::release`].
+    pub fn release_level(self: Arc<Self>) -> Result<(), CallError> {
+        self.thread.clone().block_on(reentry::release(self))
+    }
+
     fn run<T, E>(self, work: impl FnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
         let result = work(&self);
         drop(self.watchers);

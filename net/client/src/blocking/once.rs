@@ -52,6 +52,11 @@ impl JobRequest {
         JobRequest { inner: self.inner.retry_after(pause), ..self }
     }
 
+    /// Ends the run `time` after it began. See [`crate::JobRequest::max_hold`].
+    pub fn max_hold(self, time: Duration) -> JobRequest {
+        JobRequest { inner: self.inner.max_hold(time), ..self }
+    }
+
     /// Calls `tell` before each pause between attempts. See [`crate::JobRequest::on_pause`].
     pub fn on_pause(self, tell: impl FnMut(&SlotRun, Duration) + Send + 'static) -> JobRequest {
         JobRequest { inner: self.inner.on_pause(tell), ..self }

@@ -1,10 +1,12 @@
 //! Blocking versions of lock sets.
 
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Session, Thread};
+use super::{Guard, Holder, Session, Thread, Watchers};
 use crate::error::{CallError, LostReason};
+use crate::reentry::Level;
 use crate::set::SetError;
 
 /// A request for several locks that acquires all of them or none. Created by [`Session::set`]. See
@@ -74,25 +76,35 @@ impl SetRequest {
         let inner = self.thread.block_on(self.inner.acquire())?;
         Ok(SetGuard { inner, thread: self.thread })
     }
+
+    /// Acquires the locks that `holder` does not hold yet, and adds a level to the others.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`crate::SetRequest::acquire_reentrant`].
+    pub fn acquire_reentrant(self, holder: &mut Holder) -> Result<SetGuard<Arc<Guard>>, SetError> {
+        let wrap = |inner| Guard { watchers: Watchers::default(), inner, thread: self.thread.clone() };
+        let inner = self.thread.block_on(self.inner.acquire_levels(&mut holder.0, wrap))?;
+        Ok(SetGuard { inner, thread: self.thread })
+    }
 }
 
 /// A set of held locks. Dropping this value releases all of them. Dereferences to [`crate::SetGuard`].
 #[must_use = "a set releases its locks when it is dropped"]
 #[derive(Debug)]
-pub struct SetGuard {
-    inner: crate::SetGuard,
+pub struct SetGuard<L = crate::Guard> {
+    inner: crate::SetGuard<L>,
     thread: Thread,
 }
 
-impl Deref for SetGuard {
-    type Target = crate::SetGuard;
+impl<L> Deref for SetGuard<L> {
+    type Target = crate::SetGuard<L>;
 
-    fn deref(&self) -> &crate::SetGuard {
+    fn deref(&self) -> &crate::SetGuard<L> {
         &self.inner
     }
 }
 
-impl SetGuard {
+impl<L: Level> SetGuard<L> {
     /// Waits up to `time` for any lock to be lost, and returns its key and the reason. Returns `None` if all locks are
     /// still held. Use it instead of sleeping between rounds of work.
     pub fn lost_within(&self, time: Duration) -> Option<(String, LostReason)> {

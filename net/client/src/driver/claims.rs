@@ -27,6 +27,8 @@ pub(super) struct ClaimEntry {
     pub(super) explaining: Option<CallId>,
     is_job: bool,
     is_campaign: bool,
+    /// The cluster has said why the claim must wait.
+    was_answered: bool,
     since: Time,
     /// Its place in [`Driver::limits`], or `FAR`: the end of its wait, and after the grant that of its longest hold.
     limit: Time,
@@ -45,17 +47,21 @@ impl ClaimEntry {
 }
 
 impl Driver {
-    pub(super) fn acquire(&mut self, now: Time, session: SessionHandle, spec: ClaimSpec, reporter: Reporter) {
+    pub(super) fn acquire(
+        &mut self,
+        now: Time,
+        session: SessionHandle,
+        spec: ClaimSpec,
+        is_late: bool,
+        reporter: Reporter,
+    ) {
         if let Err(refused) = self.admit(session) {
             return reporter.end(End::failed(refused));
         }
         let is_job = matches!(spec, ClaimSpec::Once(_));
         let is_campaign = matches!(&spec, ClaimSpec::Acquire(spec) if spec.class == Class::Election);
-        let wait = match &spec {
-            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait,
-            ClaimSpec::Once(spec) => spec.wait,
-        };
-        let limit = match wait {
+        let limit = match spec.wait() {
+            Wait::No if is_late => now + GRACE,
             Wait::No => now + self.call_timeout,
             Wait::Millis(ms) => now + Duration::from_millis(ms.into()) + GRACE,
             Wait::Forever => Time::FAR,
@@ -73,6 +79,7 @@ impl Driver {
             explaining,
             is_job,
             is_campaign,
+            was_answered: false,
             since: now,
             limit,
             downgrading,
@@ -102,8 +109,7 @@ impl Driver {
                 self.limits.insert((entry.limit, claim));
                 continue;
             }
-            let error =
-                CallError::Unavailable { waited: now.since(entry.since), last: self.links.diagnosis.text() };
+            let error = self.links.diagnosis.unavailable(now.since(entry.since));
             self.router.abandon(now, claim);
             self.end_claim(claim, End::failed(error));
             has_ended = true;
@@ -133,6 +139,13 @@ impl Driver {
         }
     }
 
+    /// Ends the longest hold of a claim whose work has finished in time.
+    pub(super) fn lift_limit(&mut self, claim: ClaimId) {
+        if let Some(entry) = self.claims.get_mut(&claim) {
+            self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
+        }
+    }
+
     pub(super) fn abandon(&mut self, now: Time, report: &Report) {
         if let Some((claim, _)) = self.claim_of(report) {
             self.router.abandon(now, claim);
@@ -148,7 +161,8 @@ impl Driver {
     }
 
     pub(super) fn claim_queued(&mut self, now: Time, claim: ClaimId, place: u32, holder: Box<HolderInfo>) {
-        if let Some(entry) = self.claims.get(&claim) {
+        if let Some(entry) = self.claims.get_mut(&claim) {
+            entry.was_answered = true;
             entry.reporter.queue(place, holder);
             if !entry.is_campaign {
                 self.explanations.add(now, claim);
@@ -172,7 +186,9 @@ impl Driver {
     /// The cluster is full. A job does not wait for room: the end of its wait would say that it runs elsewhere.
     pub(super) fn claim_delayed(&mut self, claim: ClaimId, refusal: Refusal) {
         self.links.diagnosis.note(None, refusal.to_string());
-        if self.claims.get(&claim).is_some_and(|entry| entry.is_job && !entry.is_granted()) {
+        let Some(entry) = self.claims.get_mut(&claim) else { return };
+        entry.was_answered = true;
+        if entry.is_job && !entry.is_granted() {
             self.router.abandon(clock::now(), claim);
             self.end_claim(claim, End::failed(CallError::Refused(refusal)));
         }
@@ -192,6 +208,9 @@ impl Driver {
             ClaimResult::SlotOver(run) => End::SlotOver(run),
             ClaimResult::Denied { holder, waiting } => End::failed(AcquireError::Held { holder, waiting }),
             ClaimResult::Taken => End::failed(AcquireError::Taken),
+            ClaimResult::TimedOut if self.claims.get(&claim).is_some_and(|entry| !entry.was_answered) => {
+                End::Unanswered
+            }
             ClaimResult::TimedOut | ClaimResult::Cancelled => End::failed(AcquireError::TimedOut),
             ClaimResult::Refused(refusal) => {
                 End::failed(self.refused(refusal, self.claims.get(&claim).map(|entry| entry.session)))

@@ -82,6 +82,9 @@ impl Driver {
     /// Its holders are told first, because a log may block.
     pub(super) fn session_lost(&mut self, handle: SessionHandle, reason: LostReason) {
         let id = self.sessions.get(&handle).and_then(|entry| entry.id);
+        if reason.is_expiry() {
+            self.links.diagnosis.note_outage();
+        }
         self.session_over(handle, reason.clone());
         if let Some(session) = id {
             let last_problem = (reason == LostReason::DeadlinePassed).then(|| self.links.diagnosis.text());

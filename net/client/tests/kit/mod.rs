@@ -180,6 +180,9 @@ pub(crate) const CLUSTER: ClusterIdentity = ClusterIdentity(5);
 
 /// What a watch is told: the election or the lock `k` is held by one, then by another, who proclaims.
 pub(crate) fn pushes(request: &Request) -> Vec<Push> {
+    if let Request::Watch { watch, selector: Selector::Prefix(_), .. } = request {
+        return vec![changing_listing(*watch)];
+    }
     let Request::Watch { watch, selector: Selector::Key(key), present: true, .. } = request else {
         return Vec::new();
     };
@@ -214,6 +217,24 @@ pub(crate) fn pushes(request: &Request) -> Vec<Push> {
     vec![push(true, 12, vec![event(12, row)]), push(false, 14, changes)]
 }
 
+/// A listing of three keys, during which `svc/1` moves to `svc/0`.
+fn changing_listing(watch: u64) -> Push {
+    let ValueRow { created, modified, ending, .. } = value_row("svc/1");
+    let event = |key: &str, what| Event {
+        revision: LogIndex(14),
+        key: Name::new(key).ok(),
+        session: SESSION,
+        owner: None,
+        what,
+    };
+    let row =
+        |key: &str| event(key, Happened::Stands { created, modified, ending, value: key.as_bytes().into() });
+    let put = event("svc/0", Happened::Put { created, value: value_row("svc/0").value });
+    let events = [row("svc/1"), row("svc/2"), put, event("svc/1", Happened::Deleted), row("svc/3")];
+    let events = events.into_iter().collect();
+    Push::Events { watch, present: true, coalesced: false, continued: false, upto: LogIndex(14), events }
+}
+
 const READ: ReadMark = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(12) };
 
 pub(crate) fn value_row(key: &str) -> ValueRow {
@@ -232,6 +253,9 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
     Some(match request {
         Request::Watch { cursor: Some(cursor), .. } if cursor.cluster != CLUSTER => {
             Reply::Refused(Refusal::ClusterReset)
+        }
+        Request::Watch { selector: Selector::Prefix(prefix), .. } if prefix.ends_with("full") => {
+            Reply::Refused(palisade_types::LimitKind::WatchesPerNode.exceeded(1))
         }
         Request::Watch { watch, .. } => {
             Reply::Watching { watch: *watch, cluster: CLUSTER, shard: ShardId(0), revision: LogIndex(12) }
@@ -296,11 +320,16 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             Reply::Value { read: READ, row }
         }
         // Three keys, two on a page.
-        Request::Read { query: Query::ListValues { after, .. }, .. } => {
+        Request::Read { query: Query::ListValues { prefix, after, .. }, .. } => {
             let keys = ["svc/1", "svc/2", "svc/3"].into_iter();
             let left: Vec<&str> = keys.filter(|k| after.as_deref().is_none_or(|after| *k > after)).collect();
             let rows = left.iter().take(2).map(|key| value_row(key)).collect();
-            Reply::Values { read: READ, rows, more: left.len() > 2 }
+            let revision = LogIndex(match prefix.as_deref() {
+                Some("changing/ahead") => 99 - left.len() as u64,
+                Some("changing" | "changing/full") => 14 - left.len() as u64,
+                _ => READ.revision.0,
+            });
+            Reply::Values { read: ReadMark { revision, ..READ }, rows, more: left.len() > 2 }
         }
         Request::Read { .. } | Request::Operate { .. } => {
             Reply::Refused(Refusal::BadRequest { reason: "no such thing".to_owned() })

@@ -494,19 +494,20 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
 pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let client = shards::for_prefix(connect::client(global)?, &args.prefix).await?;
     let mut listing = Listing::new(global, args.paging, columns::VALUES);
-    let mut after = args.after.clone();
-    while let Some(rows) = listing.ask() {
-        let page = ask!(args.how, client, values(&args.prefix, after.as_deref(), rows));
-        let page = page.map_err(|e| connect::failure(&e))?;
-        if !listing.show(&page, output::value_json, output::value_text, columns::value)? {
-            if terminal::shows_stderr() {
-                return listing.say_if_none(global, &client, ORIGIN).await;
-            }
-            return Ok(0);
-        }
-        after = page.rows.last().map(|row| row.key.to_string());
+    let most = listing.left().unwrap_or(usize::MAX);
+    let list =
+        ask!(args.how, client, list_range(&args.prefix, args.after.as_deref(), most, args.paging.page));
+    let list = list.map_err(|e| connect::failure(&e))?;
+    if !list.is_one_moment {
+        remark("this list may not show one moment, because the nodes rejected a watch");
     }
-    listing.say_next(after)
+    if listing.show(&list.page, output::value_json, output::value_text, columns::value)? {
+        return listing.say_next(list.page.rows.last().map(|row| row.key.to_string()));
+    }
+    if terminal::shows_stderr() {
+        return listing.say_if_none(global, &client, ORIGIN).await;
+    }
+    Ok(0)
 }
 
 #[cfg(test)]

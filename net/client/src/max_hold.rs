@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::clock;
 use crate::command::Command;
-use crate::error::{CallError, LostReason};
+use crate::error::CallError;
 use crate::lock::Guard;
 use crate::scatter::bad;
 
@@ -31,15 +31,5 @@ impl Guard {
     /// What is left of the longest hold. It reads the clock, so it is right before the driver has run.
     pub(crate) fn hold_left(&self) -> Duration {
         self.until.map_or(Duration::MAX, |until| until.since(clock::now()))
-    }
-
-    /// Releases after the work has ended, and returns why the lock may not have been held until then. An outage is
-    /// not such a reason, and the release is still tried.
-    pub(crate) async fn release_after_work(self) -> Option<LostReason> {
-        let lost = (!self.is_valid()).then(|| self.why(LostReason::DeadlinePassed));
-        match self.release().await {
-            Err(CallError::SessionLost(reason)) => lost.or(Some(reason)),
-            _ => lost,
-        }
     }
 }

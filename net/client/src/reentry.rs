@@ -1,6 +1,7 @@
 //! Reentrant locking. Async code cannot use the current thread or task as its identity, so a value represents the
-//! caller.
+//! caller. A grant is a guard in an `Arc`, and each clone of that `Arc` is one level.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use palisade_types::Mode;
@@ -24,7 +25,7 @@ use crate::scatter::bad;
 /// # }
 /// ```
 #[derive(Debug, Default)]
-pub struct Holder(Grants<Guard>);
+pub struct Holder(pub(crate) Grants<Guard>);
 
 impl Holder {
     /// Creates a holder that holds no locks.
@@ -39,30 +40,89 @@ impl Holder {
     }
 }
 
-/// An async or a blocking guard.
-pub(crate) trait AnyGuard {
+/// One level of a grant: an async or a blocking guard, which may be shared with other levels.
+pub trait Level {
+    /// Returns the guard of the grant.
     fn guard(&self) -> &Guard;
+
+    /// Ends this level, and returns the guard if no other level is left.
+    fn end(self) -> Option<Guard>;
 }
 
-impl AnyGuard for Guard {
+impl Level for Guard {
     fn guard(&self) -> &Guard {
         self
+    }
+
+    fn end(self) -> Option<Guard> {
+        Some(self)
+    }
+}
+
+impl<G: Level> Level for Arc<G> {
+    fn guard(&self) -> &Guard {
+        G::guard(self)
+    }
+
+    fn end(self) -> Option<Guard> {
+        Arc::into_inner(self)?.end()
+    }
+}
+
+pub(crate) async fn release(level: impl Level) -> Result<(), CallError> {
+    let lost = level.guard().loss();
+    match level.end() {
+        Some(last) => last.release().await,
+        None => lost.map_or(Ok(()), |reason| Err(CallError::SessionLost(reason))),
+    }
+}
+
+impl Guard {
+    /// Ends one level of a reentrant lock. If no other level is left, this releases the lock and waits for the cluster
+    /// to confirm.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Guard::release`].
+    pub async fn release_level(self: Arc<Self>) -> Result<(), CallError> {
+        release(self).await
     }
 }
 
 /// The guards of one caller, by the key that was asked for. It keeps none of them alive.
 #[derive(Debug)]
-pub(crate) struct Grants<G>(Vec<(String, Weak<G>)>);
+pub(crate) struct Grants<G> {
+    by_key: HashMap<String, Weak<G>>,
+    /// The number of grants after ended grants were last removed.
+    kept: usize,
+}
 
 impl<G> Default for Grants<G> {
     fn default() -> Grants<G> {
-        Grants(Vec::new())
+        Grants { by_key: HashMap::new(), kept: 0 }
     }
 }
 
-impl<G: AnyGuard> Grants<G> {
+impl<G: Level> Grants<G> {
     fn get(&self, key: &str) -> Option<Arc<G>> {
-        self.0.iter().filter(|(held, _)| held == key).find_map(|(_, guard)| guard.upgrade())
+        self.by_key.get(key)?.upgrade()
+    }
+
+    /// Returns a new level if the caller holds the request's key.
+    pub(crate) fn reenter(&self, request: &Request) -> Result<Option<Arc<G>>, CallError> {
+        self.get(&request.key).map(|held| check_reentry(held.guard(), request).map(|()| held)).transpose()
+    }
+
+    /// Returns the first level of a new grant.
+    pub(crate) fn add(&mut self, key: String, guard: G) -> Arc<G> {
+        // Waiting until the map has doubled keeps the average cost of a grant constant.
+        if self.by_key.len() > 2 * self.kept {
+            self.by_key.retain(|_, guard| guard.strong_count() > 0);
+            self.kept = self.by_key.len();
+            self.by_key.shrink_to(2 * self.kept + 1);
+        }
+        let level = Arc::new(guard);
+        self.by_key.insert(key, Arc::downgrade(&level));
+        level
     }
 
     pub(crate) fn holds(&self, key: &str) -> bool {
@@ -75,21 +135,17 @@ impl<G: AnyGuard> Grants<G> {
         request: Request,
         wrap: impl FnOnce(Guard) -> G,
     ) -> Result<Arc<G>, AcquireError> {
-        if let Some(held) = self.get(&request.key) {
-            check_reentry(held.guard(), &request)?;
-            return Ok(held);
+        if let Some(level) = self.reenter(&request)? {
+            return Ok(level);
         }
         let key = request.key.clone();
-        let guard = Arc::new(wrap(request.acquire().await?));
-        self.0.retain(|(_, guard)| guard.strong_count() > 0);
-        self.0.push((key, Arc::downgrade(&guard)));
-        Ok(guard)
+        Ok(self.add(key, wrap(request.acquire().await?)))
     }
 }
 
 /// A request that the grant does not satisfy is refused, because it would wait for its own caller.
 fn check_reentry(held: &Guard, request: &Request) -> Result<(), CallError> {
-    if let Some(reason) = held.lost_by_now() {
+    if let Some(reason) = held.loss() {
         return Err(CallError::SessionLost(reason));
     }
     let how = if !Arc::ptr_eq(held.handle(), &request.handle) {
@@ -110,8 +166,8 @@ macro_rules! reentrant_methods {
             /// Acquires the lock, or returns the existing guard if `holder` already holds the key. An existing guard
             /// keeps the options of the first request.
             ///
-            /// The key is released when the last `Arc` is dropped. To wait for the release, pass the outermost `Arc` to
-            /// [`Arc::into_inner`] and call [`Guard::release`].
+            /// Each `Arc` is one level, and the key is released when the last level is dropped, in any order. To wait
+            /// for the release, end each level with [`Guard::release_level`].
             ///
             /// # Errors
             /// Returns [`CallError::SessionLost`] if the holder's existing grant is lost. Returns
@@ -125,3 +181,26 @@ macro_rules! reentrant_methods {
 }
 
 reentrant_methods!(FencedRequest, AdvisoryRequest);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Level for () {
+        fn guard(&self) -> &Guard {
+            unreachable!("the test re-enters nothing")
+        }
+
+        fn end(self) -> Option<Guard> {
+            None
+        }
+    }
+
+    #[test]
+    fn a_holder_forgets_ended_grants_and_keeps_the_others() {
+        let mut grants = Grants::default();
+        let _held = grants.add("held".to_owned(), ());
+        (0..10_000).for_each(|key| drop(grants.add(key.to_string(), ())));
+        assert!(grants.by_key.len() <= 3 && grants.get("held").is_some());
+    }
+}

@@ -62,6 +62,7 @@ mod http;
 mod language;
 mod lies;
 mod meddler;
+mod rust;
 mod scene;
 mod stage;
 mod standby;

@@ -34,6 +34,7 @@ mod fields;
 mod gateways;
 mod holds;
 mod model;
+mod page;
 mod reads;
 mod reentry;
 mod released;

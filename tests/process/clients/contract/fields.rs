@@ -115,6 +115,8 @@ fn every_field_of_a_grant_is_passed_on(row: &Row) {
     }
     call.answer(answer);
     let record = lock.done().ask("grant", json!({})).done().answer;
+    // A handle may name its pool instead of the key of its place.
+    sent.retain(|name, _| name != "key" || record["result"]["key"] != row.key("pool"));
     let wrong = differences("grant", &sent.into(), &record["result"]);
     assert!(wrong.is_empty(), "{wrong:#?}");
 }

@@ -22,13 +22,13 @@ rows!(
 rows!(http; a_list_warns_if_it_may_not_show_one_moment, progress_does_not_end_half_a_revision);
 
 /// Their values fill more than one page.
-const FILLERS: usize = 24;
+const FILLERS: usize = 18;
 
 /// Stores a long list. The returned function gives its first and its last key one new value.
 fn long_list(row: &Row) -> impl Fn() + Send + Sync + use<> {
     let (rival, ends, count) = (row.rival(), [row.key("a"), row.key("z")], AtomicU32::new(0));
-    for n in (0..FILLERS).step_by(3) {
-        rival.set((n..n + 3).map(|n| (row.key(&format!("filler/{n}")), "x".repeat(16_000))));
+    for n in 0..FILLERS {
+        rival.set([(row.key(&format!("filler/{n}")), "x".repeat(16_000))]);
     }
     rival.send("/v1/keys/put", json!({ "key": row.key("member"), "value": "here" }));
     // A watch also shows this lock, but a list must not.
@@ -78,9 +78,9 @@ fn a_list_warns_if_it_may_not_show_one_moment(row: &Row) {
     }
 }
 
-/// Gives four keys values that begin with this version, in a write too large for one push. Returns the new view.
+/// Gives four keys values that begin with this version, in one write. Returns the new view.
 fn write_version(row: &Row, version: &str) -> Value {
-    let pairs = [0, 1, 2, 3].map(|n| (row.key(&n.to_string()), format!("{version} {n};").repeat(2000)));
+    let pairs = [0, 1, 2, 3].map(|n| (row.key(&n.to_string()), format!("{version} {n};").repeat(730)));
     row.rival().set(pairs.clone());
     pairs.into_iter().collect()
 }
@@ -98,13 +98,16 @@ fn a_view_shows_no_part_of_a_write_after_a_broken_link(row: &Row) {
     let (client, old) = (row.client(), write_version(row, "old"));
     let follower = client.ask("follow", json!({ "prefix": row.key("") })).done();
     until_whole(&follower, &old);
+    // The two writes exceed one push of the node, so the second is divided when the watch resumes.
+    row.relay.cut_off();
+    let [_, new] = ["mid", "new"].map(|version| write_version(row, version));
     let was_cut = Arc::new(AtomicBool::new(false));
     let cut = Arc::clone(&was_cut);
     row.relay.inject(move |chunk| match chunk.find("new 3;") {
         Some(at) if !cut.swap(true, Ordering::Relaxed) => Fate::CutAfter(at),
         _ => Fate::Pass,
     });
-    until_whole(&follower, &write_version(row, "new"));
+    until_whole(&follower, &new);
     assert!(was_cut.load(Ordering::Relaxed));
 }
 

@@ -12,6 +12,7 @@ use crate::clients::alone::Alone;
 use crate::clients::driver::{Asked, Driver, Held};
 use crate::clients::language::Language;
 use crate::clients::meddler::{ACQUIRE, GET, Meddler, WRITE, locked};
+use crate::clients::rust;
 use crate::clients::scene::HOUR;
 use crate::clients::stage::{list, post};
 use crate::support::{Permit, one_cluster, until};
@@ -112,7 +113,7 @@ impl Row {
         }
         let (is_blocking, endpoints) =
             (self.flavour == Flavour::RustBlocking, vec![self.relay.address.to_string()]);
-        let serve = move |input, output| drop((is_blocking, endpoints, input, output));
+        let serve = move |input, output| rust::serve(is_blocking, endpoints, input, output);
         Driver::on_thread(serve, &unique("client"), ttl)
     }
 

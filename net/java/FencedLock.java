@@ -343,6 +343,7 @@ public final class FencedLock {
         connection.setReadTimeout((int) (waitMs + ttlMs));
         // A kept connection could lead to the one bad proxy behind a load balancer again and again.
         connection.setRequestProperty("Connection", "close");
+        connection.setRequestProperty("Accept-Encoding", "identity");
         connection.setRequestProperty("Content-Type", "application/json");
         if (!cluster.isEmpty()) {
             connection.setRequestProperty("Palisade-Cluster", cluster);

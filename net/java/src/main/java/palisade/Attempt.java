@@ -7,12 +7,15 @@ import java.net.ProtocolException;
 import java.net.SocketAddress;
 import java.net.UnixDomainSocketAddress;
 import java.nio.charset.StandardCharsets;
+import java.security.NoSuchAlgorithmException;
 import java.security.cert.CertificateException;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Locale;
+import java.util.Objects;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.BiConsumer;
+import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLSocketFactory;
 
@@ -97,6 +100,7 @@ final class Attempt {
         for (int i = 0; i < asked.size(); i++) {
             var refusal = reply.part(i).refusal;
             if (refusal != null && refusal.isLoss() && asked.get(i).session != null) {
+                asked.get(i).session.remaining(); // A lease that has run out is the earlier cause.
                 asked.get(i).session.end(refusal);
             }
         }
@@ -110,6 +114,8 @@ final class Attempt {
         } else if (e instanceof ProtocolException) {
             return new Failure(Failure.Kind.MISFIT, "the server does not speak HTTP; hint: " + Failure.PORT_ADVICE
                     + ", not the binary port, with https:// if the port has TLS");
+        } else if (String.valueOf(e.getMessage()).contains("trustAnchors parameter must be non-empty")) {
+            return badTrustStore("no certificate is readable");
         } else if (e instanceof SSLException && e.getCause() instanceof CertificateException) {
             return new Failure(Failure.Kind.MISFIT, "the server's certificate is not trusted (" + e.getMessage() + "); "
                     + "hint: set PALISADE_AUTHORITIES to the CA file, and use a host name that is in the certificate");
@@ -144,7 +150,8 @@ final class Attempt {
             }
             return reply.read(request, status, Json.parse(body(response)), response.retryAfter());
         } catch (Json.Mismatch e) {
-            throw Failure.page(status, response.retryAfter());
+            throw Failure.page(status, response.retryAfter(), status / 100 == 3 && !route.endpoint.address.isSecure()
+                    && response.header("location").regionMatches(true, 0, "https:", 0, 6));
         }
     }
 
@@ -214,14 +221,28 @@ final class Attempt {
             throw new Failure(Failure.Kind.UNREACHABLE, "cannot connect: " + explain(e).getMessage());
         } finally {
             if (stagger != null) {
-                stagger.cancel(false);
+                stagger.cancel();
             }
         }
         if (address.isSecure()) {
             var trusted = proxies.authorities.get();
-            made.secure(trusted != null ? trusted : (SSLSocketFactory) SSLSocketFactory.getDefault());
+            made.secure(trusted != null ? trusted : jvmTls());
         }
         return made;
+    }
+
+    private static SSLSocketFactory jvmTls() {
+        try {
+            SSLContext.getDefault(); // The default factory would hide this failure in a SocketException.
+            return (SSLSocketFactory) SSLSocketFactory.getDefault();
+        } catch (NoSuchAlgorithmException e) {
+            throw badTrustStore(Objects.requireNonNullElse(e.getCause(), e).getMessage());
+        }
+    }
+
+    private static Failure badTrustStore(String why) {
+        return new Failure(Failure.Kind.TLS_SETTINGS, "cannot use the JVM's trust store or key store (" + why
+                + "); hint: check javax.net.ssl.trustStore and trustStorePassword, or set PALISADE_AUTHORITIES");
     }
 
     private SocketAddress locate() {
@@ -242,7 +263,8 @@ final class Attempt {
         var address = route.endpoint.address;
         var head = new StringBuilder("POST ").append(address.prefix()).append(request.path)
                 .append(" HTTP/1.1\r\nHost: ").append(address.authority())
-                .append("\r\nUser-Agent: palisade-java\r\nContent-Type: application/json\r\nContent-Length: ")
+                .append("\r\nUser-Agent: palisade-java\r\nAccept-Encoding: identity")
+                .append("\r\nContent-Type: application/json\r\nContent-Length: ")
                 .append(body.length).append("\r\nPalisade-Request: ").append(id);
         String cluster = hub.get(proxies.identity::name);
         if (!cluster.isEmpty()) {

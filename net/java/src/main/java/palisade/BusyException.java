@@ -6,7 +6,8 @@ public final class BusyException extends PalisadeException {
 
     private final Holder holder;
 
-    BusyException(String key, Holder holder) {
+    /** Creates the exception, for example in a test of your own code. */
+    public BusyException(String key, Holder holder) {
         super("`" + key + "` is held by "
                 + (holder.owner().isEmpty() ? "session " + holder.sessionId() : holder.owner()));
         this.holder = holder;

@@ -19,6 +19,8 @@ final class Call extends Request {
     Tour tour;
     /** How many attempts may have taken effect without the client hearing of it. */
     int unheard;
+    /** A proxy has refused an attempt. An older proxy may do so after it has passed the attempt on. */
+    boolean wasRefused;
 
     Call(String path, String members) {
         super(path, members);
@@ -26,6 +28,17 @@ final class Call extends Request {
 
     boolean isOver() {
         return done.isSet();
+    }
+
+    /** Whether a write that ends with this failure may have taken effect. */
+    boolean mayHaveBeenApplied(Failure end) {
+        var outcome = end.problem.get("outcome");
+        if (end.is("ticket_finished") && path.equals(WRITE)) {
+            return !outcome.is("refused") && !outcome.is("cancelled");
+        } else if (end.is("guard_failed") || end.is("owned_by_other") || end.is("class_mismatch")) {
+            return false; // The cluster has looked the ticket up.
+        }
+        return unheard > 0 || (wasRefused && (end.kind != Failure.Kind.REFUSED || end.isLoss()));
     }
 
     /** Gives the call its outcome, and tells whether that was the first. */

@@ -20,7 +20,7 @@ public final class Candidate implements AutoCloseable {
     private Throwable failure;
 
     private interface Round {
-        void run() throws Exception;
+        void run() throws Throwable;
     }
 
     Candidate(Client client, String key, String value, Duration maxHold, Work<Leadership, ?> onElected,
@@ -29,10 +29,10 @@ public final class Candidate implements AutoCloseable {
         this.key = key;
         this.maxHold = maxHold;
         hub = client.hub;
-        stopped = hub.get(hub.closed::child);
-        threads.add(Hub.daemon("candidate", () -> repeat(() -> serve(value, onElected, onLost))));
+        stopped = hub.get(client.closing.begun::child);
+        threads.add(hub.threads.create("candidate", () -> repeat(() -> serve(value, onElected, onLost))));
         if (onLeader != null) {
-            threads.add(Hub.daemon("observer", () -> repeat(() -> observe(onLeader))));
+            threads.add(hub.threads.create("observer", () -> repeat(() -> observe(onLeader))));
         }
         threads.forEach(Thread::start);
     }
@@ -55,33 +55,56 @@ public final class Candidate implements AutoCloseable {
         }
     }
 
+    private void warn(String outage) {
+        hub.log(Level.WARNING, "cannot campaign for `" + key + "`, retrying: " + outage);
+    }
+
+    private Leadership campaign(String value) throws InterruptedException {
+        var proxies = client.proxies;
+        Runnable warn = () -> warn(proxies.unavailable());
+        if (proxies.isInOutage && proxies.isReached) {
+            warn.run();
+        }
+        proxies.outageListeners.add(warn);
+        try {
+            return client.campaign(key, value, true, new Limit(proxies, stopped), maxHold);
+        } finally {
+            proxies.outageListeners.remove(warn);
+        }
+    }
+
     private void waitOut(UnavailableException outage) throws InterruptedException {
-        hub.log(Level.WARNING, "cannot campaign for `" + key + "`, retrying: " + outage.getMessage());
+        warn(outage.getMessage());
         hub.perform(() -> new Limit(client.proxies, stopped).awaitUntil(Clock.now() + 5 * Clock.SECOND));
     }
 
     /** Serves one term. */
     private void serve(String value, Work<Leadership, ?> onElected, Consumer<? super LostException> onLost)
-            throws Exception {
+            throws Throwable {
         Leadership leadership;
         try {
-            leadership = hub.call(() -> client.campaign(key, value, true, new Limit(client.proxies, stopped), maxHold));
+            leadership = hub.call(() -> campaign(value));
         } catch (UnavailableException outage) {
             waitOut(outage);
             return;
         }
-        Exception thrown = null;
-        LostException loss;
+        Throwable thrown = null;
         try {
             work(leadership, onElected);
-        } catch (Exception e) {
+        } catch (Throwable e) {
             thrown = e;
-        } finally {
-            loss = resign(leadership);
         }
-        if (loss == null && thrown != null) {
+        var loss = resign(leadership);
+        if (hub.get(stopped::isSet)) {
+            return;
+        } else if (thrown != null && loss == null && UnavailableException.among(thrown).findAny().isEmpty()) {
             throw thrown;
-        } else if (loss != null && onLost != null && !hub.get(stopped::isSet)) {
+        } else if (thrown != null && !(thrown instanceof InterruptedException)) {
+            hub.log(Level.WARNING, "the leader's work for `" + key + "` failed "
+                    + (loss == null ? "in an outage" : "after the leadership was lost") + ", campaigning again: "
+                    + thrown);
+        }
+        if (loss != null && onLost != null) {
             // The interrupt or a refused fence may have caused any exception.
             Optional.ofNullable(thrown).ifPresent(loss::addSuppressed);
             onLost.accept(loss);
@@ -94,6 +117,7 @@ public final class Candidate implements AutoCloseable {
         var returned = new Signal();
         var over = leadership.claim.over;
         hub.run(() -> {
+            client.closing.protect(leadership.claim, returned);
             stopped.listenUntil(returned, thread::interrupt);
             over.listenUntil(returned, () -> {
                 if (over.cause() != Failure.RELEASED) {
@@ -169,5 +193,10 @@ public final class Candidate implements AutoCloseable {
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
         }
+    }
+
+    @Override
+    public String toString() {
+        return "Candidate[key=" + key + "]";
     }
 }

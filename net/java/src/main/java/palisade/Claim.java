@@ -1,27 +1,42 @@
 package palisade;
 
+import java.time.Duration;
+
 /** A ticket that asks for a key or holds it. It is on record before it is sent, so a loss can overtake the grant. */
 final class Claim extends Tenure {
     final long ticket;
-    /** The caller. */
-    final Thread thread = Thread.currentThread();
+    /** The caller, or null once the grant belongs to a future. */
+    Thread thread = Thread.currentThread();
     final long began = Clock.now();
     ClaimAnswer answer;
+    /** Null for no limit. */
+    MaxHold maxHold;
 
     /** Null for a ticket that the client had finished before it heard of the loss. */
-    private final Lines.Turn turn;
+    private final LocalQueue.Turn turn;
 
-    Claim(Session session, String key, long ticket, Lines.Turn turn) {
+    Claim(Session session, String key, long ticket, LocalQueue.Turn turn) {
         super(session, key, session.over);
         this.ticket = ticket;
         this.turn = turn;
         session.claims.put(ticket, this);
     }
 
+    /** Starts the maximum hold time. Null stands for no limit. */
+    void limitTo(Duration longest) {
+        long end = Clock.after(longest);
+        maxHold = end == Clock.NEVER ? null : new MaxHold(this, longest, end);
+    }
+
+    @Override
+    long lease() {
+        return Math.min(session.remaining(), maxHold == null ? Clock.NEVER : maxHold.remaining());
+    }
+
     @Override
     Signal giveUp() {
         var released = new Signal();
-        var release = session.release(ticket);
+        var release = session.release(ticket, session.over);
         leave();
         release.done.listen(() -> {
             forget();

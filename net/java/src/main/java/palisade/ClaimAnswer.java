@@ -7,7 +7,7 @@ final class ClaimAnswer {
     long epoch;
     long barrier;
     String signature;
-    String note;
+    Grant.Note note;
     /** The place in the pool, or -1. */
     int place = -1;
     /** Set if the pool has another size than the claim has asked for. */
@@ -61,6 +61,6 @@ final class ClaimAnswer {
         epoch = body.get("epoch").digits();
         barrier = body.get("barrier").digits(0);
         signature = body.get("signature").text(null);
-        note = body.has("note") ? body.get("note").content() : null;
+        note = body.has("note") ? Grant.Note.of(body.get("note")) : null;
     }
 }

@@ -5,15 +5,17 @@ import java.net.InetAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.SortedMap;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLSocketFactory;
 
 /**
@@ -36,8 +38,8 @@ import javax.net.ssl.SSLSocketFactory;
 public final class Client extends Reads implements AutoCloseable {
     final Holdings holdings = new Holdings(this);
 
-    /** Null until the client is closed. Then what its sessions wait for. */
-    private List<Signal> closes;
+    final Reentry reentry = new Reentry(hub);
+    final Closing closing = new Closing(sessions);
 
     private Client(Sessions sessions) {
         super(sessions, Consistency.LINEARIZABLE);
@@ -62,11 +64,15 @@ public final class Client extends Reads implements AutoCloseable {
      * Acquires a lock, waiting in the key's queue if necessary. Once the cluster has responded to this client for the
      * first time, the wait continues through any outage, until the timeout if there is one.
      *
-     * <p>If this thread already holds the key, the thread waits for itself, unless the lock is
-     * {@linkplain LockOptions#reentrant re-entrant}.
+     * <p>The timeout limits only the wait for another holder, so a free key is granted however short the timeout is.
+     *
+     * <p>If this thread already holds the key and the call is not {@linkplain LockOptions#reentrant re-entrant}, the
+     * thread waits until another thread closes the first lock.
      *
      * @throws BusyException if the key is still held when the {@linkplain LockOptions#timeout timeout} expires
-     * @throws UnavailableException if the cluster has not responded by the timeout, or has never responded
+     * @throws UnavailableException if the cluster has not responded in time, or has never responded
+     * @throws IllegalStateException if the wait could never end, because this thread holds the key through
+     *     {@link #locked} or {@link #lockView}
      */
     public Lock lock(String key, LockOptions options) throws InterruptedException {
         return holdings.lock(key, options);
@@ -101,9 +107,17 @@ public final class Client extends Reads implements AutoCloseable {
         return holdings.lockAll(keys, options);
     }
 
+    /**
+     * Returns a {@link java.util.concurrent.locks.Lock} for a key, without acquiring it. The view is always re-entrant,
+     * and ignores the timeout in the options.
+     */
+    public LockView lockView(String key, LockOptions options) {
+        return new LockView(this, key, options);
+    }
+
     /** Returns whether this thread has acquired the key and the grant is still valid. This sends no request. */
     public boolean holds(String key) {
-        return hub.get(() -> holdings.holds(key));
+        return hub.get(() -> reentry.holds(key));
     }
 
     /**
@@ -147,7 +161,7 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public Leadership campaign(String key, String value, Duration timeout, Duration maxHold)
             throws InterruptedException {
-        Clock.checkMaxHold(maxHold);
+        MaxHold.checked(maxHold);
         boolean waits = timeout == null || !Clock.notNegative(timeout, "the timeout").isZero();
         var limit = proxies.limit().until(waits ? Clock.after(timeout) : Clock.NEVER);
         return hub.call(() -> campaign(key, value, waits, limit, maxHold));
@@ -157,7 +171,7 @@ public final class Client extends Reads implements AutoCloseable {
             throws InterruptedException {
         String members = Json.members("value", Objects.requireNonNull(value, "value"));
         var wish = new Wish(Request.CAMPAIGN, Objects.requireNonNull(key, "key"), members, waits, limit);
-        var claim = holdings.add(wish.obtain(sessions));
+        var claim = wish.obtain(sessions);
         claim.limitTo(maxHold);
         return new Leadership(this, claim);
     }
@@ -168,8 +182,8 @@ public final class Client extends Reads implements AutoCloseable {
      * that runs {@code onElected} is interrupted.
      *
      * <p>The candidate continues through outages. It stops when you close it, when the cluster rejects a request, or
-     * when {@code onElected} throws an exception while the leadership is valid. {@link Candidate#await} reports such a
-     * failure.
+     * when {@code onElected} throws an exception while the leadership is valid, unless an {@link UnavailableException}
+     * is the cause. The client logs such a failure, and {@link Candidate#await} reports it.
      *
      * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
      */
@@ -205,7 +219,7 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public Candidate lead(String key, String value, Duration maxHold, Work<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
-        Clock.checkMaxHold(maxHold);
+        MaxHold.checked(maxHold);
         return new Candidate(this, Objects.requireNonNull(key), Objects.requireNonNull(value), maxHold,
                 Objects.requireNonNull(onElected), onLost, onLeader);
     }
@@ -226,6 +240,9 @@ public final class Client extends Reads implements AutoCloseable {
      * the thread has been interrupted by then, the run counts as stopped and does not use an attempt, unless the job
      * allows only one attempt. An interrupted thread waits at most 2 s for the result to be recorded.
      *
+     * <p>The run ends when {@code work} returns. Java discards a future that the lambda returns, so use
+     * {@link #onceAsync} for such work.
+     *
      * @return true if this call ran the work, or false if the slot was already done
      * @throws GivenUpException if the slot has used all its attempts
      * @throws BusyException if the job is still running elsewhere when the {@linkplain Job#timeout(Duration) timeout}
@@ -239,6 +256,22 @@ public final class Client extends Reads implements AutoCloseable {
             run.perform(work);
         }
         return run != null;
+    }
+
+    /**
+     * Runs a job whose work returns a future. The call waits for its turn as {@link #once} does, and starts the work in
+     * this thread. The run lasts until the work's future completes, and is a failed attempt if that future fails.
+     *
+     * @return a future that completes after the result is recorded: with true if this call ran the work, with false if
+     *     the slot was already done, or with the work's exception or a {@link LostException}
+     * @throws GivenUpException if the slot has used all its attempts
+     * @throws BusyException if the job is still running elsewhere when the timeout expires
+     */
+    public CompletableFuture<Boolean> onceAsync(Job job, Function<Run, ? extends CompletionStage<?>> work)
+            throws InterruptedException {
+        Objects.requireNonNull(work);
+        var run = hub.call(() -> job.awaitRun(this));
+        return run == null ? CompletableFuture.completedFuture(false) : run.performAsync(work);
     }
 
     /**
@@ -259,8 +292,8 @@ public final class Client extends Reads implements AutoCloseable {
      *
      * @throws ConflictException if a key does not have the required revision
      * @throws LostException if a required grant is no longer held
-     * @throws UnavailableException if the cluster did not confirm the write. The message says whether the write may
-     *     have been applied
+     * @throws UnavailableException if the cluster did not confirm the write. {@link Write#mayHaveBeenApplied} tells
+     *     whether the outcome is unknown
      */
     public long write(Write write) throws InterruptedException {
         return write.send(sessions, write.deadline());
@@ -382,6 +415,10 @@ public final class Client extends Reads implements AutoCloseable {
      * Closes the client, which ends all calls in progress and releases everything that the client holds. Stop the work
      * that your locks protect before you call this method.
      *
+     * <p>The client first interrupts the work of its candidates, and waits at most 10 s for that work to return. If the
+     * work is still running then, or has itself called this method, the client stops renewing. The leadership then
+     * passes on when the work returns or the session expires.
+     *
      * <p>An interrupt does not end this call. Afterward, the client's other methods throw
      * {@link IllegalStateException}.
      *
@@ -390,25 +427,7 @@ public final class Client extends Reads implements AutoCloseable {
      */
     @Override
     public void close() {
-        long end = hub.get(() -> Clock.now() + proxies.patience());
-        hub.insist(() -> {
-            // A job whose result is not on record may run again.
-            for (var result : new ArrayList<>(sessions.results)) {
-                proxies.limit().awaitUntil(end, result);
-            }
-            closes = closes != null ? closes : sessions.close();
-            var pending = closes;
-            for (var close : pending) {
-                new Limit(proxies, proxies.stopped).await(close);
-            }
-            closes = List.of();
-            proxies.close();
-            for (var close : pending) {
-                if (close.cause() != null && !close.cause().isLoss()) {
-                    throw close.cause();
-                }
-            }
-        });
+        closing.close();
     }
 
     /** A builder for the settings of a {@link Client}, returned by {@link Client#builder}. */
@@ -421,6 +440,7 @@ public final class Client extends Reads implements AutoCloseable {
         private String token;
         private Path tokenFile;
         private Path authorities;
+        private SSLContext sslContext;
         private boolean isTied;
         private System.Logger logger;
 
@@ -492,6 +512,15 @@ public final class Client extends Reads implements AutoCloseable {
         }
 
         /**
+         * Sets the TLS context for HTTPS URLs, for example to use your own trust store or a client certificate. The
+         * context takes precedence over a CA file.
+         */
+        public Builder sslContext(SSLContext context) {
+            sslContext = context;
+            return this;
+        }
+
+        /**
          * Sets whether the client's locks and ephemeral keys are freed as soon as this process ends, instead of after
          * the TTL. A tied client needs the {@code unix:} URL of a proxy on this host. The default is false.
          */
@@ -515,7 +544,8 @@ public final class Client extends Reads implements AutoCloseable {
         public Client build() {
             var hub = new Hub(logger);
             var caFile = file(authorities, "PALISADE_AUTHORITIES");
-            var trusted = caFile == null ? new Credential<SSLSocketFactory>(null)
+            var trusted = sslContext != null ? new Credential<>(sslContext.getSocketFactory())
+                    : caFile == null ? new Credential<SSLSocketFactory>(null)
                     : new Credential<>(caFile, Credential::authorities);
             var proxies = new Proxies(hub, setting(url, "PALISADE_URL"), setting(clusterId, "PALISADE_CLUSTER_ID"),
                     token(hub), trusted);

@@ -58,13 +58,6 @@ final class Clock {
         return most / 2 + ThreadLocalRandom.current().nextLong(most / 2);
     }
 
-    /** Null stands for no limit. */
-    static void checkMaxHold(Duration longest) {
-        if (longest != null && (longest.isNegative() || longest.isZero())) {
-            throw new IllegalArgumentException("the maximum hold time must be greater than 0, not " + longest);
-        }
-    }
-
     static Duration notNegative(Duration span, String what) {
         if (span.isNegative()) {
             throw new IllegalArgumentException(what + " must be at least 0, not " + span);

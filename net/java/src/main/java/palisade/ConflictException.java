@@ -7,7 +7,8 @@ public final class ConflictException extends PalisadeException {
     private final String key;
     private final long modified;
 
-    ConflictException(String key, long modified) {
+    /** Creates the exception, for example in a test of your own code. */
+    public ConflictException(String key, long modified) {
         super("nothing was written, because `" + key + "` "
                 + (modified == 0 ? "does not exist" : "has revision " + Long.toUnsignedString(modified))
                 + "; hint: read the key again and retry");

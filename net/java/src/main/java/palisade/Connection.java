@@ -9,8 +9,12 @@ import java.net.StandardProtocolFamily;
 import java.net.StandardSocketOptions;
 import java.nio.channels.Channels;
 import java.nio.channels.SocketChannel;
+import java.nio.charset.StandardCharsets;
+import java.util.List;
+import javax.net.ssl.SNIServerName;
 import javax.net.ssl.SSLSocket;
 import javax.net.ssl.SSLSocketFactory;
+import javax.net.ssl.StandardConstants;
 
 /**
  * Carries one HTTP/1.1 request at a time. The JDK's clients cannot be told to use a new connection, one address of a
@@ -62,10 +66,21 @@ final class Connection {
         var socket = (SSLSocket) factory.createSocket(channel.socket(), address.host(), address.port(), true);
         var parameters = socket.getSSLParameters();
         parameters.setEndpointIdentificationAlgorithm("HTTPS");
+        parameters.setServerNames(serverNames());
         socket.setSSLParameters(parameters);
         socket.startHandshake();
         input = new Input(socket.getInputStream());
         output = socket.getOutputStream();
+    }
+
+    /** By default, the JDK sends no SNI for a name without a dot. */
+    private List<SNIServerName> serverNames() {
+        if (!address.isName()) {
+            return List.of();
+        }
+        byte[] name = address.host().replaceAll("\\.$", "").getBytes(StandardCharsets.US_ASCII);
+        // SNIHostName would reject a name with an underscore.
+        return List.of(new SNIServerName(StandardConstants.SNI_HOST_NAME, name) { });
     }
 
     Response roundTrip(byte[] request) throws IOException {

@@ -17,8 +17,7 @@ final class Entry extends Tenure {
                     entry.write("/v1/keys/put", members, limit);
                     entry.isGiven = true;
                 } catch (Failure failure) {
-                    if (!failure.is("owned_by_other")
-                            || !session.all.ids.contains(failure.problem.get("session_id").value())) {
+                    if (!session.all.isLeftOver(failure)) {
                         throw failure;
                     }
                     limit.pause(Clock.backoff(round));

@@ -23,12 +23,12 @@ final class Explainer {
     private final Sessions sessions;
     /** The fences of the commands around this process, the innermost first. */
     private final List<String> inherited = new ArrayList<>();
-    private final Map<Lines.Turn, Waiter> waiters = new HashMap<>();
+    private final Map<LocalQueue.Turn, Waiter> waiters = new HashMap<>();
     private boolean isRunning;
 
     private static final class Waiter {
         final Thread thread = Thread.currentThread();
-        final Lines.Turn turn;
+        final LocalQueue.Turn turn;
         /** Null while the caller is in the client's own line. */
         final Claim claim;
         final long since;
@@ -36,7 +36,7 @@ final class Explainer {
         List<String> told;
         int failures;
 
-        Waiter(Lines.Turn turn, Claim claim, long since) {
+        Waiter(LocalQueue.Turn turn, Claim claim, long since) {
             this.turn = turn;
             this.claim = claim;
             this.since = since;
@@ -59,7 +59,7 @@ final class Explainer {
     }
 
     /** Records that this thread waits. */
-    void add(Lines.Turn turn, Claim claim, long since) {
+    void add(LocalQueue.Turn turn, Claim claim, long since) {
         waiters.put(turn, new Waiter(turn, claim, since));
         if (!isRunning) {
             isRunning = true;
@@ -67,7 +67,7 @@ final class Explainer {
         }
     }
 
-    void forget(Lines.Turn turn) {
+    void forget(LocalQueue.Turn turn) {
         waiters.remove(turn);
     }
 

@@ -11,6 +11,9 @@ final class Failure extends RuntimeException {
     static final Failure FALLBACK = new Failure(Kind.OTHER, "the proxy cannot wait for several keys in one request");
     static final Failure FORCED = lost("an operator released the lock by force; "
             + "hint: run `palisade describe` with the key to see who did it and why");
+    /** These two exist in advance, because they are needed when the heap is full. */
+    static final Failure LAPSED = new Failure(Kind.LAPSED, "the session was not renewed in time");
+    static final Failure CRASHED = new Failure(Kind.OTHER, "a thread of the client failed; hint: see stderr");
     static final Failure NO_ANSWER = new Failure(Kind.BROKEN, "no response in time");
     static final String PORT_ADVICE = "use the HTTP port (7701 under `palisade dev`)";
 
@@ -26,7 +29,11 @@ final class Failure extends RuntimeException {
         /** Waiting does not fix it, but another URL may: a wrong port, a foreign certificate. */
         MISFIT,
         OTHER_CLUSTER,
+        /** The JVM cannot use its trust store. */
+        TLS_SETTINGS,
         LOST,
+        /** The lease has run out by the client's own clock. The lease was valid until then. */
+        LAPSED,
         UNAVAILABLE,
         CLOSED,
         OTHER
@@ -38,6 +45,8 @@ final class Failure extends RuntimeException {
     final transient Json problem;
     /** How long the URL wants to be left alone. */
     final long rest;
+    /** It has ended a write that may have been applied. */
+    private boolean isOutcomeUnknown;
 
     Failure(Kind kind, String message) {
         this(kind, message, 0, Json.ABSENT, 0);
@@ -79,12 +88,13 @@ final class Failure extends RuntimeException {
     }
 
     /** An answer that is not real. */
-    static Failure page(int status, long retryAfter) {
+    static Failure page(int status, long retryAfter, boolean redirectsToHttps) {
         String message = "the response (status " + status + ") is not from Palisade's HTTP API";
         if (status < 300 || isPassing(status)) {
             return new Failure(Kind.BROKEN, message, status, Json.ABSENT, retryAfter);
         }
-        message += "; hint: check the URL's path, and " + PORT_ADVICE + ", not the admin port";
+        message += redirectsToHttps ? "; hint: the server redirects to HTTPS, so use https:// in the URL"
+                : "; hint: check the URL's path, and " + PORT_ADVICE + ", not the admin port";
         return new Failure(Kind.MISFIT, message, status, Json.ABSENT, retryAfter);
     }
 
@@ -98,12 +108,17 @@ final class Failure extends RuntimeException {
     }
 
     boolean isLoss() {
-        return kind == Kind.LOST || (kind == Kind.REFUSED && status == 410);
+        return kind == Kind.LOST || kind == Kind.LAPSED || (kind == Kind.REFUSED && status == 410);
     }
 
     /** Whether asking again, here or at another proxy, would get the same answer. */
     boolean isFinal() {
         return kind == Kind.REFUSED && !isPassing(status) && !isDoubtful();
+    }
+
+    /** Whether a proxy or a gateway is working, but does not take the request now. */
+    boolean isRejection() {
+        return (status != 0 && !isPassing(status)) || status == 429 || status == 501 || is("not_yet");
     }
 
     /** Whether the refusal may be the fault of one proxy. */
@@ -115,11 +130,31 @@ final class Failure extends RuntimeException {
     /** Whether an attempt that has failed in this way is known to have changed nothing. */
     boolean hadNoEffect() {
         return kind == Kind.REFUSED ? (status < 500 && status != 410) || is("not_yet")
-                : kind == Kind.UNREACHABLE || kind == Kind.OTHER_CLUSTER;
+                : kind == Kind.UNREACHABLE || kind == Kind.OTHER_CLUSTER || kind == Kind.TLS_SETTINGS;
+    }
+
+    /** A copy for a write that may have been applied. */
+    Failure withUnknownOutcome() {
+        var copy = new Failure(kind, getMessage(), status, problem, rest);
+        copy.isOutcomeUnknown = true;
+        return copy;
+    }
+
+    boolean isOutcomeUnknown() {
+        return isOutcomeUnknown;
     }
 
     RuntimeException toPublic() {
-        String message = getMessage();
+        if (!isOutcomeUnknown) {
+            return toPublic(getMessage());
+        }
+        var unknown = UnavailableException.unknownOutcome(getMessage());
+        var thrown = toPublic(unknown.getMessage());
+        thrown.initCause(unknown);
+        return thrown;
+    }
+
+    private RuntimeException toPublic(String message) {
         if (isLoss()) {
             return new LostException(message);
         } else if (kind == Kind.CLOSED) {

@@ -39,12 +39,12 @@ public final class Feed<T> implements AutoCloseable {
             for (var event : events) {
                 if (event.kind() == Event.Kind.LISTING) {
                     members.clear();
-                } else if (!event.space().equals("ephemeral") && !event.space().equals("lasting")) {
-                    continue;
-                } else if (event.what().equals("stands") || event.what().equals("put")) {
+                } else if (event.setsKey()) {
                     members.put(event.key(), event.value());
-                } else if (event.what().equals("deleted") || event.what().equals("vanished")) {
+                } else if (event.removesKey()) {
                     members.remove(event.key());
+                } else {
+                    continue;
                 }
                 isNew = true;
             }
@@ -61,7 +61,7 @@ public final class Feed<T> implements AutoCloseable {
                 var before = shown;
                 for (var event : events) {
                     if (List.of("leads", "elected", "proclaimed").contains(event.what())) {
-                        shown = Optional.of(new Leader(event.value(), event.owner(), event.epoch()));
+                        shown = Optional.of(Leader.of(event));
                     } else if (event.kind() == Event.Kind.LISTING || event.space().equals("lock")) {
                         shown = Optional.empty();
                     }

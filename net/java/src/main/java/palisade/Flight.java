@@ -2,7 +2,6 @@ package palisade;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.Future;
 
 /**
  * Runs calls as overlapping attempts. Every request that is retried has a flight, whether it is a batch or not. No
@@ -29,7 +28,7 @@ final class Flight {
     private Attempt awaited;
     /** When the next attempt is sent. */
     private long due;
-    private Future<?> timer;
+    private Timer.Task timer;
     private boolean hasLanded;
 
     Flight(Proxies proxies, Lane lane, List<Call> calls) {
@@ -51,6 +50,7 @@ final class Flight {
 
     /** Drops the calls that are over, and tells whether any are left. */
     private boolean prune() {
+        calls.forEach(call -> call.done.resume());
         calls.removeIf(Call::isOver);
         return !calls.isEmpty();
     }
@@ -63,25 +63,31 @@ final class Flight {
         if (prune() && untilDue() <= 0) {
             advance();
         }
-        if (timer != null) {
-            timer.cancel(false);
-        }
         if (!prune()) {
             land(0);
         } else if (lane != null && open.isEmpty()) {
             land(untilDue());
         } else {
-            timer = proxies.hub.after(untilDue(), this::step);
+            replaceTimer(proxies.hub.after(untilDue(), this::step));
         }
+    }
+
+    /** This comes last in a step, so that the old timer continues the flight if the step throws. */
+    private void replaceTimer(Timer.Task next) {
+        if (timer != null) {
+            timer.cancel();
+        }
+        timer = next;
     }
 
     /** Ends the flight. The lane sends the calls that are left again, after the pause. */
     private void land(long pause) {
-        hasLanded = true;
         close(0, open.size());
         if (lane != null) {
             lane.landed(this, calls, pause);
         }
+        hasLanded = true;
+        replaceTimer(null);
     }
 
     private long untilDue() {
@@ -184,6 +190,7 @@ final class Flight {
             outcomes.add(outcome);
             isAnswered |= call.isSettledBy(outcome);
             call.unheard -= outcome != null && outcome.hadNoEffect() ? 1 : 0;
+            call.wasRefused |= outcome != null && outcome.kind == Failure.Kind.REFUSED;
         }
         if (failure != null && proxies.adapt(attempt.request, failure)) {
             if (lane == null) {

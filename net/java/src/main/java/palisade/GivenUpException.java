@@ -7,7 +7,8 @@ package palisade;
 public final class GivenUpException extends PalisadeException {
     private static final long serialVersionUID = 1;
 
-    GivenUpException(String message) {
+    /** Creates the exception, for example in a test of your own code. */
+    public GivenUpException(String message) {
         super(message);
     }
 }

@@ -11,13 +11,25 @@ import java.util.function.Function;
  */
 public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
     final Claim claim;
-    /** The claim itself, or an inner level of it. */
-    final Tenure tenure;
+    final Reentry.Level level;
 
-    Grant(Client client, Claim claim, Tenure tenure) {
-        super(client, List.of(tenure));
-        this.claim = claim;
-        this.tenure = tenure;
+    /**
+     * The note that a holder has saved for later holders of a key.
+     *
+     * @param value the value as text. Bytes that are not valid UTF-8 are replaced
+     * @param valueHex the value in hexadecimal if the value is not valid UTF-8, and otherwise empty
+     * @param epoch the epoch of the grant that wrote the note
+     */
+    public record Note(String value, String valueHex, long epoch) {
+        static Note of(Json json) {
+            return new Note(json.content(), json.get("value_hex").text(""), json.get("epoch").digits(0));
+        }
+    }
+
+    Grant(Client client, Reentry.Level level) {
+        super(client, List.of(level));
+        this.level = level;
+        claim = level.claim;
     }
 
     /** {@return the key that was requested} */
@@ -27,10 +39,20 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
 
     /**
      * {@return the fencing token, as ASCII text} Send the fence with every write to the protected resource. This method
-     * does not check the grant, so it still returns the fence after a loss.
+     * does not check the grant, so it still returns the fence after a loss, unlike {@link #checkedFence}.
      */
     public final String fence() {
         return claim.answer.fence;
+    }
+
+    /**
+     * {@return the fencing token, if the grant is still valid}
+     *
+     * @throws LostException if the grant was lost or released
+     */
+    public final String checkedFence() {
+        check();
+        return fence();
     }
 
     /** {@return the number of this grant, which increases with every grant of the key} */
@@ -52,6 +74,11 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
      * {@return the note that an earlier holder saved, as it was at the time of this grant, or empty if there was none}
      */
     public final Optional<String> note() {
+        return noteDetails().map(Note::value);
+    }
+
+    /** {@return the same note as {@link #note}, with the epoch of its writer} */
+    public final Optional<Note> noteDetails() {
         return Optional.ofNullable(claim.answer.note);
     }
 
@@ -68,7 +95,7 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
     final void writeAsHolder(String path, String value) throws InterruptedException {
         String members = Json.members("holds", claim.ticket, "value", Objects.requireNonNull(value));
         hub.perform(() -> {
-            tenure.check();
+            level.check();
             claim.writeWhileValid(path, members);
         });
     }
@@ -107,5 +134,10 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
      */
     public final String update(String key, Function<Optional<String>, String> change) throws InterruptedException {
         return client.update(key, change, new Write().ifHeld(this));
+    }
+
+    @Override
+    public final String toString() {
+        return getClass().getSimpleName() + "[key=" + key() + ", fence=" + fence() + "]";
     }
 }

@@ -14,6 +14,8 @@ import java.util.function.Consumer;
  * the protected resource.
  */
 public abstract sealed class Hold permits Grant, Locks, Registration {
+    private static final long RELEASE_TIME = 10 * Clock.SECOND;
+
     final Client client;
     final Hub hub;
 
@@ -60,9 +62,9 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                 tenure.remaining();
                 tenure.over.listenUntil(told, () -> {
                     if (!told.isSet() && tenure.over.cause() != Failure.RELEASED) {
-                        told.set();
                         var loss = tenure.loss();
                         hub.tell(() -> listener.accept(loss));
+                        told.set();
                     }
                 });
             }
@@ -75,9 +77,6 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
         hub.run(() -> {
             tenures.forEach(tenure -> releases.add(tenure.stop(Failure.RELEASED)));
             for (var tenure : tenures) {
-                client.holdings.remove(tenure);
-            }
-            for (var tenure : tenures) {
                 if (tenure.over.cause() != Failure.RELEASED) {
                     throw tenure.loss();
                 }
@@ -85,9 +84,12 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
         });
         try {
             hub.perform(() -> {
+                long end = Clock.now() + RELEASE_TIME;
                 for (var release : releases) {
-                    if (client.proxies.limit().awaitUntil(Clock.NEVER, release) && release.cause() != Failure.CLOSED) {
-                        release.throwCause();
+                    var why = client.proxies.limit().awaitUntil(end, release) ? release.cause() : null;
+                    // A lease that ends only now was valid for all of the work.
+                    if (why != null && why.kind != Failure.Kind.CLOSED && why.kind != Failure.Kind.LAPSED) {
+                        throw why;
                     }
                 }
             });

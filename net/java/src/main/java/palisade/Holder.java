@@ -1,6 +1,9 @@
 package palisade;
 
 import java.io.Serializable;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
 
 /**
  * A session that holds a key.
@@ -9,10 +12,35 @@ import java.io.Serializable;
  * @param owner the name of the session's client, or empty
  * @param epoch the epoch of the session's grant
  * @param shared whether the grant is shared
+ * @param incarnation the incarnation tag of the session, or empty
+ * @param held how long the key has been held
+ * @param standing the state of the session: {@code live}, {@code ending} or {@code quarantined}
  */
-public record Holder(String sessionId, String owner, long epoch, boolean shared) implements Serializable {
+public record Holder(String sessionId, String owner, long epoch, boolean shared, String incarnation, Duration held,
+        String standing) implements Serializable {
+    /** Creates a record whose other components are empty, zero or false. */
+    public Holder(String sessionId, String owner, long epoch, boolean shared) {
+        this(sessionId, owner, epoch, shared, "", Duration.ZERO, "");
+    }
+
     static Holder of(Json json) {
         return new Holder(json.get("session_id").text(""), json.get("owner").text(""), json.get("epoch").digits(0),
-                json.get("shared").flag());
+                json.get("shared").flag(), json.get("incarnation").text(""), json.get("held_ms").millis(),
+                json.get("standing").text(""));
+    }
+
+    /** Compares only the components up to {@code shared}. */
+    @Override
+    public boolean equals(Object other) {
+        return other instanceof Holder that && compared().equals(that.compared());
+    }
+
+    @Override
+    public int hashCode() {
+        return compared().hashCode();
+    }
+
+    private List<Object> compared() {
+        return Arrays.asList(sessionId, owner, epoch, shared);
     }
 }

@@ -2,13 +2,7 @@ package palisade;
 
 import java.lang.System.Logger;
 import java.util.List;
-import java.util.concurrent.Future;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.SynchronousQueue;
-import java.util.concurrent.ThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 
 /**
@@ -22,11 +16,9 @@ final class Hub {
     /** Set when the application closes the client. */
     final Signal closed = new Signal();
 
-    private final ReentrantLock lock = new ReentrantLock();
-    private final ThreadPoolExecutor workers = new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES,
-            new SynchronousQueue<>(), work -> daemon("worker", work), new ThreadPoolExecutor.DiscardPolicy());
-    private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1,
-            work -> daemon("timer", work), new ThreadPoolExecutor.DiscardPolicy());
+    final Threads threads = new Threads();
+    private final Mutex lock = new Mutex();
+    private final Timer timer = new Timer(this);
     private final AtomicInteger records = new AtomicInteger();
     private final Logger logger;
 
@@ -41,7 +33,6 @@ final class Hub {
     /** Without a logger, the hub looks for one when it has something to log. */
     Hub(Logger logger) {
         this.logger = logger;
-        timer.setRemoveOnCancelPolicy(true);
     }
 
     static Thread daemon(String name, Runnable work) {
@@ -68,8 +59,15 @@ final class Hub {
         }
     }
 
+    private static void checkInterrupt() throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+    }
+
     <T> T within(Blocking<T> work) throws InterruptedException {
-        lock.lockInterruptibly();
+        checkInterrupt();
+        lock.lock();
         try {
             return work.get();
         } finally {
@@ -94,13 +92,12 @@ final class Hub {
     }
 
     /** Starts the work again after each interrupt, and leaves the thread interrupted afterwards. */
-    void insist(Step work) {
+    static <T> T uninterruptibly(Blocking<T> work) {
         boolean wasInterrupted = false;
         try {
             while (true) {
                 try {
-                    perform(work);
-                    return;
+                    return work.get();
                 } catch (InterruptedException e) {
                     wasInterrupted = true;
                 }
@@ -112,13 +109,21 @@ final class Hub {
         }
     }
 
+    /** Runs a call of the application that no interrupt ends. */
+    void insist(Step work) {
+        uninterruptibly(() -> {
+            perform(work);
+            return null;
+        });
+    }
+
     /** Gives up the lock until a signal is set or the time has come. It may return earlier. */
     void park(long until, List<Signal> signals) throws InterruptedException {
-        var woken = lock.newCondition();
-        Runnable wake = woken::signal;
+        var wake = lock.new Sleeper();
         signals.forEach(signal -> signal.listen(wake));
         try {
-            woken.awaitNanos(until - Clock.now());
+            wake.sleep(until - Clock.now());
+            checkInterrupt();
         } finally {
             signals.forEach(signal -> signal.unlisten(wake));
         }
@@ -126,15 +131,13 @@ final class Hub {
 
     /** Runs work in another thread, without the lock. */
     void spawn(Runnable work) {
-        workers.execute(work);
+        threads.spawn(work);
     }
 
     /** Runs a listener of the application, also after the client was closed. */
     void tell(Runnable listener) {
-        if (workers.isShutdown()) {
+        if (!threads.spawn(listener)) {
             daemon("worker", listener).start();
-        } else {
-            spawn(listener);
         }
     }
 
@@ -148,20 +151,21 @@ final class Hub {
         spawn(() -> run(() -> {
             try {
                 work.run();
+                done.set();
             } catch (Failure failure) {
                 done.set(failure);
             } catch (InterruptedException e) {
                 done.set(Failure.CANCELLED);
             } finally {
-                done.set();
+                done.set(Failure.CRASHED);
             }
         }));
         return done;
     }
 
-    /** Runs work under the lock after a delay. Work with the same delay runs in order. */
-    Future<?> after(long nanos, Runnable work) {
-        return timer.schedule(() -> run(work), nanos, TimeUnit.NANOSECONDS);
+    /** Runs work under the lock after a delay, and again if it throws. Work with the same delay runs in order. */
+    Timer.Task after(long nanos, Runnable work) {
+        return timer.after(nanos, work);
     }
 
     Logger logger() {
@@ -170,10 +174,8 @@ final class Hub {
 
     /** Logs in the background, because a logger may block. */
     void log(Logger.Level level, String message) {
-        if (records.incrementAndGet() > RECORDS_MAX) {
-            records.decrementAndGet();
-        } else {
-            spawn(() -> report(level, message));
+        if (records.get() < RECORDS_MAX && threads.spawn(() -> report(level, message))) {
+            records.incrementAndGet();
         }
     }
 
@@ -186,7 +188,7 @@ final class Hub {
     }
 
     void stop() {
-        timer.shutdownNow();
-        workers.shutdown();
+        timer.stop();
+        threads.stop();
     }
 }

@@ -102,7 +102,7 @@ final class Identity {
                 var attempt = new Attempt(proxies, route, new Request(Request.CLUSTER_ID, ""), proxies.stopped);
                 var timer = proxies.hub.after(SURVEY_TIME, attempt::cancel);
                 attempt.start((reply, failure) -> {
-                    timer.cancel(false);
+                    timer.cancel();
                     attempt.cancel();
                 });
             }

@@ -19,14 +19,18 @@ public final class Job {
     private final int tries;
     private final Duration retryAfter;
     private final Duration timeout;
+    /** Null for no limit. */
+    private final Duration maxHold;
 
-    private Job(String key, String when, String zone, int tries, Duration retryAfter, Duration timeout) {
+    private Job(String key, String when, String zone, int tries, Duration retryAfter, Duration timeout,
+            Duration maxHold) {
         this.key = Objects.requireNonNull(key);
         this.when = Objects.requireNonNull(when);
         this.zone = zone;
         this.tries = tries;
         this.retryAfter = Clock.notNegative(retryAfter, "the retry delay");
         this.timeout = Clock.notNegative(timeout, "the timeout");
+        this.maxHold = MaxHold.checked(maxHold);
     }
 
     /**
@@ -37,7 +41,7 @@ public final class Job {
      *     runs only once, so {@link Client#once} rejects names that look like mistakes, such as {@code daily}
      */
     public static Job of(String key, String slot) {
-        return new Job(key, slot, null, 2, Duration.ZERO, Duration.ofHours(1));
+        return new Job(key, slot, null, 2, Duration.ZERO, Duration.ofHours(1), null);
     }
 
     /**
@@ -50,7 +54,7 @@ public final class Job {
      */
     public static Job scheduled(String key, String schedule, ZoneId zone) {
         return new Job(key, schedule, zone.getId().equals("Z") ? "UTC" : zone.getId(), 2, Duration.ZERO,
-                Duration.ofHours(1));
+                Duration.ofHours(1), null);
     }
 
     /**
@@ -62,12 +66,12 @@ public final class Job {
         if (most < 1 || most > 65_535) {
             throw new IllegalArgumentException("tries must be between 1 and 65535, not " + most);
         }
-        return new Job(key, when, zone, most, retryAfter, timeout);
+        return new Job(key, when, zone, most, retryAfter, timeout, maxHold);
     }
 
     /** Returns a copy with a minimum delay between the end of one attempt and the next attempt. The default is zero. */
     public Job retryAfter(Duration pause) {
-        return new Job(key, when, zone, tries, pause, timeout);
+        return new Job(key, when, zone, tries, pause, timeout, maxHold);
     }
 
     /**
@@ -75,7 +79,16 @@ public final class Job {
      * zero, the call does not join the queue.
      */
     public Job timeout(Duration longest) {
-        return new Job(key, when, zone, tries, retryAfter, longest);
+        return new Job(key, when, zone, tries, retryAfter, longest, maxHold);
+    }
+
+    /**
+     * Returns a copy with a maximum hold time. This long after its start, a run is lost and released, which uses an
+     * attempt. Your work sees the loss through {@link Run#check} or {@link Run#onLost}. Such a run is never recorded as
+     * a success.
+     */
+    public Job maxHold(Duration longest) {
+        return new Job(key, when, zone, tries, retryAfter, timeout, Objects.requireNonNull(longest));
     }
 
     /** Returns null if the slot is done. */
@@ -89,8 +102,11 @@ public final class Job {
             var claim = new Wish(Request.ONCE, key, Json.members("slot", slot, "tries", allowed), waits, limit)
                     .obtain(client.sessions);
             var answer = claim.answer;
-            if (answer.state != ClaimAnswer.State.GIVEN_UP) {
-                return claim.isGiven ? new Run(client, client.holdings.add(claim), slot, tries > 1) : null;
+            if (answer.state == ClaimAnswer.State.DONE) {
+                return null;
+            } else if (answer.state == ClaimAnswer.State.GRANTED) {
+                claim.limitTo(maxHold);
+                return new Run(client, claim, slot, tries > 1);
             }
             var rest = retryAfter.minusMillis(answer.agoMs);
             long next = rest.isNegative() || rest.isZero() ? 0 : Clock.after(rest);
@@ -108,6 +124,6 @@ public final class Job {
                 Json.members("schedule", when, "zone", zone, "time", System.currentTimeMillis() / 1000));
         call.isHasty = true;
         call.decode = body -> body.get("slot").text();
-        return client.proxies.ask(call, client.sessions.lookups, client.hub.closed, limit).result();
+        return client.proxies.ask(call, client.sessions.lookups, client.hub.closed, limit.forResponse()).result();
     }
 }

@@ -3,6 +3,7 @@ package palisade;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HexFormat;
 import java.util.LinkedHashMap;
@@ -103,6 +104,10 @@ record Json(Object value) {
 
     long digits(long absent) {
         return value == null ? absent : digits();
+    }
+
+    Duration millis() {
+        return Duration.ofMillis(number(0));
     }
 
     boolean flag() {

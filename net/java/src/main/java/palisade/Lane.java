@@ -27,7 +27,7 @@ final class Lane {
 
     void add(List<Call> calls) {
         for (var call : calls) {
-            var queue = call.path.equals(Request.RELEASE) ? releases : others;
+            var queue = queueOf(call);
             queue.add(call);
             // While both flights hang, callers may come and go for any length of time.
             if (call.flight == null || call.isOver()) {
@@ -64,23 +64,37 @@ final class Lane {
         isDispatching = true;
         try {
             while (!(releases.isEmpty() && others.isEmpty()) && (flights.size() < FLIGHTS_MAX || proxies.isPlain())) {
-                var flight = new Flight(proxies, this, take(proxies.batchBytesMax()));
-                flights.add(flight);
-                flight.fly();
+                launch(next(proxies.batchBytesMax()));
             }
         } finally {
             isDispatching = false;
         }
     }
 
+    /** If this throws, the calls stay queued and the place stays free. */
+    private void launch(List<Call> calls) {
+        var flight = new Flight(proxies, this, calls);
+        try {
+            flights.add(flight);
+            flight.fly();
+        } catch (RuntimeException | Error e) {
+            flights.remove(flight);
+            throw e;
+        }
+        calls.forEach(call -> queueOf(call).remove(call));
+    }
+
+    private Set<Call> queueOf(Call call) {
+        return call.path.equals(Request.RELEASE) ? releases : others;
+    }
+
     /** The calls of the next flight. The first call may have any size, because it can go alone. */
-    private List<Call> take(int sizeMax) {
+    private List<Call> next(int sizeMax) {
         var calls = new ArrayList<Call>();
         long size = 0;
         long answerSize = 0;
         for (var queue : List.of(releases, others)) {
-            for (var gathered = queue.iterator(); gathered.hasNext(); gathered.remove()) {
-                var call = gathered.next();
+            for (var call : queue) {
                 size += call.size();
                 answerSize += call.answerSize();
                 boolean fits = calls.size() < CALLS_MAX && size <= sizeMax && answerSize <= ANSWER_BYTES_MAX;

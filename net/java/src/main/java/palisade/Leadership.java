@@ -3,7 +3,7 @@ package palisade;
 /** One term as the leader of an election. The term lasts until the leadership is closed or lost. */
 public final class Leadership extends Grant implements AutoCloseable {
     Leadership(Client client, Claim claim) {
-        super(client, claim, claim);
+        super(client, client.reentry.add(claim, null, false));
     }
 
     /**
@@ -16,9 +16,9 @@ public final class Leadership extends Grant implements AutoCloseable {
     }
 
     /**
-     * Resigns, so that the next candidate can lead, and waits for the cluster's confirmation. If the thread is
-     * interrupted, the resignation continues in the background and the thread keeps its interrupt status. A second call
-     * releases nothing.
+     * Resigns, so that the next candidate can lead, and waits at most 10 s for the cluster's confirmation. After that
+     * time or an interrupt, the resignation continues in the background. The thread keeps its interrupt status. A
+     * second call releases nothing.
      *
      * @throws LostException if the leadership was already lost, so your work may have overlapped with another leader's
      */

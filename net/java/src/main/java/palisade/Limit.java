@@ -13,6 +13,9 @@ import java.util.List;
  * @param stops signals that end the wait with their cause
  */
 record Limit(Proxies proxies, long deadline, long patience, long firstContact, List<Signal> stops) {
+    /** How long the cluster has to respond, however short a caller's timeout for a holder is. */
+    private static final long RESPONSE_TIME = 3 * Clock.SECOND;
+
     /** A limit that ends only with this signal. */
     Limit(Proxies proxies, Signal stop) {
         this(proxies, Clock.NEVER, Clock.NEVER, Clock.NEVER, List.of(stop));
@@ -20,6 +23,16 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
 
     Limit until(long end) {
         return new Limit(proxies, Math.min(deadline, end), patience, firstContact, stops);
+    }
+
+    /** Moves the deadline to this time if it is earlier. */
+    Limit notBefore(long time) {
+        return time <= deadline ? this : new Limit(proxies, time, patience, firstContact, stops);
+    }
+
+    /** The limit of a request that is sent now to find out whether a key is free. */
+    Limit forResponse() {
+        return deadline == Clock.NEVER ? this : notBefore(Clock.now() + RESPONSE_TIME);
     }
 
     Limit or(Signal stop) {

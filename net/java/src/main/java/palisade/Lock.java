@@ -4,8 +4,8 @@ import java.util.OptionalInt;
 
 /** An acquired lock, which is held until it is closed or lost. Any thread can close the lock. */
 public final class Lock extends Grant implements AutoCloseable {
-    Lock(Client client, Claim claim, Tenure tenure) {
-        super(client, claim, tenure);
+    Lock(Client client, Reentry.Level level) {
+        super(client, level);
     }
 
     /**
@@ -16,9 +16,15 @@ public final class Lock extends Grant implements AutoCloseable {
         return claim.answer.place < 0 ? OptionalInt.empty() : OptionalInt.of(claim.answer.place);
     }
 
+    /** {@return the actual size of the pool, or empty unless it differs from the requested size} */
+    public OptionalInt differentPoolSize() {
+        return claim.answer.poolSize == 0 ? OptionalInt.empty() : OptionalInt.of((int) claim.answer.poolSize);
+    }
+
     /**
-     * Releases the lock, and waits for the cluster's confirmation. If the thread is interrupted, the release continues
-     * in the background and the thread keeps its interrupt status. A second call releases nothing.
+     * Releases the lock, and waits at most 10 s for the cluster's confirmation. After that time or an interrupt, the
+     * release continues in the background. The thread keeps its interrupt status. A second call releases nothing. A re-
+     * entrant lock stays held until all its levels are closed.
      *
      * @throws LostException if the lock was already lost, so your work may have overlapped with another holder's
      */

@@ -19,6 +19,7 @@ public final class LockOptions {
     static final class Settings {
         boolean isShared;
         boolean isReentrant;
+        boolean isConfined;
         Integer poolSize;
         Duration timeout;
         Duration maxHold;
@@ -58,6 +59,7 @@ public final class LockOptions {
         var copy = new Settings();
         copy.isShared = settings.isShared;
         copy.isReentrant = settings.isReentrant;
+        copy.isConfined = settings.isConfined;
         copy.poolSize = settings.poolSize;
         copy.timeout = settings.timeout;
         copy.maxHold = settings.maxHold;
@@ -85,17 +87,19 @@ public final class LockOptions {
 
     /**
      * Returns a copy with a maximum hold time. This long after the grant, the client treats the lock as lost, and then
-     * releases the key. Other locks are not affected.
+     * releases the key. Other locks are not affected. A call that re-enters a lock ignores this option.
      */
     public LockOptions maxHold(Duration longest) {
-        Clock.checkMaxHold(Objects.requireNonNull(longest));
+        MaxHold.checked(Objects.requireNonNull(longest));
         return with(copy -> copy.maxHold = longest);
     }
 
     /**
      * Returns a copy for a re-entrant lock. If the calling thread already holds the key, the thread gets the same grant
-     * again. The key is released when the outermost lock is closed. If the outermost lock is lost but not yet closed,
-     * re-entering throws {@link LostException}.
+     * again, with a new handle. The key is released when all handles are closed, in any order.
+     *
+     * <p>Re-entering a lock that is lost but not yet closed throws {@link LostException}. The thread gets a new grant
+     * instead if the lock has exceeded {@link #maxHold}, or if {@link Client#holds} has reported the loss.
      */
     public LockOptions reentrant() {
         return with(copy -> copy.isReentrant = true);
@@ -104,6 +108,15 @@ public final class LockOptions {
     /** The options of a call that by default does not wait. */
     LockOptions hasty() {
         return settings.timeout != null ? this : timeout(Duration.ZERO);
+    }
+
+    /** The options of a lock that only the calling thread can release. */
+    LockOptions confined() {
+        return with(copy -> copy.isConfined = true);
+    }
+
+    LockOptions withoutTimeout() {
+        return with(copy -> copy.timeout = null);
     }
 
     boolean waits() {

@@ -1,11 +1,19 @@
 package palisade;
 
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
 import java.util.function.Function;
 
 /**
  * A function that holds a lock during each call. The lock's key is computed from the argument. {@link Client#locked}
  * creates such a function.
+ *
+ * <p>If the function returns a future, the lock is held until that future has completed. For a plain
+ * {@link CompletableFuture}, the call returns a new future that completes after the release, or fails with
+ * {@link LostException}. For any other {@link Future} or {@link CompletionStage}, the call itself waits, even if the
+ * thread is interrupted.
  *
  * @param <A> the type of the argument
  * @param <R> the type of the result
@@ -44,9 +52,7 @@ public final class Locked<A, R, E extends Exception> {
      * @throws LostException if the lock was lost during the call
      */
     public R call(A argument) throws E, InterruptedException {
-        try (var lock = client.lock(keyOf.apply(argument), optionsOf.apply(argument))) {
-            return body.apply(argument, lock);
-        }
+        return run(argument, client.lock(key(argument), optionsOf.apply(argument).confined()));
     }
 
     /**
@@ -57,8 +63,37 @@ public final class Locked<A, R, E extends Exception> {
      * @throws LostException if the lock was lost during the call
      */
     public Optional<R> skipIfBusy(A argument) throws E, InterruptedException {
-        try (var lock = client.tryLock(keyOf.apply(argument), optionsOf.apply(argument)).orElse(null)) {
-            return lock == null ? Optional.empty() : Optional.ofNullable(body.apply(argument, lock));
+        var lock = client.tryLock(key(argument), optionsOf.apply(argument).confined());
+        return lock.isEmpty() ? Optional.empty() : Optional.ofNullable(run(argument, lock.get()));
+    }
+
+    private String key(A argument) {
+        String key = keyOf.apply(argument);
+        if (argument != null && key.contains("@") && key.contains(
+                argument.getClass().getName() + "@" + Integer.toHexString(System.identityHashCode(argument)))) {
+            throw new IllegalArgumentException("the key `" + key + "` contains an object's identity, which differs "
+                    + "between processes; hint: build the key from a field such as an ID");
+        }
+        return key;
+    }
+
+    @SuppressWarnings("unchecked")
+    private R run(A argument, Lock lock) throws E, InterruptedException {
+        R result;
+        try {
+            result = body.apply(argument, lock);
+        } catch (Throwable failure) {
+            try (lock) {
+                throw failure;
+            }
+        }
+        // Only for this exact class is a new future certain to be an R.
+        if (result != null && result.getClass() == CompletableFuture.class) {
+            return (R) Futures.holdUntil(lock, (CompletableFuture<?>) result, failure -> lock.close());
+        }
+        try (lock) {
+            Futures.await(result);
+            return result;
         }
     }
 }

@@ -8,7 +8,7 @@ public final class Locks extends Hold implements AutoCloseable {
     private final List<Lock> locks;
 
     Locks(Client client, List<Lock> locks) {
-        super(client, locks.stream().map(lock -> lock.tenure).toList());
+        super(client, locks.stream().map(lock -> lock.level).toList());
         this.locks = List.copyOf(locks);
     }
 
@@ -28,13 +28,18 @@ public final class Locks extends Hold implements AutoCloseable {
     }
 
     /**
-     * Releases all locks, and waits for the cluster's confirmation. If the thread is interrupted, the releases continue
-     * in the background and the thread keeps its interrupt status. A second call releases nothing.
+     * Releases all locks, and waits at most 10 s for the cluster's confirmation. After that time or an interrupt, the
+     * releases continue in the background. The thread keeps its interrupt status. A second call releases nothing.
      *
      * @throws LostException if any lock was already lost, so your work may have overlapped with another holder's
      */
     @Override
     public void close() {
         release();
+    }
+
+    @Override
+    public String toString() {
+        return "Locks" + locks;
     }
 }

@@ -7,7 +7,8 @@ package palisade;
 public final class LostException extends PalisadeException {
     private static final long serialVersionUID = 1;
 
-    LostException(String message) {
+    /** Creates the exception, for example in a test of your own code. */
+    public LostException(String message) {
         super(message);
     }
 }

@@ -4,7 +4,8 @@ package palisade;
 public class PalisadeException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
-    PalisadeException(String message) {
+    /** Creates the exception, for example in a test of your own code. */
+    public PalisadeException(String message) {
         super(message);
     }
 }

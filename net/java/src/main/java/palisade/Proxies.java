@@ -2,7 +2,9 @@ package palisade;
 
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.StringJoiner;
 import javax.net.ssl.SSLSocketFactory;
 
@@ -21,6 +23,8 @@ final class Proxies {
     boolean isReached;
     /** A request has failed on all routes, and none has been answered since. */
     boolean isInOutage;
+    /** Run when an outage begins. */
+    final Set<Runnable> outageListeners = new HashSet<>();
     /** The route that has answered last, or null. */
     Route last;
 
@@ -40,7 +44,7 @@ final class Proxies {
                         "cannot send the token unencrypted to " + address + "; hint: use https:// or unix:");
             } else if (!address.isPrivate() && authorities.get() != null) {
                 hub.logger().log(Level.WARNING,
-                        "a CA file is set, but " + address + " is not encrypted; hint: use https://");
+                        "a CA file or an SSLContext is set, but " + address + " is not encrypted; hint: use https://");
             }
             endpoints.add(new Endpoint(address));
         }
@@ -175,9 +179,10 @@ final class Proxies {
      */
     boolean adapt(Request request, Failure why) {
         boolean isWait = request.path.equals(Request.WAIT);
+        boolean isBlocked = why.kind != Failure.Kind.REFUSED && (why.status == 403 || why.status == 405);
         if (request.path.equals(Request.BATCH) && why.status == 413) {
             batchBytes = Math.min(request.size() / 2, batchBytesMax());
-        } else if (!request.parts.isEmpty() && why.status == 404
+        } else if (!request.parts.isEmpty() && (why.status == 404 || isBlocked)
                 || isWait && (why.status == 413 || why.is("not_yet"))) {
             batchBytes = 0;
         } else {

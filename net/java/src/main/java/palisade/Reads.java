@@ -1,6 +1,7 @@
 package palisade;
 
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
@@ -31,7 +32,7 @@ public sealed class Reads permits Client {
         STALE
     }
 
-    private record Page<T>(List<T> items, boolean hasMore) { }
+    private record Page<T>(List<T> items, boolean hasMore, long revision) { }
 
     Reads(Sessions sessions, Consistency consistency) {
         this.sessions = sessions;
@@ -57,7 +58,12 @@ public sealed class Reads permits Client {
 
     /** Returns the note that a holder of the key has saved, or an empty {@code Optional} if there is no note. */
     public final Optional<String> note(String key) throws InterruptedException {
-        return hub.call(() -> read("/v1/notes/get", key, proxies.limit(), optional("note", Json::content)));
+        return noteDetails(key).map(Grant.Note::value);
+    }
+
+    /** Returns the note of a key with the epoch of its writer, or an empty {@code Optional} if there is no note. */
+    public final Optional<Grant.Note> noteDetails(String key) throws InterruptedException {
+        return hub.call(() -> read("/v1/notes/get", key, proxies.limit(), optional("note", Grant.Note::of)));
     }
 
     /** Returns a lasting or ephemeral key, or an empty {@code Optional} if the key does not exist. */
@@ -69,31 +75,42 @@ public sealed class Reads permits Client {
         return read("/v1/keys/get", key, limit, optional("item", Item::of));
     }
 
-    /** Returns the lasting and ephemeral keys with a prefix, ordered by key. Each 1,000 keys are a separate read. */
+    /**
+     * Returns the lasting and ephemeral keys with a prefix, ordered by key. The list shows one moment of each shard. A
+     * long list may need a watch for that. If the watch is rejected, the client logs a warning and reads page by page.
+     */
     public final List<Item> list(String prefix) throws InterruptedException {
-        return pages("/v1/keys/list", "prefix", prefix, Item::of, Item::key);
+        return pages("/v1/keys/list", "prefix", prefix, Item::of, Item::key,
+                () -> Listing.read(proxies, prefix, consistency == Consistency.STALE));
     }
 
     /** Returns the latest run of each recorded slot of a job, newest first. */
     public final List<SlotRun> runs(String key) throws InterruptedException {
-        return pages("/v1/jobs/runs", "key", key, SlotRun::of, run -> Long.toUnsignedString(run.epoch()));
+        return pages("/v1/jobs/runs", "key", key, SlotRun::of, run -> Long.toUnsignedString(run.epoch()), () -> null);
     }
 
     private static <T> Function<Json, Optional<T>> optional(String name, Function<Json, T> decode) {
         return body -> body.has(name) ? Optional.of(decode.apply(body.get(name))) : Optional.empty();
     }
 
+    /** When two pages first differ in their revision, it returns the result of {@code atOneMoment} unless null. */
     private <T> List<T> pages(String path, String field, String key, Function<Json, T> decode,
-            Function<T, String> nameOf) throws InterruptedException {
+            Function<T, String> nameOf, Hub.Blocking<List<T>> atOneMoment) throws InterruptedException {
+        var revisions = new HashSet<Long>();
         var all = new ArrayList<T>();
         for (boolean hasMore = true; hasMore;) {
             String after = all.isEmpty() ? null : nameOf.apply(all.get(all.size() - 1));
             var call = call(path, key, Json.members(field, key, "limit", 1000, "after", after), body -> {
                 Json.require(body.has("more"));
-                return new Page<>(body.get("items").list().stream().map(decode).toList(), body.get("more").flag());
+                return new Page<>(body.get("items").list().stream().map(decode).toList(), body.get("more").flag(),
+                        body.get("revision").digits());
             });
             call.answerBytesMax = Request.LIST_BYTES_MAX;
             Page<T> page = hub.call(() -> ask(call, field.equals("key"), proxies.limit()));
+            var whole = revisions.add(page.revision) && revisions.size() == 2 ? atOneMoment.get() : null;
+            if (whole != null) {
+                return whole;
+            }
             all.addAll(page.items);
             hasMore = page.hasMore;
         }

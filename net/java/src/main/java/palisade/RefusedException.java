@@ -9,7 +9,8 @@ public final class RefusedException extends PalisadeException {
 
     private final String code;
 
-    RefusedException(String code, String message) {
+    /** Creates the exception, for example in a test of your own code. */
+    public RefusedException(String code, String message) {
         super(message);
         this.code = code;
     }

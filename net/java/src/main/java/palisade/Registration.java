@@ -31,13 +31,18 @@ public final class Registration extends Hold implements AutoCloseable {
     }
 
     /**
-     * Deletes the key, and waits for the cluster's confirmation. If the thread is interrupted, the deletion continues
-     * in the background and the thread keeps its interrupt status. A second call deletes nothing.
+     * Deletes the key, and waits at most 10 s for the cluster's confirmation. After that time or an interrupt, the
+     * deletion continues in the background. The thread keeps its interrupt status. A second call deletes nothing.
      *
      * @throws LostException if the registration was already lost
      */
     @Override
     public void close() {
         release();
+    }
+
+    @Override
+    public String toString() {
+        return "Registration[key=" + key() + "]";
     }
 }

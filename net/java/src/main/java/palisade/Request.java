@@ -41,6 +41,8 @@ class Request {
     boolean isPool;
     /** It fails as soon as all URLs lead to other clusters than the pin. */
     boolean isHasty;
+    /** Its caller has another way, so any refusal ends it, also that of a gateway. */
+    boolean isOptional;
     /** The calls of a batch, or the claims of a wait. */
     List<? extends Request> parts = List.of();
     /** If set: makes the result of a success, and throws {@link Json.Mismatch} unless the body is real. */
@@ -123,6 +125,7 @@ class Request {
 
     /** Whether the outcome of an attempt is the answer to the request, and not a failure of the route. */
     boolean isSettledBy(Failure failure) {
-        return failure == null || (failure.isFinal() && (!insists() || failure.isLoss()));
+        return failure == null || (failure.isFinal() && (!insists() || failure.isLoss()))
+                || (isOptional && failure.isRejection());
     }
 }

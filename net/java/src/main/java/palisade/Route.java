@@ -4,7 +4,6 @@ import java.net.InetAddress;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
-import java.util.concurrent.Future;
 
 /** One address of a URL, with its idle connections. */
 final class Route {
@@ -23,7 +22,7 @@ final class Route {
     private final Deque<Connection> forCalls = new ArrayDeque<>();
     /** Renewals have connections of their own, which other requests cannot use up. */
     private final Deque<Connection> forRenewals = new ArrayDeque<>();
-    private Future<?> sweep;
+    private Timer.Task sweep;
 
     Route(Endpoint endpoint, InetAddress ip) {
         this.endpoint = endpoint;

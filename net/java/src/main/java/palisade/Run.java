@@ -1,5 +1,9 @@
 package palisade;
 
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Function;
+
 /** One run of a job's slot. {@link Client#once} passes the run to your work, and releases it afterward. */
 public final class Run extends Grant {
     /** How long a thread that is interrupted waits for the result to be recorded. */
@@ -9,7 +13,7 @@ public final class Run extends Grant {
     private final boolean mayStop;
 
     Run(Client client, Claim claim, String slot, boolean mayStop) {
-        super(client, claim, claim);
+        super(client, client.reentry.add(claim, null, false));
         this.slot = slot;
         this.mayStop = mayStop;
     }
@@ -33,9 +37,13 @@ public final class Run extends Grant {
         record(0, false);
     }
 
+    CompletableFuture<Boolean> performAsync(Function<Run, ? extends CompletionStage<?>> work) {
+        var done = CompletableFuture.completedFuture(this).thenCompose(run -> work.apply(run).thenApply(any -> true));
+        return Futures.holdUntil(this, done, failure -> record(failure == null ? 0 : 1, false));
+    }
+
     private void record(int status, boolean isStopped) {
         var recorded = hub.get(() -> {
-            client.holdings.remove(claim);
             claim.check();
             claim.over.set(Failure.RELEASED);
             var task = hub.task(() -> finish(status, isStopped && mayStop));

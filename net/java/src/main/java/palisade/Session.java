@@ -3,10 +3,8 @@ package palisade;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.stream.Stream;
 
 /** Keeps the lease on which a client's claims and keys in one shard depend. */
@@ -19,18 +17,17 @@ final class Session {
     final Signal over;
     /** Set when claims may be sent. */
     final Signal ready = new Signal();
-    final Lines lines = new Lines();
+    final LocalQueue localQueue = new LocalQueue();
     final Waits waits = new Waits(this);
     final Map<Long, Claim> claims = new HashMap<>();
     final Map<String, Entry> entries = new HashMap<>();
-    /** One signal for each guarded write that was given up. It is set when the write can no longer take effect. */
-    final Set<Signal> strays = new HashSet<>();
     /** Null until the cluster has opened the session, as is the ID. */
     String handle;
     String id;
 
     /** A key of its shard. */
     private final String key;
+    private final AbandonedWrites abandonedWrites;
     private long ttl;
     /** When the latest renewal was sent that has succeeded, or the first attempt of the open. */
     private long renewed = Clock.now();
@@ -38,10 +35,11 @@ final class Session {
 
     private record Opened(String handle, String id, long ttlMs, long shard) { }
 
-    Session(Sessions all, Family family, Lane lane, String key) {
+    Session(Sessions all, Family family, Lane lane, AbandonedWrites abandonedWrites, String key) {
         this.all = all;
         this.family = family;
         this.lane = lane;
+        this.abandonedWrites = abandonedWrites;
         this.key = key;
         proxies = all.proxies;
         ttl = all.ttl;
@@ -61,11 +59,19 @@ final class Session {
     long remaining() {
         long left = over.isSet() ? 0 : leaseLeft();
         if (left <= 0 && !over.isSet()) {
-            String why = proxies.hasFailures() ? " because " + proxies.unavailable()
-                    : "; hint: if this process was paused or the cluster was slow, use a longer TTL";
-            end(Failure.lost("the session was not renewed in time" + why));
+            lapse();
         }
         return Math.max(left, 0);
+    }
+
+    private void lapse() {
+        try {
+            String why = proxies.hasFailures() ? " because " + proxies.unavailable()
+                    : "; hint: if this process was paused or the cluster was slow, use a longer TTL";
+            end(new Failure(Failure.Kind.LAPSED, Failure.LAPSED.getMessage() + why));
+        } finally {
+            over.set(Failure.LAPSED);
+        }
     }
 
     boolean isValid() {
@@ -94,6 +100,7 @@ final class Session {
         if (left > 0) {
             proxies.hub.after(Math.min(left, Clock.GLANCE), this::watchLease);
         }
+        over.resume();
     }
 
     void open(Sessions.Shard expected) {
@@ -167,10 +174,15 @@ final class Session {
     Signal close() {
         var close = call(Request.CLOSE, "");
         close.lease = this::leaseLeft;
-        close.failing = () -> { }; // The caller gets the error.
-        proxies.hub.after(Math.min(leaseLeft(), proxies.patience()), () -> close.abandon(new Failure(
+        return whileClosing(proxies.start(close, null, proxies.stopped));
+    }
+
+    /** Limits the time of a call that the closing client waits for. */
+    Signal whileClosing(Call call) {
+        call.failing = () -> { }; // The caller gets the error.
+        proxies.hub.after(Math.min(leaseLeft(), proxies.patience()), () -> call.abandon(new Failure(
                 Failure.Kind.UNAVAILABLE, "cannot close the session, so it will expire" + proxies.failures())));
-        return proxies.start(close, null, proxies.stopped).done;
+        return call.done;
     }
 
     /** Makes a call in the name of the session. */
@@ -181,26 +193,42 @@ final class Session {
         return call;
     }
 
-    /** Finishes a ticket. The release goes on until it is answered or the session is lost. */
-    Call release(long ticket) {
+    /** Finishes a ticket. The release goes on until it is answered or its life ends. */
+    Call release(long ticket, Signal life) {
         var release = call(Request.RELEASE, "");
         release.ticket = ticket;
-        return proxies.start(release, lane, over);
+        return proxies.start(release, lane, life);
     }
 
     /** Sends a write under a new ticket, and sets the signal when the write can no longer take effect. */
     Reply write(Call write, Limit limit, Signal finished) throws InterruptedException {
-        write.ticket = nextTicket();
         try {
-            return proxies.ask(write, lane, over, limit);
-        } finally {
-            var why = write.done.cause();
-            if (write.isOver() && (why == null || why.is("ticket_finished") || why.is("guard_failed"))) {
-                finished.set();
-            } else {
-                release(write.ticket).done.listen(finished::set);
+            // The result of a job changes no key.
+            if (!write.path.equals(Request.FINISH)) {
+                abandonedWrites.await(limit, over);
             }
+            write.ticket = nextTicket();
+            return proxies.ask(write, lane, over, limit);
+        } catch (Failure failure) {
+            throw write.mayHaveBeenApplied(failure) ? failure.withUnknownOutcome() : failure;
+        } catch (InterruptedException e) {
+            if (write.flight == null) {
+                throw e;
+            }
+            var unknown = UnavailableException.unknownOutcome("the thread was interrupted");
+            throw (InterruptedException) new InterruptedException(unknown.getMessage()).initCause(unknown);
+        } finally {
+            finishTicket(write).listen(finished::set);
         }
+    }
+
+    private Signal finishTicket(Call write) {
+        var why = write.isOver() ? write.done.cause() : Failure.CANCELLED;
+        if (write.ticket == 0 || why == null || why.is("ticket_finished") || why.is("guard_failed")) {
+            return Signal.past();
+        }
+        return write.unheard > 0 || write.mayHaveBeenApplied(why) ? abandonedWrites.add(this, write.ticket)
+                : release(write.ticket, over).done;
     }
 
     /** How long a proxy may hold a request. */

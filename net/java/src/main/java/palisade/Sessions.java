@@ -1,6 +1,5 @@
 package palisade;
 
-import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -31,6 +30,7 @@ final class Sessions {
 
     private final Map<Long, Session> latest = new HashMap<>();
     private final Map<Long, Lane> lanes = new HashMap<>();
+    private final Map<Long, AbandonedWrites> abandonedWrites = new HashMap<>();
     private final Map<String, Shard> shards = new HashMap<>();
     private boolean hasOneShard;
 
@@ -51,6 +51,8 @@ final class Sessions {
         proxies.identity.onMove = () -> {
             forgetShards();
             latest.values().forEach(session -> session.end(Failure.lost("the cluster was restored or replaced")));
+            abandonedWrites.values().forEach(writes -> writes.over.set(Failure.CANCELLED));
+            abandonedWrites.clear();
         };
     }
 
@@ -135,7 +137,8 @@ final class Sessions {
         if (family == null || (old != null && old.family == family)) {
             family = new Family(this);
         }
-        var session = new Session(this, family, laneOf(shard), key);
+        var abandoned = abandonedWrites.computeIfAbsent(shard.number, unused -> new AbandonedWrites(proxies.hub));
+        var session = new Session(this, family, laneOf(shard), abandoned, key);
         latest.put(shard.number, session);
         family.join(session);
         session.open(shard);
@@ -149,11 +152,12 @@ final class Sessions {
         family = null;
     }
 
-    /** Ends all calls and holds, and only then tells the cluster. It returns what to wait for. */
-    List<Signal> close() {
-        var valid = new ArrayList<>(latest.values());
-        valid.removeIf(session -> !session.isValid());
-        proxies.hub.closed.set(Failure.CLOSED);
-        return valid.stream().map(Session::close).toList();
+    List<Session> valid() {
+        return latest.values().stream().filter(Session::isValid).toList();
+    }
+
+    /** Whether a write was refused for an ephemeral key that is left over from a lost session of this client. */
+    boolean isLeftOver(Failure refusal) {
+        return refusal.is("owned_by_other") && ids.contains(refusal.problem.get("session_id").value());
     }
 }

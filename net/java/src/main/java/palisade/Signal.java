@@ -1,11 +1,15 @@
 package palisade;
 
+import java.util.HashSet;
 import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Set;
 
 /** Something that happens once, perhaps with a failure as its cause. It is used under the lock of a {@link Hub}. */
 final class Signal {
-    private Set<Runnable> listeners = new LinkedHashSet<>();
+    /** The listeners that have not run to their end, or null if there are none. */
+    private Set<Runnable> listeners;
+    private boolean isSet;
     private Failure cause;
 
     static Signal past() {
@@ -14,8 +18,21 @@ final class Signal {
         return signal;
     }
 
+    /** A signal that is set when all of these are. */
+    static Signal all(List<Signal> signals) {
+        var all = signals.isEmpty() ? past() : new Signal();
+        var left = new HashSet<>(signals);
+        signals.forEach(signal -> signal.listen(() -> {
+            left.remove(signal);
+            if (left.isEmpty()) {
+                all.set();
+            }
+        }));
+        return all;
+    }
+
     boolean isSet() {
-        return listeners == null;
+        return isSet;
     }
 
     Failure cause() {
@@ -26,27 +43,44 @@ final class Signal {
         set(null);
     }
 
-    /** Only the first call counts. */
+    /** Only the first cause counts. */
     void set(Failure why) {
-        if (listeners != null) {
-            var told = listeners;
-            listeners = null;
+        if (!isSet) {
+            isSet = true;
             cause = why;
-            told.forEach(Runnable::run);
+        }
+        resume();
+    }
+
+    /** If the signal is set, runs the listeners that are left. An error such as a full heap can leave some. */
+    void resume() {
+        if (!isSet || listeners == null) {
+            return;
+        }
+        var left = listeners;
+        listeners = null;
+        try {
+            for (var each = left.iterator(); each.hasNext(); each.remove()) {
+                each.next().run();
+            }
+        } finally {
+            listeners = left.isEmpty() ? null : left;
         }
     }
 
     /** Runs the listener when the signal is set, or now if it is. */
     void listen(Runnable listener) {
-        if (listeners == null) {
+        if (isSet) {
             listener.run();
-        } else {
-            listeners.add(listener);
+            return;
+        } else if (listeners == null) {
+            listeners = new LinkedHashSet<>();
         }
+        listeners.add(listener);
     }
 
     void unlisten(Runnable listener) {
-        if (listeners != null) {
+        if (!isSet && listeners != null) {
             listeners.remove(listener);
         }
     }

@@ -1,7 +1,11 @@
 package palisade;
 
+import java.time.Duration;
 import java.time.Instant;
 import java.time.format.DateTimeParseException;
+import java.util.Arrays;
+import java.util.List;
+import java.util.OptionalInt;
 
 /**
  * The latest run of one slot of a job, as returned by {@link Reads#runs}.
@@ -12,14 +16,41 @@ import java.time.format.DateTimeParseException;
  * @param epoch the epoch of the run's grant
  * @param owner the name of the client that started the run, or empty
  * @param time when the run ended, or when it started if it is still running
+ * @param key the name of the job
+ * @param status the exit status of a run that is done or failed
+ * @param ago how long before the read {@code time} was
  */
-public record SlotRun(String slot, String state, long tries, long epoch, String owner, Instant time) {
+public record SlotRun(String slot, String state, long tries, long epoch, String owner, Instant time, String key,
+        OptionalInt status, Duration ago) {
+    /** Creates a record whose other components are empty, zero or false. */
+    public SlotRun(String slot, String state, long tries, long epoch, String owner, Instant time) {
+        this(slot, state, tries, epoch, owner, time, "", OptionalInt.empty(), Duration.ZERO);
+    }
+
     static SlotRun of(Json json) {
         try {
             return new SlotRun(json.get("slot").text(), json.get("state").text(), json.get("tries").number(),
-                    json.get("epoch").digits(), json.get("owner").text(""), Instant.parse(json.get("time").text()));
+                    json.get("epoch").digits(), json.get("owner").text(""), Instant.parse(json.get("time").text()),
+                    json.get("key").text(""),
+                    json.has("status") ? OptionalInt.of((int) json.get("status").number()) : OptionalInt.empty(),
+                    json.get("ago_ms").millis());
         } catch (DateTimeParseException e) {
             throw new Json.Mismatch();
         }
+    }
+
+    /** Compares only the components up to {@code time}. */
+    @Override
+    public boolean equals(Object other) {
+        return other instanceof SlotRun that && compared().equals(that.compared());
+    }
+
+    @Override
+    public int hashCode() {
+        return compared().hashCode();
+    }
+
+    private List<Object> compared() {
+        return Arrays.asList(slot, state, tries, epoch, owner, time);
     }
 }

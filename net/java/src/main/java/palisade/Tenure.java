@@ -1,7 +1,5 @@
 package palisade;
 
-import java.time.Duration;
-
 /** The state behind a {@link Hold}: something that lasts until it is given up or lost. */
 abstract class Tenure {
     final Session session;
@@ -13,8 +11,6 @@ abstract class Tenure {
     /** Set while no write can take effect. */
     Signal idle = Signal.past();
 
-    private Duration maxHold;
-    private long end = Clock.NEVER;
     private Signal givenUp;
 
     Tenure(Session session, String key, Signal life) {
@@ -34,12 +30,7 @@ abstract class Tenure {
     /** Reads the clock. It is 0 once the tenure is over. */
     final long remaining() {
         long lease = lease();
-        long left = end - Clock.now();
-        if (left <= 0 && !over.isSet()) {
-            lose(Failure.lost("the maximum hold time of " + maxHold.toMillis() + " ms was exceeded; "
-                    + "hint: finish the work sooner, or raise maxHold"));
-        }
-        return over.isSet() ? 0 : Math.min(lease, left);
+        return over.isSet() ? 0 : lease;
     }
 
     /** Reads the clock, and returns why the tenure is over, or null. */
@@ -59,15 +50,6 @@ abstract class Tenure {
         }
     }
 
-    final void limitTo(Duration longest) {
-        maxHold = longest;
-        end = Clock.after(longest);
-        if (end != Clock.NEVER) {
-            var timer = session.proxies.hub.after(end - Clock.now(), this::remaining);
-            over.listen(() -> timer.cancel(false));
-        }
-    }
-
     /** Ends the tenure, and only then lets the cluster give the key to another. */
     final Signal stop(Failure why) {
         remaining();
@@ -82,7 +64,7 @@ abstract class Tenure {
         return givenUp;
     }
 
-    private void lose(Failure why) {
+    final void lose(Failure why) {
         if (isGiven && !over.isSet()) {
             session.proxies.hub.log(System.Logger.Level.WARNING, "lost `" + key + "`: " + why.getMessage());
         }
@@ -130,6 +112,9 @@ abstract class Tenure {
         } catch (Failure failure) {
             if (failure.is("ticket_finished")) {
                 force(Failure.FORCED);
+            }
+            if (cause() != null && failure.isOutcomeUnknown()) {
+                throw Failure.lost(loss().getMessage()).withUnknownOutcome();
             }
             check();
             throw failure;

@@ -68,6 +68,10 @@ final class Tour {
             // Another route may still work, so it gets some time before the refusal is blamed on the caller.
             refusedSince = Clock.now();
         }
+        Predicate<Failure> isLocal = why -> why.kind == Failure.Kind.TLS_SETTINGS;
+        if (isEverywhere(isLocal)) {
+            return failures.values().stream().filter(isLocal).findAny().orElseThrow();
+        }
         boolean isNew = !proxies.isReached;
         boolean trustsPin = !proxies.identity.pin.isEmpty() && (isNew || call.isHasty);
         if (isEverywhere(why -> why.kind == Failure.Kind.MISFIT ? isNew
@@ -95,6 +99,7 @@ final class Tour {
             call.failing.run();
         } else if (!hasWarned && !proxies.isInOutage) {
             proxies.isInOutage = true;
+            proxies.outageListeners.forEach(Runnable::run);
             proxies.hub.log(System.Logger.Level.DEBUG, "the cluster is unavailable, retrying" + proxies.failures());
         }
         hasWarned = true;

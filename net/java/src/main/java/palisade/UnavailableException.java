@@ -1,13 +1,41 @@
 package palisade;
 
+import java.util.Objects;
+import java.util.stream.Stream;
+
 /**
- * Thrown when the cluster does not respond in time through any proxy. If the call was a write, the write may have been
- * applied.
+ * Thrown when the cluster does not respond in time through any proxy. If the call was a write,
+ * {@link Write#mayHaveBeenApplied} tells whether the outcome is unknown.
  */
 public final class UnavailableException extends PalisadeException {
     private static final long serialVersionUID = 1;
 
-    UnavailableException(String message) {
+    private final boolean isOutcomeUnknown;
+
+    /** Creates the exception, for example in a test of your own code. */
+    public UnavailableException(String message) {
+        this(message, false);
+    }
+
+    /** Creates the exception, and sets what {@link Write#mayHaveBeenApplied} returns for it. */
+    public UnavailableException(String message, boolean mayHaveBeenApplied) {
         super(message);
+        isOutcomeUnknown = mayHaveBeenApplied;
+    }
+
+    static UnavailableException unknownOutcome(String why) {
+        return new UnavailableException(Failure.withHint(
+                "the write was not confirmed but may have been applied: " + why,
+                "the write can still arrive, so retry only if it is guarded or safe to repeat"), true);
+    }
+
+    boolean isOutcomeUnknown() {
+        return isOutcomeUnknown;
+    }
+
+    /** The exceptions of this class in a chain of causes. The limit ends a chain that is a cycle. */
+    static Stream<UnavailableException> among(Throwable thrown) {
+        return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(100)
+                .filter(UnavailableException.class::isInstance).map(UnavailableException.class::cast);
     }
 }

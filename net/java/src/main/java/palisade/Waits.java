@@ -5,7 +5,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.SortedMap;
 import java.util.TreeMap;
-import java.util.concurrent.Future;
 
 /** The claims of a session that are queued in the cluster. One request waits for all of them. */
 final class Waits {
@@ -25,7 +24,7 @@ final class Waits {
     private final List<Call> open = new ArrayList<>();
     /** A new wait is about to start, or starts when one of the two has ended. */
     private boolean isDue;
-    private Future<?> ultimatum;
+    private Timer.Task ultimatum;
 
     private static final class Waiter {
         final Request claim;
@@ -89,7 +88,7 @@ final class Waits {
         boolean isNewest = open.get(open.size() - 1) == wait;
         open.remove(wait);
         if (ultimatum != null) {
-            ultimatum.cancel(false);
+            ultimatum.cancel();
             ultimatum = null;
             session.proxies.hub.after(0, this::start);
         } else if (isNewest) {

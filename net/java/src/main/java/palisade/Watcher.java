@@ -23,6 +23,7 @@ final class Watcher {
     private final String key;
     /** Whether a step is a whole listing or revision, and not one event. */
     private final boolean isWhole;
+    private final boolean isOptional;
     private final Deque<List<Event>> steps = new ArrayDeque<>();
     /** Set and replaced when a step is added or taken. */
     private Signal changed = new Signal();
@@ -30,11 +31,17 @@ final class Watcher {
     private boolean isListing;
 
     Watcher(Proxies proxies, String field, String key, String cursor, boolean isWhole) {
+        this(proxies, key, Json.members(field, key), cursor, isWhole, false);
+    }
+
+    /** An optional watch ends when it is rejected. */
+    Watcher(Proxies proxies, String key, String members, String cursor, boolean isWhole, boolean isOptional) {
         this.proxies = proxies;
         this.cursor = cursor;
         this.isWhole = isWhole;
         this.key = key.isEmpty() ? Request.ANY_KEY : key;
-        members = Json.members(field, key);
+        this.members = members;
+        this.isOptional = isOptional;
         hub = proxies.hub;
         over = hub.get(hub.closed::child);
         hub.spawn(this::run);
@@ -64,6 +71,7 @@ final class Watcher {
     }
 
     private void run() {
+        Runnable crash = () -> over.set(Failure.CRASHED);
         var limit = hub.get(() -> new Limit(proxies, over).patient(true));
         try {
             for (int round = 0;; round++) {
@@ -76,6 +84,8 @@ final class Watcher {
             }
         } catch (InterruptedException | RuntimeException e) {
             hub.run(() -> over.set(Attempt.explain(e)));
+        } finally {
+            hub.run(crash);
         }
     }
 
@@ -83,6 +93,7 @@ final class Watcher {
     private void stream(Limit limit) throws InterruptedException {
         var call = new Call(Request.WATCH, members + Json.members("cursor", cursor.isEmpty() ? null : cursor));
         call.key = key;
+        call.isOptional = isOptional;
         Attempt attempt = null;
         try {
             attempt = hub.within(() -> {
@@ -96,7 +107,7 @@ final class Watcher {
             var broken = attempt;
             if (failure.is("cluster_reset") && !cursor.isEmpty()) {
                 cursor = "";
-            } else if (broken == null || failure.isFinal() || hub.get(over::isSet)) {
+            } else if (broken == null || call.isSettledBy(failure) || hub.get(over::isSet)) {
                 throw failure;
             } else {
                 hub.run(() -> proxies.failed(broken.route, broken.over.isSet() ? Failure.NO_ANSWER : failure));
@@ -111,22 +122,30 @@ final class Watcher {
     private void read(EventReader reader, Attempt attempt, Limit limit) throws IOException, InterruptedException {
         // If the stream breaks within a step, the next stream repeats all of that step.
         var step = new ArrayList<Event>();
+        // The latest change, while its revision may have more changes.
+        Event unfinished = null;
         while (true) {
             var silence = hub.after(SILENCE_MAX, attempt::cancel);
             EventReader.Message message;
             try {
                 message = reader.next();
             } finally {
-                silence.cancel(false);
+                silence.cancel();
             }
             if (!NAMES.contains(message.name())) {
                 continue;
             }
             var kind = Event.Kind.valueOf(message.name().toUpperCase(Locale.ROOT));
             isListing = kind == Event.Kind.LISTING || (isListing && kind != Event.Kind.LISTED);
-            boolean endsStep = !isListing && !message.id().isEmpty();
+            // An older proxy sends progress with an ID in the middle of a revision, when its own link has broken.
+            if (unfinished != null && (kind != Event.Kind.PROGRESS || Cursor.covers(message.id(), unfinished))) {
+                unfinished = null;
+            }
+            boolean endsStep = !isListing && unfinished == null && !message.id().isEmpty();
             String next = isListing ? "" : endsStep ? message.id() : cursor;
-            step.add(Event.of(kind, next, Json.parse(message.data())));
+            var event = Event.of(kind, next, Json.parse(message.data()));
+            step.add(event);
+            unfinished = kind == Event.Kind.CHANGE && !endsStep ? event : unfinished;
             cursor = next;
             if (endsStep || !isWhole) {
                 add(List.copyOf(step), limit);

@@ -4,6 +4,12 @@ package palisade;
 final class Wish {
     /** How long before its deadline a caller that waits asks who holds the key, at most. */
     private static final long INQUIRY_TIME = 500 * Clock.MILLISECOND;
+    /**
+     * How long a caller from the local queue may wait in the cluster, at least. For an overloaded key, each caller's
+     * turn comes just before its deadline, so most grants would arrive too late.
+     */
+    private static final long TURN_TIME = 250 * Clock.MILLISECOND;
+    private static final long LAST_RESPONSE_TIME = Clock.SECOND;
 
     boolean isShared;
     boolean isPool;
@@ -12,7 +18,10 @@ final class Wish {
     private final String key;
     private final String members;
     private final boolean waits;
-    private final Limit limit;
+    /** Limits the wait for a holder. A response can take longer. */
+    private Limit limit;
+    /** Until when the cluster has time to respond. */
+    private final long respondBy;
     /** Who was last heard to hold the key, or null. */
     private Holder holder;
 
@@ -22,16 +31,18 @@ final class Wish {
         this.members = members + Json.members("key", key);
         this.waits = waits;
         this.limit = waits ? limit : limit.patient(false);
+        respondBy = limit.forResponse().deadline();
     }
 
     /** Asks until the key is granted, or the answer says that the slot of a job is over. */
     Claim obtain(Sessions sessions) throws InterruptedException {
         try {
-            return sessions.run(key, waits, limit, session -> claim(session, waits));
+            return sessions.run(key, waits, limit.notBefore(respondBy),
+                    session -> claim(session, waits && !limit.hasTimedOut()));
         } catch (Failure failure) {
             if (failure.is("held")) {
                 throw new BusyException(key, Holder.of(failure.problem.get("holder")));
-            } else if (limit.hasTimedOut() && holder != null) {
+            } else if (failure.kind == Failure.Kind.UNAVAILABLE && limit.hasTimedOut() && holder != null) {
                 throw new BusyException(key, holder);
             }
             throw failure;
@@ -40,16 +51,15 @@ final class Wish {
 
     /** Waits for its turn, asks under a new ticket, and finishes that ticket unless it gets a grant. */
     private Claim claim(Session session, boolean queues) throws InterruptedException {
-        var turn = session.lines.join(key, isShared || isPool, queues);
+        var turn = session.localQueue.join(key, isShared || isPool, queues);
         boolean wasInLine = !turn.admitted.isSet();
         Claim claim = null;
         try {
-            var early = wasInLine ? awaitTurn(session, turn) : null;
-            if (early != null) {
-                return early;
+            if (wasInLine && !awaitTurn(session, turn)) {
+                return inquire(session, turn);
             }
             claim = new Claim(session, key, session.nextTicket(), turn);
-            claim.answer = pursue(claim, turn, queues);
+            claim.answer = pursue(claim, turn, queues, wasInLine);
             if (claim.answer.state != ClaimAnswer.State.GRANTED) {
                 claim.forget();
             } else if (claim.cause() != null) {
@@ -81,7 +91,7 @@ final class Wish {
         }
     }
 
-    private void explain(Session session, Lines.Turn turn, Claim claim, long since) {
+    private void explain(Session session, LocalQueue.Turn turn, Claim claim, long since) {
         if (!path.equals(Request.CAMPAIGN)) {
             session.all.explainer.add(turn, claim, since);
         }
@@ -93,26 +103,44 @@ final class Wish {
         return deadline == Clock.NEVER ? deadline : deadline - Math.min((deadline - Clock.now()) / 2, INQUIRY_TIME);
     }
 
-    /** Waits in the session's line. It returns null when it is admitted, or what an inquiry has got before that. */
-    private Claim awaitTurn(Session session, Lines.Turn turn) throws InterruptedException {
+    /** Waits in the local queue. It returns false if the timeout expires first. */
+    private boolean awaitTurn(Session session, LocalQueue.Turn turn) throws InterruptedException {
         explain(session, turn, null, Clock.now());
-        long alarm = alarm();
-        // Callers whose deadlines are close together share one inquiry.
-        if (!limit.awaitUntil(alarm, turn.admitted, session.over) && !limit.isOver()
-                && turn.mayInquire(limit.deadline() - alarm)) {
-            try {
-                return claim(session, false);
-            } catch (Failure failure) {
-                session.over.throwCause();
-            }
-        }
-        limit.await(turn.admitted, session.over);
+        limit.awaitUntil(Clock.NEVER, turn.admitted, session.over);
         session.over.throwCause();
-        return null;
+        if (turn.admitted.isSet()) {
+            limit = limit.notBefore(Clock.now() + TURN_TIME);
+            return true;
+        } else if (!limit.hasTimedOut()) {
+            throw limit.failure();
+        }
+        return false;
+    }
+
+    /** Ends a wait in the local queue with the key or its holder. Callers that time out together share one request. */
+    private Claim inquire(Session session, LocalQueue.Turn turn) throws InterruptedException {
+        turn.leave();
+        long recently = Clock.now() - INQUIRY_TIME;
+        var own = new Signal();
+        try {
+            if (!turn.isKnownBusy(recently)) {
+                var inquiry = turn.shareInquiry(own);
+                if (inquiry != own) {
+                    firstResponse().await(inquiry);
+                }
+            }
+            if (turn.isKnownBusy(recently)) {
+                throw new BusyException(key, turn.lastHolder());
+            }
+            return claim(session, false);
+        } finally {
+            own.set();
+        }
     }
 
     /** Asks under one ticket for as long as the claim is queued. */
-    private ClaimAnswer pursue(Claim claim, Lines.Turn turn, boolean queues) throws InterruptedException {
+    private ClaimAnswer pursue(Claim claim, LocalQueue.Turn turn, boolean queues, boolean wasInLine)
+            throws InterruptedException {
         var session = claim.session;
         long alarm = Clock.NEVER;
         for (boolean isFirst = true;; isFirst = false) {
@@ -130,6 +158,11 @@ final class Wish {
             turn.hear(holder);
             if (isFirst) {
                 explain(session, turn, claim, claim.began);
+            }
+            if (isFirst && wasInLine) {
+                // The two claims ahead need a grant and a release each, which takes longer under load.
+                long roundTrip = Clock.now() - claim.began - call.wait;
+                limit = limit.notBefore(Clock.now() + Math.min(4 * roundTrip, LAST_RESPONSE_TIME));
             }
             alarm = isFirst ? alarm() : alarm > Clock.now() ? alarm : Clock.NEVER;
             var grant = session.proxies.isPlain() ? null : session.waits.awaitGrant(call, claim.over, limit, alarm);
@@ -151,11 +184,18 @@ final class Wish {
             wait = Math.min(wait, (limit.deadline() - Clock.now()) / 4);
         }
         call.wait = queues ? Math.max(wait, Clock.MILLISECOND) : 0;
+        var response = isFirst ? firstResponse() : limit;
         session.waits.own += isOwn ? 1 : 0;
         try {
-            return session.proxies.ask(call, isPlain || isOwn ? null : session.lane, claim.over, limit).result();
+            return session.proxies.ask(call, isPlain || isOwn ? null : session.lane, claim.over, response).result();
         } finally {
             session.waits.own -= isOwn ? 1 : 0;
         }
+    }
+
+    /** A caller that has waited for a long time gets little extra time, so that its timeout holds in an outage. */
+    private Limit firstResponse() {
+        return limit.deadline() == Clock.NEVER ? limit
+                : limit.notBefore(Math.max(respondBy, Clock.now() + LAST_RESPONSE_TIME));
     }
 }

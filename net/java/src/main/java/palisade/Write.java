@@ -104,6 +104,14 @@ public final class Write {
         return new Write(changes, fences, revisions, grants, Clock.notNegative(longest, "the timeout"));
     }
 
+    /**
+     * Returns whether a write that threw this exception has an unknown outcome. If the result is false, the write was
+     * not applied. You can pass any exception, including an {@link InterruptedException} or a wrapped exception.
+     */
+    public static boolean mayHaveBeenApplied(Throwable thrown) {
+        return UnavailableException.among(thrown).anyMatch(UnavailableException::isOutcomeUnknown);
+    }
+
     long deadline() {
         return Clock.after(timeout);
     }
@@ -133,29 +141,16 @@ public final class Write {
 
     /** A {@link Failure} lets the caller send the write again, so it is thrown only if nothing was changed. */
     private long sendOnce(Session session, Call call, Limit limit) throws InterruptedException {
-        // A write that was given up could arrive late, and undo this one.
-        for (var stray : List.copyOf(session.strays)) {
-            limit.await(stray);
-        }
-        var finished = new Signal();
         try {
-            return session.write(call, limit, finished).result();
+            return session.write(call, limit, new Signal()).result();
         } catch (Failure failure) {
-            var outcome = failure.problem.get("outcome");
             if (failure.is("guard_failed")) {
                 throw falseGuard(failure.problem, session);
-            } else if (failure.is("ticket_finished") ? !outcome.is("refused") && !outcome.is("cancelled")
-                    : call.unheard > 0 && failure.status != 409) {
-                throw new UnavailableException(Failure.withHint(
-                        "the write was not confirmed but may have been applied: " + failure.getMessage(),
-                        "read the key before you retry"));
+            } else if (failure.isOutcomeUnknown()) {
+                throw UnavailableException.unknownOutcome(failure.getMessage());
             }
-            throw failure;
-        } finally {
-            if (call.unheard > 0 && !finished.isSet()) {
-                session.strays.add(finished);
-                finished.listen(() -> session.strays.remove(finished));
-            }
+            // A key that is left over vanishes when its session expires.
+            throw session.all.isLeftOver(failure) ? Failure.lost(failure.getMessage()) : failure;
         }
     }
 

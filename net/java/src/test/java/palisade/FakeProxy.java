@@ -14,6 +14,9 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 
 /** Keeps sessions as a proxy of the previous release does, and gives scripted answers to all else. */
 final class FakeProxy implements AutoCloseable {
+    /** The answer to a session's first claim, for the key k. */
+    static final String GRANTED = "200 {'state':'granted','ticket':1,'key':'k','fence':'k@1/1','epoch':'1'}";
+
     private final HttpServer server = HttpServer.create(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0), 0);
     private final Map<String, Queue<String>> scripts = new ConcurrentHashMap<>();
     private final Queue<Map.Entry<String, Json>> requests = new ConcurrentLinkedQueue<>();

@@ -37,12 +37,30 @@ final class FaultTests {
 
     void aWriteThatMayHaveBeenAppliedIsNotSentAgain() throws Exception {
         for (String end : List.of(finished("unknown"), problem(410, "session_ended", ""),
-                problem(403, "not_allowed", ""))) {
+                problem(403, "not_allowed", ""), problem(409, "limit_reached", ""), problem(409, "other_shard", ""))) {
             try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
                 proxy.script(Request.WRITE, problem(503, "unavailable", ""), end, WRITTEN);
                 has(fails(UnavailableException.class, () -> client.set("k", "v")), "may have been applied");
                 equal(proxy.sent(Request.WRITE, "ticket"), List.of(1L, 1L));
             }
+        }
+    }
+
+    void aNoteThatMayHaveBeenSavedSaysSo() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script("/v1/locks/acquire", FakeProxy.GRANTED);
+            proxy.script("/v1/notes/set", "502 <html>", problem(410, "session_ended", ""));
+            var lock = client.lock("k", LockOptions.advisory());
+            for (boolean isSent : List.of(true, false)) {
+                equal(Write.mayHaveBeenApplied(fails(LostException.class, () -> lock.setNote("n"))), isSent);
+            }
+        }
+    }
+
+    void aWriteWaitsForTheEphemeralKeyOfALostSession() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script(Request.WRITE, problem(409, "owned_by_other", ",'session_id':'0-1'"), WRITTEN);
+            equal(client.write(new Write().ephemeral("k", "v")), 58L);
         }
     }
 
@@ -59,7 +77,7 @@ final class FaultTests {
             var write = new Suite.Aside<>(() -> client.set("k", "v"));
             until(() -> !proxy.sent(Request.WRITE, "ticket").isEmpty());
             write.thread.interrupt();
-            write.fails(InterruptedException.class);
+            check(Write.mayHaveBeenApplied(write.fails(InterruptedException.class)), "the outcome is unknown");
             until(() -> proxy.sent(Request.RELEASE, "ticket").contains(1L));
             fails(UnavailableException.class, () -> client.write(new Write().delete("k").timeout(Duration.ZERO)));
         }
@@ -107,6 +125,20 @@ final class FaultTests {
             until(() -> proxy.sent(Request.WATCH, "cursor").contains("c2"));
             equal(members.next(), Map.of("a", "v", "b", "v"));
             equal(fails(RefusedException.class, members::next).code(), "not_allowed");
+        }
+    }
+
+    void progressEndsARevisionOnlyIfItsCursorCoversIt() throws Exception {
+        // Of two shards, the second has the tag a.
+        String cursor = "01efcdab89674523010200" + "000000000900000000000000" + "010000000%d00000000000000";
+        String progress = "event: progress\nid: " + cursor + "\ndata: {}\n\n";
+        String stream = "200 " + put("{a}k", "").replace("'v'", "'v','revision':'7'") + progress.formatted(6)
+                + progress.formatted(7);
+        try (var proxy = new FakeProxy().script(Request.WATCH, stream); var client = proxy.builder().build();
+                var events = client.watch("", "c1")) {
+            for (String expected : List.of("c1", "c1", cursor.formatted(7))) {
+                equal(events.next().cursor(), expected);
+            }
         }
     }
 

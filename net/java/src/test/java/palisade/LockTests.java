@@ -5,6 +5,8 @@ import static palisade.Suite.client;
 import static palisade.Suite.equal;
 import static palisade.Suite.fails;
 import static palisade.Suite.has;
+import static palisade.Suite.lose;
+import static palisade.Suite.lossOf;
 import static palisade.Suite.until;
 
 import java.io.IOException;
@@ -12,7 +14,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import palisade.Suite.Aside;
@@ -23,20 +24,6 @@ final class LockTests {
 
     private final String prefix = Suite.prefix();
     private final String key = prefix + "k";
-
-    /** Ends the session of a grant as a lease that runs out does, and frees its keys without the wait. */
-    private static void lose(Grant grant) {
-        grant.hub.run(() -> {
-            grant.claim.session.end(Failure.lost("the test has ended the session"));
-            grant.claim.session.close();
-        });
-    }
-
-    private static LostException lossOf(Hold hold) throws Exception {
-        var loss = new CompletableFuture<LostException>();
-        hold.onLost(loss::complete);
-        return loss.get();
-    }
 
     void onlyTheThreadThatHoldsALockEntersItAgain() throws Exception {
         try (var client = client()) {
@@ -68,7 +55,6 @@ final class LockTests {
             var inner = client.lock(key, ADVISORY.reentrant());
             lose(outer);
             has(lossOf(inner), "the test");
-            check(!client.holds(key), "a lost lock is not held");
             fails(LostException.class, () -> client.lock(key, ADVISORY.reentrant()));
             fails(LostException.class, inner::close);
             equal(fails(LostException.class, () -> {
@@ -231,7 +217,7 @@ final class LockTests {
             check(Thread.interrupted(), "the interrupt is kept");
             until(() -> client.runs(key).stream().map(run -> run.slot() + " " + run.state()).toList()
                     .equals(List.of("v2 done", "v1 failed")));
-            fails(LostException.class, () -> client.once(Job.of(key, "v3"), LockTests::lose));
+            fails(LostException.class, () -> client.once(Job.of(key, "v3"), Suite::lose));
         }
     }
 }

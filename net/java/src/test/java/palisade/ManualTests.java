@@ -39,7 +39,7 @@ final class ManualTests {
         Files.createSymbolicLink(folder.resolve("net"), Path.of("..").toRealPath());
         Files.writeString(folder.resolve("Main.java"), examples.get(0));
         Files.writeString(folder.resolve("Rest.java"), """
-                import java.time.*; import java.util.*; import palisade.*;
+                import java.time.*; import java.util.*; import java.util.concurrent.*; import palisade.*;
                 class Rest {
                     static void work(String fence) { System.out.println("work " + fence); }
                     public static void main(String[] args) throws Exception {
@@ -50,6 +50,7 @@ final class ManualTests {
             String output = shell(folder, cluster.url(), blocks("sh").get(0)
                     + "java -cp palisade-client.jar Main.java; java -cp palisade-client.jar Rest.java");
             for (String line : List.of("write with fence report@1/1", "work account/3@", "prices is fresh",
+                    "work invoices@", "work export@",
                     "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "excluded: true")) {
                 has(output, line);
             }

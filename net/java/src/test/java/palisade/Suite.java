@@ -2,6 +2,8 @@ package palisade;
 
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
+import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
@@ -9,6 +11,7 @@ import java.util.Objects;
 import java.util.Random;
 import java.util.UUID;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
@@ -24,7 +27,7 @@ public final class Suite {
         void run() throws Exception;
     }
 
-    private static final class Skipped extends RuntimeException {
+    static final class Skipped extends RuntimeException {
         private static final long serialVersionUID = 1;
 
         Skipped(String what) {
@@ -52,7 +55,8 @@ public final class Suite {
     public static boolean run(String filter) throws InterruptedException {
         int failed = 0;
         for (var tests : List.of(ParserTests.class, SettingsTests.class, FaultTests.class, LockTests.class,
-                KeyTests.class, TlsTests.class, ManualTests.class)) {
+                ReentryTests.class, WorkTests.class, RuntimeTests.class, KeyTests.class, TlsTests.class,
+                ManualTests.class)) {
             var methods = tests.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
             for (var method : methods) {
@@ -107,6 +111,37 @@ public final class Suite {
     /** A new prefix whose keys are in one shard. */
     static String prefix() {
         return "{" + UUID.randomUUID() + "}/";
+    }
+
+    /** Ends the session of a grant as a lease that runs out does, and frees its keys without the wait. */
+    static void lose(Grant grant) {
+        grant.hub.run(() -> {
+            grant.claim.session.end(Failure.lost("the test has ended the session"));
+            grant.claim.session.close();
+        });
+    }
+
+    static LostException lossOf(Hold hold) throws Exception {
+        var loss = new CompletableFuture<LostException>();
+        hold.onLost(loss::complete);
+        return loss.get();
+    }
+
+    /** Runs a class in a JVM of its own, which must succeed. */
+    static String launch(String java, Class<?> main, String... options) throws Exception {
+        var line = new ArrayList<>(List.of(java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"));
+        line.addAll(List.of(options));
+        line.addAll(List.of("-cp", System.getProperty("java.class.path"), main.getName()));
+        var process = new ProcessBuilder(line).redirectErrorStream(true).start();
+        try {
+            byte[] bytes = new Aside<>(process.getInputStream()::readAllBytes)
+                    .get(PATIENCE_SECONDS / 2, TimeUnit.SECONDS);
+            String output = new String(bytes, StandardCharsets.UTF_8);
+            check(process.waitFor() == 0, output);
+            return output;
+        } finally {
+            process.destroyForcibly();
+        }
     }
 
     static void check(boolean condition, String what) {

@@ -4,11 +4,70 @@ import static palisade.Suite.equal;
 import static palisade.Suite.fails;
 import static palisade.Suite.has;
 
+import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.KeyStore;
+import java.util.List;
 import java.util.Map;
+import javax.net.ssl.ExtendedSSLSession;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SNIHostName;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLSocket;
+import javax.net.ssl.TrustManagerFactory;
 
-/** The JDK checks the name in a certificate only when it is asked to. */
+/** Where the JDK's defaults for TLS are not enough. */
 final class TlsTests {
+    private static final String PASSWORD = "secret";
+
+    /** Prints how a read fails at a port that never responds. */
+    static final class FirstRead {
+        public static void main(String[] arguments) throws Exception {
+            try (var port = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
+                    var client = new Client.Builder(Map.of()).url("https://localhost:" + port.getLocalPort()).build()) {
+                System.out.println(fails(PalisadeException.class, () -> client.isLocked("k")));
+            }
+        }
+    }
+
+    /** A store with a key and a certificate for localhost. */
+    private static Path newStore() throws Exception {
+        var file = Files.createTempFile("palisade", ".p12");
+        Files.delete(file);
+        file.toFile().deleteOnExit();
+        equal(new ProcessBuilder(System.getProperty("java.home") + "/bin/keytool", "-genkeypair", "-keyalg", "EC",
+                "-dname", "CN=localhost", "-keystore", file.toString(), "-storepass", PASSWORD).start().waitFor(), 0);
+        return file;
+    }
+
+    void aWrongTrustStorePasswordIsNotAnOutage() throws Exception {
+        has(Suite.launch("java", FirstRead.class, "-Djavax.net.ssl.trustStore=" + newStore(),
+                "-Djavax.net.ssl.trustStorePassword=wrong"), "PalisadeException: cannot use the JVM's trust store");
+    }
+
+    void aGivenContextIsUsedAndAShortNameIsSentAsSni() throws Exception {
+        var store = KeyStore.getInstance(newStore().toFile(), PASSWORD.toCharArray());
+        var keys = KeyManagerFactory.getInstance("PKIX");
+        keys.init(store, PASSWORD.toCharArray());
+        var trust = TrustManagerFactory.getInstance("PKIX");
+        trust.init(store);
+        var context = SSLContext.getInstance("TLS");
+        context.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+        try (var port = context.getServerSocketFactory().createServerSocket(0, 50, InetAddress.getLoopbackAddress());
+                var client = new Client.Builder(Map.of()).url("https://localhost:" + port.getLocalPort())
+                        .sslContext(context).build()) {
+            client.lead("k", "v", leadership -> { });
+            try (var socket = (SSLSocket) port.accept()) {
+                socket.setNeedClientAuth(true);
+                equal(socket.getInputStream().read(), (int) 'P');
+                equal(((ExtendedSSLSession) socket.getSession()).getRequestedServerNames(),
+                        List.of(new SNIHostName("localhost")));
+            }
+        }
+    }
+
     void aTrustedCertificateCountsOnlyForItsOwnHost() throws Exception {
         Suite.need("PALISADE_BIN");
         Suite.need("PALISADE_ENDPOINTS");

@@ -6,22 +6,28 @@ import java.io.FileOutputStream;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
-import java.time.Duration;
 import java.time.ZoneId;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
 import java.util.function.Function;
-import java.util.function.Predicate;
 import palisade.BusyException;
 import palisade.Candidate;
 import palisade.Client;
 import palisade.ConflictException;
 import palisade.DriverJson;
+import palisade.Event;
 import palisade.Feed;
 import palisade.Grant;
 import palisade.Hold;
@@ -29,6 +35,7 @@ import palisade.Item;
 import palisade.Job;
 import palisade.Leader;
 import palisade.Leadership;
+import palisade.Lock;
 import palisade.LockOptions;
 import palisade.LostException;
 import palisade.RefusedException;
@@ -41,77 +48,14 @@ import palisade.Write;
  */
 public final class Driver {
     private static final List<String> NAMING =
-            List.of("lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe");
+            List.of("lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe", "watch", "wrap", "job");
+    private static final List<String> WRITING = List.of("write", "increment", "set_note", "proclaim", "put");
 
     private final PrintStream output =
             new PrintStream(new FileOutputStream(FileDescriptor.out), false, StandardCharsets.UTF_8);
     private final Map<String, Thing> things = new HashMap<>();
+    private final Map<String, ExecutorService> callers = new HashMap<>();
     private Client client;
-
-    private record Command(Map<?, ?> fields) {
-        String text(String name) {
-            return (String) fields.get(name);
-        }
-
-        boolean has(String name) {
-            return fields.get(name) != null;
-        }
-
-        boolean flag(String name) {
-            return Boolean.TRUE.equals(fields.get(name));
-        }
-
-        int number(String name) {
-            return has(name) ? ((Long) fields.get(name)).intValue() : 0;
-        }
-
-        Duration millis(String name) {
-            return Duration.ofMillis(number(name));
-        }
-
-        List<String> list(String name) {
-            return has(name) ? ((List<?>) fields.get(name)).stream().map(String.class::cast).toList() : List.of();
-        }
-
-        Map<?, ?> map(String name) {
-            return has(name) ? (Map<?, ?>) fields.get(name) : Map.of();
-        }
-    }
-
-    /** What a name stands for: a claim, a key, a stream or a candidate. */
-    private static final class Thing {
-        final CompletableFuture<Object> made = new CompletableFuture<>();
-        Thread thread;
-        /** What a stream or a candidate has shown last, and how often it has shown something. */
-        private Object latest;
-        private int count;
-        private Exception failure;
-
-        synchronized void show(Object value) {
-            latest = value;
-            count++;
-            notifyAll();
-        }
-
-        synchronized void fail(Exception e) {
-            failure = e;
-            notifyAll();
-        }
-
-        synchronized Object await(Predicate<Thing> isSo) throws Exception {
-            while (count == 0 || !isSo.test(this)) {
-                if (failure != null) {
-                    throw failure;
-                }
-                wait();
-            }
-            return latest;
-        }
-
-        <T> T as(Class<T> type) throws InterruptedException, ExecutionException {
-            return type.cast(made.get());
-        }
-    }
 
     private Driver() {
     }
@@ -127,7 +71,7 @@ public final class Driver {
         }
     }
 
-    private static Thread daemon(Runnable work) {
+    static Thread daemon(Runnable work) {
         var thread = new Thread(work);
         thread.setDaemon(true);
         return thread;
@@ -145,14 +89,19 @@ public final class Driver {
             return;
         }
         var started = new CountDownLatch(1);
-        var thread = daemon(() -> {
+        var task = new FutureTask<>(() -> {
             started.countDown();
             answer(command, thing);
-        });
+        }, null);
         if (NAMING.contains(op)) {
-            thing.thread = thread;
+            thing.task = task;
         }
-        thread.start();
+        if (command.has("caller")) {
+            callers.computeIfAbsent(command.text("caller"), name -> Executors.newSingleThreadExecutor(Driver::daemon))
+                    .execute(task);
+        } else {
+            daemon(task).start();
+        }
         started.await();
     }
 
@@ -161,12 +110,13 @@ public final class Driver {
         try {
             line = run(command, thing);
         } catch (Exception e) {
-            line = result("error", kind(e), "message", e.toString());
+            line = result("error", kind(e), "message", e.toString(),
+                    "unknown", WRITING.contains(command.text("op")) && Write.mayHaveBeenApplied(e));
             if (NAMING.contains(command.text("op"))) {
                 thing.made.completeExceptionally(e);
             }
         }
-        line.put("id", command.fields.get("id"));
+        line.put("id", command.fields().get("id"));
         output.print(DriverJson.write(line) + "\n");
     }
 
@@ -178,8 +128,10 @@ public final class Driver {
         return result;
     }
 
-    private static String kind(Exception e) {
-        if (e instanceof RefusedException refused) {
+    private static String kind(Throwable e) {
+        if (e instanceof ExecutionException) {
+            return kind(e.getCause());
+        } else if (e instanceof RefusedException refused) {
             return List.of("not_allowed", "unauthenticated").contains(refused.code()) ? refused.code() : "other";
         }
         return Map.<Class<?>, String>of(BusyException.class, "busy", LostException.class, "lost",
@@ -193,6 +145,9 @@ public final class Driver {
         return switch (command.text("op")) {
             case "lock" -> {
                 var lock = client.lock(key, options(command));
+                if (command.has("on_lost")) {
+                    lock.onLost(loss -> onLost(thing, command.text("on_lost")));
+                }
                 var result = granted(thing, lock);
                 lock.place().ifPresent(place -> result.put("place", place));
                 yield result;
@@ -204,7 +159,7 @@ public final class Driver {
                 locks.grants().forEach(grant -> fences.put(grant.key(), grant.fence()));
                 yield result("fences", fences);
             }
-            case "elect" -> granted(thing, client.campaign(key, command.text("value")));
+            case "elect" -> granted(thing, client.campaign(key, command.text("value"), null, command.maxHold()));
             case "valid" -> {
                 var left = thing.as(Hold.class).remaining();
                 yield result("valid", !left.isZero(), "remaining_ms", left.toMillis());
@@ -226,7 +181,15 @@ public final class Driver {
                 yield result("value", value);
             }
             case "once" -> result("ran", once(command));
-            case "led" -> result("fence", thing.await(led -> led.count >= command.number("times")));
+            case "led" -> result("fence", last(thing.await(terms -> terms.size() >= command.number("times"))));
+            case "fence" -> result("fence", thing.as(Grant.class).checkedFence());
+            case "grant" -> result("result", grant(thing.as(Lock.class)));
+            case "contend" -> contend(command);
+            case "read" -> result("result", Records.of(query(command.text("what"), key)));
+            case "views" -> result("views", thing.await(views -> true));
+            case "events" -> result("events", Records.of(withKeys(thing.await(
+                    all -> !((Event) last(all)).cursor().isEmpty()
+                            && withKeys(all).size() >= command.number("count")))));
             default -> {
                 perform(command, thing, key, command.text("value"));
                 yield result();
@@ -250,16 +213,23 @@ public final class Driver {
                 lost.await();
             }
             case "cancel" -> {
-                thing.thread.interrupt();
+                thing.task.cancel(true);
                 if (thing.made.exceptionally(e -> null).get() instanceof Candidate candidate) {
                     candidate.close();
                 }
             }
             case "follow" -> read(thing, client.follow(command.text("prefix")), members -> members);
-            case "members" -> thing.await(feed -> feed.latest.equals(command.map("equal")));
+            case "members" -> thing.await(feed -> last(feed).equals(command.map("equal")));
             case "observe" -> read(thing, client.observe(key), leader -> leader.map(Leader::value));
-            case "observed" -> thing.await(feed -> feed.latest.equals(Optional.ofNullable(value)));
-            case "lead" -> lead(thing, key, value);
+            case "observed" -> thing.await(feed -> last(feed).equals(Optional.ofNullable(value)));
+            case "lead" -> new Steered(client, command, thing).lead();
+            case "wrap" -> new Steered(client, command, thing).wrap(options(command));
+            case "job" -> new Steered(client, command, thing).job();
+            case "told" -> thing.told.get();
+            case "finish" -> thing.orders.add(command.text("how"));
+            case "ended" -> thing.ended.get();
+            case "watch" -> read(thing, client.watch(command.text("prefix"),
+                    Objects.requireNonNullElse(command.text("cursor"), "")), event -> event);
             case "close" -> client.close();
             default -> throw new IllegalArgumentException("there is no op " + command.text("op"));
         }
@@ -276,7 +246,10 @@ public final class Driver {
     }
 
     private static LockOptions options(Command command) {
-        var options = LockOptions.resourceOf(key -> "test://" + key);
+        var options = LockOptions.resourceOf(key -> command.has("resource") ? command.text("resource")
+                : "test://" + key);
+        boolean isReentrant = command.has("reentrant") ? command.flag("reentrant") : command.has("caller");
+        options = isReentrant ? options.reentrant() : options;
         options = command.flag("shared") ? options.shared() : options;
         options = command.has("of") ? options.poolOf(command.number("of")) : options;
         options = command.has("max_hold_ms") ? options.maxHold(command.millis("max_hold_ms")) : options;
@@ -336,18 +309,61 @@ public final class Driver {
         }).start();
     }
 
-    private void lead(Thing thing, String key, String value) {
-        var candidate = client.lead(key, value, leadership -> {
-            thing.show(leadership.fence());
-            Thread.sleep(Long.MAX_VALUE);
-        });
-        thing.made.complete(candidate);
-        daemon(() -> {
-            try {
-                candidate.await();
-            } catch (InterruptedException | ExecutionException e) {
-                thing.fail(e.getCause() instanceof Exception cause ? cause : e);
+    private static Object last(List<Object> shown) {
+        return shown.get(shown.size() - 1);
+    }
+
+    private static List<Object> withKeys(List<Object> events) {
+        return events.stream().filter(event -> !((Event) event).key().isEmpty()).toList();
+    }
+
+    private static void onLost(Thing thing, String how) {
+        thing.told.complete(null);
+        if (how.equals("fail")) {
+            throw new IllegalStateException("the callback fails");
+        } else if (how.equals("block")) {
+            new Semaphore(0).acquireUninterruptibly();
+        }
+    }
+
+    private static Map<String, Object> grant(Lock lock) {
+        String key = lock.key() + (lock.place().isPresent() ? "#" + lock.place().getAsInt() : "");
+        var fields = result("fence", lock.fence(), "key", key, "epoch", lock.epoch(), "barrier", lock.barrier(),
+                "signature", lock.signature(), "place", lock.place(), "of", lock.differentPoolSize(),
+                "note", lock.noteDetails());
+        fields.replaceAll((name, value) -> Records.of(value));
+        return fields;
+    }
+
+    private Object query(String what, String key) throws InterruptedException {
+        return switch (what) {
+            case "item" -> client.get(key);
+            case "list" -> client.list(key);
+            case "leader" -> client.leader(key);
+            case "describe" -> client.describe(key);
+            case "note" -> client.noteDetails(key);
+            case "runs" -> client.runs(key);
+            default -> throw new IllegalArgumentException("there is no read " + what);
+        };
+    }
+
+    private Map<String, Object> contend(Command command) throws Exception {
+        var counts = new ConcurrentHashMap<>(Map.of("granted", 0, "busy", 0, "unavailable", 0));
+        Callable<Void> caller = () -> {
+            for (int i = 0; i < command.number("calls"); i++) {
+                try {
+                    client.lock(command.text("key"), options(command)).close();
+                    counts.merge("granted", 1, Integer::sum);
+                } catch (BusyException | UnavailableException e) {
+                    counts.merge(kind(e), 1, Integer::sum);
+                }
             }
-        }).start();
+            return null;
+        };
+        var pool = Executors.newCachedThreadPool(Driver::daemon);
+        for (var done : pool.invokeAll(Collections.nCopies(command.number("callers"), caller))) {
+            done.get();
+        }
+        return new HashMap<>(counts);
     }
 }

@@ -10,7 +10,7 @@ import java.util.Set;
  * it is sent although its session already holds or awaits the key. With a spare in the cluster's queue, the key passes
  * on without a further request.
  */
-final class Lines {
+final class LocalQueue {
     /** Of the claims of a session that wait for one key. */
     private static final int CLAIMS_MAX = 2;
     /** The same for a shared lock or a pool. */
@@ -38,7 +38,9 @@ final class Lines {
         /** Of the claims that wait. */
         boolean isShared;
         Holder holder;
-        long inquired;
+        long heardAt;
+        /** If set: a caller whose time is over asks who holds the key, until this signal. */
+        Signal inquiry;
     }
 
     /** The way of one caller through a line. */
@@ -71,6 +73,7 @@ final class Lines {
 
         void hear(Holder holder) {
             line.holder = holder;
+            line.heardAt = Clock.now();
         }
 
         /** Who was last heard to hold the key, or null. */
@@ -79,13 +82,19 @@ final class Lines {
         }
 
         /**
-         * Whether the caller should ask who holds the key, because no other has done so within this time. A shared lock
-         * or a pool may have room for all its callers, so each of those asks for itself.
+         * Whether the session holds the key, or has heard of a holder since this time. A shared lock or a pool may have
+         * room beside that holder.
          */
-        boolean mayInquire(long within) {
-            boolean may = isShared || line.inquired == 0 || Clock.now() - line.inquired >= within;
-            line.inquired = may ? Clock.now() : line.inquired;
-            return may;
+        boolean isKnownBusy(long since) {
+            return line.owners > 0 || (!isShared && line.holder != null && line.heardAt >= since);
+        }
+
+        /** Returns another caller's inquiry that answers this caller too, or else begins the given inquiry. */
+        Signal shareInquiry(Signal own) {
+            if (!isShared && (line.inquiry == null || line.inquiry.isSet())) {
+                line.inquiry = own;
+            }
+            return isShared ? own : line.inquiry;
         }
     }
 

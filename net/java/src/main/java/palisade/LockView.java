@@ -1,0 +1,106 @@
+package palisade;
+
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Condition;
+
+/**
+ * A re-entrant {@link java.util.concurrent.locks.Lock} for one key, which {@link Client#lockView} creates. Threads can
+ * share a view. Each thread must unlock through the view that it has locked.
+ *
+ * <p>Unlike a lock of the JDK, this lock can be lost. Use {@link #grant} to check the lock and to get its fence. The
+ * locking methods throw {@link UnavailableException} in the same cases as {@link Client#lock}.
+ */
+public final class LockView implements java.util.concurrent.locks.Lock {
+    private final Client client;
+    private final String key;
+    private final LockOptions options;
+    /** The levels of each thread that has some, the innermost first. */
+    private final Map<Thread, Deque<Lock>> levels = new ConcurrentHashMap<>();
+
+    LockView(Client client, String key, LockOptions options) {
+        this.client = client;
+        this.key = Objects.requireNonNull(key, "key");
+        this.options = options.reentrant().confined().withoutTimeout();
+    }
+
+    /** Waits for the lock. After an interrupt, the thread joins the queue again and keeps its interrupt status. */
+    @Override
+    public void lock() {
+        push(Hub.uninterruptibly(() -> client.lock(key, options)));
+    }
+
+    @Override
+    public void lockInterruptibly() throws InterruptedException {
+        push(client.lock(key, options));
+    }
+
+    @Override
+    public boolean tryLock() {
+        return Hub.uninterruptibly(() -> tryLock(0, TimeUnit.SECONDS));
+    }
+
+    @Override
+    public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
+        var lock = client.tryLock(key, options.timeout(Duration.ofNanos(Math.max(unit.toNanos(time), 0))));
+        lock.ifPresent(this::push);
+        return lock.isPresent();
+    }
+
+    private void push(Lock lock) {
+        var own = levels.computeIfAbsent(Thread.currentThread(), unused -> new ArrayDeque<>());
+        if (lock.level.isFirst) {
+            own.clear(); // Any earlier grant has ended without an unlock.
+        }
+        own.push(lock);
+    }
+
+    private Deque<Lock> ofThisThread() {
+        var own = levels.get(Thread.currentThread());
+        if (own == null) {
+            throw new IllegalMonitorStateException("this thread does not hold `" + key + "` through this view");
+        }
+        return own;
+    }
+
+    /**
+     * Ends this thread's innermost hold, as {@link Lock#close} does.
+     *
+     * @throws LostException if the lock was already lost, so your work may have overlapped with another holder's
+     * @throws IllegalMonitorStateException if this thread has not locked this view
+     */
+    @Override
+    public void unlock() {
+        var own = ofThisThread();
+        var lock = own.pop();
+        if (own.isEmpty()) {
+            levels.remove(Thread.currentThread());
+        }
+        lock.close();
+    }
+
+    /**
+     * {@return this thread's grant, which has the fencing token}
+     *
+     * @throws IllegalMonitorStateException if this thread has not locked this view
+     */
+    public Grant grant() {
+        return ofThisThread().element();
+    }
+
+    /** Throws {@link UnsupportedOperationException}. */
+    @Override
+    public Condition newCondition() {
+        throw new UnsupportedOperationException("a Palisade lock has no conditions; hint: watch a key instead");
+    }
+
+    @Override
+    public String toString() {
+        return "LockView[key=" + key + "]";
+    }
+}

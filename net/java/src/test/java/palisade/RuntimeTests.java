@@ -1,0 +1,110 @@
+package palisade;
+
+import static palisade.Suite.check;
+import static palisade.Suite.client;
+import static palisade.Suite.equal;
+import static palisade.Suite.has;
+import static palisade.Suite.until;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/** What the JVM can do to the client's threads. */
+final class RuntimeTests {
+    private static final LockOptions ADVISORY = LockOptions.advisory();
+
+    /** Some of the threads wait inside {@code synchronized}, and so occupy all carriers. */
+    static final class VirtualThreads {
+        public static void main(String[] arguments) throws Exception {
+            if (Runtime.version().feature() < 21) {
+                System.out.println("too old");
+                return;
+            }
+            var pool = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            try (var client = client(); var kept = client.lock(Suite.prefix(), ADVISORY)) {
+                var calls = new ArrayList<Callable<Boolean>>();
+                for (int i = 0; i < 500; i++) {
+                    String key = kept.key() + i;
+                    Callable<Boolean> cycle = () -> {
+                        try (var lock = client.lock(key, ADVISORY)) {
+                            return lock.isValid();
+                        }
+                    };
+                    calls.add(i % 10 > 0 ? cycle : () -> {
+                        synchronized (cycle) {
+                            return cycle.call();
+                        }
+                    });
+                }
+                for (var call : pool.invokeAll(calls)) {
+                    equal(call.get(), true);
+                }
+            }
+        }
+    }
+
+    /** A listener that fails as it would with a full heap. */
+    private static Runnable failingTwice() {
+        var runs = new AtomicInteger();
+        return () -> {
+            if (runs.incrementAndGet() <= 2) {
+                throw new OutOfMemoryError("of the test");
+            }
+        };
+    }
+
+    void virtualThreadsWithoutACarrierDoNotStallTheClient() throws Exception {
+        Suite.need("PALISADE_URL");
+        String named = System.getenv("PALISADE_TEST_JAVA21");
+        if (Suite.launch(named != null ? named : "java", VirtualThreads.class,
+                "-Djdk.virtualThreadScheduler.parallelism=2").contains("too old")) {
+            check(named == null, named + " is older than Java 21");
+            throw new Suite.Skipped("Java 21 in PALISADE_TEST_JAVA21 or PATH");
+        }
+    }
+
+    void aLossIsToldAlthoughItsWatcherMeetsErrors() throws Exception {
+        for (boolean hasMaxHold : List.of(true, false)) {
+            try (var proxy = new FakeProxy(); var client = proxy.builder().ttl(Duration.ofSeconds(6)).build()) {
+                proxy.script("/v1/locks/acquire", FakeProxy.GRANTED);
+                var lock = client.lock("k", ADVISORY);
+                var told = new CompletableFuture<LostException>();
+                client.hub.run(() -> {
+                    lock.level.over.listen(failingTwice());
+                    lock.onLost(told::complete);
+                    lock.claim.limitTo(hasMaxHold ? Duration.ofMillis(1) : null);
+                });
+                proxy.script(Request.RENEW, "502 <html>");
+                has(told.get(), hasMaxHold ? "maximum hold time" : "not renewed");
+                until(() -> !hasMaxHold || proxy.sent(Request.RELEASE, "ticket").contains(1L));
+            }
+        }
+    }
+
+    void aRepeatedCallContinuesAfterErrors() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            var renewal = new Call(Request.RENEW, "");
+            var answers = new Semaphore(0);
+            var inTimer = failingTwice();
+            var inWorker = failingTwice();
+            renewal.decode = body -> body;
+            renewal.lease = () -> Clock.SECOND;
+            renewal.repeat = (reply, sent) -> {
+                inWorker.run();
+                answers.release();
+            };
+            client.hub.run(() -> client.proxies.start(renewal, null, client.hub.closed).due = () -> {
+                inTimer.run();
+                return 0;
+            });
+            answers.acquire(2);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+package palisade;
+
+import static palisade.Suite.check;
+import static palisade.Suite.client;
+import static palisade.Suite.equal;
+import static palisade.Suite.fails;
+import static palisade.Suite.has;
+import static palisade.Suite.lose;
+import static palisade.Suite.until;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Function;
+import palisade.Suite.Aside;
+
+/** A grant lasts as long as the work that the client runs under it. */
+final class WorkTests {
+    private static final LockOptions REENTRANT = LockOptions.advisory().reentrant();
+
+    private final String key = Suite.prefix() + "k";
+
+    private <R> R wrapped(Client client, Function<Grant, R> body) throws InterruptedException {
+        return client.locked((String id) -> id, id -> REENTRANT, (id, lock) -> body.apply(lock)).call(key);
+    }
+
+    void aFutureTakesTheLockFromItsThreadAndOutlastsACancel() throws Exception {
+        try (var client = client()) {
+            var work = new CompletableFuture<String>();
+            wrapped(client, lock -> work).cancel(true);
+            check(!client.holds(key) && client.tryLock(key, REENTRANT).isEmpty(), "the thread is a stranger now");
+            work.complete("done");
+            var lost = wrapped(client, lock -> work.thenRun(() -> lose(lock)));
+            equal(fails(ExecutionException.class, lost::get).getCause().getClass(), LostException.class);
+        }
+    }
+
+    void aWrapperWaitsForOtherKindsOfFuture() throws Exception {
+        var task = new FutureTask<>(() -> "done");
+        var stage = new CompletableFuture<String>();
+        try (var client = client()) {
+            for (var work : Map.<Object, Runnable>of(task, task, stage.minimalCompletionStage(),
+                    () -> stage.complete("done")).entrySet()) {
+                var begun = new CompletableFuture<Grant>();
+                var call = new Aside<>(() -> wrapped(client, lock -> {
+                    begun.complete(lock);
+                    Thread.currentThread().interrupt();
+                    return work.getKey();
+                }));
+                var lock = begun.get();
+                check(client.tryLock(key, REENTRANT).isEmpty() && lock.isValid(), "the work has the lock");
+                work.getValue().run();
+                check(call.get() == work.getKey() && !lock.isValid(), "the caller gets its own future");
+            }
+        }
+    }
+
+    void aWrapperRejectsAKeyThatDiffersBetweenProcesses() throws Exception {
+        try (var client = client()) {
+            var wrapped = client.locked((Object id) -> key + id, id -> REENTRANT, (id, lock) -> id);
+            has(fails(IllegalArgumentException.class, () -> wrapped.call(new Object())), "between processes");
+            equal(wrapped.call("ann@cafe"), "ann@cafe");
+        }
+    }
+
+    void aLeaderThatClosesItsClientLeadsUntilItReturns() throws Exception {
+        try (var other = client()) {
+            var client = Client.builder().ttl(Duration.ofHours(1)).build();
+            client.lock(key + "/lock", REENTRANT);
+            var held = new CompletableFuture<List<Boolean>>();
+            client.lead(key, "me", leadership -> {
+                client.close();
+                Thread.interrupted();
+                held.complete(List.of(other.isLocked(key), other.isLocked(key + "/lock")));
+            }).await();
+            equal(held.getNow(null), List.of(true, false));
+            until(() -> !other.isLocked(key));
+        }
+    }
+
+    void aCandidateOutlastsAWrappedOutageAndAnErrorAfterALoss() throws Exception {
+        try (var client = client()) {
+            var terms = new AtomicInteger();
+            var candidate = client.lead(key, "me", leadership -> {
+                if (terms.incrementAndGet() == 1) {
+                    throw new ExecutionException(new UnavailableException("test"));
+                } else if (terms.get() == 2) {
+                    lose(leadership);
+                }
+                throw new AssertionError("term " + terms);
+            });
+            has(fails(ExecutionException.class, candidate::await).getCause(), "term 3");
+        }
+    }
+}

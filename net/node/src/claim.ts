@@ -10,8 +10,9 @@ import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import { deadlineOf } from "./settings.js";
-import type { LostReason, WaitOptions } from "./types.js";
-import { atMost, backoff, ignore, pause, throwIfAborted, Trigger, waitFor, type Signals } from "./waiting.js";
+import type { LostReason, Problem, WaitOptions } from "./types.js";
+import { abortable, atMost, backoff, ignore, pause, throwIfAborted, Trigger, waitFor } from "./waiting.js";
+import type { Signals } from "./waiting.js";
 
 /** So many claims of a session wait on their first request, for so long. A short wait then needs no second one. */
 const POLLS_MAX = 2;
@@ -117,8 +118,14 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
       until = Math.max(until, now() + GRACE_MS);
       if (position.state !== "aside") wish.deadline = Math.max(deadline, queue.grantedAt + HANDOVER_MS);
     }
+    // A request for each caller that times out would crowd out the claims and releases of an overloaded key.
+    const isLate = wasBehind && position.state === "aside";
+    const refusal = isLate && position.isExclusive && queue.lastTry && (await abortable(queue.lastTry, signals));
+    if (refusal) throw new BusyError(key, refusal.holder);
     ticket = session.draw(taken);
-    const answer = await wait(session, ticket, wish, position, signals, until);
+    const asked = wait(session, ticket, wish, position, signals, until);
+    if (isLate) queue.lastTry ??= asked.then(() => undefined, heldBy).finally(() => (queue.lastTry = undefined));
+    const answer = await asked;
     wish.explainer?.forget(wish);
     session.remainingMs();
     throwIfAborted(signals);
@@ -137,11 +144,16 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
     queues.move(position, "left");
     if (wasBehind && queue.isBusy) wish.queuedIn = session;
     if (ticket !== undefined) await finish(session, ticket, wish, error);
-    const problem = problemOf(error);
-    if (problem?.code === "held") throw new BusyError(key, problem.holder);
+    const refusal = heldBy(error);
+    if (refusal) throw new BusyError(key, refusal.holder);
     const timedOut = error instanceof UnavailableError && wish.queuedIn === session && now() >= deadline;
     throw timedOut ? new BusyError(key, queue.holder) : error;
   }
+}
+
+function heldBy(error: unknown): Problem | undefined {
+  const problem = problemOf(error);
+  return problem?.code === "held" ? problem : undefined;
 }
 
 /** A caller whose time ends first steps aside. It then asks without waiting, to learn who holds the key. */

@@ -1,7 +1,7 @@
 // Queues the callers of a session that want the same key, so that only the first few have claims at the cluster.
 
 import { Queue, type Link } from "./queue.js";
-import type { Holder } from "./types.js";
+import type { Holder, Problem } from "./types.js";
 import { ignore } from "./waiting.js";
 
 /** How many claims may wait for one key. With two, the next is in the cluster's queue before the key passes on. */
@@ -26,6 +26,8 @@ class LocalQueue {
   grantedAt = -Infinity;
   /** As the cluster has named it last. */
   holder?: Holder;
+  /** The request in flight of a caller that has timed out here. It gives the refusal if the key is held. */
+  lastTry?: Promise<Problem | undefined>;
   /** Set while only `AHEAD_MAX` keeps its first caller from being sent. */
   stalled?: Link<LocalQueue>;
 

@@ -131,6 +131,15 @@ test("a timeout in the client's queue names the present holder, and a try skips 
   assert.deepEqual([proxy.claims().length, proxy.bodies("release")], [4, []]);
 });
 
+test("callers that time out together share one request for the holder", async (t) => {
+  const held = { status: 409, code: "held", holder: { owner: "present" } };
+  const [proxy, client] = await queueing(t, { "locks/acquire": (body) => (body.wait_ms ? queued(body) : held) });
+  unawaited(times(2, () => client.lock("k", ADVISORY)));
+  await proxy.untilNamed(2);
+  await Promise.all(times(100, () => assert.rejects(client.lock("k", { ...ADVISORY, timeoutMs: 1 }), /present/)));
+  assert.ok(proxy.claims().length < 10);
+});
+
 test("an eviction ends the callers in the client's queue too, and an expiry ends none", async (t) => {
   for (const cause of ["evicted", "expired"]) {
     const ends = gate();

@@ -48,7 +48,7 @@ async function install(t, project, source) {
   writeFileSync(join(project, "testing.mjs"), testing);
   for (const flags of [[], OLDER_NODE]) {
     for (const file of ["use.mjs", "use.cjs"]) assert.equal(await node(...flags, file), "k@1/1");
-    assert.equal(await node(...flags, "both.mjs"), "true 8");
+    assert.equal(await node(...flags, "both.mjs"), "true 9");
     assert.equal(await node(...flags, "testing.mjs"), "true 1");
   }
   return node;

@@ -8,6 +8,7 @@ import unittest
 from unittest import mock
 
 import palisade
+from palisade._local_queue import LocalQueues, Place
 
 from .support import HOUR, PATIENCE, WithCluster, in_thread, operate, until
 
@@ -52,6 +53,15 @@ class Crowds(WithCluster, unittest.TestCase):
                 until(lambda count=count: self.claims()[1] + self.queued() == count)
             self.assertEqual(self.claims(), (1, 2))
         self.assertEqual([thread.result(PATIENCE) for thread in threads], list(range(2, 10)))
+
+    def test_a_caller_that_is_about_to_time_out_lets_a_later_caller_go_first(self):
+        queues, places = LocalQueues(), [Place("k", False, None, bool) for _ in range(4)]
+        first, _, late, later = places
+        late.late_at = 0
+        for place in places:
+            queues.join(place, palisade._io.BLOCKING)
+        queues.hold(first)
+        self.assertEqual((late.is_admitted, later.is_admitted), (False, True))
 
     def test_readers_and_writers_do_not_pass_each_other(self):
         async def work(number):

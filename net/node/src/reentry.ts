@@ -66,6 +66,7 @@ export class LockHolder {
   }
 }
 
+/** @internal */
 export function checkReentry({ key, mode = {} }: Grant, asked: Mode): void {
   if (mode.shared && !asked.shared) {
     throw new TypeError(`cannot re-enter the shared lock "${key}" exclusively; hint: take the outer lock exclusively`);

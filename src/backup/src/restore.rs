@@ -18,9 +18,6 @@ use crate::files::{file_of, header_of, shards_in};
 use crate::take::pull_from;
 use crate::wait::Wait;
 
-/// Epochs of a second: no key of the old cluster is granted more often than this, ever since it began.
-const EPOCHS_A_SECOND: u64 = 1 << 20;
-
 /// How far ahead of this host's clock a restore may be dated, in seconds.
 const AHEAD_MAX: u64 = 24 * 3_600;
 
@@ -126,9 +123,10 @@ pub fn restore_shards(
     wait: impl FnOnce(Duration),
 ) -> Result<(Identity, FirstStates), MakeError> {
     let Start { as_of, epoch_floor, shards } = start;
-    let floor = as_of.checked_mul(EPOCHS_A_SECOND).filter(|_| as_of <= now.saturating_add(AHEAD_MAX));
-    let floor = Epoch(floor.ok_or(MakeError::Late { as_of, now })?).max(epoch_floor);
-    let (restoration, old) = replay(backup, floor, shards, as_of)?;
+    if as_of > now.saturating_add(AHEAD_MAX) {
+        return Err(MakeError::Late { as_of, now });
+    }
+    let (restoration, old) = replay(backup, epoch_floor, shards, Some(as_of))?;
     let spec = FormatSpec { limits: old.limits, shards: shards.unwrap_or(old.shards), ..spec.clone() };
     let first = restoration.finish(spec.cluster_id()).map_err(bad(backup))?;
     let mut wait = Some(wait);
@@ -156,16 +154,16 @@ pub fn verify(file: &Path) -> Result<FirstState, MakeError> {
 /// # Errors
 /// As [`verify`].
 pub fn verify_shards(backup: &Path) -> Result<FirstStates, MakeError> {
-    let (restoration, old) = replay(backup, Epoch(0), None, u64::MAX)?;
+    let (restoration, old) = replay(backup, Epoch(0), None, None)?;
     restoration.finish(old.cluster).map_err(bad(backup))
 }
 
-/// Reads all files of a backup. Returns the header of the first, too.
+/// Reads all files of a backup. Returns the header of the first, too. Without `as_of`, the time is that of the backup.
 fn replay(
     backup: &Path,
     floor: Epoch,
     shards: Option<u32>,
-    as_of: u64,
+    as_of: Option<u64>,
 ) -> Result<(Restoration, BackupHeader), MakeError> {
     let mut begun = None;
     for file in files_of(backup)? {
@@ -180,6 +178,7 @@ fn replay(
             );
             return Err(unfit(backup, why));
         }
+        let as_of = as_of.unwrap_or(header.taken_ms / 1_000);
         if as_of < header.taken_ms / 1_000 {
             return Err(MakeError::Early { as_of, taken: header.taken_ms / 1_000 });
         }
@@ -188,7 +187,7 @@ fn replay(
             None => {
                 let shards = shards.unwrap_or(header.shards);
                 check_growth(header.shards, shards).map_err(FormatError::Spec)?;
-                begun.insert((Restoration::new(floor, shards), header.clone()))
+                begun.insert((Restoration::at(as_of, floor, shards), header.clone()))
             }
         };
         restoration.add(&mut reader).map_err(bad(&file))?;

@@ -61,8 +61,8 @@ impl Share {
     }
 }
 
-/// The highest floor of a restore: half of all epochs are left above it.
-pub const RESTORE_FLOOR_MAX: Epoch = Epoch(1 << 62);
+/// The highest floor of a restore. A floor of 2^62 leaves room for later restores, and nearly half of all epochs are left.
+pub const RESTORE_FLOOR_MAX: Epoch = Epoch((1 << 62) + (1 << 56));
 
 impl Machine {
     /// Makes this the first state of a new cluster, as of the next index: ends all sessions, which empties all
@@ -172,7 +172,8 @@ impl Machine {
         self.shard = share.shard;
     }
 
-    fn highest_epoch(&self) -> Epoch {
+    /// No grant so far has had a higher epoch.
+    pub fn highest_epoch(&self) -> Epoch {
         let of_records = self.locks.records.iter().map(|(_, lock)| lock.epoch);
         of_records.fold(self.locks.epoch_floor, Epoch::max)
     }

@@ -31,6 +31,7 @@ pub mod admission_queue;
 mod apply;
 mod config;
 mod counters;
+mod floors;
 mod foreign;
 pub mod formation;
 mod health;

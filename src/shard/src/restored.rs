@@ -16,13 +16,10 @@ use palisade_types::{
 };
 use palisade_wal::{BackupError, BackupHeader, BackupPart, BackupReader, snapshot_of};
 
+use crate::floors::Floors;
+
 /// Who is on record for a restore: the same on every node, whoever typed the command.
 const BY: &str = "palisade restore";
-
-/// The highest floor of revisions, so that they stay exact in a double, and the names of snapshots keep their 16 digits.
-const REVISION_FLOOR_MAX: u64 = 1 << 52;
-/// More commands than a cluster applies between a backup and its restore: 12 days at a million a second.
-const REVISION_GAP: u64 = 1 << 40;
 
 /// Why no state can be made of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,6 +80,7 @@ impl FirstStates {
 /// Makes the first states of a new cluster from the backups of all shards of an old one.
 pub struct Restoration {
     floor: Epoch,
+    as_of: Option<u64>,
     shards: u32,
     old: Vec<OldShard>,
     settings: Option<String>,
@@ -91,6 +89,7 @@ pub struct Restoration {
 /// A backup that was read, and what has become of it.
 struct OldShard {
     header: BackupHeader,
+    floors: Floors,
     digest: u128,
     longest_ttl_ms: u32,
     rules: (Option<Arc<Document>>, ClusterLimits),
@@ -99,9 +98,14 @@ struct OldShard {
 }
 
 impl Restoration {
-    /// For a cluster of so many shards. Every epoch and revision there is above `floor`, and above all in its backup.
+    /// For a cluster of so many shards. Every epoch there is above `floor`. Epochs and revisions are above all in the backup.
     pub fn new(floor: Epoch, shards: u32) -> Restoration {
-        Restoration { floor, shards, old: Vec::new(), settings: None }
+        Restoration { floor, as_of: None, shards, old: Vec::new(), settings: None }
+    }
+
+    /// The same at this time, in seconds since 1970. Epochs and revisions are also above those used since the backup.
+    pub fn at(as_of: u64, floor: Epoch, shards: u32) -> Restoration {
+        Restoration { as_of: Some(as_of), ..Restoration::new(floor, shards) }
     }
 
     /// Reads the whole backup of the next old shard, and replays it. New shard j comes of old shard j modulo their number.
@@ -115,6 +119,7 @@ impl Restoration {
         self.settings = self.settings.take().or_else(|| reader.settings().map(String::from));
         let document = machine.access().map(|in_force| Arc::clone(&in_force.document));
         let mut old = OldShard {
+            floors: Floors { asked: self.floor, taken: header.taken_ms / 1_000, as_of: self.as_of },
             digest: reader.digest(),
             longest_ttl_ms: machine.longest_ttl_ms(),
             rules: (document, machine.limits_in_force()),
@@ -122,7 +127,7 @@ impl Restoration {
             header,
         };
         if self.shards == old.header.shards {
-            old.bequeath(machine, self.floor, None)?;
+            old.bequeath(machine, None)?;
         } else {
             let whole = chunks_of(&mut machine);
             drop(machine);
@@ -130,7 +135,7 @@ impl Restoration {
             for shard in all_shards(self.shards).filter(|new| new.0 % shards == from.0) {
                 let mut copy = Restore::new(old.header.limits, from, 0, Mutants::NONE);
                 whole.iter().try_for_each(|chunk| copy.push(chunk))?;
-                old.bequeath(copy.finish()?, self.floor, Some(Share { shard, shards: self.shards }))?;
+                old.bequeath(copy.finish()?, Some(Share { shard, shards: self.shards }))?;
             }
         }
         self.old.push(old);
@@ -179,10 +184,9 @@ impl Restoration {
             self.old.iter().map(|old| old.longest_ttl_ms).fold(TTL_DEFAULT.as_millis() as u32, u32::max);
         let cluster = cluster_of(formatted, &self.old);
         let mut shards = BTreeMap::new();
-        for OldShard { header, digest, heirs, .. } in self.old {
+        for OldShard { header, floors, digest, heirs, .. } in self.old {
             let end = header.end;
-            let edge =
-                Edge { index: first_revision(end, self.floor), chain: chain_of(cluster, end.chain), ..end };
+            let edge = Edge { index: floors.revision(end.index), chain: chain_of(cluster, end.chain), ..end };
             for (shard, restored, chunks) in heirs {
                 let id = snapshot_of(edge, chunks.iter().map(Vec::as_slice));
                 shards.insert(
@@ -202,12 +206,7 @@ impl Restoration {
 
 impl OldShard {
     /// Makes a new shard of this one's state: of all of it, or of a share.
-    fn bequeath(
-        &mut self,
-        mut machine: Machine,
-        floor: Epoch,
-        share: Option<Share>,
-    ) -> Result<(), RestoreError> {
+    fn bequeath(&mut self, mut machine: Machine, share: Option<Share>) -> Result<(), RestoreError> {
         let BackupHeader { cluster, end, .. } = &self.header;
         let reason = alloc::format!(
             "from a backup of cluster {cluster} up to index {} of term {}",
@@ -217,18 +216,12 @@ impl OldShard {
         let (Ok(by), Ok(reason)) = (Name::new(BY), Name::new(&reason)) else {
             return Err(RestoreError::Unfit("cannot create the audit record of the restore".to_string()));
         };
-        let at = Applied { index: first_revision(*end, floor), clock_ms: end.clock_ms };
+        let at = Applied { index: self.floors.revision(end.index), clock_ms: end.clock_ms };
+        let floor = self.floors.epoch(machine.highest_epoch());
         let restored = machine.restore_share(at, floor, by, reason, share)?;
         self.heirs.push((machine.shard(), restored, chunks_of(&mut machine)));
         Ok(())
     }
-}
-
-/// The revision of a restore. The old cluster has used the revisions after the backup's, and a guard that names one of
-/// them must not match another value. So revisions jump to the same floor as epochs, or by a gap if they are above it.
-fn first_revision(end: Edge, floor: Epoch) -> LogIndex {
-    let floor = LogIndex(floor.0.min(REVISION_FLOOR_MAX));
-    if floor > end.index { floor } else { LogIndex(end.index.0.saturating_add(REVISION_GAP)) }
 }
 
 /// Whether a backup of `old` shards can be restored into `new` ones: only then has each new shard one old one.

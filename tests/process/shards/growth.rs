@@ -119,22 +119,27 @@ fn from_one_shard_to_two_and_four_every_fence_rises_no_slot_runs_again_and_quara
 }
 
 #[test]
-fn no_revision_repeats_after_a_restore_whatever_the_floor_of_epochs() {
+fn no_fence_or_revision_repeats_after_a_restore_whatever_the_floor_of_epochs() {
     let _one = one_cluster();
-    let mut cluster = Cluster::start();
+    let (mut cluster, mut epochs) = (Cluster::start(), BTreeMap::new());
     let set = |cluster: &Cluster, value: &str| -> u64 {
         cluster.prints(&format!("palisade --timeout 1m set kept {value}")).parse().expect("a revision")
     };
     until_newest(&cluster, 1);
-    // After the second restore, the revisions are above every floor.
-    for floor in [0, 1_u64 << 60, 0] {
-        set(&cluster, "saved");
-        cluster.prints("palisade backup --force file");
+    for (floor, has_new_backup) in [(0, true), (1_u64 << 60, true), (1 << 60, false), (0, true), (0, false)] {
+        let began = now();
+        if has_new_backup {
+            set(&cluster, "saved");
+            cluster.prints("palisade backup --force file");
+        }
         let last = (0..20).map(|_| set(&cluster, "lost")).max();
+        rise(&cluster, &mut epochs);
         cluster.kill_all();
+        until("this restore has another time than the last", || (now() > began).then_some(()));
         restore(&mut cluster, &format!("file --epoch-floor {floor}"));
         assert_eq!(cluster.prints("palisade --timeout 1m get kept"), "saved");
         assert!(Some(set(&cluster, "new")) > last, "{floor}");
+        rise(&cluster, &mut epochs);
     }
 }
 

@@ -79,6 +79,12 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let total = total(&first);
     out.line(|| made_json(&first, &total, start), || made_text(&first, &total, start))?;
     out.flush()?;
+    if args.epoch_floor > 0 {
+        remark(
+            "existing backups do not record this --epoch-floor\n\
+             hint: back up the new cluster when it is running. To restore an older backup, give the option again",
+        );
+    }
     remark(
         "the restored cluster has a new ID, which `palisade status` will show. A gate that requires \
          signatures accepts only the old cluster's holders until you give it the new ID\n\

@@ -8,11 +8,13 @@ use palisade_types::{AnyEvent, ConnId, Events, LogIndex, Reader, Time, Writer};
 use palisade_wire::{Push, WatchEnd};
 
 use super::scan::{Reach, Scan, forward, newest};
-use super::{State, WatchConfig, Watcher, Watches};
+use super::{State, Watcher, Watches};
 use crate::replica::access::Clients;
 
 /// Events that one step looks at.
 const STEP: usize = 4_096;
+/// Events that one step looks at for the backlog. They are more, so that the count gets ahead of the watcher.
+const COUNT_STEP: usize = 2 * STEP;
 /// Bytes of events in a push, about: an event more may be in it.
 const PUSH_BYTES: usize = 32 << 10;
 /// Records looked at before the room in a page is looked at again.
@@ -213,16 +215,26 @@ impl Watches {
     }
 
     fn catch_up(&mut self, number: u64, turn: &mut Turn<'_>, left: &mut Budget) {
-        let Some(watcher) = self.watchers.get(number) else { return };
-        let selector = &self.groups.get(watcher.group).selector;
+        let Some(watcher) = self.watchers.get_mut(number) else { return };
+        let (history, selector, from) =
+            (&self.history, &self.groups.get(watcher.group).selector, watcher.next);
         let reach = Reach { events: STEP.min(left.looks), bytes: PUSH_BYTES };
-        let look = if self.is_far_behind(watcher.next) { newest } else { forward };
-        let found = look(&self.history, selector, watcher.next, reach, turn.applied);
+        let is_own = |event: &[u8]| selector.selects(event) && watcher.visibility.sees(event);
+        let backlog = &mut watcher.backlog;
+        // Its own events need no count unless those of all keys together are too many.
+        if self.config.is_far(history.end() - from, history.bytes_from(from)) {
+            left.looks = left.looks.saturating_sub(backlog.count(history, from, COUNT_STEP, is_own));
+        }
+        let look = if self.config.is_far(backlog.events, backlog.bytes) { newest } else { forward };
+        let found = look(history, selector, from, reach, turn.applied);
+        backlog.pass(history, from..found.next, is_own);
+        // The client holds a continued revision back until it hears that nothing more belongs to it.
+        let ends_revision = watcher.continued && found.upto > watcher.upto;
         self.spend(left, &found);
         let is_live = found.next == self.history.end();
         let Scan { events, next, upto, continued, coalesced, .. } = found;
         let flags = Flags { present: false, coalesced, continued };
-        if events.count() > 0 {
+        if events.count() > 0 || ends_revision {
             self.tell(number, events, (next, upto), flags, turn);
         } else {
             self.moved(number, next, upto);
@@ -231,16 +243,6 @@ impl Watches {
             true => self.set_state(number, State::Live),
             false => self.work.push_back(number),
         }
-    }
-
-    /// In events, or where they are large in bytes: before what comes next is forgotten.
-    fn is_far_behind(&self, next: u64) -> bool {
-        let WatchConfig { history_events, history_bytes, coalesce_behind, .. } = self.config;
-        let events = self.history.end() - next;
-        let (kept, behind) = (history_events.max(1) as u64, coalesce_behind as u64);
-        events > behind
-            || (behind < kept
-                && self.history.bytes_from(next) > (history_bytes as u64).saturating_mul(behind) / kept)
     }
 
     fn spend(&self, left: &mut Budget, found: &Scan) {

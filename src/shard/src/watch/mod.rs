@@ -15,6 +15,7 @@
 //! of events, however many watch.
 
 mod audit;
+mod backlog;
 mod dates;
 mod feed;
 mod groups;
@@ -35,6 +36,7 @@ use palisade_types::{
     Reply, Selector, ShardId, Time,
 };
 
+use backlog::Backlog;
 pub(crate) use feed::Turn;
 use groups::Groups;
 use history::History;
@@ -59,8 +61,8 @@ pub struct WatchConfig {
     pub deliveries_per_turn: usize,
     /// Events and records looked at in one turn. Default 16,384.
     pub looks_per_turn: usize,
-    /// A watcher so many events behind is told only the newest change of each key; or such a part of the
-    /// history's bytes, as this is of its events. Default 20,000.
+    /// A watcher that is behind by more than so many of its own events is told only the newest change of each key.
+    /// The same share of the history's bytes has that effect too. Default 20,000.
     pub coalesce_behind: usize,
     /// Bytes for one connection in one turn, about. Default 256 KiB.
     pub bytes_per_turn: usize,
@@ -82,6 +84,15 @@ impl Default for WatchConfig {
             bytes_per_turn: 256 << 10,
             progress: Duration::from_secs(5),
         }
+    }
+}
+
+impl WatchConfig {
+    /// Whether so many events, of so many bytes, are enough to be coalesced.
+    fn is_far(&self, events: u64, bytes: u64) -> bool {
+        let (kept, behind) = (self.history_events.max(1) as u64, self.coalesce_behind as u64);
+        events > behind
+            || (behind < kept && bytes > (self.history_bytes as u64).saturating_mul(behind) / kept)
     }
 }
 
@@ -126,6 +137,7 @@ struct Watcher {
     spoke: bool,
     /// Its last push said that more belongs to it.
     continued: bool,
+    backlog: Backlog,
     visibility: Visibility,
 }
 
@@ -279,6 +291,7 @@ impl Watches {
             state: State::Live,
             spoke: false,
             continued: false,
+            backlog: Backlog::default(),
             visibility,
         };
         self.watchers.insert(number, watcher);

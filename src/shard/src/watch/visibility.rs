@@ -36,8 +36,13 @@ impl Visibility {
 
     /// The events that it sees.
     pub(super) fn filter(&self, events: Events) -> Events {
-        let Some(only) = &self.only else { return events };
-        events.filter(|event| str::from_utf8(Event::key_in(event)).is_ok_and(|key| only.covers(key)))
+        if self.only.is_some() { events.filter(|event| self.sees(event)) } else { events }
+    }
+
+    pub(super) fn sees(&self, event: &[u8]) -> bool {
+        self.only
+            .as_ref()
+            .is_none_or(|only| str::from_utf8(Event::key_in(event)).is_ok_and(|key| only.covers(key)))
     }
 }
 

@@ -251,3 +251,24 @@ fn each_token_sees_what_it_may_and_a_right_that_is_taken_away_relists_or_ends() 
     bob.sees_a_turn_at("k/b2");
     assert_eq!(proxy.refusal(&bearer("alice"), &all), (403, json!("not_allowed")));
 }
+
+#[test]
+fn a_linearizable_listing_has_every_write_that_was_confirmed_before() {
+    let _one = one_cluster();
+    let cluster = Cluster::start_sharded(2);
+    crate::shards::http::until_newest(&cluster, 2);
+    let proxy = Proxy::start(&cluster);
+    run(async {
+        let client = crate::snapshots::client(cluster.endpoints());
+        let session = client.session().open().await.expect("a session");
+        // The prefixes cover both shards, and one.
+        for (round, prefix) in ["", "{t}"].into_iter().cycle().take(20).enumerate() {
+            let revision = session.write().set("{t}a", [round as u8]).commit().await.expect("a write");
+            let mut stream = proxy.watch("", &json!({"prefix": prefix, "consistency": "linearizable"}));
+            stream.next("listing");
+            assert_eq!(stream.next("row")["modified"], revision.to_string());
+            stream.next("listed");
+        }
+    });
+    assert_eq!(proxy.refusal("", &json!({"prefix": "", "consistency": "new"})), (400, json!("bad_request")));
+}

@@ -42,5 +42,5 @@ pub use palisade_wire::Query;
 pub use router::{Core, Router, margin};
 pub use watch::{
     Listing, NoteItem, Watch, WatchAction, WatchError, WatchEvent, WatchFrom, WatchId, WatchItem, WatchNews,
-    Watches, WatchesAction,
+    Watches, WatchesAction, watched_shards,
 };

@@ -19,7 +19,8 @@ use crate::channel::{
 };
 use crate::config::{CoreConfig, NoEndpoints};
 use crate::io::{LinkError, Output};
-use merge::{Merge, shards_of};
+use merge::Merge;
+pub use merge::watched_shards;
 pub use single::Watch;
 use subscriptions::{Channel, Subscriptions};
 pub use types::{
@@ -31,6 +32,8 @@ pub use types::{
 struct Entry {
     selector: Selector,
     from: WatchFrom,
+    /// No listing may be older than this.
+    floor: Option<Cursor>,
     /// The only shard that is watched, if the caller has named one.
     only: Option<ShardId>,
     /// `None` until the layout is known.
@@ -76,7 +79,16 @@ impl Watches {
     /// Begins a watch.
     pub fn add(&mut self, now: Time, id: WatchId, selector: Selector, from: WatchFrom) {
         self.channel.now = now;
-        self.begin(id, Entry { selector, from, only: None, merge: None });
+        self.begin(id, Entry { selector, from, floor: None, only: None, merge: None });
+    }
+
+    /// Begins a watch with a present state that is not older than `floor`. A node that is behind catches up first.
+    pub fn add_listing(&mut self, now: Time, id: WatchId, selector: Selector, floor: Cursor) {
+        self.channel.now = now;
+        self.begin(
+            id,
+            Entry { selector, from: WatchFrom::Present, floor: Some(floor), only: None, merge: None },
+        );
     }
 
     /// Ends a watch, unless it is over. Its events that have not been polled yet still come.
@@ -121,13 +133,18 @@ impl Watches {
         let Watches { channel, subscriptions, greeter, .. } = self;
         if let Some(shards) = channel.cluster.shards() {
             let shards = match entry.only.map(|only| channel.cluster.check(only)) {
-                None => shards_of(&entry.selector, shards),
+                None => watched_shards(&entry.selector, shards),
                 Some(Ok(only)) => alloc::vec![only],
                 Some(Err(refusal)) => return self.fail(id, WatchError::Refused(refusal)),
             };
             let (merge, streams) = Merge::new(&entry.selector, &entry.from, shards);
             entry.merge.insert(merge).mutants = channel.mutants;
-            streams.into_iter().for_each(|(shard, stream)| subscriptions.add(channel, id, shard, stream));
+            for (shard, mut stream) in streams {
+                if let Some(floor) = &entry.floor {
+                    stream.known = Some((floor.cluster, shard, floor.revision(shard).unwrap_or_default()));
+                }
+                subscriptions.add(channel, id, shard, stream);
+            }
         } else {
             let home = channel.cluster.home();
             greeter.get_or_insert_with(|| subscriptions.open(channel, home, None));

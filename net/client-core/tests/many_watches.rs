@@ -40,6 +40,8 @@ struct World {
     /// The answers to the next requests for a watch.
     refusals: VecDeque<Refusal>,
     links: BTreeMap<LinkId, (u32, BTreeSet<u64>)>,
+    /// Whether each request was for the present state, and its cursor.
+    asked: Vec<(bool, Option<Cursor>)>,
     dials: usize,
     news: BTreeMap<u64, Vec<WatchNews>>,
 }
@@ -55,6 +57,7 @@ impl World {
             floors: [0; 3],
             refusals: VecDeque::new(),
             links: BTreeMap::new(),
+            asked: Vec::new(),
             dials: 0,
             news: BTreeMap::new(),
         }
@@ -120,7 +123,10 @@ impl World {
         let of_node: usize = self.links.values().filter(|l| l.0 == node).map(|l| l.1.len()).sum();
         let (standing, floor) = (&mut self.links.get_mut(&link).unwrap().1, self.floors[node as usize - 1]);
         let (watch, present, cursor) = match request {
-            Request::Watch { watch, present, cursor, .. } => (watch, present, cursor),
+            Request::Watch { watch, present, cursor, .. } => {
+                self.asked.push((present, cursor.clone()));
+                (watch, present, cursor)
+            }
             Request::Unwatch { watch } => {
                 standing.remove(&watch);
                 return Reply::Unwatched { watch };
@@ -260,4 +266,13 @@ fn a_reset_ends_what_knew_the_old_cluster_and_nothing_else() {
     world.pass(5);
     assert_eq!(world.news[&1].last(), Some(&WatchNews::Failed(WatchError::ClusterReset)));
     assert_eq!(world.news[&2], [WatchNews::Item(WatchItem::Listing(Listing::Asked))]);
+}
+
+#[test]
+fn a_listing_with_a_floor_asks_for_the_present_state_at_that_revision() {
+    let mut w = World::new();
+    w.watches.add_listing(w.now, WatchId(1), Selector::Keys, cursor(40));
+    w.run();
+    assert_eq!(w.asked, [(true, Some(cursor(40)))]);
+    assert_eq!(w.news[&1][0], WatchNews::Item(WatchItem::Listing(Listing::Asked)));
 }

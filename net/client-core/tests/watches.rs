@@ -261,16 +261,39 @@ fn a_watch_that_nothing_was_told_of_goes_on_where_it_began() {
 }
 
 #[test]
-fn what_was_told_of_half_a_revision_is_not_told_again() {
+fn a_revision_is_told_once_and_whole_when_the_connection_breaks_within_it() {
     let mut w = World::new(WatchFrom::Now);
     let (watch, _) = w.stand(10);
     w.tell(watch, "continued", 11, &[granted(11), released(12), granted(12)]);
-    assert_eq!(w.take(), [change(granted(11), 11), change(released(12), 11), change(granted(12), 11)]);
+    assert_eq!(w.take(), [change(granted(11), 11)]);
     w.drop_link();
     let (watch, request) = w.stand(11);
     assert_eq!(asks(&request), (false, Some(cursor(11))));
     w.tell(watch, "", 13, &[released(12), granted(12), released(12), granted(13)]);
-    assert_eq!(w.take(), [change(released(12), 12), change(granted(13), 13)]);
+    let whole = [change(released(12), 11), change(granted(12), 11), change(released(12), 12)];
+    assert_eq!(w.take(), [&whole[..], &[change(granted(13), 13)]].concat());
+}
+
+#[test]
+fn the_last_change_of_a_revision_has_its_cursor_also_if_only_a_later_push_says_that_it_is_the_last() {
+    let mut w = World::new(WatchFrom::Now);
+    let (watch, _) = w.stand(10);
+    w.tell(watch, "continued", 10, &[granted(11)]);
+    w.tell(watch, "", 11, &[]);
+    w.tell(watch, "continued", 11, &[granted(12)]);
+    assert_eq!(w.take(), [change(granted(11), 11)]);
+    w.progress(watch, 14);
+    assert_eq!(w.take(), [change(granted(12), 12), WatchItem::Progress { cursor: cursor(14) }]);
+}
+
+#[test]
+fn coalesced_changes_wait_for_the_end_of_the_revision_that_supersedes_some_of_them() {
+    let mut w = World::new(WatchFrom::Now);
+    let (watch, _) = w.stand(10);
+    w.tell(watch, "coalesced continued", 11, &[granted(11), released(12)]);
+    assert_eq!((w.take(), w.watch.cursor()), (vec![], Some(cursor(10))));
+    w.tell(watch, "", 12, &[granted(12)]);
+    assert_eq!(w.take()[2..], [change(granted(12), 12)]);
 }
 
 #[test]

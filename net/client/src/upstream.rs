@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-pub use palisade_client_core::scatter;
 use palisade_client_core::upstream::{self as core, Action, CallId, Route};
 pub use palisade_client_core::upstream::{Answer, Awaited, PATIENCE, Renewal};
+pub use palisade_client_core::{scatter, watched_shards};
 use palisade_types::{Refusal, SessionId, SessionToken, ShardId, Ticket};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};

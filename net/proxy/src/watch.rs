@@ -21,18 +21,22 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use hyper::body::{Body, Frame};
-use palisade_types::{Cursor, Selector};
+use palisade_client::upstream::watched_shards;
+use palisade_types::reply::Consistency;
+use palisade_types::{Cursor, Reply, Selector};
+use palisade_wire::{Query, Request};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::answer::Events;
 use crate::call::Call;
-use crate::fields::{Name, Prefix};
+use crate::fields::{self, Name, Prefix};
 use crate::operation::Operation;
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
-use crate::rules;
+use crate::{pin, rules};
 use buffer::Position;
 use driver::Watcher;
 pub(crate) use driver::{LazySource, WatchDriver};
@@ -55,6 +59,8 @@ struct WatchRequest {
     /// Resume after the event that has this `id`. By default, the stream starts with the current state.
     #[schemars(pattern(CURSOR_PATTERN))]
     cursor: Option<String>,
+    /// How new the current state must be. Unlike for a read, the default is `stale`. Ignored when you resume.
+    consistency: Option<fields::Consistency>,
 }
 
 pub(crate) fn operations() -> Vec<Operation> {
@@ -87,7 +93,11 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
             .map(|cursor| position("cursor", &cursor))
             .transpose()?,
     };
-    let watcher = call.shared.watches.join(&call, selector, known)?;
+    let floor = match request.consistency.filter(|asked| known.is_none() && asked.0 != Consistency::Stale) {
+        Some(asked) => Some(newest(&call, &selector, asked.0).await.map_err(Problem::of_read)?),
+        None => None,
+    };
+    let watcher = call.shared.watches.join(&call, selector, known, floor)?;
     tokio::select! {
         served = watcher.served() => served.map_err(|end| problem(end, &call.entry))?,
         () = call.stopping() => return Err(Problem::stopping()),
@@ -95,6 +105,24 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
     let entry = Arc::clone(&call.entry);
     let stop = Box::pin(async move { call.stopping().await });
     Ok(Events(axum::body::Body::new(Stream { watcher: Some(watcher), entry, stop })))
+}
+
+/// The revisions that a read would show now in the watched shards.
+async fn newest(call: &Call, selector: &Selector, consistency: Consistency) -> Result<Position, Problem> {
+    let (entry, layout) = (&call.entry, &call.shared.pool.layout);
+    let read = |shard| async move {
+        match entry.call_at(shard, Request::Read { consistency, query: Query::WhoAmI }).await?.reply {
+            Reply::Access { read, .. } => Ok((shard, read.revision)),
+            _ => Err(Problem::unexpected()),
+        }
+    };
+    let revisions =
+        try_join_all(watched_shards(selector, entry.shards().await?).into_iter().map(read)).await?;
+    if layout.identity().is_none() {
+        pin::identify(entry).await?;
+    }
+    let cluster = layout.identity().ok_or_else(pin::unknown)?;
+    Position::of(&Cursor { cluster, revisions }).ok_or_else(Problem::unexpected)
 }
 
 fn position(field: &str, text: &str) -> Result<Position, Problem> {

@@ -65,7 +65,7 @@ pub(super) struct Merge {
 }
 
 /// The shards that have what a selector selects.
-pub(super) fn shards_of(selector: &Selector, shards: u32) -> Vec<ShardId> {
+pub fn watched_shards(selector: &Selector, shards: u32) -> Vec<ShardId> {
     let only = match selector {
         Selector::Key(key) => Some(shard_of(key, shards)),
         Selector::Prefix(prefix) => shard_of_prefix(prefix, shards),

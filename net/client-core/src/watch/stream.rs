@@ -1,5 +1,8 @@
 //! The state of one watch, whichever connection carries it: what it knows, what it asks a node for, and which items a
 //! push makes.
+//!
+//! The changes of a revision are held back until all have arrived. So neither a broken link nor an item of another shard
+//! comes between them.
 
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;
@@ -35,6 +38,16 @@ pub(super) fn watch_of(push: &Push) -> Option<u64> {
     }
 }
 
+/// A change that has arrived, and has not been told.
+#[derive(Debug)]
+struct Held {
+    event: AnyEvent,
+    actor: Option<Actor>,
+    coalesced: bool,
+    /// What was left out before this change may be superseded only later in its push.
+    has_gap: bool,
+}
+
 #[derive(Debug)]
 pub(super) struct Stream {
     selector: Selector,
@@ -44,10 +57,7 @@ pub(super) struct Stream {
     list: Option<Listing>,
     /// It is being told.
     listing: bool,
-    /// Of this revision so many events have been told, but not all.
-    partial: (LogIndex, u32),
-    /// So many of them are still to be passed over, because they are told again.
-    skip: u32,
+    held: Vec<Held>,
     /// Nodes that cannot serve it, such as those that no longer keep what is needed.
     unable: BTreeSet<NodeId>,
 }
@@ -62,15 +72,7 @@ impl Stream {
             }
             WatchFrom::Now | WatchFrom::Present => None,
         };
-        Stream {
-            selector,
-            known,
-            list,
-            listing: false,
-            partial: (LogIndex(0), 0),
-            skip: 0,
-            unable: BTreeSet::new(),
-        }
+        Stream { selector, known, list, listing: false, held: Vec::new(), unable: BTreeSet::new() }
     }
 
     pub(super) fn cursor(&self) -> Option<Cursor> {
@@ -93,10 +95,9 @@ impl Stream {
             return Err(WatchError::ClusterReset);
         }
         self.unable.clear();
-        self.skip = if self.list.is_none() { self.partial.1 } else { 0 };
+        self.held.clear();
         if let Some(why) = self.list.take() {
             self.listing = true;
-            self.partial = (LogIndex(0), 0);
             tell(WatchNews::Item(WatchItem::Listing(why)), None);
         } else {
             self.progress(tell);
@@ -142,11 +143,12 @@ impl Stream {
             Push::Events { present: true, continued, upto, events, .. } => {
                 self.rows(continued, upto, &events, tell)?;
             }
-            Push::Events { coalesced, continued, upto, events, .. } => {
-                self.changes(coalesced, continued, upto, &events, tell)?;
+            Push::Events { coalesced, upto, events, .. } => {
+                self.hold(coalesced, &events)?;
+                self.tell_whole(upto, tell)?;
             }
             Push::Progress { upto, .. } if !self.listing => {
-                self.move_to(upto)?;
+                self.tell_whole(upto, tell)?;
                 self.progress(tell);
             }
             Push::WatchEnded { .. } => {
@@ -169,9 +171,6 @@ impl Stream {
         let Some((_, _, revision)) = &mut self.known else { return Ok(()) };
         if upto < *revision {
             return Err(LinkError::Protocol("a watch revision that went backward".to_string()));
-        }
-        if upto >= self.partial.0 {
-            self.partial = (LogIndex(0), 0);
         }
         *revision = upto;
         Ok(())
@@ -202,46 +201,36 @@ impl Stream {
         Ok(())
     }
 
-    fn changes(
-        &mut self,
-        coalesced: bool,
-        continued: bool,
-        upto: LogIndex,
-        events: &Events,
-        tell: Tell<'_>,
-    ) -> Result<(), LinkError> {
-        let events = decoded(events)?;
-        let Some((cluster, shard, known)) = self.known else { return Ok(()) };
-        let last = events.last().map(|(event, _)| event.revision());
-        let mut rest = events.into_iter().peekable();
+    fn hold(&mut self, coalesced: bool, events: &Events) -> Result<(), LinkError> {
+        let mut rest = decoded(events)?.into_iter();
         while let Some((event, actor)) = rest.next() {
-            let revision = event.revision();
-            if revision <= known {
+            if self.known.is_some_and(|(.., known)| event.revision() <= known) {
                 return Err(LinkError::Protocol("a watch event that was already delivered".to_string()));
             }
-            if revision == self.partial.0 && self.skip > 0 && !coalesced {
-                // It was told before the connection broke in the midst of a revision.
-                self.skip -= 1;
-                continue;
+            self.held.push(Held { event, actor, coalesced, has_gap: coalesced && rest.len() > 0 });
+        }
+        Ok(())
+    }
+
+    /// All has arrived up to a revision. Tells the held changes up to the last one that leaves a whole state.
+    fn tell_whole(&mut self, upto: LogIndex, tell: Tell<'_>) -> Result<(), LinkError> {
+        let Some((cluster, shard, known)) = &mut self.known else { return Ok(()) };
+        let revision_at = |at: usize| self.held.get(at).map(|held| held.event.revision());
+        let is_whole = |&at: &usize| {
+            !self.held[at].has_gap && revision_at(at) <= Some(upto) && revision_at(at) != revision_at(at + 1)
+        };
+        let count = (0..self.held.len()).rfind(is_whole).map_or(0, |at| at + 1);
+        let rest = self.held.split_off(count);
+        let mut whole = ::core::mem::replace(&mut self.held, rest).into_iter().peekable();
+        while let Some(Held { event, actor, coalesced, has_gap }) = whole.next() {
+            let revision = event.revision();
+            if !has_gap {
+                let has_more = whole.peek().is_some_and(|next| next.event.revision() == revision);
+                *known = if has_more { revision.prev() } else { revision };
             }
-            let more = rest
-                .peek()
-                .map_or(continued && last == Some(revision), |(next, _)| next.revision() == revision);
-            let told = if self.partial.0 == revision { self.partial.1 } else { 0 };
-            self.partial = (revision, told + 1);
-            let upto = match (coalesced && rest.peek().is_some(), more) {
-                // What was left out before this change may have its newest behind it.
-                (true, _) => known,
-                (false, true) => revision.prev(),
-                (false, false) => revision,
-            };
-            let cursor = Some(Cursor::new(cluster, shard, upto));
-            tell(change(event, coalesced, cursor), actor);
+            tell(change(event, coalesced, Some(Cursor::new(*cluster, *shard, *known))), actor);
         }
-        if !continued {
-            self.skip = 0;
-        }
-        self.move_to(upto)
+        if self.held.is_empty() { self.move_to(upto) } else { Ok(()) }
     }
 }
 

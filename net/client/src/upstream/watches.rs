@@ -2,7 +2,7 @@
 
 use palisade_client_core::{self as core, WatchError, WatchEvent, WatchNews};
 pub use palisade_client_core::{WatchFrom, WatchId};
-use palisade_types::{Refusal, Selector, Time};
+use palisade_types::{Cursor, Refusal, Selector, Time};
 use tokio::sync::mpsc;
 
 use super::Identity;
@@ -29,6 +29,7 @@ pub enum News {
 
 enum Order {
     Add(WatchId, Selector, WatchFrom),
+    AddListing(WatchId, Selector, Cursor),
     Remove(WatchId),
 }
 
@@ -60,6 +61,11 @@ impl Watches {
         let _ = self.0.send(Order::Add(id, selector, from));
     }
 
+    /// Starts a watch with a listing that is not older than `floor`.
+    pub fn add_listing(&self, id: WatchId, selector: Selector, floor: Cursor) {
+        let _ = self.0.send(Order::AddListing(id, selector, floor));
+    }
+
     /// Ends a watch. Events that are already in flight are still delivered.
     pub fn remove(&self, id: WatchId) {
         let _ = self.0.send(Order::Remove(id));
@@ -81,6 +87,7 @@ async fn run(
         let (now, mut all) = (clock::now(), Vec::new());
         orders.drain(..).for_each(|order| match order {
             Order::Add(id, selector, from) => watches.add(now, id, selector, from),
+            Order::AddListing(id, selector, floor) => watches.add_listing(now, id, selector, floor),
             Order::Remove(id) => watches.remove(now, id),
         });
         while let Some(notice) = links.poll(&mut watches, now) {

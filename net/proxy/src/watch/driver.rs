@@ -71,9 +71,13 @@ impl WatchDriver {
         call: &Call,
         selector: Selector,
         known: Option<Position>,
+        floor: Option<Position>,
     ) -> Result<Watcher, Failure> {
         let source = self.source(call)?;
-        let id = self.with(|state| state.feeds.join(source, selector, known));
+        let id = self.with(|state| match floor {
+            Some(floor) => state.feeds.join_listing(source, selector, floor),
+            None => state.feeds.join(source, selector, known),
+        });
         Ok(Watcher { id, driver: self.clone(), _counted: call.shared.metrics.watchers.count() })
     }
 
@@ -99,6 +103,10 @@ impl WatchDriver {
             match effect {
                 Effect::Start(source, id, selector, from) => {
                     source.0.add(id, selector, from);
+                    state.upstream.insert(id, state.gauge.count());
+                }
+                Effect::StartListing(source, id, selector, floor) => {
+                    source.0.add_listing(id, selector, floor.cursor().clone());
                     state.upstream.insert(id, state.gauge.count());
                 }
                 Effect::Stop(source, id) => {

@@ -5,7 +5,8 @@
 //!
 //! - A watcher with a cursor joins a feed of its group that covers the cursor, or starts one.
 //! - Watchers that want the present state gather at a feed that is not yet asked for. A group asks for one listing at
-//!   a time, so each is newer than the wish of all who read it.
+//!   a time, so each is newer than the wish of all who read it. It also reaches their *floors*: the leaders' revisions
+//!   when they asked for a consistent listing.
 //! - A watcher moves to an older feed as soon as that covers what it knows, and a feed without watchers ends.
 //! - In some shards a watcher may know more than its feed has told. It then gets events with an `id` of its own.
 //! - A buffer keeps what its watchers have not read. Beyond the budget the largest buffer loses its oldest events, and
@@ -44,6 +45,8 @@ pub(super) struct Sizes {
 #[derive(Debug)]
 pub(super) enum Effect<S> {
     Start(S, WatchId, Selector, WatchFrom),
+    /// Start with a listing that reaches this floor.
+    StartListing(S, WatchId, Selector, Position),
     Stop(S, WatchId),
     /// This watcher may have something to read.
     Wake(WatcherId),
@@ -76,6 +79,8 @@ struct FeedGroup {
     /// The feed whose first listing is under way, and the one that is asked for after that.
     listing: Option<WatchId>,
     gathering: Option<WatchId>,
+    /// The highest floors of those who have gathered.
+    floor: Option<Position>,
 }
 
 struct Feed<S> {
@@ -121,6 +126,8 @@ struct Watcher {
     /// It is yet to be told that a listing begins, and why.
     owed: Option<Listing>,
     has_lost_listing: bool,
+    /// None of its listings may be older than this.
+    floor: Option<Position>,
 }
 
 impl Watcher {
@@ -203,10 +210,23 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
 
     /// Adds a watcher that goes on behind a position, or begins with the present state.
     pub(super) fn join(&mut self, source: S, selector: Selector, known: Option<Position>) -> WatcherId {
+        let owed = known.is_none().then_some(Listing::Asked);
+        self.add(source, selector, Watcher { known, owed, ..Watcher::default() })
+    }
+
+    /// Adds a watcher that begins with a state that is not older than `floor`.
+    pub(super) fn join_listing(&mut self, source: S, selector: Selector, floor: Position) -> WatcherId {
+        self.add(
+            source,
+            selector,
+            Watcher { floor: Some(floor), owed: Some(Listing::Asked), ..Watcher::default() },
+        )
+    }
+
+    fn add(&mut self, source: S, selector: Selector, watcher: Watcher) -> WatcherId {
         self.last_number += 1;
         let id = WatcherId(self.last_number);
-        let owed = known.is_none().then_some(Listing::Asked);
-        self.watchers.insert(id, Watcher { known, owed, ..Watcher::default() });
+        self.watchers.insert(id, watcher);
         self.seat(id, &Arc::new((source, selector)));
         id
     }
@@ -294,6 +314,12 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
             watcher.begin_anew(Listing::Lagged);
         }
         let (known, group) = (watcher.known.clone(), self.groups.entry(Arc::clone(key)).or_default());
+        if let Some(mut floor) = watcher.floor.clone().filter(|_| known.is_none()) {
+            let others =
+                group.floor.take().filter(|others| others.cursor().cluster == floor.cursor().cluster);
+            floor.raise(others.iter().flat_map(Position::points));
+            group.floor = Some(floor);
+        }
         let found = known.as_ref().map_or(group.gathering, |known| {
             let (oldest, newest) =
                 (group.feeds.iter().take(FEEDS_TRIED), group.feeds.iter().rev().take(FEEDS_TRIED));
@@ -338,7 +364,11 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     fn ask_for_listing(&mut self, key: &GroupKey<S>, after: Option<WatchId>) {
         let Some(group) = self.groups.get_mut(key).filter(|group| group.listing == after) else { return };
         group.listing = group.gathering.take();
-        let start = |at| Effect::Start(key.0.clone(), at, key.1.clone(), WatchFrom::Present);
+        let floor = group.floor.take();
+        let start = |at| match floor {
+            Some(floor) => Effect::StartListing(key.0.clone(), at, key.1.clone(), floor),
+            None => Effect::Start(key.0.clone(), at, key.1.clone(), WatchFrom::Present),
+        };
         self.effects.extend(group.listing.map(start));
     }
 

@@ -122,6 +122,7 @@ impl World {
                         _ => self.list(id, Listing::Asked),
                     }
                 }
+                Effect::StartListing(..) => panic!("no watcher has a floor"),
                 Effect::Stop(_, id) => assert!(self.upstreams.remove(&id).is_some()),
                 Effect::Wake(id) => self.readers.get_mut(&id).unwrap().is_awake = true,
             }
@@ -392,4 +393,20 @@ fn no_value_breaks_the_framing() {
         let read = parse(&events::entry(&News::Item(WatchItem::Row(row)), None).unwrap().bytes);
         assert_eq!((read.len(), read[0].1, read[0].2["value"].as_str()), (1, None, Some(value)));
     }
+}
+
+#[test]
+fn a_shared_listing_reaches_the_highest_floor_of_its_watchers() {
+    let floor = |revision| Position::of(&cursor(revision)).unwrap();
+    let mut feeds = Feeds::new(ROOMY);
+    let first = feeds.join(0, Selector::Keys, None);
+    for revision in [7, 9, 8] {
+        feeds.join_listing(0, Selector::Keys, floor(revision));
+    }
+    feeds.join(0, Selector::Keys, None);
+    assert!(matches!(feeds.take_effects()[..], [Effect::Start(.., WatchFrom::Present)]));
+    feeds.leave(first);
+    assert!(
+        matches!(&feeds.take_effects()[..], [Effect::Stop(..), Effect::StartListing(.., at)] if *at == floor(9))
+    );
 }

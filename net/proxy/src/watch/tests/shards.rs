@@ -90,7 +90,9 @@ impl World {
                 Effect::Start((), id, _, WatchFrom::Cursor(from)) => {
                     self.upstreams.insert(id, Some(self.counts(&from)));
                 }
-                Effect::Start((), id, ..) => drop(self.upstreams.insert(id, None)),
+                Effect::Start((), id, ..) | Effect::StartListing((), id, ..) => {
+                    drop(self.upstreams.insert(id, None))
+                }
                 Effect::Stop((), id) => assert!(self.upstreams.remove(&id).is_some()),
                 Effect::Wake(_) => {}
             }

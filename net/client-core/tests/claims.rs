@@ -456,3 +456,14 @@ fn requests_beyond_what_the_server_takes_wait_and_renewals_do_not() {
     let deadline = w.core.deadline(handle).unwrap();
     assert!(deadline > w.now + Duration::from_secs(1));
 }
+
+#[test]
+fn a_release_that_is_the_first_to_learn_of_a_forced_release_reports_the_loss() {
+    let mut w = World::new();
+    let (handle, session) = w.open(30_000);
+    let (claim, ticket) = w.granted(handle, session);
+    w.core.release(w.now, claim);
+    let (id, _) = w.request();
+    w.reply(id, Reply::Finished { session, ticket, outcome: Outcome::Forced });
+    assert_eq!(w.take_events(), [Event::ClaimLost { claim, reason: LostReason::Finished(Outcome::Forced) }]);
+}

@@ -441,6 +441,10 @@ impl Claims {
     fn finished(&mut self, out: &mut Outbox, parts: &mut Parts, id: ClaimId, outcome: Outcome) {
         let Some(claim) = self.all.get_mut(&id) else { return };
         let result = match (claim.phase, outcome) {
+            // The holder has worked on without the key, and has not been told yet.
+            (Phase::Releasing { .. }, Outcome::Forced) => {
+                return self.lose(out, parts, id, LostReason::Finished(outcome));
+            }
             (Phase::Releasing { .. }, _) => ClaimResult::Released,
             (Phase::Held | Phase::Downgrading { .. }, _) => {
                 self.stop_downgrade(out, parts, id);

@@ -390,14 +390,15 @@ pub enum Event {
     },
     /// The claim is over because its session is, or because the cluster says so.
     ClaimLost { claim: ClaimId, reason: LostReason },
-    /// A put or delete is done, or refused: then it has changed nothing.
+    /// A write is done, or refused. After `TicketFinished` and `NotLeader` it may have been applied, and after any other
+    /// refusal it has changed nothing.
     WriteDone {
         write: WriteId,
         /// How it ended.
         result: Result<(), Refusal>,
     },
     /// A guarded write has changed its keys at this revision, or has changed nothing because of this guard. Any other
-    /// refusal is a `WriteDone`. There, `TicketFinished` and `NotLeader` mean that the write may have been applied.
+    /// refusal is a `WriteDone`.
     Written { write: WriteId, result: Result<LogIndex, FailedGuard> },
     /// The session is over, and whether the put or delete took effect before is not known. That matters
     /// only for lasting keys, notes and results of runs: the session's ephemeral keys are gone, or about to be.

@@ -85,3 +85,19 @@ pub(crate) fn is_transient(refusal: &Refusal) -> bool {
         _ => false,
     }
 }
+
+/// Whether this refusal of a write also holds for its earlier attempts. That is so if the state machine has looked the
+/// ticket up and left it finished, or if no attempt can be valid. A missing permission may be found before the log.
+pub(crate) fn covers_earlier_attempts(refusal: &Refusal) -> bool {
+    match refusal {
+        Refusal::TicketFinished { .. }
+        | Refusal::TicketMismatch { .. }
+        | Refusal::OwnedByOther { .. }
+        | Refusal::ClassMismatch { .. } => true,
+        Refusal::BadRequest { .. } => !refusal.is_not_allowed(),
+        _ => !matches!(
+            refusal.limit_kind(),
+            None | Some(LimitKind::Log | LimitKind::TicketsPerSession | LimitKind::Other)
+        ),
+    }
+}

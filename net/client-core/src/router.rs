@@ -2,10 +2,11 @@
 //!
 //! This file has the calls. They record work and queue it (`outbox`), and the next poll sends it. `dispatch` joins the
 //! router to its channel. Each of the other modules imports only those that come after it here: `calls`, `sessions`,
-//! `writes`, `claims`, `registry`, `parts`, `part`, `outbox`.
+//! `writes`, `abandoned`, `claims`, `registry`, `parts`, `part`, `outbox`.
 //!
 //! Until a hello has told the layout, all work waits in the home shard. Nothing has been sent by then, so it can be moved.
 
+mod abandoned;
 mod calls;
 mod claims;
 mod dispatch;
@@ -201,7 +202,7 @@ impl Router {
     }
 
     /// Releases a claim. [`crate::ClaimResult::Released`] is reported once that is certain, unless the claim was reported
-    /// over before.
+    /// over before. A claim that an operator has released first is reported lost.
     pub fn release(&mut self, now: Time, claim: ClaimId) {
         self.give_up(now, claim, true);
     }
@@ -300,8 +301,8 @@ impl Router {
         id
     }
 
-    /// Nobody waits for a write any more. It may have taken effect or not, but will not do so later than what is asked of
-    /// the session from now on.
+    /// Nobody waits for a write any more. It may have taken effect or not, but will not do so after a write that this client
+    /// begins from now on in the same shard, in any session.
     pub fn drop_write(&mut self, now: Time, write: WriteId) {
         self.out.channel.now = now;
         self.sessions.writes.give_up(&mut self.out, &mut self.sessions.parts, write);

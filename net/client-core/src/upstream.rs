@@ -146,6 +146,11 @@ impl Upstream {
         drive::adopt(self, now, layout);
     }
 
+    /// Whether a call is a write that may have been applied. Whoever withdraws it must not report it as refused.
+    pub fn may_have_written(&self, call: CallId) -> bool {
+        self.shards.values().any(|shard| shard.calls.may_have_written(call))
+    }
+
     /// Forgets a call. What it has asked of the cluster stands.
     pub fn withdraw(&mut self, call: CallId) {
         for Shard { calls, renewals } in self.shards.values_mut() {
@@ -312,7 +317,7 @@ impl Owner for Upstream {
             },
             ConnectionEvent::Unanswered(subjects) => {
                 subjects.into_iter().rev().for_each(|subject| match subject {
-                    Subject::Call(call) => calls.put_back(call),
+                    Subject::Call(call) => calls.put_back(&self.channel, call),
                     Subject::Renewals(frame) => renewals.put_back(frame),
                 })
             }

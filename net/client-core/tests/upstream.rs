@@ -7,13 +7,14 @@ use palisade_client_core::upstream::{
     Action, Answer, Awaited, CallId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Upstream,
 };
 use palisade_client_core::{CoreConfig, Input, LinkId};
+use palisade_types::write::{Change, Write};
 use palisade_types::{
     Cause, NodeId, Outcome, Refusal, Reply, RequestId, Rng, SessionId, SessionToken, Term, Ticket, Time,
 };
 use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, Wait, encode_reply};
 
 use crate::kit::cluster::{ALLOWED, Cluster, START, State};
-use crate::kit::{World, acquire_of, endpoint, fence, holder, key, session_id};
+use crate::kit::{World, acquire_of, blind_refusals, endpoint, fence, holder, key, session_id};
 
 const POLL: Duration = Duration::from_secs(10);
 
@@ -592,4 +593,41 @@ fn an_await_is_sent_again_on_the_next_link_and_not_to_an_earlier_release() {
     p.cut();
     p.advance(Duration::from_secs(1));
     assert!(matches!(p.awaits[&1], Err(Failure::Refused(Refusal::NotYet { .. }))));
+}
+
+#[test]
+fn after_a_lost_answer_only_a_refusal_that_has_finished_the_ticket_of_a_write_is_passed_on() {
+    let (session, ticket, holds, value) = (session_id(7), Ticket(2), Ticket(1), || [1].into());
+    let writes = [
+        Request::Write { session, ticket, write: Write::new(&[], &[Change::Delete { key: "k" }]).unwrap() },
+        Request::Put { session, ticket, key: key("k"), value: value() },
+        Request::Delete { session, ticket, key: key("k") },
+        Request::Proclaim { session, ticket, leads: holds, value: value() },
+        Request::SetNote { session, ticket, holds, value: value(), release: false },
+        Request::FinishRun { session, ticket, holds, status: 0 },
+        Request::StopRun { session, ticket, holds, status: 1 },
+    ];
+    let blind = [&blind_refusals()[..], &[ended(7), Refusal::Busy { retry_after_ms: 60_000 }]].concat();
+    let proofs = [
+        Refusal::TicketFinished { ticket, outcome: Outcome::Refused },
+        Refusal::OwnedByOther { session, owner: None },
+        Refusal::other_kind("k", true),
+    ];
+    for (write, is_cut) in writes.iter().flat_map(|write| [(write, false), (write, true)]) {
+        for refusal in blind.iter().chain(&proofs) {
+            let mut p = Proxy::new();
+            let request = Request::WithToken { token: SessionToken(7), request: Box::new(write.clone()) };
+            p.upstream.call(p.now, CallId(1), request, Duration::ZERO);
+            assert!(!p.upstream.may_have_written(CallId(1)));
+            p.run();
+            if is_cut {
+                p.cut();
+            }
+            assert!(p.upstream.may_have_written(CallId(1)));
+            p.answer(&Reply::Refused(refusal.clone()));
+            let is_unknown = is_cut && blind.contains(refusal);
+            let failure = if is_unknown { Failure::Unavailable } else { Failure::Refused(refusal.clone()) };
+            assert_eq!(p.answers[&1], Err(failure), "{write:?}");
+        }
+    }
 }

@@ -5,10 +5,12 @@ use palisade_client_core::{
 };
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::write::{Change, Write};
-use palisade_types::{Cause, Key, LogIndex, NodeId, Outcome, Refusal, Reply, RequestId, SessionId, Ticket};
+use palisade_types::{
+    Cause, Key, LogIndex, Mutant, Mutants, NodeId, Outcome, Refusal, Reply, RequestId, SessionId, Ticket,
+};
 use palisade_wire::{Push, Request};
 
-use crate::kit::{World, refused, session_id};
+use crate::kit::{World, blind_refusals, refused, session_id};
 
 const TTL: u64 = 30_000;
 
@@ -235,18 +237,139 @@ fn a_guarded_write_gets_a_new_ticket_only_if_it_is_known_to_have_failed() {
     assert_eq!(w.request().1, Request::Release { session, ticket });
 }
 
-#[test]
-fn a_full_disk_does_not_end_a_guarded_write_that_an_earlier_attempt_may_have_applied() {
+/// A world with a session that has sent one kind of write for the first time.
+struct Sent {
+    w: World,
+    handle: SessionHandle,
+    session: SessionId,
+    write: WriteId,
+    id: RequestId,
+    request: Request,
+}
+
+const KINDS: usize = 7;
+const TICKET: Ticket = Ticket(1);
+
+fn sent(kind: usize, mutants: Mutants) -> Sent {
+    let (holds, value) = (Ticket(99), || [1].into());
+    let specs: [_; KINDS] = [
+        WriteSpec::Guarded(Write::new(&[], &[Change::Delete { key: "k" }]).unwrap()),
+        WriteSpec::Put { key: key(), value: value() },
+        WriteSpec::Delete { key: key() },
+        WriteSpec::Proclaim { leads: holds, value: value() },
+        WriteSpec::Note { holds, value: value(), release: false },
+        WriteSpec::FinishRun { holds, status: 0 },
+        WriteSpec::StopRun { holds, status: 1 },
+    ];
     let mut w = World::new();
     w.version = 8;
+    w.core.set_mutants(mutants);
     let (handle, session) = w.open(TTL);
-    let write = guarded(&mut w, handle);
-    let (id, ticket) = guarded_request(&mut w);
-    w.reply(id, refused(Refusal::Busy { retry_after_ms: 1 }));
-    let (id, _) = guarded_request(&mut w);
-    w.take_events();
-    w.reply(id, refused(Refusal::DiskFull { node: NodeId(1) }));
-    let (id, again) = guarded_request(&mut w);
-    w.reply(id, Reply::Written { session, ticket: again, revision: LogIndex(9) });
-    assert_eq!((again, w.take_events()), (ticket, vec![Event::Written { write, result: Ok(LogIndex(9)) }]));
+    let write = w.core.write(w.now, handle, specs[kind].clone());
+    let (id, request) = w.request();
+    Sent { w, handle, session, write, id, request }
+}
+
+/// Answers the next request, after any pause, and returns it.
+fn answer(w: &mut World, reply: Reply) -> Request {
+    for _ in 0..500 {
+        if w.requests.is_empty() {
+            w.advance(10);
+        }
+    }
+    let (id, request) = w.request();
+    w.reply(id, reply);
+    request
+}
+
+fn reconnect(w: &mut World, session: SessionId) {
+    w.cut();
+    w.connect(1);
+    w.reattach(session, 30_000);
+}
+
+#[test]
+fn after_a_lost_answer_a_write_is_reported_as_refused_only_when_its_ticket_is_finished() {
+    for (kind, refusal) in (0..KINDS).flat_map(|kind| blind_refusals().map(|refusal| (kind, refusal))) {
+        let retried = |mutants| {
+            let mut it = sent(kind, mutants);
+            reconnect(&mut it.w, it.session);
+            assert_eq!(answer(&mut it.w, refused(refusal.clone())), it.request);
+            it
+        };
+        assert_ne!(retried(Mutants::only(Mutant::ClientForgetsAttempt)).w.take_events(), []);
+        for outcome in [Outcome::Done, Outcome::Cancelled] {
+            let (Sent { mut w, session, write, request, .. }, ticket) = (retried(Mutants::NONE), TICKET);
+            let release = answer(&mut w, Reply::Finished { session, ticket, outcome });
+            assert_eq!((release, w.take_events()), (Request::Release { session, ticket }, vec![]));
+            let revision = LogIndex(9);
+            let (reply, event) = match (outcome, kind) {
+                (Outcome::Done, 0) => (
+                    Reply::Written { session, ticket, revision },
+                    Event::Written { write, result: Ok(revision) },
+                ),
+                (Outcome::Done, _) => (finished(ticket, outcome), Event::WriteDone { write, result: Ok(()) }),
+                _ => (refused(refusal.clone()), Event::WriteDone { write, result: Err(refusal.clone()) }),
+            };
+            assert_eq!(answer(&mut w, reply) == request, outcome == Outcome::Done, "the same ticket");
+            assert_eq!(w.take_events(), [event]);
+        }
+    }
+}
+
+#[test]
+fn a_refusal_is_reported_immediately_if_every_attempt_was_answered() {
+    for refusal in blind_refusals() {
+        let Sent { mut w, write, id, .. } = sent(0, Mutants::NONE);
+        w.reply(id, refused(Refusal::Busy { retry_after_ms: 1 }));
+        answer(&mut w, refused(refusal.clone()));
+        assert_eq!(w.take_events(), [Event::WriteDone { write, result: Err(refusal) }]);
+    }
+}
+
+#[test]
+fn a_put_whose_outcome_the_cluster_has_forgotten_is_never_reported_as_not_applied() {
+    let Sent { mut w, session, write, .. } = sent(1, Mutants::NONE);
+    reconnect(&mut w, session);
+    answer(&mut w, finished(TICKET, Outcome::Unknown));
+    answer(&mut w, refused(Refusal::not_allowed("no put")));
+    assert_eq!(
+        w.take_events(),
+        [Event::WriteDone { write, result: Err(Refusal::NotLeader { leader: None }) }]
+    );
+}
+
+#[test]
+fn a_later_write_waits_until_an_abandoned_write_is_released_in_its_own_session() {
+    for (kind, ending) in (0..KINDS).flat_map(|kind| (0..3).map(move |ending| (kind, ending))) {
+        let abandon = |mutants| {
+            let Sent { mut w, handle, session, write, .. } = sent(kind, mutants);
+            let next = w.begin_open(TTL);
+            let (id, _) = w.request();
+            w.opened(id, session_id(500), 30_000);
+            match ending {
+                0 => w.core.drop_write(w.now, write),
+                _ => w.core.forget_session(w.now, handle),
+            }
+            put(&mut w, next, b"later");
+            w.take_events();
+            (w, session)
+        };
+        assert_eq!(abandon(Mutants::only(Mutant::AbandonedWriteOvertaken)).0.requests.len(), 2);
+        let ((mut w, session), ticket) = (abandon(Mutants::NONE), TICKET);
+        let release = Request::Release { session, ticket };
+        if ending == 1 {
+            reconnect(&mut w, session_id(500));
+        }
+        for refusal in [Refusal::Busy { retry_after_ms: 1 }, Refusal::not_allowed("another name")] {
+            assert_eq!(answer(&mut w, refused(refusal)).inner(), &release);
+        }
+        let end = match ending {
+            2 => refused(Refusal::SessionEnded { session, cause: Cause::Forgotten }),
+            _ => Reply::Finished { session, ticket, outcome: Outcome::Cancelled },
+        };
+        assert_eq!(answer(&mut w, end).inner(), &release);
+        assert_eq!(put_request(&mut w).2, b"later");
+        w.no_request();
+    }
 }

@@ -39,8 +39,26 @@ pub enum WriteError {
     #[error("the write may have been applied, but its answer was lost; hint: read the keys to find out")]
     Forgotten,
     /// The cluster rejected the write, or did not answer.
-    #[error(transparent)]
-    Call(#[from] CallError),
+    #[error("{}", with_doubt(.0))]
+    Call(CallError),
+}
+
+// `#[from]` would also make the error a source, and reports would then print it twice.
+impl From<CallError> for WriteError {
+    fn from(error: CallError) -> WriteError {
+        WriteError::Call(error)
+    }
+}
+
+impl CallError {
+    /// Returns `true` if a put, delete, note, proclamation or job result may have been applied despite this error.
+    pub fn is_in_doubt(&self) -> bool {
+        !matches!(self, CallError::Refused(_) | CallError::Name { .. })
+    }
+}
+
+fn with_doubt(error: &CallError) -> String {
+    if error.is_in_doubt() { format!("the write may have been applied: {error}") } else { error.to_string() }
 }
 
 fn has_revision(modified: LogIndex) -> String {
@@ -48,10 +66,11 @@ fn has_revision(modified: LogIndex) -> String {
 }
 
 impl WriteError {
-    /// Returns `true` if the write may have been applied despite this error.
+    /// Returns `true` if the write may have been applied despite this error, or may still be. Otherwise no attempt has
+    /// taken effect, and none will.
     pub fn is_in_doubt(&self) -> bool {
         match self {
-            WriteError::Call(error) => !matches!(error, CallError::Refused(_) | CallError::Name { .. }),
+            WriteError::Call(error) => error.is_in_doubt(),
             other => *other == WriteError::Forgotten,
         }
     }
@@ -124,7 +143,8 @@ impl WriteRequest {
     /// Applies the changes, and returns their revision. That revision becomes the `modified` revision of each key that
     /// was set.
     ///
-    /// If the future is dropped, the write may still be applied.
+    /// If the future is dropped, the write may still be applied, but not after a later write of this client to
+    /// the same shard.
     ///
     /// # Errors
     /// Returns a [`WriteError`]. If the cluster rejects the write, the error contains [`CallError::Refused`] with:

@@ -326,6 +326,14 @@ mutants! {
     GW2: HalfWriteApplied = 203,
     /// A write is applied although the grant that a guard names is over.
     GW3: LostHolderWrites = 204,
+    /// A proxy passes on any refusal of a write, although an earlier attempt got no answer.
+    GW4: ProxyForgetsAttempt = 205,
+    /// A client reports any refusal of a write, although an earlier attempt got no answer.
+    GW5: ClientForgetsAttempt = 206,
+    /// A client forgets its abandoned writes when it loses their session.
+    GW6: AbandonedWriteForgotten = 207,
+    /// A write is sent before the release of an abandoned write is confirmed.
+    GW7: AbandonedWriteOvertaken = 208,
 }
 
 /// Makes the released lists of mutants, by the place of their tests.

@@ -155,3 +155,36 @@ fn wrong_tokens_disturb_nobody(proxy: &Proxy, mut alice: Caller<UnixStream>, ren
     // Alice, Bob and the proxy itself have kept their places, and no stranger has one.
     assert!((3..=before).contains(&alice.metric("upstreams")));
 }
+
+#[test]
+fn no_write_that_was_applied_is_refused_when_its_token_is_revoked() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format_steady(SETTINGS);
+    cluster.prints(
+        "palisade certs init ca; palisade certs node --ca ca --host 127.0.0.1 node
+        palisade certs client --ca ca root root
+        for name in alice bob; do palisade certs token $name $name >> tokens; done",
+    );
+    cluster.start_all();
+    let proxy = Proxy::start(&cluster, "a", "--credentials root");
+    let as_ = |name: &str| proxy.unix().with(&bearer(&cluster, name));
+    let read = |key: u8| as_("bob").retrying().post("/v1/keys/get", &json!({"key": key.to_string()})).ok();
+    let start = |key: u8| {
+        let open = json!({"key": key.to_string(), "ttl_ms": 3_600_000});
+        let session = as_("alice").retrying().post("/v1/sessions/open", &open).ok()["session"].take();
+        let mut caller = as_("alice");
+        let is_refused = move |ticket: &u32| {
+            let changes = json!([{"key": key.to_string(), "value": format!("write {ticket}.")}]);
+            let write = json!({"session": session, "ticket": ticket, "changes": changes});
+            caller.post("/v1/keys/write", &write).status == 401
+        };
+        (key, std::thread::spawn(move || (1..u32::MAX).find(is_refused).expect("a refusal")))
+    };
+    let writers: Vec<_> = (0..8).map(start).collect();
+    until("the last caller writes", || read(7).to_string().contains("write ").then_some(()));
+    cluster.prints("tail -n 1 tokens > new; mv new tokens");
+    for (key, writer) in writers {
+        let refused = writer.join().expect("a ticket");
+        assert!(!read(key).to_string().contains(&format!("write {refused}.")));
+    }
+}

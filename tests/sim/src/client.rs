@@ -126,9 +126,9 @@ impl World {
         c.paused = false;
         c.wake = Time::FAR;
         let core = Router::new(config, seed, c.clock.local(now));
-        c.core
-            .insert(core.map_err(|e| Violation::new("config", e.to_string()))?)
-            .allow_side_links(side_links(seed));
+        let core = c.core.insert(core.map_err(|e| Violation::new("config", e.to_string()))?);
+        core.allow_side_links(side_links(seed));
+        core.set_mutants(self.options.mutants);
         let life = c.life;
         self.trace.event(now, 10, &[client as u64, life]);
         self.trace.line(|| format!("c{client} starts"));
@@ -304,6 +304,7 @@ impl World {
             }
             Told::WriteDone { write, result } => self.write_answered(client, write, result.is_ok()),
             Told::WriteLost { write, .. } => self.write_answered(client, write, false),
+            Told::Written { result: Ok(_), .. } => self.end_delay(client),
             Told::Written { .. }
             | Told::ClaimQueued { .. }
             | Told::ClaimDelayed { .. }

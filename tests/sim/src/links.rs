@@ -39,6 +39,8 @@ pub(crate) struct Connection {
     via: Option<(usize, u64)>,
     /// During a handshake: what the client sends when that is over.
     pub(crate) unsent: Option<Vec<u8>>,
+    /// What the client has sent while the network holds it back.
+    pub(crate) delayed: Option<Vec<NodeInput>>,
     /// Bytes were lost on the way: nothing may follow them.
     pub(crate) up_dead: bool,
     pub(crate) down_dead: bool,
@@ -72,6 +74,7 @@ impl Links {
             proxy: None,
             via: None,
             unsent: None,
+            delayed: None,
             up_dead: false,
             down_dead: false,
             server_closed: false,
@@ -190,11 +193,14 @@ impl World {
         let end = self.client_end(client);
         match self.near_node(conn).and_then(|near| self.network.stream(self.now, near, end)) {
             Some(at) => self.queue.push(at, Event::Client { client, life, input }),
-            None => {
-                self.links.get_mut(conn).down_dead = true;
-                self.break_later(conn);
-            }
+            None => self.lose_answers(conn),
         }
+    }
+
+    /// Nothing more reaches the client over this connection.
+    pub(crate) fn lose_answers(&mut self, conn: ConnId) {
+        self.links.get_mut(conn).down_dead = true;
+        self.break_later(conn);
     }
 
     /// Something for a node, over the connection.
@@ -206,6 +212,9 @@ impl World {
         if let (Some(unsent), NodeInput::Bytes { bytes, .. }) = (&mut self.links.get_mut(conn).unsent, &input)
         {
             return unsent.extend(bytes);
+        }
+        if let Some(delayed) = &mut self.links.get_mut(conn).delayed {
+            return delayed.push(input);
         }
         if dead || !self.passes_proxy(conn, false) {
             return;
@@ -409,10 +418,11 @@ impl World {
             let client = c.client;
             self.trace.line(|| format!("n{} -> c{client} {conn}/{id} {reply:?}", node + 1));
             self.reads.on_reply(conn, leads, &asked, &reply)?;
-            if let (Request::Write { write, .. }, Reply::Written { revision, .. }) =
+            if let (Request::Write { write, .. }, Reply::Written { session, revision, .. }) =
                 (asked.request.inner(), &reply)
             {
                 self.writers.check.on_acknowledged(&self.watched, write, *revision)?;
+                self.disturb_answer(conn, *session);
             }
             match self.viewer(conn) {
                 Some(viewer) => self.witness.on_reply_to(&viewer, &asked, &reply)?,

@@ -184,7 +184,7 @@ impl World {
             return self.after_client(client);
         }
         if o.writes && self.writers.rng.per_mille(500) {
-            self.writer_step(client);
+            self.writer_step(client)?;
             return self.after_client(client);
         }
         if o.pools && c.rng.per_mille(500) {

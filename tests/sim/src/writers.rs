@@ -1,12 +1,13 @@
 //! The profile `writes`: besides the work of some other profile, clients and callers make guarded writes, and read the
 //! keys. `check/writes.rs` says what the keys are for. All of this draws from a generator of its own.
 
+use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use palisade_client_core::{CallId, Event, Query, Router, SessionHandle, WriteId, WriteSpec};
 use palisade_machine::Machine;
 use palisade_types::write::{Change, Guard, Write};
-use palisade_types::{Fence, LogIndex, Refusal, Reply, Rng, ShardId, Time, ValueRow};
+use palisade_types::{ConnId, Fence, LogIndex, Refusal, Reply, Rng, SessionId, ShardId, Time, ValueRow};
 
 use crate::check::Checked;
 use crate::check::watches::Committed;
@@ -15,7 +16,7 @@ use crate::check::writes::{
 };
 use crate::kept::{draw_consistency, name};
 use crate::options::{Options, Profile};
-use crate::world::World;
+use crate::world::{self, ClientInput, NodeInput, Phase, World};
 
 /// Seeds take these in turn. Their number is prime, because profiles choose by the remainders of a seed too.
 const BASES: [Profile; 13] = [
@@ -37,6 +38,8 @@ const BASES: [Profile; 13] = [
 const OPEN_MAX: usize = 4;
 /// So many of the last grants are remembered, whatever has become of them.
 const FENCES: usize = 12;
+/// A delayed write that has not arrived after this time is lost.
+const DELAY_MAX: Duration = Duration::from_secs(4);
 
 /// The run of another profile, with writes.
 pub(crate) fn draw(seed: u64) -> Options {
@@ -61,14 +64,16 @@ pub(crate) struct Writers {
     /// What each client waits for. A read has its keys, and the newest revision that was told when it began.
     writes: BTreeMap<(usize, WriteId), Write>,
     reads: BTreeMap<(usize, CallId), (Vec<String>, LogIndex)>,
+    /// The connection of each client on which a write is delayed.
+    delayed: BTreeMap<usize, ConnId>,
     pub(crate) check: WritesCheck,
 }
 
 impl Writers {
     pub(crate) fn new(seed: u64, shard: ShardId, stem: &str) -> Writers {
-        let (known, fences, drawn, writes, reads, check) = Default::default();
+        let (known, fences, drawn, writes, reads, delayed, check) = Default::default();
         let rng = Rng::new(seed ^ 0x7772_6974_6573 ^ u64::from(shard.0) << 56);
-        Writers { shard, stem: stem.into(), rng, known, fences, drawn, writes, reads, check }
+        Writers { shard, stem: stem.into(), rng, known, fences, drawn, writes, reads, delayed, check }
     }
 
     /// A key that the rules of writes judge. Some access documents give only these, and not the members.
@@ -161,9 +166,10 @@ impl Writers {
         if self.writes.keys().filter(|(of, _)| *of == client).count() < OPEN_MAX {
             self.write(client, core, now, session, held);
         } else if self.rng.per_mille(100)
-            && let Some(((_, oldest), _)) = self.writes.extract_if(.., |(of, _), _| *of == client).next()
+            && let Some(((_, oldest), write)) = self.writes.extract_if(.., |(of, _), _| *of == client).next()
         {
             core.drop_write(now, oldest);
+            self.check.doubts.on_abandoned(client, write);
         }
     }
 
@@ -176,6 +182,7 @@ impl Writers {
         held: Option<&Fence>,
     ) {
         let write = self.begin(held);
+        self.check.doubts.on_begun(client, &write);
         self.writes.insert((client, core.write(now, session, WriteSpec::Guarded(write.clone()))), write);
     }
 
@@ -212,7 +219,13 @@ impl Writers {
             }
             _ => return Ok(()),
         };
-        self.writes.remove(&(client, *id)).zip(end).map_or(Ok(()), |(write, end)| self.end(log, &write, end))
+        let Some(write) = self.writes.remove(&(client, *id)) else { return Ok(()) };
+        match end {
+            None => self.check.doubts.on_abandoned(client, write.clone()),
+            Some(End::Written(revision)) => self.check.doubts.on_confirmed(client, &write, revision),
+            Some(_) => {}
+        }
+        end.map_or(Ok(()), |end| self.end(log, &write, end))
     }
 
     fn on_answer(&mut self, call: (usize, CallId), reply: Option<&Reply>) -> Checked {
@@ -229,6 +242,7 @@ impl Writers {
     /// The process of a client has died. The next one uses the same numbers for its writes and calls.
     pub(crate) fn forget(&mut self, client: usize) {
         self.writes.retain(|(of, _), _| *of != client);
+        self.check.doubts.on_client_died(client);
         self.reads.retain(|(of, _), _| *of != client);
     }
 
@@ -240,12 +254,55 @@ impl Writers {
 
 impl World {
     /// A client writes or reads, mostly under a grant if it has one.
-    pub(crate) fn writer_step(&mut self, client: usize) {
-        let Some(session) = self.draw_session(client) else { return };
+    pub(crate) fn writer_step(&mut self, client: usize) -> Checked {
+        let Some(session) = self.draw_session(client) else { return Ok(()) };
+        if self.phase == Phase::Storm && self.writers.rng.per_mille(5) {
+            return self.delay_write(client, session);
+        }
         let c = &mut self.clients[client];
         let held = c.held().last().map(|(.., fence)| fence.clone());
         if let Some(core) = &mut c.core {
             self.writers.step(client, core, c.clock.local(self.now), session, held.as_ref());
+        }
+        Ok(())
+    }
+
+    /// A write is delayed in the network. Its client gives up the connection and the session, and the node keeps both.
+    fn delay_write(&mut self, client: usize, session: SessionHandle) -> Checked {
+        let c = &mut self.clients[client];
+        let (life, local, Some(core)) = (c.life, c.clock.local(self.now), &mut c.core) else { return Ok(()) };
+        let Some(conn) = self.links.main_links(client, core).find(|conn| self.links.stands(*conn)) else {
+            return Ok(());
+        };
+        self.trace.line(|| format!("c{client} gives up {session:?} and {conn}, where a write is delayed"));
+        let link = self.links.get_mut(conn);
+        link.delayed = Some(Vec::new());
+        let closed = world::Event::Node { node: link.node, life: 0, input: NodeInput::Closed { conn } };
+        self.queue.push(self.now + DELAY_MAX, closed);
+        self.writers.delayed.insert(client, conn);
+        self.writers.write(client, core, local, session, None);
+        core.forget_session(local, session);
+        c.sessions.remove(&session);
+        self.after_client(client)?;
+        self.client_input(client, life, ClientInput::Closed { conn })
+    }
+
+    /// A delayed write arrives at the worst time: when a later write of its client has been confirmed.
+    pub(crate) fn end_delay(&mut self, client: usize) {
+        let Some(conn) = self.writers.delayed.remove(&client) else { return };
+        for input in self.links.get_mut(conn).delayed.take().unwrap_or_default() {
+            self.send_to_node(conn, input);
+        }
+    }
+
+    /// Sometimes a proxy's connection breaks in place of the answer to a write, and the write's caller closes its session.
+    pub(crate) fn disturb_answer(&mut self, conn: ConnId, session: SessionId) {
+        if self.phase == Phase::Storm
+            && self.is_proxy(self.links.get(conn).client)
+            && self.writers.rng.per_mille(10)
+        {
+            self.lose_answers(conn);
+            self.close_callers_session(session);
         }
     }
 

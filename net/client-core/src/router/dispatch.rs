@@ -236,10 +236,8 @@ impl Router {
     fn detach(&mut self, shard: ShardId) {
         let Sessions { parts, claims, writes, .. } = &mut self.sessions;
         parts.detach(shard);
-        for part in parts.in_shard(shard) {
-            claims.detach(part);
-            writes.detach(part);
-        }
+        parts.in_shard(shard).for_each(|part| claims.detach(part));
+        writes.detach(parts, shard);
     }
 
     fn reply(

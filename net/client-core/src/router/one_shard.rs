@@ -1,6 +1,8 @@
 //! A released type: a router that stays in one shard.
 
-use palisade_types::{ClusterId, Note, PoolSize, SessionId, SessionToken, Signature, Ticket, Time, Value};
+use palisade_types::{
+    ClusterId, Mutants, Note, PoolSize, SessionId, SessionToken, Signature, Ticket, Time, Value,
+};
 use palisade_wire::Member;
 
 use super::Router;
@@ -47,6 +49,12 @@ impl Core {
     /// The id of a session that has been opened.
     pub fn session_id(&self, handle: SessionHandle) -> Option<SessionId> {
         self.router.parts(handle).next()
+    }
+
+    /// For tests.
+    #[doc(hidden)]
+    pub fn set_mutants(&mut self, mutants: Mutants) {
+        self.router.set_mutants(mutants);
     }
 
     forward! {

@@ -54,7 +54,7 @@ pub(super) enum Change {
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) name: PartId,
-    token: SessionToken,
+    pub(super) token: SessionToken,
     phase: Phase,
     pub(super) joining: Option<Joining>,
     /// The caller wants the session closed.

@@ -349,6 +349,7 @@ impl Sessions {
             }
         }
         self.claims.registry.clear(out);
+        self.writes.clear_abandoned(out, &mut self.parts);
     }
 
     /// The layout has become known. Nothing has been sent to this cluster, so all sessions begin again in their shards.
@@ -386,7 +387,7 @@ impl Sessions {
             self.claims.lose(out, &mut self.parts, claim, reason.clone());
         }
         while let Some(write) = self.parts.get_mut(name).and_then(|part| part.writes.pop_first()) {
-            if self.writes.remove(out, &mut self.parts, write).as_ref().is_some_and(Write::is_awaited) {
+            if self.writes.lose(out, &mut self.parts, write) {
                 out.emit(Event::WriteLost { write, reason: reason.clone() });
             }
         }
@@ -398,7 +399,7 @@ impl Sessions {
             self.claims.end(out, &mut self.parts, claim, ClaimResult::Refused(refusal.clone()));
         }
         while let Some(write) = self.parts.get_mut(name).and_then(|part| part.writes.pop_first()) {
-            if self.writes.remove(out, &mut self.parts, write).as_ref().is_some_and(Write::is_awaited) {
+            if self.writes.lose(out, &mut self.parts, write) {
                 out.emit(Event::WriteDone { write, result: Err(refusal.clone()) });
             }
         }

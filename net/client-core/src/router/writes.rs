@@ -4,20 +4,39 @@
 //!
 //! A caller that waits for each answer has its writes done in order. Two that are under way together may be done in either
 //! order.
+//!
+//! A refusal is reported only if no attempt can take effect. If an attempt got no answer and the retry is refused without a
+//! look at the ticket, a release *settles* the write: it finishes the ticket, and says how.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use palisade_types::write::Change;
-use palisade_types::{Key, LimitKind, Outcome, Refusal, Reply, RequestId, SessionId, ShardId, Ticket, Time};
+use palisade_types::{
+    Key, Mutant, Outcome, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Ticket, Time,
+};
 use palisade_wire::Request;
 
+use super::abandoned::AbandonedWrites;
 use super::claims::Claims;
-use super::outbox::{Item, Outbox, PartId, Subject};
+use super::outbox::{Item, Outbox, PartId, Subject, of_shard};
 use super::part::Part;
 use super::parts::Parts;
 use crate::api::{Event, SessionHandle, WriteId, WriteSpec};
 use crate::channel::Peer;
 use crate::io::LinkError;
-use crate::retry::{Attempts, cluster_is_full, is_hopeless};
+use crate::retry::{Attempts, cluster_is_full, covers_earlier_attempts, is_hopeless};
+
+/// What is known of the earlier attempts under the present ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Doubt {
+    /// None of them can take effect.
+    None,
+    /// One got no answer.
+    Unanswered,
+    /// The same, and the ticket is being released to find the outcome.
+    Settling,
+}
 
 /// A write whose ticket is not known to be finished.
 #[derive(Debug)]
@@ -28,8 +47,11 @@ pub(super) struct Write {
     /// `None` once nobody waits for it. Then its ticket is released.
     spec: Option<WriteSpec>,
     attempts: Attempts,
-    /// How often it was sent under this ticket.
-    sent: u32,
+    doubt: Doubt,
+    /// It was repeated under a new ticket, because the cluster has forgotten the outcome of the last.
+    was_forgotten: bool,
+    /// Its session, once this client has given that up.
+    lost_session: Option<(SessionToken, SessionId)>,
     timer: Time,
 }
 
@@ -42,12 +64,14 @@ impl Write {
             ticket: None,
             spec: Some(spec),
             attempts: Attempts::default(),
-            sent: 0,
+            doubt: Doubt::None,
+            was_forgotten: false,
+            lost_session: None,
             timer: Time::FAR,
         }
     }
 
-    pub(super) fn is_awaited(&self) -> bool {
+    fn is_awaited(&self) -> bool {
         self.spec.is_some()
     }
 
@@ -59,21 +83,28 @@ impl Write {
         }
     }
 
-    /// Whether it must not take effect twice, nor be reported as refused if it has taken effect.
+    /// Whether it must not take effect twice.
     fn is_guarded(&self) -> bool {
         matches!(self.spec, Some(WriteSpec::Guarded(_)))
     }
 
-    /// Whether its caller is told that the cluster is full. A leader that has no room in its log does not look at the
-    /// ticket, so that says nothing about an earlier attempt.
-    fn ends_at_limit(&self, refusal: &Refusal) -> bool {
-        let is_unread =
-            matches!(refusal, Refusal::DiskFull { .. }) || refusal.limit_kind() == Some(LimitKind::Log);
-        self.is_awaited() && cluster_is_full(refusal) && !(self.is_guarded() && is_unread && self.sent > 1)
+    /// The result of a run does not wait. No write can undo it, and without it the slot would run again.
+    fn waits_for_abandoned(&self) -> bool {
+        self.ticket.is_none()
+            && !matches!(self.spec, Some(WriteSpec::FinishRun { .. } | WriteSpec::StopRun { .. }))
+    }
+
+    /// The answer to the attempt on its way no longer counts.
+    fn forget_attempt(&mut self) {
+        if self.attempts.in_flight.take().is_some() && self.is_awaited() {
+            self.doubt = Doubt::Unanswered;
+        }
     }
 
     fn request(&self, session: SessionId, ticket: Ticket) -> Request {
-        let Some(spec) = self.spec.clone() else { return Request::Release { session, ticket } };
+        let Some(spec) = self.spec.clone().filter(|_| self.doubt != Doubt::Settling) else {
+            return Request::Release { session, ticket };
+        };
         match spec {
             WriteSpec::Put { key, value } => Request::Put { session, ticket, key, value },
             WriteSpec::Delete { key } => Request::Delete { session, ticket, key },
@@ -95,45 +126,81 @@ impl Write {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Writes(BTreeMap<WriteId, Write>);
+pub(super) struct Writes {
+    all: BTreeMap<WriteId, Write>,
+    /// By shard.
+    abandoned: Vec<AbandonedWrites>,
+}
 
 impl Writes {
     /// Takes a write that its part has on record.
     pub(super) fn add(&mut self, out: &mut Outbox, id: WriteId, mut write: Write) {
         write.schedule(out, id);
-        self.0.insert(id, write);
+        self.all.insert(id, write);
     }
 
     pub(super) fn remove(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) -> Option<Write> {
-        let mut write = self.0.remove(&id)?;
+        let mut write = self.all.remove(&id)?;
         out.timers.set(Item::Write(id), &mut write.timer, Time::FAR);
         if let Some(part) = parts.get_mut(write.part) {
             part.writes.remove(&id);
         }
+        of_shard(&mut self.abandoned, write.part.shard).remove(out, write.part.shard, id);
         Some(write)
     }
 
     /// Finishes the ticket, whatever became of it, and reports nothing more.
     pub(super) fn give_up(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) {
-        let Some(write) = self.0.get_mut(&id) else { return };
+        let Some(write) = self.all.get_mut(&id) else { return };
         if write.ticket.is_none() {
             self.remove(out, parts, id);
-        } else if write.spec.take().is_some() {
-            write.attempts = Attempts::default();
+        } else if write.is_awaited() {
+            write.forget_attempt();
+            (write.spec, write.attempts) = (None, Attempts::default());
             write.schedule(out, id);
+            if write.doubt != Doubt::None {
+                of_shard(&mut self.abandoned, write.part.shard).insert(id);
+            }
+        }
+    }
+
+    /// The part of a write is being given up, though it may live on in the cluster. Returns whether a caller has waited.
+    pub(super) fn lose(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId) -> bool {
+        let Some(write) = self.all.get_mut(&id) else { return false };
+        write.forget_attempt();
+        let was_awaited = write.spec.take().is_some();
+        if write.doubt == Doubt::None || out.channel.mutants.has(Mutant::AbandonedWriteForgotten) {
+            self.remove(out, parts, id);
+            return was_awaited;
+        }
+        write.lost_session = parts.get(write.part).and_then(|part| Some((part.token, part.id?)));
+        let abandoned = of_shard(&mut self.abandoned, write.part.shard);
+        abandoned.insert(id);
+        if abandoned.are_awaited() {
+            write.schedule(out, id);
+        }
+        was_awaited
+    }
+
+    /// The cluster is gone, and the next has none of its sessions.
+    pub(super) fn clear_abandoned(&mut self, out: &mut Outbox, parts: &mut Parts) {
+        for id in ::core::mem::take(&mut self.abandoned).iter().flat_map(AbandonedWrites::ids) {
+            self.remove(out, parts, id);
         }
     }
 
     pub(super) fn due(&mut self, out: &mut Outbox, id: WriteId) {
-        if let Some(write) = self.0.get_mut(&id) {
+        if let Some(write) = self.all.get_mut(&id) {
             write.schedule(out, id);
         }
     }
 
-    /// Nothing of this part is on its way any more.
-    pub(super) fn detach(&mut self, part: &Part) {
-        for id in &part.writes {
-            self.0.entry(*id).and_modify(|write| write.attempts.in_flight = None);
+    /// Nothing is on its way to this shard any more.
+    pub(super) fn detach(&mut self, parts: &Parts, shard: ShardId) {
+        let abandoned = of_shard(&mut self.abandoned, shard);
+        abandoned.detach();
+        for id in parts.in_shard(shard).flat_map(|part| &part.writes).copied().chain(abandoned.ids()) {
+            self.all.entry(id).and_modify(Write::forget_attempt);
         }
     }
 
@@ -144,16 +211,31 @@ impl Writes {
         id: WriteId,
         leader: Peer,
     ) -> Option<()> {
-        let write = self.0.get_mut(&id).filter(|write| write.attempts.is_due(out.now()))?;
-        let part = parts.get_mut(write.part)?;
-        let session = part.usable_id()?;
-        let ticket = *write.ticket.get_or_insert_with(|| part.next_ticket());
-        match leader.translate(write.request(session, ticket)) {
-            Ok(request) => {
-                write.sent = write.sent.saturating_add(1);
-                write.attempts.in_flight = Some(out.send(write.part.shard, Subject::Write(id), &request))
+        let write = self.all.get_mut(&id).filter(|write| write.attempts.is_due(out.now()))?;
+        let shard = write.part.shard;
+        let abandoned = of_shard(&mut self.abandoned, shard);
+        let request = match write.lost_session {
+            // Unless a later write waits, the session's expiry does the same.
+            Some(_) if !abandoned.are_awaited() => return None,
+            Some((token, session)) => {
+                Request::WithToken { token, request: Box::new(write.request(session, write.ticket?)) }
             }
-            Err(refusal) => self.hopeless(out, parts, id, refusal),
+            None => {
+                let part = parts.get_mut(write.part)?;
+                let session = part.usable_id()?;
+                if write.waits_for_abandoned()
+                    && abandoned.hold_back(out, shard, id)
+                    && !out.channel.mutants.has(Mutant::AbandonedWriteOvertaken)
+                {
+                    return None;
+                }
+                let ticket = *write.ticket.get_or_insert_with(|| part.next_ticket());
+                write.request(session, ticket)
+            }
+        };
+        match leader.translate(request) {
+            Ok(request) => write.attempts.in_flight = Some(out.send(shard, Subject::Write(id), &request)),
+            Err(refusal) => _ = self.refused(out, parts, id, refusal),
         }
         Some(())
     }
@@ -166,21 +248,32 @@ impl Writes {
         (id, request): (WriteId, RequestId),
         reply: Reply,
     ) -> Result<(), LinkError> {
-        let write = self.0.get_mut(&id);
+        let write = self.all.get_mut(&id);
         let written = match reply {
             Reply::Written { revision, .. } => Some(Ok(revision)),
             Reply::GuardFailed { failed, .. } => Some(Err(failed)),
             _ => None,
         };
         let is_done = match reply {
+            Reply::Finished { outcome, .. }
+                if write.as_ref().is_some_and(|it| it.is_awaited() && it.doubt == Doubt::Settling) =>
+            {
+                self.settled(out, id, outcome);
+                false
+            }
             Reply::PutDone { session, ticket, .. }
             | Reply::Written { session, ticket, .. }
             | Reply::GuardFailed { session, ticket, .. }
             | Reply::Deleted { session, ticket, .. }
             | Reply::Finished { session, ticket, .. } => write.is_some_and(|write| {
-                write.ticket == Some(ticket)
-                    && parts.get(write.part).is_some_and(|part| part.id == Some(session))
+                let own = write.lost_session.map(|(_, id)| id).or_else(|| parts.get(write.part)?.id);
+                (own, write.ticket) == (Some(session), Some(ticket))
             }),
+            Reply::Refused(Refusal::SessionEnded { .. })
+                if write.as_ref().is_some_and(|it| !it.is_awaited()) =>
+            {
+                true
+            }
             // An answer that does not count is of a write that was given up since. Its release is answered too.
             Reply::Refused(refusal) => {
                 write.is_some_and(|write| write.attempts.answered(request))
@@ -217,9 +310,30 @@ impl Writes {
         Ok(())
     }
 
+    /// A release has finished the ticket of a write whose caller still waits. The write is sent again: under a new ticket if
+    /// it has failed, and otherwise to get its result.
+    fn settled(&mut self, out: &mut Outbox, id: WriteId, outcome: Outcome) {
+        let Some(write) = self.all.get_mut(&id) else { return };
+        (write.ticket, write.doubt) = match outcome {
+            Outcome::Cancelled | Outcome::Refused => (None, Doubt::None),
+            _ => (write.ticket, Doubt::Unanswered),
+        };
+        write.attempts.in_flight = None;
+        write.schedule(out, id);
+    }
+
     /// Returns whether the refusal says that an earlier attempt has done the write.
     fn refused(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId, refusal: Refusal) -> bool {
-        let Some(write) = self.0.get_mut(&id) else { return false };
+        let Some(write) = self.all.get_mut(&id) else { return false };
+        let is_last = is_hopeless(&refusal) || write.is_awaited() && cluster_is_full(&refusal);
+        // A cluster that is too old for requests with tokens has no lasting keys either.
+        let is_too_old = write.lost_session.is_some() && is_last && matches!(refusal, Refusal::NotYet { .. });
+        if covers_earlier_attempts(&refusal)
+            || is_too_old
+            || out.channel.mutants.has(Mutant::ClientForgetsAttempt)
+        {
+            write.doubt = Doubt::None;
+        }
         match refusal {
             Refusal::TicketFinished { outcome: Outcome::Unknown | Outcome::Done, .. }
                 if write.is_guarded() =>
@@ -232,10 +346,14 @@ impl Writes {
             }
             // An answer that got lost said no, and may have said why: ask again, under a new ticket. Another ticket is
             // named when the campaign of a proclamation is over.
-            Refusal::TicketFinished { ticket, .. } if write.is_awaited() && Some(ticket) == write.ticket => {
-                (write.ticket, write.sent) = (None, 0);
+            Refusal::TicketFinished { ticket, outcome }
+                if write.is_awaited() && Some(ticket) == write.ticket =>
+            {
+                write.ticket = None;
+                write.was_forgotten |= outcome == Outcome::Unknown;
             }
-            _ if is_hopeless(&refusal) || write.ends_at_limit(&refusal) => {
+            _ if is_last && write.doubt != Doubt::None => write.doubt = Doubt::Settling,
+            _ if is_last => {
                 self.hopeless(out, parts, id, refusal);
                 return false;
             }
@@ -249,7 +367,9 @@ impl Writes {
 
     /// Whether a refused ticket counts as finished depends on who refused, so a release finishes it.
     fn hopeless(&mut self, out: &mut Outbox, parts: &mut Parts, id: WriteId, refusal: Refusal) {
-        if self.0.get(&id).is_some_and(Write::is_awaited) {
+        if let Some(write) = self.all.get(&id).filter(|write| write.is_awaited()) {
+            let hides_doubt = write.was_forgotten && !matches!(refusal, Refusal::TicketFinished { .. });
+            let refusal = if hides_doubt { Refusal::NotLeader { leader: None } } else { refusal };
             out.emit(Event::WriteDone { write: id, result: Err(refusal) });
             self.give_up(out, parts, id);
         } else {

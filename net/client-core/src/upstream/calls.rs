@@ -4,6 +4,9 @@
 //! patient than the disks are slow would never be answered, because each retry waits for a commit of its own. Reads and
 //! renewals take no such place: their answers must be newer than the call.
 //!
+//! Callers take the refusal of a write as proof that the call has changed nothing. So once an attempt has got no answer, a
+//! refusal that says nothing about that attempt ends the call as [`Failure::Unavailable`].
+//!
 //! An *await* waits for several queued claims of one session. It ends by its timer, which news moves to the present, so it
 //! gathers all news that has arrived together. News that comes before the leader's answer or after the end is dropped,
 //! because each answer makes up for what was missed.
@@ -18,7 +21,7 @@ use palisade_wire::{Push, Request};
 
 use super::types::{Action, Answer, Awaited, CallId, Channel, Failure, Subject, Timeout};
 use crate::channel::ConnectionId;
-use crate::retry::{is_transient, pause_after};
+use crate::retry::{covers_earlier_attempts, is_transient, pause_after};
 use crate::timers::Timers;
 
 /// So many calls may wait to be sent, beside those that free something.
@@ -61,6 +64,8 @@ pub(super) struct Call {
     claim: Option<(SessionId, WaitsFor)>,
     stage: Stage,
     attempts: u32,
+    /// It is a write, and an earlier attempt got no answer.
+    is_in_doubt: bool,
     timeout: Timeout,
     /// Until when a claim that is queued waits here.
     wait_until: Time,
@@ -88,15 +93,47 @@ impl Call {
         };
         let (stage, timeout, wait_until) = (Stage::Unsent, Timeout::new(now), now + wait);
         let awaited = matches!(request.inner(), Request::Await { .. }).then(Box::default);
-        Call { request, rank, claim, stage, attempts: 0, timeout, wait_until, awaited, timer: Time::FAR }
+        Call {
+            request,
+            rank,
+            claim,
+            stage,
+            attempts: 0,
+            is_in_doubt: false,
+            timeout,
+            wait_until,
+            awaited,
+            timer: Time::FAR,
+        }
     }
 
     /// The action that ends it.
     pub(super) fn end(self, call: CallId, result: Result<Answer, Failure>) -> Action {
+        let result = result.map_err(|failure| match failure {
+            Failure::Refused(why) if self.is_in_doubt && !covers_earlier_attempts(&why) => {
+                Failure::Unavailable
+            }
+            failure => failure,
+        });
         match self.awaited {
             Some(awaited) => Action::Awaited { call, result: result.map(|_| *awaited) },
             None => Action::Answered { call, result },
         }
+    }
+
+    /// Whether it is a write with an attempt that has no answer so far.
+    fn may_have_written(&self) -> bool {
+        let is_write = matches!(
+            self.request.inner(),
+            Request::Write { .. }
+                | Request::Put { .. }
+                | Request::Delete { .. }
+                | Request::Proclaim { .. }
+                | Request::SetNote { .. }
+                | Request::FinishRun { .. }
+                | Request::StopRun { .. }
+        );
+        self.is_in_doubt || is_write && matches!(self.stage, Stage::Sent(..))
     }
 
     /// Of a command, the token of its session.
@@ -127,6 +164,10 @@ impl Calls {
         self.all.is_empty()
     }
 
+    pub(super) fn may_have_written(&self, id: CallId) -> bool {
+        self.all.get(&id).is_some_and(Call::may_have_written)
+    }
+
     pub(super) fn deadline(&self) -> Time {
         self.timers.next()
     }
@@ -137,9 +178,11 @@ impl Calls {
         }
         let connection = channel.touch(self.connection);
         connection.hurry();
-        if let Some(Call { stage: Stage::Sent(request, early), wait_until, .. }) = self.take_equal(&call) {
+        if let Some(Call { stage: Stage::Sent(request, early), wait_until, is_in_doubt, .. }) =
+            self.take_equal(&call)
+        {
             connection.reassign(request, Subject::Call(id));
-            call.stage = Stage::Sent(request, early);
+            (call.stage, call.is_in_doubt) = (Stage::Sent(request, early), is_in_doubt);
             // An offer has come meanwhile.
             if wait_until == Time::ZERO {
                 call.wait_until = wait_until;
@@ -171,7 +214,7 @@ impl Calls {
 
     pub(super) fn fail_all(&mut self, channel: &mut Channel, failure: &Failure) {
         while let Some(&id) = self.all.keys().next() {
-            self.remove_orphan(id);
+            self.put_back(channel, id);
             self.end(channel, id, Err(failure.clone()));
         }
     }
@@ -201,9 +244,10 @@ impl Calls {
         self.remove_orphan(id)
     }
 
-    pub(super) fn put_back(&mut self, id: CallId) {
+    pub(super) fn put_back(&mut self, channel: &Channel, id: CallId) {
         self.remove_orphan(id);
         if let Some(call) = self.all.get_mut(&id) {
+            call.is_in_doubt = call.may_have_written() && !channel.mutants.has(Mutant::ProxyForgetsAttempt);
             call.stage = Stage::Unsent;
             self.unsent.insert((call.rank, id));
         }
@@ -248,7 +292,7 @@ impl Calls {
             } else if call.timeout.lasts(channel.now, channel.has_live_leader(self.connection)) {
                 self.timers.set(id, &mut call.timer, call.timeout.until);
                 if let Stage::Paused = call.stage {
-                    self.put_back(id);
+                    self.put_back(channel, id);
                     channel.touch(self.connection);
                 }
             } else {

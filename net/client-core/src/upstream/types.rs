@@ -57,7 +57,8 @@ pub struct Awaited {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     Refused(Refusal),
-    /// No leader has answered within [`PATIENCE`], or a live one within [`PATIENCE_MAX`]. The request may have taken effect.
+    /// No leader has answered within [`PATIENCE`], or a live one within [`PATIENCE_MAX`]. Or a write has lost its answer,
+    /// and the retry could not find the outcome. The request may have taken effect.
     Unavailable,
     /// Too many calls wait to be sent.
     Overloaded,

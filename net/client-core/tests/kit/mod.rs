@@ -11,8 +11,8 @@ use palisade_client_core::{
     AcquireSpec, Action, ClaimId, Core, CoreConfig, Event, Input, LinkId, SessionHandle, SessionSpec,
 };
 use palisade_types::{
-    Class, ClusterId, Epoch, Fence, HolderInfo, Key, LogIndex, Mode, NodeId, OnDeath, Refusal, Reply,
-    RequestId, SessionId, SessionToken, ShardId, Standing, Term, Ticket, Time,
+    Class, ClusterId, Epoch, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, NodeId, OnDeath, Refusal,
+    Reply, RequestId, SessionId, SessionToken, ShardId, Standing, Term, Ticket, Time,
 };
 use palisade_wire::{
     ClientHello, Errand, Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello, Wait,
@@ -404,4 +404,14 @@ impl World {
         assert_eq!(self.take_events(), [Event::ClaimGranted { claim, fence: fence(3) }]);
         (claim, ticket)
     }
+}
+
+/// Refusals that a node can give without finishing the ticket of a write.
+pub(crate) fn blind_refusals() -> [Refusal; 4] {
+    [
+        Refusal::not_allowed("no put"),
+        Refusal::DiskFull { node: NodeId(1) },
+        LimitKind::Log.exceeded(1_u64),
+        LimitKind::TicketsPerSession.exceeded(1_u64),
+    ]
 }

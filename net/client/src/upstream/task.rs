@@ -182,8 +182,14 @@ impl Task {
             }
             Notice::Rejected(rejecting, error) => {
                 for (call, (_, reply)) in self.replies.extract_if(|_, (shard, _)| *shard == rejecting) {
+                    let failure = match self.upstream.may_have_written(call) {
+                        true => Failure::Unavailable(format!(
+                            "the answer was lost, and the retry failed: {error}"
+                        )),
+                        false => error.clone().into(),
+                    };
                     self.upstream.withdraw(call);
-                    let _ = reply.send(Err(error.clone().into()));
+                    let _ = reply.send(Err(failure));
                 }
             }
         }

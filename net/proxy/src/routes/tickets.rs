@@ -69,9 +69,28 @@ pub(super) async fn ask_all(
     request: impl Fn(SessionId) -> Request,
 ) -> Result<Reply, Problem> {
     let ask = |part| entry.call(with_token(session.token(), request(part)));
-    let answers =
-        join_all(session.parts().map(ask)).await.into_iter().map(|answer| answer.map(|answer| answer.reply));
-    answers.max_by_key(|answer| Weight::of(answer, ticket)).unwrap_or_else(|| Err(Problem::unexpected()))
+    let answers = join_all(session.parts().map(ask)).await;
+    combine(answers.into_iter().map(|answer| answer.map(|answer| answer.reply)), ticket)
+}
+
+/// The answer that stands for the session. No part's refusal may hide that another part has done a write.
+fn combine(answers: impl Iterator<Item = Result<Reply, Problem>>, ticket: Ticket) -> Result<Reply, Problem> {
+    let mut done = None;
+    let answers = answers.inspect(|answer| {
+        if matches!(answer, Ok(Reply::Finished { outcome: palisade_types::Outcome::Done, .. }))
+            || answer.as_ref().is_err_and(|problem| problem.is_done(ticket))
+        {
+            done = Some(answer.clone());
+        }
+    });
+    let answer = answers.max_by_key(|answer| Weight::of(answer, ticket)).ok_or_else(Problem::unexpected)?;
+    match (Weight::of(&answer, ticket), done) {
+        (Weight::Ended, Some(done)) => done,
+        (Weight::Rejected, Some(_)) => {
+            answer.map_err(|problem| Problem::new(Code::Unavailable, problem.detail))
+        }
+        _ => answer,
+    }
 }
 
 /// Which answer of the parts stands for the session: the last of these.
@@ -80,9 +99,12 @@ enum Weight {
     /// `holds` is finished, as it is in all parts but one even while its grant lasts.
     OfGrant(News),
     OfRequest(News),
-    /// A part may not have finished the ticket, so the caller must repeat the request.
-    Unanswered,
+    /// The other parts live until they expire, and a write can land there until they have finished its ticket.
     Ended,
+    /// A part has not finished the ticket, so the caller must repeat the request.
+    Rejected,
+    /// The same, and the request may have taken effect there.
+    Unanswered,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -110,9 +132,8 @@ impl Weight {
         };
         match (code, facts.outcome) {
             (Code::SessionEnded | Code::ClusterReset, _) => Weight::Ended,
-            (Code::Unavailable | Code::NotYet | Code::TooManyRequests | Code::Unauthenticated, _) => {
-                Weight::Unanswered
-            }
+            (Code::NotYet | Code::TooManyRequests | Code::Unauthenticated, _) => Weight::Rejected,
+            (Code::Unavailable, _) => Weight::Unanswered,
             (_, Some(outcome)) if facts.ticket == Some(ticket.0) => Weight::OfRequest(news(outcome)),
             (_, Some(outcome)) => Weight::OfGrant(news(outcome)),
             (_, None) => Weight::OfRequest(News::Problem),
@@ -126,6 +147,20 @@ mod tests {
     use palisade_types::Outcome::{Cancelled, Done, Forced, Refused, Unknown};
 
     use super::*;
+
+    #[test]
+    fn a_write_that_one_part_has_done_is_never_reported_as_refused() {
+        let (session, ticket) = (SessionId::default(), Ticket(2));
+        let done = Reply::Finished { session, ticket, outcome: Done };
+        let beside =
+            |other| combine([Ok(done.clone()), Err(other)].into_iter(), ticket).map_err(|it| it.code);
+        for code in [Code::TooManyRequests, Code::Unauthenticated, Code::NotYet] {
+            assert_eq!(beside(Problem::new(code, "")), Err(Code::Unavailable));
+        }
+        for code in [Code::SessionEnded, Code::NotAllowed, Code::LimitReached] {
+            assert_eq!(beside(Problem::new(code, "")), Ok(done.clone()));
+        }
+    }
 
     #[test]
     fn no_answer_of_a_part_that_has_only_spent_a_ticket_hides_that_of_another() {
@@ -144,7 +179,9 @@ mod tests {
             (ok(Unknown), ok(Cancelled)),
             (ok(Cancelled), ok(Forced)),
             (ok(Done), Err(Problem::busy("it is busy"))),
-            (Err(Problem::stopping()), ended),
+            (ok(Cancelled), ended.clone()),
+            (ended, Err(Problem::busy("it is busy"))),
+            (Err(Problem::busy("it is busy")), Err(Problem::stopping())),
         ] {
             assert!(Weight::of(&weaker, ticket) < Weight::of(&stronger, ticket), "{weaker:?} {stronger:?}");
         }

@@ -6,6 +6,7 @@ use core::fmt;
 use palisade_machine::{Command, Deed, Named};
 
 pub mod askers;
+pub(crate) mod doubts;
 pub mod durability;
 mod gains;
 pub mod keeping;

@@ -317,6 +317,7 @@ impl Stream {
                 self.change_at(committed, &AnyEvent::Plain(event.clone()), *coalesced, cursor.as_ref())
             }
             WatchItem::Progress { cursor } => {
+                self.view.iter().try_for_each(|view| demand_whole(view.values()))?;
                 let upto = cursor.revision(committed.shard);
                 if self.known.is_some() && upto.is_some_and(|upto| Some(upto) > self.known) {
                     let missing = self.next(committed).filter(|event| Some(event.revision()) <= upto);

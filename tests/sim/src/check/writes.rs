@@ -11,6 +11,7 @@ use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::write::{FailedGuard, Guard, Write};
 use palisade_types::{LogIndex, Value, ValueRow};
 
+use super::doubts::DoubtsCheck;
 use super::watches::Committed;
 use super::{Checked, demand};
 
@@ -83,6 +84,8 @@ pub struct WriteCounts {
     pub superseded: u64,
     /// Other failures.
     pub refused: u64,
+    /// Writes that a client gave up before a later write succeeded.
+    pub abandoned: u64,
     /// Reads that promised to be new.
     pub reads: u64,
 }
@@ -109,6 +112,7 @@ pub(crate) struct WritesCheck {
     /// What the applied writes have done to each key. A delete leaves `None`.
     changes: BTreeMap<String, BTreeMap<LogIndex, Option<Value>>>,
     findings: Vec<Finding>,
+    pub(crate) doubts: DoubtsCheck,
     pub(crate) counts: WriteCounts,
 }
 
@@ -122,6 +126,10 @@ impl WritesCheck {
     pub(crate) fn on_acknowledged(&mut self, log: &Committed, write: &Write, revision: LogIndex) -> Checked {
         self.counts.repeated += u64::from(self.applied.contains_key(write.as_ref().bytes()));
         self.on_applied(log, write, revision)
+    }
+
+    pub(crate) fn on_proxy_refused(&mut self, write: &Write) -> Checked {
+        self.doubts.on_proxy_refused(write, &self.applied)
     }
 
     fn on_applied(&mut self, log: &Committed, write: &Write, revision: LogIndex) -> Checked {
@@ -251,6 +259,8 @@ impl WritesCheck {
     /// The run is over, and `rows` are the keys that are left.
     pub(crate) fn finish(&mut self, log: &Committed, rows: &[ValueRow]) -> Checked {
         log.writes().iter().try_for_each(|(revision, write)| self.on_applied(log, write, *revision))?;
+        self.doubts.finish(&self.applied)?;
+        self.counts.abandoned = self.doubts.superseded();
         self.counts.untold = self.applied.len() as u64 - self.counts.written;
         let keys: Vec<String> = self.changes.keys().cloned().collect();
         let end = ReadMark { consistency: Consistency::Stale, revision: LogIndex(u64::MAX) };

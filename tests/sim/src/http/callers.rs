@@ -301,6 +301,14 @@ impl World {
         }
     }
 
+    /// The caller that has this session closes it, and waits for nothing else.
+    pub(crate) fn close_callers_session(&mut self, id: SessionId) {
+        let mut sessions = self.http.callers.iter_mut().filter_map(|caller| caller.session.as_mut());
+        if let Some(session) = sessions.find(|session| session.id == Some(id)) {
+            (session.is_closing, session.tickets) = (true, BTreeMap::new());
+        }
+    }
+
     /// Opens a session and never reads the answer, always with the same token.
     fn open_stray(&mut self, caller: usize) {
         let token = SessionToken((1 << 100) + 2 * caller as u128);

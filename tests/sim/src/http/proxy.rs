@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use palisade_client_core::Input;
 use palisade_client_core::upstream::{Action, Answer, Awaited, CallId, Failure, Route, Upstream};
-use palisade_types::{Reply, SessionId, Time};
+use palisade_types::write::Write;
+use palisade_types::{Outcome, Refusal, Reply, SessionId, Time};
+use palisade_wire::Request;
 
 use super::{HttpEvent, Question, Response, Try};
 use crate::check::keeping::Way;
@@ -24,6 +26,8 @@ pub(super) struct Proxy {
     wake: Time,
     /// Whose each call is, and of which session.
     calls: BTreeMap<CallId, (Try, Option<SessionId>)>,
+    /// The calls that are guarded writes.
+    writes: BTreeMap<CallId, Write>,
 }
 
 impl World {
@@ -76,6 +80,10 @@ impl World {
         match question {
             Question::Call(request, wait) => {
                 p.calls.insert(call, (of, request.session()));
+                if let Request::Write { write, .. } = request.inner() {
+                    self.writers.check.doubts.on_proxy_asked(write);
+                    p.writes.insert(call, write.clone());
+                }
                 upstream.call_at(self.now, call, ROUTE, request, wait);
             }
             Question::Renew(token, session) => {
@@ -126,6 +134,12 @@ impl World {
     fn respond(&mut self, proxy: usize, call: CallId, response: Response) -> Checked {
         let twice = || Violation::new("L4", format!("a proxy answers {call:?} twice: {response:?}"));
         let (to, session) = self.http.proxies[proxy].calls.remove(&call).ok_or_else(twice)?;
+        if let Some(write) = self.http.proxies[proxy].writes.remove(&call)
+            && let Response::Failed(Failure::Refused(refusal)) = &response
+            && !matches!(refusal, Refusal::TicketFinished { outcome: Outcome::Unknown, .. })
+        {
+            self.writers.check.on_proxy_refused(&write)?;
+        }
         let waiting = match &response {
             Response::Answered(Answer { reply: Reply::Queued { ticket, .. }, .. }) => {
                 session.zip(Some(Some(*ticket)))

@@ -1,5 +1,11 @@
 //! `palisade set` and `palisade delete`, and how the other commands show lasting keys.
 
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::thread;
+
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::shards::http::until_newest;
@@ -137,5 +143,49 @@ fn a_mistyped_write_is_refused_before_a_cluster_is_asked() {
         let end = finish(palisade().args(["--endpoints", &endpoint, "--timeout", "1s"]).args(words));
         assert_eq!((end.code, &*end.stdout), (Some(64), ""), "{hint}: {}", end.stderr);
         has(&end.stderr, hint);
+    }
+}
+
+/// Relays one connection to a node, except for the request that names the key `swallowed`. Returns its address, and
+/// reports that request.
+fn swallow_write(node: String) -> (String, mpsc::Receiver<()>) {
+    let (listener, (report, reports)) = (TcpListener::bind("127.0.0.1:0").expect("a port"), mpsc::channel());
+    let address = listener.local_addr().expect("an address").to_string();
+    thread::spawn(move || -> io::Result<()> {
+        let (mut near, mut far, mut bytes) = (listener.accept()?.0, TcpStream::connect(node)?, [0; 4_096]);
+        let (mut from, mut to) = (far.try_clone()?, near.try_clone()?);
+        thread::spawn(move || io::copy(&mut from, &mut to));
+        while let count @ 1.. = near.read(&mut bytes)? {
+            match String::from_utf8_lossy(&bytes[..count]).contains("swallowed") {
+                true => _ = report.send(()),
+                false => far.write_all(&bytes[..count])?,
+            }
+        }
+        far.shutdown(Shutdown::Both)
+    });
+    (address, reports)
+}
+
+#[test]
+fn a_write_without_an_answer_is_canceled_at_a_timeout_and_at_a_signal() {
+    let _one = one_cluster();
+    let cluster = cluster(1);
+    for (words, signal, status) in [
+        ("set swallowed v", Some(Signal::TERM), 143),
+        ("delete swallowed", Some(Signal::HUP), 129),
+        ("put swallowed v", Some(Signal::TERM), 143),
+        ("--timeout 3s set swallowed v", None, 69),
+    ] {
+        // On a busy host, the command may leave the relay or run out of time for the close.
+        until("a command that has closed its session", || {
+            let before = cluster.prints("palisade --json sessions").lines().count();
+            let (relay, swallowed) = swallow_write(cluster.endpoint(cluster.leader_of("swallowed")));
+            let mut command = cluster.spawn(&format!("palisade --endpoints {relay} {words}"));
+            swallowed.recv().ok()?;
+            signal.into_iter().for_each(|signal| command.signal(signal));
+            (command.wait().code() == Some(status)).then_some(())?;
+            let is_told = words.starts_with("put") || command.last_words().contains("applied. Check with");
+            (is_told && cluster.prints("palisade --json sessions").lines().count() == before).then_some(())
+        });
     }
 }

@@ -60,22 +60,17 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let value = args.value().as_bytes();
     let begun = args.session.begin(&client, &args.key)?;
     let mut launch = Launch::prepare(&args.command, args.session.at_end());
-    let putting = async {
-        let session = begun.open().await?;
-        match session.put(&args.key, value).await {
-            Ok(()) => Ok((session, Ok(()))),
-            Err(error) => Ok((session, Err(error))),
-        }
-    };
-    let (session, put) = match unless_ended(putting, &mut signals).await? {
-        Ok(put) => put.map_err(|e| connect::failure(&e))?,
+    let session = match unless_ended(begun.open(), &mut signals).await? {
+        Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
         Err(code) => return Ok(code),
     };
+    let put = unless_ended(session.put(&args.key, value), &mut signals).await?;
     let mixture_check = MixtureCheck::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
-        Ok(()) => keep(global, &present, launch.as_mut(), &mixture_check, &mut signals).await,
-        Err(error) => Err(connect::failure(&error)),
+        Ok(Ok(())) => keep(global, &present, launch.as_mut(), &mixture_check, &mut signals).await,
+        Ok(Err(error)) => Err(connect::failure(&error)),
+        Err(code) => Ok(code),
     };
     farewell(global, "close the session", present.session.close()).await;
     mixture_check.finish().await;

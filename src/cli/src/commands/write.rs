@@ -2,14 +2,15 @@
 
 use std::ffi::OsString;
 
-use palisade_client::{CallError, Fence, LogIndex, Refusal, WriteError};
+use palisade_client::{CallError, Fence, LogIndex, Refusal, Session, WriteError, WriteRequest};
 use serde_json::json;
 
 use super::{check, value};
 use crate::args::{DeleteArgs, Global, GuardArgs, SetArgs, variable};
 use crate::connect::credentials::quoted;
 use crate::connect::{self, advice};
-use crate::exec::hold::{check_name, farewell, under_own_name};
+use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name, unless_ended};
+use crate::exec::signals::Signals;
 use crate::exit::{self, Failure, with_hint};
 use crate::output::Output;
 
@@ -65,16 +66,36 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
             None => write.delete(key),
         };
     }
-    let written = write.commit().await;
-    // Without a cluster nobody would confirm the close either. The session then expires.
-    if !matches!(written, Err(WriteError::Call(CallError::Unavailable { .. }))) {
-        farewell(global, "close the session", session.close()).await;
-    }
-    let revision = written.map_err(|error| failure(&error))?;
+    let revision = commit(global, session, write).await?;
     let mut out = Output::new(global.json);
     out.line(|| json!({ "revision": revision.0 }), || revision.to_string())?;
     out.flush()?;
     Ok(0)
+}
+
+/// Sends the write and closes its session. That also cancels a write without an answer, which could undo a later one.
+async fn commit(global: &Global, session: Session, write: WriteRequest) -> Result<LogIndex, Failure> {
+    let mut signals = Signals::listen()?;
+    let (code, cause) = match unless_ended(write.commit(), &mut signals).await? {
+        Err(code) => (code, "interrupted by a signal".to_owned()),
+        Ok(Err(WriteError::Call(call))) if call.is_in_doubt() => (exit::UNAVAILABLE, advice::text(&call)),
+        Ok(written) => {
+            // The result is known, so a signal only ends the wait.
+            let _ = unless_ended(farewell(global, "close the session", session.close()), &mut signals).await;
+            return written.map_err(|error| failure(&error));
+        }
+    };
+    // Once the lease is over, a close succeeds without a word from the cluster.
+    let (id, patience) = (session.id(), GOODBYE.min(global.timeout).min(session.remaining()));
+    let closed = unless_ended(tokio::time::timeout(patience, session.close()), &mut signals).await?;
+    let doubt = match closed {
+        Ok(Ok(Ok(()))) if !patience.is_zero() => ". Check with `palisade get` before you retry".to_owned(),
+        _ => format!(
+            ", and can still be applied until session {id} has expired. When `palisade sessions` no longer \
+             lists that session, check with `palisade get`"
+        ),
+    };
+    Err(Failure::new(code, format!("{cause}\nhint: the write may have been applied{doubt}")))
 }
 
 /// Gives each guard its key.
@@ -121,11 +142,6 @@ fn failure(error: &WriteError) -> Failure {
         WriteError::Conflict { .. } => Failure::new(exit::REFUSED, message()),
         WriteError::NotHeld(_) => Failure::new(exit::LOST, message()),
         WriteError::Invalid(_) => Failure::usage(error.to_string()),
-        WriteError::Call(call) if error.is_in_doubt() => {
-            let text = advice::text(call);
-            let doubt = "the write may have been applied. Check with `palisade get` before you retry";
-            Failure::new(exit::UNAVAILABLE, format!("{text}\nhint: {doubt}"))
-        }
         WriteError::Call(call) => match next_step(error) {
             Some(step) => connect::failure_saying(call, with_hint(call, step)),
             None => connect::failure(call),

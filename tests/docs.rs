@@ -466,3 +466,8 @@ fn every_answer_of_the_gate_is_explained() {
         assert!(rows().any(|row| row.contains(&format!("`{error}`"))), "{error}");
     }
 }
+
+#[test]
+fn the_haproxy_block_does_not_hold_watch_events_back() {
+    assert!(read("docs/deploy/proxy.md").contains("\n    option http-no-delay\n"));
+}

@@ -79,10 +79,10 @@ mod tests {
             for mut first in [restore((START - 1, [5, 9]), asked, START), [asked, asked.min(ERA)]] {
                 assert!(first[0] >= asked);
                 let (mut backups, mut choices) = (vec![], choices);
-                for now in (1..=4).map(|round| START + 10 * round) {
-                    backups.push((now - 9, first.map(|it| it + 3)));
+                for time in (1..=4).map(|round| START + 10 * round) {
+                    backups.push((time - 9, first.map(|it| it + 3)));
                     let used = first.map(|it| it + 9 * PER_SECOND);
-                    first = restore(backups[choices % backups.len()], 0, now);
+                    first = restore(backups[choices % backups.len()], 0, time);
                     choices /= backups.len();
                     assert!(is_above(first, used), "{asked}: {first:?} after {used:?}");
                 }

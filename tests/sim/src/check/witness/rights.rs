@@ -184,11 +184,13 @@ impl Witness {
         if !self.tally.judges(Rule::P2, &[(Exception::StatusRefused, matches!(request, Request::Status))]) {
             return true;
         }
+        let is_foreign = |session| {
+            let owner = self.model.caller_of(session);
+            !owner.is_anonymous() && !viewer.caller.holds(owner.name())
+        };
         match request {
-            Request::Attach { session, .. } => {
-                let owner = self.model.caller_of(*session);
-                !owner.is_anonymous() && !viewer.caller.holds(owner.name())
-            }
+            Request::Attach { session, .. } => is_foreign(*session),
+            Request::WithToken { .. } if request.session().is_some_and(is_foreign) => true,
             Request::Write { write, .. } => {
                 let lacks = |verb, key| self.rights.ever(viewer, Need::Key(verb, key), false);
                 write.as_ref().changes().any(|change| lacks(Verb::Put, change.key()))

@@ -43,7 +43,7 @@ fn guarded_writes_break_no_rule() {
         ("conflicts", sum(|r| r.guarded.conflicts), 700),
         ("fences that had a successor", sum(|r| r.guarded.superseded), 500),
         ("other failures", sum(|r| r.guarded.refused), 1_500),
-        ("abandoned writes before a later success", sum(|r| r.guarded.abandoned), 150),
+        ("abandoned writes before a later success", sum(|r| r.guarded.abandoned), 1_000),
         ("reads", sum(|r| r.guarded.reads), 3_500),
         ("changes of lasting keys that watchers were told", sum(|r| r.told_lasting), 2_500),
     ]);

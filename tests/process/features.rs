@@ -409,3 +409,32 @@ fn work_that_cancels_its_own_candidate_returns_its_error_even_after_a_loss() {
         assert_eq!(end, Err(LeadError::Failed(2)));
     });
 }
+
+#[test]
+fn finished_work_succeeds_although_the_lease_ends_during_the_release() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start();
+    let client = blocking::Client::connect(palisade_client::ClientConfig::new(cluster.endpoints())).unwrap();
+    let session = client.session().ttl(Duration::from_secs(8)).open().unwrap();
+    let result = session.advisory("k").locked(|_| {
+        cluster.kill_all();
+        Ok::<_, ()>("done")
+    });
+    assert_eq!((result, session.is_valid()), (Ok("done"), false));
+}
+
+#[test]
+fn a_cancelled_candidate_renews_its_lease_while_its_work_stops() {
+    with_blocking_session(|client, _| {
+        let candidate = client.session().ttl(Duration::from_secs(6)).lead("e", "me");
+        let canceller = candidate.canceller();
+        let end = candidate.run(|leadership| {
+            canceller.cancel();
+            assert_eq!(leadership.lost_within(PATIENCE), Some(LostReason::ShuttingDown));
+            let mut left = leadership.grace();
+            until("a renewal", || (std::mem::replace(&mut left, leadership.grace()) < left).then_some(()));
+            Ok::<(), ()>(())
+        });
+        assert_eq!(end, Ok(()));
+    });
+}

@@ -255,7 +255,7 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             Reply::Refused(Refusal::ClusterReset)
         }
         Request::Watch { selector: Selector::Prefix(prefix), .. } if prefix.ends_with("full") => {
-            Reply::Refused(palisade_types::LimitKind::WatchesPerNode.exceeded(1))
+            Reply::Refused(palisade_types::LimitKind::WatchesPerNode.exceeded(1_u64))
         }
         Request::Watch { watch, .. } => {
             Reply::Watching { watch: *watch, cluster: CLUSTER, shard: ShardId(0), revision: LogIndex(12) }

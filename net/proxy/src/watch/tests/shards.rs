@@ -91,7 +91,7 @@ impl World {
                     self.upstreams.insert(id, Some(self.counts(&from)));
                 }
                 Effect::Start((), id, ..) | Effect::StartListing((), id, ..) => {
-                    drop(self.upstreams.insert(id, None))
+                    self.upstreams.insert(id, None);
                 }
                 Effect::Stop((), id) => assert!(self.upstreams.remove(&id).is_some()),
                 Effect::Wake(_) => {}

@@ -1,7 +1,6 @@
 package palisade;
 
 import java.time.Duration;
-import java.util.Arrays;
 import java.util.List;
 
 /**
@@ -13,16 +12,11 @@ import java.util.List;
  * @param holding the number of holders
  * @param holders the first 100 holders
  * @param waiting the number of waiters in the cluster's queue, without callers that are still queued inside a client
- * @param waiters the first 100 waiters
- * @param transitions the last 8 transitions, newest first
- * @param value the value of an election's leader, or empty
- * @param valueHex the value in hexadecimal if the value is not valid UTF-8, and otherwise empty
  */
 public record Description(String keyClass, String resource, long epoch, long holding, List<Holder> holders,
-        long waiting, List<Waiter> waiters, List<Transition> transitions, String value, String valueHex) {
-    /** Creates a record whose other components are empty, zero or false. */
-    public Description(String keyClass, String resource, long epoch, long holding, List<Holder> holders, long waiting) {
-        this(keyClass, resource, epoch, holding, holders, waiting, List.of(), List.of(), "", "");
+        long waiting) {
+    private record Extra(List<Waiter> waiters, List<Transition> transitions, String value, String valueHex) {
+        static final Extra NONE = new Extra(List.of(), List.of(), "", "");
     }
 
     /**
@@ -62,25 +56,31 @@ public record Description(String keyClass, String resource, long epoch, long hol
     }
 
     static Description of(Json json) {
-        return new Description(json.get("class").text(""), json.get("resource").text(""), json.get("epoch").digits(),
-                json.get("holding").number(), json.get("holders").list().stream().map(Holder::of).toList(),
-                json.get("waiting").number(), json.get("waiters").list().stream().map(Waiter::of).toList(),
+        var description = new Description(json.get("class").text(""), json.get("resource").text(""),
+                json.get("epoch").digits(), json.get("holding").number(),
+                json.get("holders").list().stream().map(Holder::of).toList(), json.get("waiting").number());
+        return Extras.attach(description, new Extra(json.get("waiters").list().stream().map(Waiter::of).toList(),
                 json.get("transitions").list().stream().map(Transition::of).toList(), json.content(),
-                json.get("value_hex").text(""));
+                json.get("value_hex").text("")));
     }
 
-    /** Compares only the components up to {@code waiting}. */
-    @Override
-    public boolean equals(Object other) {
-        return other instanceof Description that && compared().equals(that.compared());
+    /** {@return the first 100 waiters} */
+    public List<Waiter> waiters() {
+        return Extras.of(this, Extra.NONE).waiters;
     }
 
-    @Override
-    public int hashCode() {
-        return compared().hashCode();
+    /** {@return the last 8 transitions, newest first} */
+    public List<Transition> transitions() {
+        return Extras.of(this, Extra.NONE).transitions;
     }
 
-    private List<Object> compared() {
-        return Arrays.asList(keyClass, resource, epoch, holding, holders, waiting);
+    /** {@return the value of an election's leader, or empty} */
+    public String value() {
+        return Extras.of(this, Extra.NONE).value;
+    }
+
+    /** {@return the value in hexadecimal if the value is not valid UTF-8, and otherwise empty} */
+    public String valueHex() {
+        return Extras.of(this, Extra.NONE).valueHex;
     }
 }

@@ -2,8 +2,6 @@ package palisade;
 
 import java.io.Serializable;
 import java.time.Duration;
-import java.util.Arrays;
-import java.util.List;
 
 /**
  * A session that holds a key.
@@ -12,35 +10,31 @@ import java.util.List;
  * @param owner the name of the session's client, or empty
  * @param epoch the epoch of the session's grant
  * @param shared whether the grant is shared
- * @param incarnation the incarnation tag of the session, or empty
- * @param held how long the key has been held
- * @param standing the state of the session: {@code live}, {@code ending} or {@code quarantined}
  */
-public record Holder(String sessionId, String owner, long epoch, boolean shared, String incarnation, Duration held,
-        String standing) implements Serializable {
-    /** Creates a record whose other components are empty, zero or false. */
-    public Holder(String sessionId, String owner, long epoch, boolean shared) {
-        this(sessionId, owner, epoch, shared, "", Duration.ZERO, "");
+public record Holder(String sessionId, String owner, long epoch, boolean shared) implements Serializable {
+    private record Extra(String incarnation, Duration held, String standing) {
+        static final Extra NONE = new Extra("", Duration.ZERO, "");
     }
 
     static Holder of(Json json) {
-        return new Holder(json.get("session_id").text(""), json.get("owner").text(""), json.get("epoch").digits(0),
-                json.get("shared").flag(), json.get("incarnation").text(""), json.get("held_ms").millis(),
-                json.get("standing").text(""));
+        var holder = new Holder(json.get("session_id").text(""), json.get("owner").text(""),
+                json.get("epoch").digits(0), json.get("shared").flag());
+        return Extras.attach(holder, new Extra(json.get("incarnation").text(""), json.get("held_ms").millis(),
+                json.get("standing").text("")));
     }
 
-    /** Compares only the components up to {@code shared}. */
-    @Override
-    public boolean equals(Object other) {
-        return other instanceof Holder that && compared().equals(that.compared());
+    /** {@return the incarnation tag of the session, or empty} */
+    public String incarnation() {
+        return Extras.of(this, Extra.NONE).incarnation;
     }
 
-    @Override
-    public int hashCode() {
-        return compared().hashCode();
+    /** {@return how long the key has been held} */
+    public Duration held() {
+        return Extras.of(this, Extra.NONE).held;
     }
 
-    private List<Object> compared() {
-        return Arrays.asList(sessionId, owner, epoch, shared);
+    /** {@return the state of the session: {@code live}, {@code ending} or {@code quarantined}} */
+    public String standing() {
+        return Extras.of(this, Extra.NONE).standing;
     }
 }

@@ -1,5 +1,6 @@
 package palisade.test;
 
+import java.lang.reflect.Modifier;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -7,9 +8,12 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
+import java.util.Set;
 
 /** Turns what the client returns into JSON values, under the names of the HTTP API. */
 final class Records {
+    private static final Set<String> NOT_FIELDS = Set.of("equals", "hashCode", "toString", "bytes");
+
     private Records() {
     }
 
@@ -30,11 +34,14 @@ final class Records {
 
     private static Map<String, Object> fieldsOf(Record value) {
         var fields = new HashMap<String, Object>();
-        for (var component : value.getClass().getRecordComponents()) {
-            String name = component.getName().replace("keyClass", "class").replaceAll("[A-Z]", "_$0")
-                    .toLowerCase(Locale.ROOT) + (component.getType() == Duration.class ? "_ms" : "");
+        for (var method : value.getClass().getDeclaredMethods()) {
+            if (!Modifier.isPublic(method.getModifiers()) || NOT_FIELDS.contains(method.getName())) {
+                continue;
+            }
+            String name = method.getName().replace("keyClass", "class").replaceAll("[A-Z]", "_$0")
+                    .toLowerCase(Locale.ROOT) + (method.getReturnType() == Duration.class ? "_ms" : "");
             try {
-                fields.put(name, of(component.getAccessor().invoke(value)));
+                fields.put(name, of(method.invoke(value)));
             } catch (ReflectiveOperationException e) {
                 throw new IllegalStateException(e);
             }

@@ -56,7 +56,7 @@ export class Callers {
       return lock.grant;
     }
     if (this.#locksOf(key, context.inherited).some(({ valid, grant }) => valid && grant.mode)) {
-      const problem = `a callback of a socket, timer or tick cannot re-enter "${key}", and waits for the holder`;
+      const problem = `a callback of a socket, interval or the like cannot re-enter "${key}", and waits for the holder`;
       this.log.warnOnce("stranger", `${problem}; ${USE_HOLDER}`);
     }
     return undefined;

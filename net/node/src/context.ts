@@ -1,11 +1,33 @@
-// A value that follows a task through its awaits, and nowhere else.
+// A value that follows a task through its awaits and the one-shot callbacks that it schedules.
 //
-// `AsyncLocalStorage` also follows sockets, timers and ticks. A shared connection or a batching timer then runs the
-// callbacks of all tasks in the context of the task that happened to create it.
+// `AsyncLocalStorage` also follows sockets and other long-lived resources. A shared connection then runs the callbacks
+// of all tasks in the context of the task that happened to create it.
 
-import { AsyncLocalStorage, AsyncResource, createHook, executionAsyncResource } from "node:async_hooks";
+import {
+  AsyncLocalStorage,
+  AsyncResource,
+  createHook,
+  executionAsyncId,
+  executionAsyncResource,
+} from "node:async_hooks";
 
 type Carrier<T> = Record<symbol, T | undefined>;
+
+/** Ticks, immediates, and the requests of `fs`, `dns` and `crypto`. */
+const ONE_SHOT = /^(TickObject|Immediate|FSREQCALLBACK|GET\w+REQWRAP|QUERYWRAP|(?!HTTP)[A-Z0-9]+REQUEST)$/;
+
+/** Whether a new resource calls back for the task that creates it, and for no other. */
+function continuesTask(type: string, trigger: number, resource: object): boolean {
+  if (type === "PROMISE") return true;
+  // With an `AsyncResource`, a library says whose callback it runs. An emitter has the listeners of many tasks.
+  if (resource instanceof AsyncResource) return !("eventEmitter" in resource);
+  // A socket names itself as the trigger of the steps that connect it.
+  if (trigger !== executionAsyncId()) return false;
+  if (type !== "Timeout") return ONE_SHOT.test(type);
+  // Node's own timers, such as a socket's idle timeout, are unreferenced from the start.
+  const timer = resource as { _repeat?: number | null; hasRef?: () => boolean };
+  return !timer._repeat && timer.hasRef?.() === true;
+}
 
 export class Context<T> {
   /** Whether the runtime has Node's hooks for promises. That is known after the first `run`. */
@@ -37,10 +59,9 @@ export class Context<T> {
 
   #followPromises(): boolean {
     if ("Bun" in globalThis || "Deno" in globalThis) return false;
-    const init = (_id: number, type: string, _trigger: number, resource: object): void => {
-      // With an `AsyncResource`, a library says whose callback it runs. An emitter has the listeners of many tasks.
-      const isOwn = type === "PROMISE" || (resource instanceof AsyncResource && !("eventEmitter" in resource));
-      if (isOwn) (resource as Carrier<T>)[this.#slot] = this.own;
+    const init = (_id: number, type: string, trigger: number, resource: object): void => {
+      const value = this.own;
+      (resource as Carrier<T>)[this.#slot] = value && continuesTask(type, trigger, resource) ? value : undefined;
     };
     createHook({ init }).enable();
     return true;

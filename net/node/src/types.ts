@@ -108,7 +108,7 @@ export interface LockAllOptions<Who = LockHolder> extends HoldOptions {
   holder?: Who | undefined;
   /**
    * Makes the lock re-entrant without a `holder`. This option requires a callback. The holder is that callback, with
-   * all code that the callback reaches through calls and promises.
+   * all code that the callback reaches through calls, promises and one-shot callbacks such as timeouts.
    *
    * @deprecated Use `holder`. The client cannot tell when your callback runs another request's code, for example by
    *   draining a shared queue. That code then re-enters the lock.

@@ -2,7 +2,10 @@
 
 import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
+import { randomBytes } from "node:crypto";
+import { lookup } from "node:dns";
 import { EventEmitterAsyncResource, once } from "node:events";
+import { readFile } from "node:fs";
 import { stat } from "node:fs/promises";
 import net from "node:net";
 import process from "node:process";
@@ -94,6 +97,27 @@ describe("a reentrant callback", () => {
     assert.deepEqual([new Set(epochs), warnings], [new Set([1n]), []]);
   });
 
+  const oneShots = {
+    timer: setTimeout,
+    "unreferenced timer": (call) => setTimeout(call).unref(),
+    immediate: setImmediate,
+    tick: process.nextTick,
+    microtask: globalThis.queueMicrotask,
+    "fs callback": (call) => readFile(new URL(import.meta.url), call),
+    "dns callback": (call) => lookup("localhost", call),
+    "crypto callback": (call) => randomBytes(1, call),
+  };
+
+  for (const [name, schedule] of Object.entries(oneShots)) {
+    test(`re-enters from its own ${name}`, async (t) => {
+      const { client, warnings } = await mocked(t);
+      const seen = gate();
+      const retry = () => Promise.all([client.holds("k"), client.lock("k", REENTRANT, ({ epoch }) => epoch)]);
+      await client.lock("k", REENTRANT, () => (schedule(() => schedule(() => seen.open(retry()))), seen));
+      assert.deepEqual([await seen, warnings], [[true, 1n], []]);
+    });
+  }
+
   test("keeps its key when an inner level is released, and nests with sets", async (t) => {
     const { client, proxy } = await mocked(t);
     await client.lockAll(["a", "b"], REENTRANT, async (outer) => {
@@ -120,10 +144,16 @@ describe("a reentrant callback", () => {
       const timer = setInterval(() => (clearInterval(timer), callback()));
     },
     emitter: (_, callback) => new EventEmitterAsyncResource({ name: "shared" }).once("row", callback).emit("row"),
-    timer: (_, callback) => setTimeout(callback),
-    tick: (_, callback) => process.nextTick(callback),
+    async "socket that is idle"(t, callback) {
+      const { port } = new URL(await listen(t, net.createServer()));
+      const socket = net.connect(port, "127.0.0.1").setTimeout(1, () => (socket.destroy(), callback()));
+    },
+    "socket that cannot connect"(_, callback) {
+      const fail = (_host, _options, done) => setImmediate(done, new Error("no address"));
+      net.connect({ host: "db.invalid", port: 1, lookup: fail }).once("error", callback);
+    },
   };
-  const detours = [(call) => call(), process.nextTick, async (call) => (await timers.setImmediate(), call())];
+  const detours = [(call) => call(), async (call) => (await timers.setImmediate(), call()), ...Object.values(oneShots)];
 
   for (const [name, open] of Object.entries(resources)) {
     test(`is not re-entered from a shared ${name}`, async (t) => {

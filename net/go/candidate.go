@@ -34,7 +34,8 @@ type Candidate struct {
 //   - ctx ends.
 //   - The client is closed.
 //   - The cluster rejects the campaign.
-//   - OnElected returns an error that does not match [ErrUnavailable], and the leadership was not lost.
+//   - OnElected returns an error that is not an outage, and the leadership was not lost. An outage is
+//     [ErrUnavailable], or the [ErrLost] of another key whose lease has just run out.
 //
 // No callback is running when Lead returns. After ctx has ended, Lead waits for OnElected to return, and then waits at
 // most 2 s for the cluster to confirm the resignation.
@@ -61,6 +62,7 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	options := CampaignOptions{MaxHold: candidate.MaxHold}
 	for outages := 0; ctx.Err() == nil; pause(ctx, outages) {
 		var leadership *Leadership
+		began := time.Now()
 		err := c.outlast(ctx, candidate.Key, func() (err error) {
 			leadership, err = c.CampaignWith(ctx, candidate.Key, candidate.Value, options)
 			return err
@@ -71,7 +73,7 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 		switch err := c.serve(ctx, candidate, newTerm(leadership)); {
 		case err == nil:
 			outages = 0
-		case errors.Is(err, ErrUnavailable):
+		case isOutageSince(began, err):
 			outages++
 			c.proxies.log(slog.LevelWarn, "resigned because the leader's work could not reach the cluster",
 				"key", candidate.Key, "error", err)
@@ -80,6 +82,13 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// isOutageSince includes the lease of another shard, which can run out before the leadership's. A key that was lost
+// earlier does not count, because it would fail every term.
+func isOutageSince(began time.Time, err error) bool {
+	var lost *lapse
+	return errors.Is(err, ErrUnavailable) || (errors.As(err, &lost) && lost.at.After(began))
 }
 
 // outlast calls attempt again for as long as the cluster is unavailable.

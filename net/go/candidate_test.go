@@ -155,6 +155,19 @@ func TestACandidateGoesOnAfterALossThatOnlyItsResignationShows(t *testing.T) {
 	}
 }
 
+func TestAnotherLeaseThatRunsOutIsAnOutageOnlyForTheTermAtThatTime(t *testing.T) {
+	config := Config{URL: newMock(t).URL, TTL: time.Hour}
+	other, terms := connect(t, config), 0
+	suspend := suspender(other)
+	held := lock(t, other, "other")
+	is(t, connect(t, config).Lead(background, Candidate{Key: "k", OnElected: func(context.Context, *Leadership) error {
+		terms++
+		suspend(time.Hour)
+		return fmt.Errorf("wrapped: %w", held.Err())
+	}}), ErrLost)
+	equal(t, terms, 2)
+}
+
 func TestWorkThatClosesItsClientLeadsUntilItReturns(t *testing.T) {
 	client, key := tagged(t)
 	client.stopTime = time.Hour

@@ -14,6 +14,14 @@ import (
 // errOtherShard ends a session that the cluster has opened in another shard than the client expected.
 var errOtherShard = fmt.Errorf("%w: the cluster's shards have changed", ErrLost)
 
+// A lapse is the loss of a session whose lease has run out.
+type lapse struct {
+	error
+	at time.Time
+}
+
+func (l *lapse) Unwrap() error { return l.error }
+
 // A session keeps the lease on which a client's claims and keys in one shard depend.
 type session struct {
 	client  *Client
@@ -92,7 +100,7 @@ func (s *session) remaining() time.Duration {
 		if failures := s.client.proxies.failures(); failures != "" {
 			why = " because the cluster is unavailable" + enclose(failures)
 		}
-		s.end(fmt.Errorf("%w: the session was not renewed in time%s", ErrLost, why))
+		s.end(&lapse{fmt.Errorf("%w: the session was not renewed in time%s", ErrLost, why), time.Now()})
 	}
 	return max(left, 0)
 }

@@ -9,6 +9,10 @@ type view struct {
 
 // take tells whether the state is complete.
 func (v *view) take(event Event) bool {
+	// With an unknown format of cursors, the next ID would seem to complete what the broken stream has left.
+	if event.isFirst && parseCursor(event.Cursor) == nil {
+		v.pending = nil
+	}
 	switch event.Kind {
 	case Listing:
 		v.pending, v.isListing = nil, true

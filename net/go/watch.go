@@ -83,6 +83,7 @@ type Event struct {
 	// Ending is true for a row whose session has ended, so that the key is about to be released or deleted.
 	Ending bool `json:"ending"`
 
+	isFirst bool // Of its stream.
 	hasNext bool // A further event has arrived already.
 	hasID   bool // Cursor is its own, and not that of an earlier event.
 }
@@ -115,6 +116,7 @@ type watch struct {
 	hasPast   bool        // Whether a listing would replace something.
 	listsAt   Consistency // Set if the watch serves a list.
 	events    int
+	earlier   int // How many of these events came from earlier streams.
 }
 
 func (w *watch) run(ctx context.Context, ps *proxies) error {
@@ -174,6 +176,7 @@ func (w *watch) stream(ctx context.Context, ps *proxies) (*route, error) {
 	context.AfterFunc(ctx, events.from.cancel)
 	silence := time.AfterFunc(silenceMax, func() { cancel(errNoAnswer) })
 	defer silence.Stop()
+	w.earlier = w.events
 	for reader := newEventReader(events); ctx.Err() == nil; {
 		silence.Reset(silenceMax)
 		m, err := reader.next()
@@ -205,7 +208,7 @@ func (w *watch) deliver(m message, hasNext bool) error {
 	}
 	event := wire.Event
 	event.Kind, event.Value, event.hasNext = EventKind(m.name), event.Value+string(wire.Hex), hasNext
-	event.hasID = m.id != ""
+	event.isFirst, event.hasID = w.events == w.earlier, m.id != ""
 	if event.What == "put" {
 		event.Modified = cmp.Or(event.Modified, event.Revision)
 	}

@@ -96,7 +96,7 @@ class Candidate:
         loss = leadership._claim().why_lost() if leadership else ""
         if self._leader_error:
             raise self._leader_error
-        if error and not self._outlasts(error, leadership is not None, loss):
+        if error and not self._outlasts(error, leadership, loss):
             raise error
         if error is None or loss:
             if error and not isinstance(error, Error):
@@ -109,15 +109,17 @@ class Candidate:
             self._has_warned = True
             await self._pause(PAUSE)
 
-    def _outlasts(self, error: Exception, was_elected: bool, loss: str) -> bool:
+    def _outlasts(self, error: Exception, leadership: Handle | None, loss: str) -> bool:
         if loss and loss != FORKED:
             # After a close there is no next term, so the caller gets the work's own error.
             return loss != CLOSED or isinstance(error, Error)
         if isinstance(error, Closed):
             return self._core.closed.is_set
-        if not was_elected and isinstance(error, Refused):
+        if leadership:
+            return _is_outage(error, leadership._claim().began_at)
+        if isinstance(error, Refused):
             return error.status == 410 or is_blocked(error.problem)
-        return _is_outage(error) or (not was_elected and isinstance(error, LockLost))
+        return isinstance(error, (Unavailable, LockLost))
 
     async def _pause(self, longest: float) -> None:
         await self._io.wait(self._core.closed, now() + jitter(longest))
@@ -127,10 +129,13 @@ class Candidate:
         self._leaders.close()
 
 
-def _is_outage(error: BaseException, depth: int = 8) -> bool:
+def _is_outage(error: BaseException, since: float, depth: int = 8) -> bool:
     """The work may have wrapped the error, with `raise ... from` or in a `TaskGroup`."""
-    if isinstance(error, Error) or not depth:
+    if isinstance(error, LockLost) and error._lapsed_at is not None:
+        # Another shard's lease can run out before the leadership's. A key that was lost earlier would fail every term.
+        return error._lapsed_at >= since
+    if (isinstance(error, Error) and not isinstance(error, LockLost)) or not depth:
         return isinstance(error, Unavailable)
     group = getattr(error, "exceptions", None)
     causes = group if isinstance(group, tuple) and group else (error.__cause__,)
-    return all(isinstance(cause, BaseException) and _is_outage(cause, depth - 1) for cause in causes)
+    return all(isinstance(cause, BaseException) and _is_outage(cause, since, depth - 1) for cause in causes)

@@ -108,7 +108,12 @@ class Claim:
         raise self._lost(self.why_lost() or "it was released")
 
     def _lost(self, why: str) -> LockLost:
-        return LockLost(f"{self.key!r} is no longer held: {why}")
+        error = LockLost(f"{self.key!r} is no longer held: {why}")
+        error._lapsed_at = self.lapsed_at()
+        return error
+
+    def lapsed_at(self) -> float | None:
+        return self.ticket.session.lapsed_at if self.ticket else None
 
     def refuted(self, why: str) -> LockLost:
         """Takes note that the cluster has called the grant over."""
@@ -457,7 +462,8 @@ class Claim:
             ):
                 raise self.refuted(FORCED) from None
             if isinstance(error, Error) and not held.session.remaining():
-                raise in_doubt(self.key, self._lost(held.session.end_reason), LockLost) from None
+                loss = self._lost(held.session.end_reason)
+                raise in_doubt(self.key, loss, LockLost) from loss
             if isinstance(error, Unavailable) or (isinstance(error, Refused) and error.in_doubt):
                 raise in_doubt(self.key, error) from None
             raise

@@ -48,6 +48,9 @@ class Claims(Claim):
     def why_lost(self) -> str:
         return _first_loss(self.parts) if self.grant else ""
 
+    def lapsed_at(self) -> float | None:
+        return max(filter(None, (part.lapsed_at() for part in self.parts)), default=None)
+
     def check(self) -> Ticket:
         if not self.remaining():
             raise self._lost(self.why_lost() or "it was released")

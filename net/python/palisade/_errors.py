@@ -35,6 +35,9 @@ class LockLost(Error):
     Stop the work that it protected. Another client may already hold the key.
     """
 
+    # When the session's lease ran out, if that has happened.
+    _lapsed_at: float | None = None
+
 
 class NotRecorded(LockLost):
     """A job's function succeeded, but the cluster may not have recorded the success. The slot can run again.

@@ -252,6 +252,10 @@ class Session:
         return self.has_lapsed and now() >= self._deadline()
 
     @property
+    def lapsed_at(self) -> float | None:
+        return self._deadline() if self.has_run_out else None
+
+    @property
     def may_be_relied_on(self) -> bool:
         """The work under a lost session may still be stopping, until the cluster has surely ended the session."""
         is_closed = self.end_reason == CLOSED and not self.is_left_to_expire

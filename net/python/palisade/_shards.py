@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+from collections import deque
 from collections.abc import Callable
 
 from ._abandoned_writes import AbandonedWrites
@@ -14,6 +15,7 @@ from ._session import RESET, Owner, Session
 from ._tie import Tie
 
 KEYS_KEPT = 10_000
+LOST_KEPT = 1024
 
 
 class _Family:
@@ -38,6 +40,8 @@ class _Family:
 class Shards:
     def __init__(self, proxies: Proxies, owner: Callable[[], Owner | None]) -> None:
         self.sessions: dict[int | None, Session] = {}
+        # The IDs of earlier sessions, whose ephemeral keys stay until the cluster has ended these sessions too.
+        self.lost_ids: deque[str] = deque(maxlen=LOST_KEPT)
         self.lanes = Lanes(proxies)
         self._proxies = proxies
         self._owner = owner
@@ -79,6 +83,8 @@ class Shards:
 
     def new_session(self, shard: int | None, key: str) -> Session:
         """It is not yet started."""
+        if (lost := self.sessions.get(shard)) and lost.handle and lost.end_reason != RESET:
+            self.lost_ids.append(lost.handle.partition(".")[0])
         if self._family is None or not self._family.has_room(shard):
             self._family = _Family(self._proxies)
         family, settings = self._family, self._proxies.settings
@@ -90,6 +96,7 @@ class Shards:
 
     def _reset(self) -> None:
         self.forget()
+        self.lost_ids.clear()
         abandoned, self._abandoned = self._abandoned, {}
         for writes in abandoned.copy().values():
             writes.forget()

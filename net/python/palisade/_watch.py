@@ -196,6 +196,31 @@ def _number(data: Json, name: str) -> int | None:
     return None if data.get(name) is None else int(data[name])
 
 
+class _WholeRevisions(Stream):
+    """Holds changes back until their revision is complete."""
+
+    def __init__(self, core: Callable[[], Core], prefix: str) -> None:
+        super().__init__(core, None, prefix, None)
+        self._unfinished: list[Message] = []
+
+    async def _connect(self, core: Core, io: Io) -> tuple[Attempt, Connection, EventStream]:
+        # The new stream repeats these changes, but the cursor of another shard's change can come first.
+        self._unfinished = []
+        return await super()._connect(core, io)
+
+    def _hear(self, message: Message) -> None:
+        if message.event == "listing":
+            self._unfinished = []
+        if message.event == "change" and not self._is_listing:
+            self._unfinished.append(message)
+            if message.id:
+                changes, self._unfinished = self._unfinished, []
+                for change in changes:
+                    super()._hear(change)
+        elif message.event == "error" or not self._unfinished:
+            super()._hear(message)
+
+
 class _View:
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
@@ -238,7 +263,7 @@ class Members(_View):
     """The keys with a prefix. Changes that arrive together give one view, and half a listing or write gives none."""
 
     def __init__(self, core: Callable[[], Core], prefix: str) -> None:
-        super().__init__(Stream(core, None, prefix, None))
+        super().__init__(_WholeRevisions(core, prefix))
         self._members: dict[str, str] = {}
         self._shown: dict[str, str] | None = None
 

@@ -155,6 +155,8 @@ class Write:
         # Other refusals can come before the cluster has looked the ticket up.
         if error.code in ("class_mismatch", "owned_by_other"):
             ticket.finish()
+            if error.problem.get("session_id") in core.shards.lost_ids:
+                return
         elif (error.status != 409 or call.unanswered) and await ticket.may_be_done(io, call, core.patience()):
             raise in_doubt(self._key, error) from None
         raise error

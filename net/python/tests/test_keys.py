@@ -217,6 +217,16 @@ class Answers(unittest.TestCase):
         with palisade.Client(Server(self, answer, keep_alive=False).url, patience=PATIENCE) as client:
             self.assertEqual(list(client.list_keys()), ["a", "b"])
 
+    def test_a_write_waits_only_for_a_key_that_its_own_lost_session_has_left(self):
+        own, foreign = (
+            response({"status": 409, "code": "owned_by_other", "session_id": owner}, 409) for owner in ("0-1", "0-2")
+        )
+        answers = problem(410, "session_ended"), own, response({"revision": "7"}), foreign
+        client = self.writing(*answers, patience=PATIENCE)
+        self.assertRaises(palisade.Unavailable, client.write, ephemeral={"k": "v"})
+        self.assertEqual(client.write(ephemeral={"k": "v"}), 7)
+        self.assertRaises(palisade.Refused, client.write, ephemeral={"k": "v"})
+
     def test_an_old_cluster_or_proxy_is_named(self):
         for answer in (problem(503, "not_yet"), problem(404, "no_route")):
             self.assertRaisesRegex(palisade.Refused, "upgrade", self.writing(answer).set, "k", "v")
@@ -263,7 +273,9 @@ class Answers(unittest.TestCase):
 
         head = "HTTP/1.1 200 X\r\nContent-Type: text/event-stream\r\n\r\n"
         listing = "event: listing\ndata: {}\n\nevent: listed\nid: 1\ndata: {}\n\n"
-        streams = [listing, change("a") + "\n", change("a") + "\n" + change("b") + "id: 2\n\n"]
+        half = change("a") + "\n"
+        # After a break, a change in another shard can come before the repeated write.
+        streams = [listing, half, change("other") + "id: 2\n\n", half, half + change("b") + "id: 3\n\n"]
         server = Server(self, lambda *_: (head + streams.pop(0)).encode(), keep_alive=False)
         with palisade.Client(server.url) as client, client.follow("") as views:
-            self.assertEqual([next(views), next(views)], [{}, {"a": "v", "b": "v"}])
+            self.assertEqual([sorted(next(views)) for _ in range(3)], [[], ["other"], ["a", "b", "other"]])

@@ -33,6 +33,28 @@ class Lead(WithCluster, unittest.TestCase):
 
         self.assertRaises(palisade.LockLost, self.client.lead, self.key, "v", work)
 
+    def test_another_lease_that_runs_out_is_an_outage_only_for_the_term_at_that_time(self):
+        def work(leadership):
+            terms.append(leadership.epoch)
+            if len(terms) == 1:
+                cut_off.once("job", slot="s").run(lambda run: run.lost.wait())
+            if len(terms) == 2:
+                with cut_off.lock_all(["a", "b"], advisory=True) as locks:
+                    locks.lost.wait()
+            if len(terms) == 3:
+                lock.acquire().lost.wait()
+            lock.set_note("too late")
+
+        def answer(path, body):
+            path = path.replace("/v1/jobs/once", "/v1/locks/acquire")
+            return None if path == "/v1/sessions/renew" else granting(path, body)
+
+        cut_off = self.new_client(Server(self, answer).url, ttl=1)
+        terms, lock = [], cut_off.lock("k", advisory=True)
+        with mock.patch("palisade._candidate.PAUSE", 0.01):
+            self.assertRaises(palisade.LockLost, self.client.lead, self.key, "v", work)
+        self.assertEqual(len(terms), 4)
+
     def test_a_refusal_ends_it(self):
         with self.lock(self.rival):
             self.assertRaises(palisade.Refused, self.client.lead, self.key, "v", self.fail)

@@ -2,7 +2,8 @@
 
 import { inspect } from "node:util";
 
-import { LostError, PalisadeError, problemOf, UnavailableError } from "./errors.js";
+import { now } from "./clock.js";
+import { isLossBefore, LostError, PalisadeError, problemOf, UnavailableError } from "./errors.js";
 import { refuseIfGenerator, type Leadership } from "./held.js";
 import type { Log } from "./log.js";
 import type { LeadOptions, ObservedLeader } from "./types.js";
@@ -87,6 +88,7 @@ async function term(
   if (stop.aborted || closed.aborted || !leader.valid) return void (await resign());
   const forget = onAbort([stop], () => leader.stepDown(new LostError("cancelled")));
   const failures: unknown[] = [];
+  const began = now();
   try {
     refuseIfGenerator(await work(leader));
   } catch (error) {
@@ -100,9 +102,14 @@ async function term(
   for (const error of failures) {
     if (loss && isCausedBy(error, isStop)) return;
     const wasStopped = loss?.reason === "cancelled" || (loss?.reason === "closed" && closed.aborted);
-    if ((!loss || wasStopped) && !isCausedBy(error, isOutage)) throw error;
+    if ((!loss || wasStopped) && !isOutageSince(began, error)) throw error;
     log.warn(`a term as the leader of "${key}" ended with an error: ${messageOf(error)}`);
   }
+}
+
+/** Another shard's lease can run out before the leadership's. A key that was lost earlier would fail every term. */
+function isOutageSince(began: number, error: unknown): boolean {
+  return isCausedBy(error, isOutage) && !isCausedBy(error, (cause) => isLossBefore(began, cause));
 }
 
 /** Whether a call has not reached the cluster. A gateway that has no route yet looks like a wrong URL. */

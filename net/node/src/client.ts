@@ -78,7 +78,7 @@ export class Client implements AsyncDisposable {
     this.#proxies = new Proxies(settings);
     this.#sessions = new Sessions(this.#proxies, settings);
     this.#registry = new Registry(this.#sessions);
-    this.#keys = new Keys(this.#sessions, this.#closed);
+    this.#keys = new Keys(this.#sessions, this.#registry, this.#closed);
     this.#callers = new Callers(settings.trackCallers, settings.log);
     this.#locks = new Locks(this.#sessions, this.#keys, this.#callers, this.#closed, settings.log);
   }
@@ -108,7 +108,7 @@ export class Client implements AsyncDisposable {
     checkLock(options ?? {});
     this.#checkCaller(options, work);
     const lock = await pending(this.#locks.take(key, options));
-    return work ? during(lock, () => this.#asHolder([lock], () => work(lock), options.reentrant)) : lock;
+    return work ? during(lock, () => this.#asHolder([lock], () => work(lock), options)) : lock;
   }
 
   /**
@@ -153,7 +153,7 @@ export class Client implements AsyncDisposable {
     this.#checkCaller(options, work);
     const locks = await pending(this.#locks.takeSet(inOrder(keys, options.advisory), options));
     const all = new LockSet(locks);
-    return work ? during(all, () => this.#asHolder(locks, () => work(all), options.reentrant)) : all;
+    return work ? during(all, () => this.#asHolder(locks, () => work(all), options)) : all;
   }
 
   /**
@@ -468,7 +468,7 @@ export class Client implements AsyncDisposable {
    */
   follow(prefix: string, options: types.CallOptions = {}): AsyncGenerator<Map<string, string>, void> {
     checkOptions(options, "signal");
-    return members(batches(this.#proxies, { prefix, signal: options.signal }, this.#closed));
+    return members(this.#proxies, { prefix, signal: options.signal }, this.#closed);
   }
 
   /**
@@ -476,7 +476,7 @@ export class Client implements AsyncDisposable {
    * stop your work first. If the cluster is unavailable, the keys stay held until the session expires.
    *
    * The work of {@link Client.lead} is told to stop, and keeps its leadership until it has returned. If the work is
-   * still running after 10 s, the client leaves its session to expire. Called from that work, `close` resolves
+   * still running after 10 s, the client leaves all its keys to expire. Called from that work, `close` resolves
    * immediately, and finishes in the background.
    */
   close(): Promise<void> {
@@ -500,11 +500,12 @@ export class Client implements AsyncDisposable {
       for (const held of [...this.#sessions.held()]) held.stepDown(reason);
       await atMost(STOP_MS, stopped);
     }
-    for (const session of this.#terms.sessions) {
-      this.#proxies.log.warn(`a leader's work has not stopped, so session ${session.id} is left to expire`);
-      session.lose("closed");
+    if (this.#terms.isIdle) {
+      await this.#sessions.close();
+    } else {
+      this.#proxies.log.warn("a leader's work has not stopped, so all of the client's keys are left to expire");
+      this.#sessions.leaveToExpire();
     }
-    await this.#sessions.close();
     // Closing the connection of a tie would release the leadership.
     void stopped.then(() => this.#proxies.close());
   }
@@ -519,8 +520,10 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  #asHolder<T>(locks: Lock[], work: () => T, reentrant?: boolean): T | Promise<Awaited<T>> {
-    return reentrant || this.#callers.tracksAll ? this.#callers.track(locks, work) : work();
+  #asHolder<T>(locks: Lock[], work: () => T, options?: types.LockAllOptions): T | Promise<Awaited<T>> {
+    const holder = options?.holder;
+    const run: () => T | Promise<Awaited<T>> = holder ? () => holder.run(locks, work) : work;
+    return options?.reentrant || this.#callers.tracksAll ? this.#callers.track(locks, run) : run();
   }
 
   async #slot({ slot, schedule, zone, signal }: types.OnceOptions): Promise<string> {

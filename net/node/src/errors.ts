@@ -1,4 +1,7 @@
+import { now } from "./clock.js";
 import type { Holder, LostReason, Problem, RunRecord } from "./types.js";
+
+const lossTimes = new WeakMap<Error, number>();
 
 /** @internal Separates a message from its hint, which comes last. */
 export const HINT = "; hint: ";
@@ -141,7 +144,13 @@ export class LostError extends PalisadeError {
     const why = LOSSES[reason] ?? `the session ended (${reason})`;
     const cause = options?.cause instanceof Error ? options.cause.message : undefined;
     super("lost", NOT_HELD + (cause ? `${why.split(HINT)[0]} because ${cause}` : why), options);
+    lossTimes.set(this, now());
   }
+}
+
+/** @internal Whether this is a loss that the client knew of before that time. */
+export function isLossBefore(time: number, error: Error): boolean {
+  return (lossTimes.get(error) ?? Infinity) < time;
 }
 
 /** @internal The log line for the loss of these keys. */

@@ -8,11 +8,12 @@ import { now } from "./clock.js";
 import { ConflictError, inDoubt, LostError, problemOf } from "./errors.js";
 import { Lock } from "./held.js";
 import { encodeValue, isObject } from "./json.js";
+import type { Registry } from "./registry.js";
 import { TICKETS_MAX } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import { checkOptions, deadlineOf } from "./settings.js";
 import type { ByKey, Item, Revision, SetOptions, UpdateOptions, Updater, Value, WriteOptions } from "./types.js";
-import { backoff, pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
+import { abortable, backoff, pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
 import { send } from "./writes.js";
 
 /** The pause after a conflict is random, below a limit that doubles from the first of these to the second. */
@@ -24,7 +25,7 @@ interface Written {
 
 interface Request {
   guards: object[];
-  changes: { key: string }[];
+  changes: { key: string; ephemeral?: boolean }[];
 }
 
 export function entriesOf<T>(given: ByKey<T>, name: string): [string, T][] {
@@ -72,10 +73,12 @@ function guardsOf(key: string, options: SetOptions): WriteOptions {
 
 export class Keys {
   readonly #sessions: Sessions;
+  readonly #registry: Registry;
   readonly #closed: Trigger;
 
-  constructor(sessions: Sessions, closed: Trigger) {
+  constructor(sessions: Sessions, registry: Registry, closed: Trigger) {
     this.#sessions = sessions;
+    this.#registry = registry;
     this.#closed = closed;
   }
 
@@ -125,6 +128,11 @@ export class Keys {
 
   async #write(request: Request, { ifHeld, signal }: WriteOptions): Promise<bigint> {
     const [sessions, signals, { key }] = [this.#sessions, [signal, this.#closed], request.changes[0]!];
+    for (const change of request.changes) {
+      // A release can return before its deletion has arrived, which would then undo this write.
+      const removal = change.ephemeral ? this.#registry.removalOf(change.key) : undefined;
+      if (removal) await abortable(removal, signals);
+    }
     const [manner, start] = [{ signal, needsUpgrade: true }, now()];
     for (let tries = 0, misrouted = 0, rounds = 0; ; ) {
       throwIfAborted(signals);

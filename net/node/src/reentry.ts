@@ -2,6 +2,7 @@
 
 import { now } from "./clock.js";
 import type { Grant, Mode } from "./grant.js";
+import type { Lock } from "./held.js";
 import { ignore, waitFor, type Signals } from "./waiting.js";
 
 /** How long a call with a shorter timeout still waits for its holder's earlier call, which may find the key free. */
@@ -17,6 +18,8 @@ export class LockHolder {
   readonly #grants = new Map<string, Grant>();
   /** For each key that is being requested: settles when all those calls have. */
   readonly #calls = new Map<string, Promise<unknown>>();
+  /** For each key: the levels whose callbacks are running. */
+  readonly #working = new Map<string, Set<Lock>>();
 
   /** @internal */
   constructor(client: object) {
@@ -25,7 +28,7 @@ export class LockHolder {
 
   /** Returns whether this holder has a valid grant of the key. No request is sent. */
   holds(key: string): boolean {
-    return this.grantOf(key) !== undefined;
+    return this.#grants.get(key)?.isHeld ?? false;
   }
 
   /** @internal */
@@ -33,10 +36,25 @@ export class LockHolder {
     return client === this.#client;
   }
 
-  /** @internal */
+  /** @internal Throws if a running callback has lost the key, because a new grant would hide that loss. */
   grantOf(key: string): Grant | undefined {
     const grant = this.#grants.get(key);
-    return grant?.isHeld ? grant : undefined;
+    if (grant?.isHeld) return grant;
+    for (const lock of this.#working.get(key) ?? []) lock.throwIfLost();
+    return undefined;
+  }
+
+  /** @internal Runs the callback of these levels. */
+  async run<T>(locks: Lock[], work: () => T): Promise<Awaited<T>> {
+    for (const lock of locks) this.#working.set(lock.key, (this.#working.get(lock.key) ?? new Set<Lock>()).add(lock));
+    try {
+      return await work();
+    } finally {
+      for (const lock of locks) {
+        const levels = this.#working.get(lock.key);
+        if (levels?.delete(lock) && levels.size === 0) this.#working.delete(lock.key);
+      }
+    }
   }
 
   /** @internal The oldest comes first. */

@@ -27,6 +27,12 @@ export class Registry {
     }
   }
 
+  /** The deletion of a released registration, while it is under way. It never rejects. */
+  removalOf(key: string): Promise<void> | undefined {
+    const registration = this.#keys.get(key);
+    return registration?.valid === false ? registration.leave().catch(ignore) : undefined;
+  }
+
   async #register(key: string, value: Value, closed: Trigger, signal?: AbortSignal): Promise<Registration> {
     const [signals, until] = [[signal, closed], now() + OUTAGE_MS];
     const session = await this.#sessions.open(key, signals, () => until);

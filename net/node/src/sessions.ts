@@ -118,6 +118,11 @@ export class Sessions {
     await Promise.all([...this.#entries.values()].map(({ session }) => session.close()));
   }
 
+  /** Stops renewing, and tells the cluster nothing. */
+  leaveToExpire(): void {
+    for (const { session } of [...this.#entries.values()]) session.lose("closed");
+  }
+
   /** The secret goes too, because it may have opened a session in a shard that is not on record. */
   #forgetShards(): void {
     this.#family = undefined;

@@ -3,7 +3,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { Leadership } from "./held.js";
-import type { Session } from "./session.js";
 import { ignore } from "./waiting.js";
 
 export class Terms {
@@ -18,10 +17,6 @@ export class Terms {
   /** Whether the caller may be part of a term's work, which would wait for itself. */
   get includeCaller(): boolean {
     return this.#around.getStore()?.some((leader) => this.#running.has(leader)) ?? false;
-  }
-
-  get sessions(): Session[] {
-    return Array.from(this.#running, ({ grant }) => grant.session);
   }
 
   async run(leader: Leadership, work: () => unknown): Promise<unknown> {

@@ -19,6 +19,8 @@ interface Request {
   cursor?: string;
   consistency?: string;
   signal?: AbortSignal | Trigger;
+  /** Called before the events of each stream. */
+  onStream?: () => void;
 }
 
 /** Can turn the failure of an attempt, which would be retried, into an error that ends the watch. */
@@ -63,7 +65,7 @@ class Position {
 /** The events of a watch, as many at a time as have arrived. It ends quietly when the client is closed. */
 export async function* batches(
   proxies: Proxies,
-  { key, prefix, cursor, consistency, signal }: Request,
+  { key, prefix, cursor, consistency, signal, onStream }: Request,
   closed: Trigger,
   judge?: Judge,
 ): AsyncGenerator<WatchEvent[], void> {
@@ -77,6 +79,7 @@ export async function* batches(
       stream = await pending(connect(proxies, { key, prefix, cursor: position.cursor, consistency }, signals, judge));
       const [parser, cluster] = [new EventParser(), proxies.cluster.id];
       forget = onAbort(signals, () => stream?.close());
+      onStream?.();
       for (;;) {
         const [batch, piece]: [WatchEvent[], string] = [[], await pending(read(stream, signals))];
         if (cluster !== undefined && cluster !== proxies.cluster.id) {
@@ -132,13 +135,19 @@ export function hasValue({ space }: KeyEvent): boolean {
   return space === "ephemeral" || space === "lasting";
 }
 
-/** The keys and values that these events tell of, whenever they are whole and have changed. */
-export async function* members(events: AsyncIterable<WatchEvent[]>): AsyncGenerator<Map<string, string>, void> {
+/** The keys and values that a watch tells of, whenever they are whole and have changed. */
+export async function* members(
+  proxies: Proxies,
+  request: Request,
+  closed: Trigger,
+): AsyncGenerator<Map<string, string>, void> {
   const view = new Map<string, string>();
   /** What has come since the last cursor. It may be half of a write, or half of a listing. */
   const staged = new Map<string, string | undefined>();
   let [isListing, changed] = [false, false];
-  for await (const batch of events) {
+  // A new stream repeats an unfinished write, but the cursor of another shard's change can come first.
+  const onStream = (): void => staged.clear();
+  for await (const batch of batches(proxies, { ...request, onStream }, closed)) {
     for (const event of batch) {
       if (event.type === "listing") {
         view.clear();

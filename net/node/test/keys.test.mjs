@@ -255,6 +255,8 @@ describe("a write", { concurrency: true }, () => {
       client.write({ set: { k: "v" }, ifHeld: undefined }),
       client.set("k", "v", { ifHeld: undefined }),
       client.delete("k", { ifHeld: undefined }),
+      client.delete("k", { ifRevision: undefined }),
+      client.write({ delete: ["k"], ifRevision: { k: undefined } }),
       client.update("k", () => "v", { ifHeld: undefined }),
       ...[undefined, null, -1, 1.5, 2 ** 53, "x"].map((ifRevision) => client.set("k", "v", { ifRevision })),
       client.update("k", {}, () => "v"),
@@ -283,4 +285,17 @@ test("a follower yields no half of a write, even if that half comes with a whole
   assert.deepEqual([...(await first).value.keys()], ["a"]);
   stream.write(put("c", 3));
   assert.deepEqual([...(await following.next()).value.keys()], ["a", "b", "c"]);
+});
+
+test("an ephemeral write waits for the deletion of a released registration", async (t) => {
+  const deleted = gate();
+  const proxy = await mock(t, { "keys/delete": () => deleted });
+  const client = clientOf(t, proxy.url);
+  const released = (await client.register("k", "old")).release();
+  await proxy.until("keys/delete", 1);
+  const written = client.write({ ephemeral: { k: "new" } });
+  await client.set("other", "v");
+  deleted.open({});
+  await Promise.all([released, written]);
+  assert.deepEqual(proxy.bodies("keys/write").map(({ changes }) => changes[0].key), ["other", "k"]);
 });

@@ -5,7 +5,7 @@ import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { UnavailableError } from "palisade-client";
+import { LostError, UnavailableError } from "palisade-client";
 
 import { ADVISORY, clientOf, CLUSTER, fresh, gate, granted, mock, recorder, times, untilWaiting } from "./support.mjs";
 
@@ -107,6 +107,36 @@ test("work that closes its own client does not wait for itself, and keeps its ke
   await client.close();
   // A close that had waited for itself would have left the session to expire.
   assert.equal(sent()[1], 1);
+});
+
+test("another lease that runs out is an outage only for the term at that time", async (t) => {
+  const { client } = await candidate(t);
+  let [terms, loss] = [0, undefined];
+  const work = () => {
+    assert.ok(++terms <= 2);
+    throw (loss ??= new LostError("deadline_passed", { cause: new UnavailableError("silence") }));
+  };
+  await assert.rejects(client.lead("k", {}, work), LostError);
+  assert.equal(terms, 2);
+});
+
+test("closing frees no key in any shard while a leader's work hangs", async (t) => {
+  const shardOf = (key) => Number(key === "other");
+  const { client, proxy } = await candidate(t, {
+    "keys/shard": ({ key }) => ({ shard: shardOf(key), shards: 2 }),
+    "sessions/open": ({ key, secret, ttl_ms }) => {
+      const shard = shardOf(key);
+      return { session: `${shard}-1.${secret}`, session_id: `${shard}-1`, ttl_ms, shard };
+    },
+  });
+  const [begun, hang] = [gate(), gate()];
+  const leading = client.lead("k", {}, () => client.lock("other", ADVISORY, () => (begun.open(), hang)));
+  await begun;
+  await client.close();
+  const sent = ["sessions/open", "release", "sessions/close"].map((path) => proxy.bodies(path).length);
+  hang.open();
+  await leading;
+  assert.deepEqual(sent, [2, 0, 0]);
 });
 
 test("an observer sees the present leader and each change, without repeats or gaps", CLUSTER, async (t) => {

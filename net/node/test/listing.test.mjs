@@ -52,3 +52,11 @@ test("a watch does not resume from a progress event within a revision", async (t
   for await (const { size } of client.follow("")) if (sizes.push(size) === 2) break;
   assert.deepEqual([sizes, proxy.bodies("watch")[1].cursor], [[0, 2], "listed"]);
 });
+
+test("another shard's change does not complete the half of a write that a broken stream has left", async (t) => {
+  const half = change("put", "a");
+  const watch = streams([LISTING, LISTED, half], [change("put", "other", "2")], [half, change("put", "b", "3")]);
+  const [{ client }, views] = [await lister(t, watch), []];
+  for await (const view of client.follow("")) if (views.push([...view.keys()]) === 3) break;
+  assert.deepEqual(views, [[], ["other"], ["other", "a", "b"]]);
+});

@@ -37,6 +37,20 @@ describe("a holder", () => {
     assert.deepEqual([holder.holds("k"), proxy.bodies("release").map(({ ticket }) => ticket)], [false, [1]]);
   });
 
+  test("gets no new grant until the callback that has lost the key has ended", async (t) => {
+    const { client, proxy } = await mocked(t);
+    const [options, loss] = [{ ...ADVISORY, holder: client.holder() }, { reason: "max_hold" }];
+    const work = async (held) => {
+      await held.ended();
+      assert.equal(options.holder.holds("k"), false);
+      await assert.rejects(client.lock("k", options), loss);
+      await assert.rejects(client.lockAll(["k"], options), loss);
+    };
+    await assert.rejects(client.lock("k", { ...options, maxHoldMs: 50 }, work), loss);
+    await assert.rejects(client.lockAll(["k"], { ...options, maxHoldMs: 50 }, work), loss);
+    assert.equal(proxy.bodies("locks/acquire").length, 2);
+  });
+
   test("loses every level at the max hold of the first, also after that level has ended", async (t) => {
     const { client, proxy, warnings } = await mocked(t);
     const options = { ...ADVISORY, holder: client.holder() };

@@ -81,6 +81,7 @@ public final class Candidate implements AutoCloseable {
     /** Serves one term. */
     private void serve(String value, Work<Leadership, ?> onElected, Consumer<? super LostException> onLost)
             throws Throwable {
+        long began = Clock.now();
         Leadership leadership;
         try {
             leadership = hub.call(() -> campaign(value));
@@ -97,7 +98,7 @@ public final class Candidate implements AutoCloseable {
         var loss = resign(leadership);
         if (hub.get(stopped::isSet)) {
             return;
-        } else if (thrown != null && loss == null && UnavailableException.among(thrown).findAny().isEmpty()) {
+        } else if (thrown != null && loss == null && !isOutageSince(began, thrown)) {
             throw thrown;
         } else if (thrown != null && !(thrown instanceof InterruptedException)) {
             hub.log(Level.WARNING, "the leader's work for `" + key + "` failed "
@@ -109,6 +110,12 @@ public final class Candidate implements AutoCloseable {
             Optional.ofNullable(thrown).ifPresent(loss::addSuppressed);
             onLost.accept(loss);
         }
+    }
+
+    /** Another shard's lease can run out before the leadership's. A key that was lost earlier would fail every term. */
+    private static boolean isOutageSince(long began, Throwable thrown) {
+        return Failure.chainOf(thrown).anyMatch(cause -> cause instanceof UnavailableException
+                || (cause instanceof LostException loss && loss.lapsedAt > began));
     }
 
     /** Interrupts only the work, so that no interrupt is left for the resignation or the next campaign. */

@@ -416,8 +416,8 @@ public final class Client extends Reads implements AutoCloseable {
      * that your locks protect before you call this method.
      *
      * <p>The client first interrupts the work of its candidates, and waits at most 10 s for that work to return. If the
-     * work is still running then, or has itself called this method, the client stops renewing. The leadership then
-     * passes on when the work returns or the session expires.
+     * work is still running then, or has itself called this method, the client stops renewing. All its keys then
+     * stay held until the work returns or their sessions expire.
      *
      * <p>An interrupt does not end this call. Afterward, the client's other methods throw
      * {@link IllegalStateException}.

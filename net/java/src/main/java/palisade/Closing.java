@@ -1,11 +1,10 @@
 package palisade;
 
-import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** Closes a client, without handing over a leadership whose work is still running. */
+/** Closes a client, without handing over any key while a leader's work is still running. */
 final class Closing {
     /** How long the work of candidates has to return. */
     private static final long WORK_TIME = 10 * Clock.SECOND;
@@ -64,39 +63,33 @@ final class Closing {
 
     /** Ends all calls, holds and renewals, and only then tells the cluster. */
     private void endSessions() {
-        var claims = new HashMap<Session, List<Claim>>();
-        sessions.valid().forEach(session -> claims.put(session, List.copyOf(session.claims.values())));
+        var valid = sessions.valid();
         hub.closed.set(Failure.CLOSED);
-        calls = new ArrayList<>();
-        var pending = new ArrayList<Signal>();
-        claims.forEach((session, all) -> {
-            if (all.stream().anyMatch(terms::containsKey)) {
-                pending.add(closeAfterWork(session, all));
-            } else {
-                calls.add(session.close());
-            }
-        });
-        pending.addAll(calls);
-        Signal.all(pending).listen(proxies::close);
+        if (terms.isEmpty()) {
+            calls = closeAll(valid);
+            Signal.all(calls).listen(proxies::close);
+        } else {
+            calls = List.of();
+            closeAfterWork(valid).listen(proxies::close);
+        }
     }
 
-    /** Releases only the claims without running work. The result is set when the session has ended. */
-    private Signal closeAfterWork(Session session, List<Claim> claims) {
-        var working = new ArrayList<Signal>();
-        for (var claim : claims) {
-            var term = terms.get(claim);
-            if (term == null) {
-                calls.add(session.whileClosing(session.release(claim.ticket, proxies.stopped)));
-                continue;
-            } else if (term.thread != Thread.currentThread()) {
+    private static List<Signal> closeAll(List<Session> valid) {
+        return valid.stream().map(Session::close).toList();
+    }
+
+    /** The work may hold any key of any session. The result is set when the sessions have ended. */
+    private Signal closeAfterWork(List<Session> valid) {
+        terms.forEach((claim, term) -> {
+            if (term.thread != Thread.currentThread()) {
                 hub.log(System.Logger.Level.WARNING, "the leader's work for `" + claim.key + "` is still running, so "
-                        + "the leadership is left to expire; hint: return from the work when it is interrupted");
+                        + "the client's keys are left to expire; hint: return from the work when it is interrupted");
             }
-            working.add(term.returned);
-        }
+        });
         var ended = new Signal();
-        Signal.all(working).listenUntil(ended, () -> session.close().listen(ended::set));
-        // Dropping a tie before the session has expired would release the leadership.
+        Signal.all(terms.values().stream().map(Term::returned).toList())
+                .listenUntil(ended, () -> Signal.all(closeAll(valid)).listen(ended::set));
+        // Dropping a tie before the sessions have expired would release their keys.
         hub.after(2 * sessions.ttl, ended::set);
         return ended;
     }

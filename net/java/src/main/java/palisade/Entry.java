@@ -38,12 +38,20 @@ final class Entry extends Tenure {
                 throw new RefusedException("owned_by_other",
                         "this client has already registered `" + key + "`; hint: call set on that registration");
             }
-            new Limit(session.proxies, session.over).await(old.stop(Failure.RELEASED));
-            session.over.throwCause();
+            awaitRemoval(session, key, new Limit(session.proxies, session.over));
         }
         var entry = new Entry(session, key);
         session.entries.put(key, entry);
         return entry;
+    }
+
+    /** Waits for a closed registration whose delete is still on its way, and would undo a write of the key. */
+    static void awaitRemoval(Session session, String key, Limit limit) throws InterruptedException {
+        var old = session.entries.get(key);
+        if (old != null && old.cause() != null) {
+            limit.or(session.over).await(old.stop(Failure.RELEASED));
+            session.over.throwCause();
+        }
     }
 
     @Override

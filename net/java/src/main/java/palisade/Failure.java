@@ -1,5 +1,8 @@
 package palisade;
 
+import java.util.Objects;
+import java.util.stream.Stream;
+
 /** What has gone wrong, inside the client. Threads share failures, so the application gets {@link #toPublic}. */
 final class Failure extends RuntimeException {
     /** Separates a message from its hint, which comes last. */
@@ -45,6 +48,8 @@ final class Failure extends RuntimeException {
     final transient Json problem;
     /** How long the URL wants to be left alone. */
     final long rest;
+    /** When the client found the lease run out. For other kinds, it is before any time. */
+    final long lapsedAt;
     /** It has ended a write that may have been applied. */
     private boolean isOutcomeUnknown;
 
@@ -58,10 +63,16 @@ final class Failure extends RuntimeException {
         this.status = status;
         this.problem = problem;
         this.rest = Math.min(Math.max(rest, 0), Clock.MINUTE);
+        lapsedAt = kind == Kind.LAPSED ? Clock.now() : Long.MIN_VALUE;
     }
 
     static Failure lost(String why) {
         return new Failure(Kind.LOST, why);
+    }
+
+    /** An exception and its causes. The limit ends a chain that is a cycle. */
+    static Stream<Throwable> chainOf(Throwable thrown) {
+        return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(100);
     }
 
     /** Replaces the message's hint, if it has one, so that the message ends with a single hint. */
@@ -156,7 +167,7 @@ final class Failure extends RuntimeException {
 
     private RuntimeException toPublic(String message) {
         if (isLoss()) {
-            return new LostException(message);
+            return new LostException(message, lapsedAt);
         } else if (kind == Kind.CLOSED) {
             return new IllegalStateException(message);
         } else if (kind == Kind.UNAVAILABLE) {

@@ -14,7 +14,8 @@ import java.util.concurrent.locks.Condition;
  * share a view. Each thread must unlock through the view that it has locked.
  *
  * <p>Unlike a lock of the JDK, this lock can be lost. Use {@link #grant} to check the lock and to get its fence. The
- * locking methods throw {@link UnavailableException} in the same cases as {@link Client#lock}.
+ * locking methods throw {@link UnavailableException} in the same cases as {@link Client#lock}. They throw
+ * {@link LostException} if this thread has lost the lock, and has not yet unlocked it.
  */
 public final class LockView implements java.util.concurrent.locks.Lock {
     private final Client client;
@@ -53,11 +54,7 @@ public final class LockView implements java.util.concurrent.locks.Lock {
     }
 
     private void push(Lock lock) {
-        var own = levels.computeIfAbsent(Thread.currentThread(), unused -> new ArrayDeque<>());
-        if (lock.level.isFirst) {
-            own.clear(); // Any earlier grant has ended without an unlock.
-        }
-        own.push(lock);
+        levels.computeIfAbsent(Thread.currentThread(), unused -> new ArrayDeque<>()).push(lock);
     }
 
     private Deque<Lock> ofThisThread() {

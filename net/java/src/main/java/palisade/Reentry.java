@@ -57,11 +57,15 @@ final class Reentry {
             owner = new Owner(claim.key);
         }
 
+        /** Letting a lock run out is a normal way to end it, except in a wrapper or a view. */
+        boolean isInUse() {
+            boolean hasRunOut = claim.over.isSet() && claim.maxHold != null && claim.maxHold.isExceeded();
+            return (hasRunOut ? confinedLevels : levelsOfThread) > 0;
+        }
+
         void ended() {
             disown();
-            // Letting a lock run out is a normal way to end it.
-            boolean hasRunOut = claim.maxHold != null && claim.maxHold.isExceeded();
-            if (mode != null && levelsOfThread > 0 && !hasRunOut) {
+            if (mode != null && isInUse()) {
                 lost.remove(owner); // A put would keep the key of an older grant.
                 lost.put(owner, new WeakReference<>(this));
             }
@@ -104,7 +108,8 @@ final class Reentry {
             if (isOfThread) {
                 isOfThread = false;
                 grant.confinedLevels -= isConfined ? 1 : 0;
-                if (--grant.levelsOfThread == 0) {
+                grant.levelsOfThread--;
+                if (!grant.isInUse()) {
                     grant.disown();
                 }
             }

@@ -178,7 +178,7 @@ final class Session {
     }
 
     /** Limits the time of a call that the closing client waits for. */
-    Signal whileClosing(Call call) {
+    private Signal whileClosing(Call call) {
         call.failing = () -> { }; // The caller gets the error.
         proxies.hub.after(Math.min(leaseLeft(), proxies.patience()), () -> call.abandon(new Failure(
                 Failure.Kind.UNAVAILABLE, "cannot close the session, so it will expire" + proxies.failures())));

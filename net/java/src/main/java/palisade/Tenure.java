@@ -41,7 +41,8 @@ abstract class Tenure {
 
     /** What the application is told when it uses the tenure after its end. */
     final LostException loss() {
-        return new LostException("`" + key + "` is no longer held: " + over.cause().getMessage());
+        var why = over.cause();
+        return new LostException("`" + key + "` is no longer held: " + why.getMessage(), why.lapsedAt);
     }
 
     final void check() {

@@ -1,8 +1,5 @@
 package palisade;
 
-import java.util.Objects;
-import java.util.stream.Stream;
-
 /**
  * Thrown when the cluster does not respond in time through any proxy. If the call was a write,
  * {@link Write#mayHaveBeenApplied} tells whether the outcome is unknown.
@@ -31,11 +28,5 @@ public final class UnavailableException extends PalisadeException {
 
     boolean isOutcomeUnknown() {
         return isOutcomeUnknown;
-    }
-
-    /** The exceptions of this class in a chain of causes. The limit ends a chain that is a cycle. */
-    static Stream<UnavailableException> among(Throwable thrown) {
-        return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(100)
-                .filter(UnavailableException.class::isInstance).map(UnavailableException.class::cast);
     }
 }

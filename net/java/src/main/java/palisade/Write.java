@@ -109,7 +109,8 @@ public final class Write {
      * not applied. You can pass any exception, including an {@link InterruptedException} or a wrapped exception.
      */
     public static boolean mayHaveBeenApplied(Throwable thrown) {
-        return UnavailableException.among(thrown).anyMatch(UnavailableException::isOutcomeUnknown);
+        return Failure.chainOf(thrown)
+                .anyMatch(cause -> cause instanceof UnavailableException outage && outage.isOutcomeUnknown());
     }
 
     long deadline() {
@@ -141,6 +142,11 @@ public final class Write {
 
     /** A {@link Failure} lets the caller send the write again, so it is thrown only if nothing was changed. */
     private long sendOnce(Session session, Call call, Limit limit) throws InterruptedException {
+        for (var change : changes) {
+            if (change.containsKey("ephemeral")) {
+                Entry.awaitRemoval(session, (String) change.get("key"), limit);
+            }
+        }
         try {
             return session.write(call, limit, new Signal()).result();
         } catch (Failure failure) {

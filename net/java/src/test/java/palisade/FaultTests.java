@@ -128,6 +128,14 @@ final class FaultTests {
         }
     }
 
+    void anotherShardsChangeCompletesNoHalfOfAWrite() throws Exception {
+        try (var proxy = new FakeProxy().script(Request.WATCH, LISTED.formatted("c1") + put("a", ""),
+                "200 " + put("other", "c2")); var client = proxy.builder().build(); var members = client.follow("")) {
+            var first = members.next();
+            equal(first.isEmpty() ? members.next() : first, Map.of("other", "v"));
+        }
+    }
+
     void progressEndsARevisionOnlyIfItsCursorCoversIt() throws Exception {
         // Of two shards, the second has the tag a.
         String cursor = "01efcdab89674523010200" + "000000000900000000000000" + "010000000%d00000000000000";

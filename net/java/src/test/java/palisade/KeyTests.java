@@ -6,6 +6,7 @@ import static palisade.Suite.equal;
 import static palisade.Suite.fails;
 import static palisade.Suite.has;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -92,6 +93,24 @@ final class KeyTests {
                 equal(other.get(a).orElseThrow().value(), "3");
             }
             check(other.register(a, "4").isValid(), "the key is free again");
+        }
+    }
+
+    void anEphemeralWriteWaitsForTheDeleteOfAClosedRegistration() throws Exception {
+        try (var client = client()) {
+            var registration = client.register(a, "old");
+            var delay = new Signal();
+            client.hub.run(() -> client.sessions.valid().get(0).entries.get(a).idle = delay);
+            Thread.currentThread().interrupt();
+            registration.close();
+            Thread.interrupted();
+            var write = new Write().ephemeral(a, "new");
+            var early = fails(UnavailableException.class, () -> client.write(write.timeout(Duration.ofMillis(500))));
+            check(!Write.mayHaveBeenApplied(early), "the write was not sent");
+            client.hub.run(delay::set);
+            client.write(write);
+            registration.close();
+            equal(client.get(a).orElseThrow().value(), "new");
         }
     }
 }

@@ -94,4 +94,25 @@ final class ReentryTests {
             fails(IllegalMonitorStateException.class, view::unlock);
         }
     }
+
+    void aViewAndAWrapperReportALockThatHasRunOut() throws Exception {
+        try (var client = client()) {
+            var brief = REENTRANT.maxHold(Duration.ofMillis(1));
+            var view = client.lockView(key, brief);
+            view.lock();
+            lossOf(view.grant());
+            fails(LostException.class, view::lock);
+            check(!client.holds(key), "a thread that has asked gets a new grant");
+            view.lock();
+            lossOf(view.grant());
+            fails(LostException.class, view::unlock);
+            fails(LostException.class, view::unlock);
+            var wrapped = client.locked((String id) -> id, id -> brief, (id, lock) -> {
+                lossOf(lock);
+                return fails(LostException.class, () -> client.lock(key, REENTRANT));
+            });
+            fails(LostException.class, () -> wrapped.call(key));
+            client.lock(key, REENTRANT).close();
+        }
+    }
 }

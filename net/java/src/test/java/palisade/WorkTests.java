@@ -9,13 +9,14 @@ import static palisade.Suite.lose;
 import static palisade.Suite.until;
 
 import java.time.Duration;
-import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
+import java.util.stream.Stream;
 import palisade.Suite.Aside;
 
 /** A grant lasts as long as the work that the client runs under it. */
@@ -70,14 +71,21 @@ final class WorkTests {
     void aLeaderThatClosesItsClientLeadsUntilItReturns() throws Exception {
         try (var other = client()) {
             var client = Client.builder().ttl(Duration.ofHours(1)).build();
-            client.lock(key + "/lock", REENTRANT);
-            var held = new CompletableFuture<List<Boolean>>();
+            // Enough to reach another shard, if the cluster has one.
+            var keys = Stream.concat(Stream.of(key + "/lock"), Stream.generate(Suite::prefix).limit(8)).toList();
+            client.lockAll(keys, REENTRANT);
+            var checked = new AtomicBoolean();
             client.lead(key, "me", leadership -> {
                 client.close();
                 Thread.interrupted();
-                held.complete(List.of(other.isLocked(key), other.isLocked(key + "/lock")));
+                check(other.isLocked(key), "the work still leads");
+                for (String held : keys) {
+                    check(other.isLocked(held), "the work may rely on any lock");
+                }
+                checked.set(true);
             }).await();
-            equal(held.getNow(null), List.of(true, false));
+            check(checked.get(), "a key was released while the work ran");
+            other.lockAll(keys, REENTRANT);
             until(() -> !other.isLocked(key));
         }
     }
@@ -94,6 +102,20 @@ final class WorkTests {
                 throw new AssertionError("term " + terms);
             });
             has(fails(ExecutionException.class, candidate::await).getCause(), "term 3");
+        }
+    }
+
+    void anotherLeaseThatRunsOutIsAnOutageOnlyForTheTermAtThatTime() throws Exception {
+        try (var client = client(); var other = client()) {
+            var inner = other.lock(key + "/lock", REENTRANT);
+            var terms = new AtomicInteger();
+            var candidate = client.lead(key, "me", leadership -> {
+                check(terms.incrementAndGet() <= 2, "an old loss is no outage");
+                inner.hub.run(() -> inner.claim.session.end(new Failure(Failure.Kind.LAPSED, "test")));
+                inner.check();
+            });
+            equal(fails(ExecutionException.class, candidate::await).getCause().getClass(), LostException.class);
+            equal(terms.get(), 2);
         }
     }
 }

@@ -206,3 +206,28 @@ func TestCloseKeepsTheTieOfWorkThatGoesOn(t *testing.T) {
 	check(t, client.proxies.routines.ctx.Err())
 	equal(t, len(m.got("/v1/sessions/close"))+len(m.got(releasePath)), 0)
 }
+
+func TestCloseFreesNoKeyWhileWorkGoesOn(t *testing.T) {
+	for _, resigns := range []bool{false, true} {
+		client, key := cluster(t)
+		client.stopTime = 0
+		other := connect(t, Config{})
+		is(t, client.Lead(background, Candidate{Key: key, OnElected: func(_ context.Context, l *Leadership) error {
+			keys := make([]string, 8) // Enough to reach another shard, if the cluster has one.
+			for n := range keys {
+				keys[n] = fmt.Sprintf("{%d}%s%t", n, key, resigns)
+				lock(t, client, keys[n])
+			}
+			if resigns {
+				check(t, l.Resign(background))
+			}
+			closed := make(chan error)
+			go func() { closed <- client.Close() }()
+			says(t, <-closed, "still running")
+			for _, held := range keys {
+				equal(t, isLocked(t, other, held), true)
+			}
+			return nil
+		}}), ErrClosed)
+	}
+}

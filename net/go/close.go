@@ -13,7 +13,7 @@ import (
 // progress and the contexts of all locks end with [ErrClosed], so stop your other work before you call Close.
 //
 // Close waits at most 10 s for [Candidate.OnElected] to return. If that work is still running then, Close stops
-// renewing the leadership's session, but does not release its keys. If OnElected itself calls Close, the call returns
+// renewing, but releases no key, because the work may hold any. If OnElected itself calls Close, the call returns
 // nil immediately, and [Client.Lead] returns when the client is closed.
 //
 // If Close returns an error, some keys may not have been released. The cluster then frees the keys when the session
@@ -35,15 +35,11 @@ func (c *Client) close() (err error) {
 	c.awaitTerms()
 	c.awaitResults()
 	c.mu.Lock()
-	sessions, isLeading := c.validSessionsLocked(), false
+	sessions, isLeading := c.validSessionsLocked(), len(c.terms) > 0
 	for t := range c.terms {
-		if t.ended() != nil {
-			continue
-		}
-		isLeading = true
-		sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s == t.session })
-		err = fmt.Errorf("palisade: the leader's work for %q is still running after %v, so the leadership ends "+
-			"only with its lease; hint: return from OnElected when its context ends", t.key, c.stopTime)
+		sessions = nil // The work may hold keys in any shard, even if its leadership has ended.
+		err = fmt.Errorf("palisade: the leader's work for %q is still running after %v, so the client's keys are "+
+			"left to expire; hint: return from OnElected when its context ends", t.key, c.stopTime)
 	}
 	c.routines.cancel(ErrClosed)
 	c.dropAbandonedLocked()

@@ -88,7 +88,7 @@ def _is_refusal(failure: Failure) -> bool:
 
 def _apply(event: Event, items: dict[str, Item]) -> None:
     if event.what in ("stands", "put"):
-        revisions, lasting = (event.modified or 0, event.created or 0), event.space == "lasting"
+        revisions, lasting = (event.modified, event.created or 0), event.space == "lasting"
         item = Item(
             event.key, event.value or "", *revisions, lasting, event.owner, None if lasting else event.session_id
         )

@@ -271,8 +271,8 @@ class Event(_Extended, _Event):
     Whenever you receive a `listing` event, discard the state that you have built from earlier events.
     """
 
-    modified: int | None = None
-    """The key's own revision, for a key that exists. Pass it as `if_revision` for compare-and-set."""
+    modified: int = 0
+    """The key's own revision, or 0 for a deletion or a lock. Pass it as `if_revision` for compare-and-set."""
     created: int | None = None
     """The revision at which the key was created."""
     barrier: int | None = None

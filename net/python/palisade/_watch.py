@@ -184,7 +184,7 @@ def event_of(message: Message) -> Event | None:
         cause=data.get("cause"),
         cursor=message.id,
     )._with(
-        modified=_number(data, "modified") or (int(data["revision"]) if data["what"] == "put" else None),
+        modified=_number(data, "modified") or (int(data["revision"]) if data["what"] == "put" else 0),
         created=_number(data, "created"),
         barrier=_number(data, "barrier"),
         ending=bool(data.get("ending")),

@@ -122,6 +122,15 @@ class Keys(WithCluster, unittest.TestCase):
         self.assertEqual((len(copy), copy.value, copy.modified, copy.coalesced), (11, "2", revision, True))
         self.assertRegex(repr(copy), r"^Event\(.*coalesced=True\)$")
 
+    def test_the_revision_of_a_deletion_still_guards_a_write(self):
+        self.client.set(self.a, "1")
+        with self.client.watch(self.a) as events:
+            next(event for event in events if event.space == "lasting")
+            self.client.delete(self.a)
+            deletion = next(event for event in events if event.what == "deleted")
+        self.client.set(self.a, "2", if_revision=deletion.modified)
+        self.assertRaises(palisade.Conflict, self.client.set, self.a, "3", if_revision=deletion.modified)
+
     def test_a_follower_sees_both_kinds_of_keys(self):
         self.client.set(self.a, "1")
         with self.client.follow(self.a[:-1]) as views:

@@ -13,7 +13,7 @@ mod writes;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use palisade_sim::check::outcomes::{OUTCOMES, RARE, SERVED, scarcest, shortcomings};
+use palisade_sim::check::outcomes::{OUTCOMES, RARE, RARELY_SERVED, SERVED, scarcest, shortcomings};
 use palisade_sim::check::tally::Totals;
 use palisade_sim::options::Profile;
 use palisade_sim::report::Report;
@@ -188,7 +188,7 @@ fn whole_clusters_break_no_rule() {
     let (outcomes, served) = Report::counts(reports.iter().copied());
     println!("seen most seldom: {:?} {:?}", scarcest(&outcomes, OUTCOMES, 4), scarcest(&served, SERVED, 4));
     let mut short = shortcomings(&outcomes, OUTCOMES, RARE, EACH_ANSWER);
-    short.extend(shortcomings(&served, SERVED, &[], EACH_ANSWER));
+    short.extend(shortcomings(&served, SERVED, RARELY_SERVED, EACH_ANSWER));
     assert!(short.is_empty(), "answers of the log and of nodes:\n{}", short.join("\n"));
     assert!(sum(|r| r.expired) > 500 && sum(|r| r.reads) > 10_000, "too little happened");
 }

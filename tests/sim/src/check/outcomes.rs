@@ -183,6 +183,10 @@ pub const SERVED: &[Row] = &[
     ("unwatch", &["unwatched"]),
 ];
 
+/// Answers of nodes that are possible, but too rare to be demanded. A client releases an abandoned write of a lost
+/// session with that session's token, which an old cluster version does not accept.
+pub const RARELY_SERVED: &[Row] = &[("release", &["not yet"])];
+
 /// Of commands that free something: the limit of the log does not stop them.
 const COMMANDED: &[&str] = &["not leader", "interrupted", "busy", "not attached", "bad request"];
 

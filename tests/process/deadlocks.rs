@@ -5,6 +5,7 @@ use palisade_types::ClusterVersion;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::night::is_installed;
 use crate::shell::has;
 use crate::snapshots::run;
 use crate::support::{Cluster, half_the_host, one_cluster, until};
@@ -30,6 +31,9 @@ fn read(cluster: &Cluster, path: &str, mut body: Value) -> Value {
 
 #[test]
 fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_command() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = four_shards();
     let mut scripts = [("eur", "usd"), ("usd", "eur")].map(|(first, second)| {

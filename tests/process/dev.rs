@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::night::is_installed;
 use crate::shell::has;
 use crate::support::{Process, finish, free_ports, marked, one_cluster, palisade, until};
 
@@ -60,6 +61,9 @@ fn by_curl(options: &[&str], curl: &str) -> Vec<String> {
 
 #[test]
 fn every_node_serves_the_http_api_and_with_tls_only_to_a_token() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let trusting = r#"curl --cacert "$PALISADE_AUTHORITIES""#;
     let with_token = format!(r#"{trusting} -H "Authorization: Bearer $(cat "$PALISADE_TOKEN_FILE")""#);
@@ -114,6 +118,9 @@ fn is_empty(dir: &Path) -> bool {
 
 #[test]
 fn temporary_clusters_run_side_by_side_and_leave_nothing() {
+    if !is_installed("curl") {
+        return;
+    }
     let (_one, tmp) = (one_cluster(), tempfile::tempdir().expect("a directory for temporary files"));
     let spoilers = [("PALISADE_TLS", "require"), ("PALISADE_HOLD_VERSION", "1"), ("PALISADE_SHARDS", "none")];
     let mut all = [

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::night::{holder, newest_cluster};
+use crate::night::{holder, is_installed, newest_cluster};
 use crate::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 
@@ -23,6 +23,9 @@ fn read_at(cluster: &Cluster, node: u16, path: &str, mut body: Value) -> Value {
 
 #[test]
 fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = newest_cluster();
     let seen = ["key", "owner", "ended", "by", "reason"];
@@ -58,6 +61,9 @@ fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
 
 #[test]
 fn the_history_outlasts_restarts_and_a_node_with_a_gap_is_passed_over() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     // With so little memory for events, the owners can only come from the files.
     let mut cluster = Cluster::start_with("watch_history = 1\nsnapshot_bytes = 65536");

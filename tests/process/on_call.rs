@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::night::{followers, give_up_a_job, holder, newest_cluster, quarantine, waiter};
+use crate::night::{followers, give_up_a_job, holder, is_installed, newest_cluster, quarantine, waiter};
 use crate::shell::has;
 use crate::support::{Cluster, finish, one_cluster, until};
 
@@ -16,6 +16,9 @@ pub(crate) fn post(cluster: &Cluster, node: u16, path: &str, options: &str) -> (
 
 #[test]
 fn waiters_are_found_and_a_session_leads_to_its_keys() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = newest_cluster();
     let _held = ["a", "b", "c"].map(|key| holder(&cluster, "has", key));
@@ -46,6 +49,9 @@ fn waiters_are_found_and_a_session_leads_to_its_keys() {
 
 #[test]
 fn the_administration_port_only_reads_and_only_for_its_own_page() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = newest_cluster();
     has(&cluster.ask(1, "/"), "content-security-policy: default-src 'none'");
@@ -85,6 +91,9 @@ fn one_endpoint_tells_of_a_dead_member_and_of_each_job() {
 
 #[test]
 fn a_leader_that_has_granted_a_lock_shows_in_its_overview_at_once() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = newest_cluster();
     let mut leader = cluster.leader_of("k");

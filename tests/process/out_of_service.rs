@@ -4,7 +4,7 @@ use palisade_client::{Client, ClientConfig, OnceError};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::night::newest_cluster;
+use crate::night::{is_installed, newest_cluster};
 use crate::on_call::post;
 use crate::proxy::kit::Proxy;
 use crate::shards::http::until_newest;
@@ -24,6 +24,9 @@ fn until_metric(cluster: &Cluster, line: &str) {
 
 #[test]
 fn a_drained_place_stays_with_its_holder_and_a_waiter_gets_it_after_its_return() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = newest_cluster();
     let lock = "palisade lock --resource gpus --of 2 gpus";
@@ -64,6 +67,9 @@ fn a_drained_place_stays_with_its_holder_and_a_waiter_gets_it_after_its_return()
 
 #[test]
 fn a_paused_job_finishes_its_run_and_tells_every_other_caller_why_it_does_not_start() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = newest_cluster();
     let once = "palisade once nightly --tries 1 -E 0 --slot";
@@ -97,6 +103,9 @@ fn a_paused_job_finishes_its_run_and_tells_every_other_caller_why_it_does_not_st
 
 #[test]
 fn a_failure_shows_until_its_slot_or_a_newer_one_succeeds() {
+    if !is_installed("curl") {
+        return;
+    }
     let _one = one_cluster();
     let cluster = newest_cluster();
     for slot in ["wed", "thu"] {

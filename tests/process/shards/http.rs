@@ -54,9 +54,9 @@ fn take_away(cluster: &mut Cluster, shard: u32, nodes: &[u16]) {
     }
 }
 
-/// The answer once there is a leader.
+/// The answer once there is a leader that is not busy.
 fn insist(proxy: &Proxy, path: &str, body: &Value) -> Value {
-    until(path, || Some(proxy.post(path, body)).filter(|answer| answer.status != 503)).ok()
+    until(path, || Some(proxy.post(path, body)).filter(|answer| !matches!(answer.status, 429 | 503))).ok()
 }
 
 #[test]

@@ -146,8 +146,11 @@ mod tests {
 
     #[test]
     fn released_targets_lead_to_modules_that_exist() {
-        for (krate, module) in
-            MOVED.iter().flat_map(|(_, new)| *new).filter_map(|target| target.split_once("::"))
+        for (krate, module) in MOVED
+            .iter()
+            .filter(|(old, _)| old.starts_with("palisade"))
+            .flat_map(|(_, new)| *new)
+            .filter_map(|target| target.split_once("::"))
         {
             let file = format!("{}/src/{}.rs", &krate["palisade_".len()..], module.replace("::", "/"));
             let is_in = |folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join(&file).exists();

@@ -71,6 +71,25 @@ fn s5_1_a_message_of_an_older_term_changes_nothing_and_teaches_the_term() {
 }
 
 #[test]
+fn s5_1_a_vote_is_granted_and_counted_only_in_its_own_term() {
+    for (term, is_current) in [(4, false), (5, true)] {
+        let mut cluster = Cluster::new(3);
+        for (id, term) in [(1, 4), (3, 5)] {
+            cluster.node(id).disk.hard_state.term = Term(term);
+            cluster.restart(id);
+        }
+        wait(&mut cluster, 3000);
+        assert_eq!(granted(&answer(&mut cluster, 2, 3, vote(term, 0, 0))), is_current);
+
+        cluster.tick(1);
+        let yes = PreVoteReply { term: Term(4), asked: Term(5), granted: true };
+        answer(&mut cluster, 2, 1, Message::PreVoteReply(yes));
+        answer(&mut cluster, 2, 1, Message::VoteReply(VoteReply { term: Term(term), granted: true }));
+        assert_eq!(cluster.status(1).role, if is_current { Role::Leader } else { Role::Candidate });
+    }
+}
+
+#[test]
 fn s5_1_a_later_term_makes_a_leader_a_follower() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1, &[1, 2, 3]);

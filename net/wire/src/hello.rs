@@ -16,7 +16,7 @@ use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, Me
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
-pub const VERSION: u16 = 8;
+pub const VERSION: u16 = 9;
 /// The oldest version this build speaks.
 pub const VERSION_MIN: u16 = 1;
 /// From this version on a grant may carry a signature, and a node's status the identity of its cluster.
@@ -40,6 +40,8 @@ pub const VERSION_SHARDS: u16 = 7;
 pub const VERSION_RELAYS: u16 = 8;
 /// From this version on members compare their settings, and a host tells the differences.
 pub const VERSION_SETTINGS: u16 = 8;
+/// From this version on a leader says that acquires register their resources, and pushes conflicts.
+pub const VERSION_REGISTERING: u16 = 9;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 

@@ -353,6 +353,10 @@ kinds! {
     PushOffered = 0x0309, Push, since 7;
     /// [`crate::Push::AwaitedElsewhere`].
     PushAwaitedElsewhere = 0x030a, Push, since 8;
+    /// [`crate::Push::Registering`].
+    PushRegistering = 0x030b, Push, since 9;
+    /// [`crate::Push::Conflict`].
+    PushConflict = 0x030c, Push, since 9;
     /// [`crate::Push::Events`].
     PushEvents = 0x0310, Push, since 1;
     /// [`crate::Push::Progress`].

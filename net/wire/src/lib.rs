@@ -35,11 +35,11 @@ pub use health::health_for;
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
     VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN,
-    VERSION_NOTES, VERSION_RELAYS, VERSION_SETTINGS, VERSION_SHARDS, VERSION_SIGNED, VERSION_STANDBYS,
-    common_version,
+    VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS, VERSION_SETTINGS, VERSION_SHARDS, VERSION_SIGNED,
+    VERSION_STANDBYS, common_version,
 };
 pub use kind::{Group, Kind};
-pub use push::{Push, WatchEnd};
+pub use push::{ClaimConflict, Push, WatchEnd};
 pub use query::Query;
 pub use reply::{decode_reply, encode_reply, encode_reply_in};
 pub use request::{Request, Wait};

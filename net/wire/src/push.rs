@@ -4,8 +4,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::{
-    Cause, DecodeError, Events, Fence, LogIndex, NodeId, NotedGrant, Outcome, Reader, RequestId, SessionId,
-    Signature, SlotRun, Term, Ticket, Writer,
+    Cause, DecodeError, Events, Fence, Key, LogIndex, Name, NodeId, NotedGrant, Outcome, Reader, RequestId,
+    SessionId, Signature, SlotRun, Term, Ticket, Writer,
 };
 
 use crate::frame::{Frame, begin};
@@ -14,8 +14,8 @@ use crate::once::{noted_grant, put_noted_grant, put_run, run};
 use crate::parts::{claim, fence, outcome, put_claim, put_fence, put_outcome};
 use crate::signed::{put_signature, signature};
 use crate::{
-    Group, Kind, Member, MessageError, VERSION_ACCESS, VERSION_MAX, VERSION_NOTES, VERSION_SIGNED,
-    VERSION_STANDBYS,
+    Group, Kind, Member, MessageError, VERSION_ACCESS, VERSION_MAX, VERSION_NOTES, VERSION_REGISTERING,
+    VERSION_SIGNED, VERSION_STANDBYS,
 };
 
 /// Bytes of a push of events before the events.
@@ -30,6 +30,20 @@ const CONTINUED: u8 = 4;
 pub enum WatchEnd {
     /// The client was so slow that what it has not been sent is no longer kept here.
     Resync,
+}
+
+/// A claim whose resource is protected by another key too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimConflict {
+    pub session: SessionId,
+    pub ticket: Ticket,
+    /// The key of the claim.
+    pub key: Key,
+    pub resource: Name,
+    /// How many keys protect the resource.
+    pub keys: u32,
+    /// Another of those keys, which the client may read.
+    pub other: Key,
 }
 
 /// News for the sessions attached to a connection, and for its watches.
@@ -71,6 +85,11 @@ pub enum Push {
     },
     /// Another connection has sent a later [`crate::Request::Await`] for this session.
     AwaitedElsewhere { session: SessionId },
+    /// From now on a [`crate::Request::Acquire`] needs no [`crate::Request::ClaimResource`], if its resource belongs to
+    /// the shard of its key.
+    Registering,
+    /// Such an acquire has met a conflict. The acquire's answer follows.
+    Conflict(Box<ClaimConflict>),
     /// A standby has to make room. The connection is closed after it.
     Dismissed {
         /// No standby should come to this node before so many milliseconds have passed.
@@ -133,12 +152,19 @@ impl Push {
         self.encode_signed(VERSION_MAX, None, out);
     }
 
+    /// Whether a connection of this version gets the push. Earlier clients ask for conflicts themselves.
+    pub fn is_for(&self, version: u16) -> bool {
+        version >= VERSION_REGISTERING || !matches!(self, Push::Registering | Push::Conflict(_))
+    }
+
     fn encode_signed(&self, version: u16, signature: Option<&Signature>, out: &mut Vec<u8>) {
         let kind = match self {
             Push::Granted { .. } => Kind::PushGranted,
             Push::GrantedWithNote(_) => Kind::PushGrantedWithNote,
             Push::Offered { .. } => Kind::PushOffered,
             Push::AwaitedElsewhere { .. } => Kind::PushAwaitedElsewhere,
+            Push::Registering => Kind::PushRegistering,
+            Push::Conflict(_) => Kind::PushConflict,
             Push::SlotOver { .. } => Kind::PushSlotOver,
             Push::Finished { .. } => Kind::PushFinished,
             Push::SessionEnded { .. } => Kind::PushSessionEnded,
@@ -181,6 +207,14 @@ impl Push {
                 }
             }
             Push::AwaitedElsewhere { session } => w.session(*session),
+            Push::Registering => {}
+            Push::Conflict(conflict) => {
+                put_claim(&mut w, conflict.session, conflict.ticket);
+                w.name(&conflict.key);
+                w.name(&conflict.resource);
+                w.u32(conflict.keys);
+                w.name(&conflict.other);
+            }
             Push::Dismissed { retry_after_ms } => w.u32(*retry_after_ms),
             Push::MembersChanged { members } => put_members(&mut w, members),
             Push::Events { watch, present, coalesced, continued, upto, events } => {
@@ -245,6 +279,12 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
             term: Term(if r.remaining() >= size_of::<u64>() { r.u64()? } else { 0 }),
         },
         Kind::PushAwaitedElsewhere => Push::AwaitedElsewhere { session: r.session()? },
+        Kind::PushRegistering => Push::Registering,
+        Kind::PushConflict => {
+            let (session, ticket) = claim(&mut r)?;
+            let (key, resource, keys, other) = (r.name()?, r.name()?, r.u32()?, r.name()?);
+            Push::Conflict(Box::new(ClaimConflict { session, ticket, key, resource, keys, other }))
+        }
         Kind::PushDismissed => Push::Dismissed { retry_after_ms: r.u32()? },
         Kind::PushMembersChanged => Push::MembersChanged { members: members(&mut r)? },
         Kind::PushEvents => return events(r),

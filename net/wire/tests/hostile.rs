@@ -423,9 +423,9 @@ fn the_number_of_a_missing_right_decides_whatever_its_text_says() {
 fn the_newest_common_version_is_spoken() {
     assert_eq!(common_version(1, 1), Some(1));
     assert_eq!(common_version(1, 2), Some(2));
-    assert_eq!(common_version(0, 9), Some(VERSION_MAX));
-    assert_eq!(common_version(VERSION_MAX, 9), Some(VERSION_MAX));
-    assert_eq!(common_version(VERSION_MAX + 1, 9), None);
+    assert_eq!(common_version(0, 99), Some(VERSION_MAX));
+    assert_eq!(common_version(VERSION_MAX, 99), Some(VERSION_MAX));
+    assert_eq!(common_version(VERSION_MAX + 1, 99), None);
     assert_eq!(common_version(0, 0), None);
     assert_eq!(common_version(5, 1), None);
 }

@@ -14,7 +14,7 @@ fn sample(name: &str) -> Message {
 
 #[test]
 fn what_version_1_knows_has_the_bytes_it_had() {
-    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 8, 8));
+    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 9, 9));
     let signature = Signature([9; 64]);
     for (name, message) in samples::up_to_version_4() {
         let Message::Reply(id, reply) = &message else { continue };
@@ -223,4 +223,15 @@ fn versions_before_7_get_audit_rows_without_times() {
     let Message::Reply(_, Reply::Audit { rows, .. }) = &mut audit else { panic!("no audit") };
     rows.iter_mut().for_each(|row| row.time = None);
     assert_eq!(old, audit);
+}
+
+#[test]
+fn version_9_changes_no_earlier_message_and_its_pushes_are_not_for_version_8() {
+    for (name, message) in all() {
+        assert_eq!(message.encode_in(8), message.encode_in(9), "{name}");
+        if let Message::Push(push) = &message {
+            let is_old = only_frame(&message.encode()).kind.min_version() < 9;
+            assert_eq!((push.is_for(8), push.is_for(9)), (is_old, true), "{name}");
+        }
+    }
 }

@@ -132,6 +132,7 @@ fn cluster_version_of(protocol: u16) -> ClusterVersion {
         VERSION_NOTES => ClusterVersion::NOTES,
         VERSION_ACCESS => ClusterVersion::ACCESS,
         VERSION_STANDBYS => ClusterVersion::LIMITS,
+        VERSION_RELAYS => ClusterVersion::WRITES,
         _ => ClusterVersion::NEWEST,
     }
 }

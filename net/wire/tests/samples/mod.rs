@@ -13,6 +13,7 @@ mod members;
 pub(crate) mod notes;
 mod parts;
 mod pools;
+pub(crate) mod resources;
 mod search;
 mod service;
 mod set_limits;
@@ -147,7 +148,7 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [up_to_version_4(), notes::all(), access::all(), version_7(), version_8()].concat()
+    [up_to_version_4(), notes::all(), access::all(), version_7(), version_8(), resources::all()].concat()
 }
 
 pub(crate) fn up_to_version_4() -> Vec<(String, Message)> {

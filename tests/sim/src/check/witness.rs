@@ -521,6 +521,8 @@ impl Witness {
             Push::LeaderChanged { .. }
             | Push::Dismissed { .. }
             | Push::AwaitedElsewhere { .. }
+            | Push::Registering
+            | Push::Conflict(_)
             | Push::MembersChanged { .. }
             | Push::Events { .. }
             | Push::Progress { .. }

@@ -14,6 +14,7 @@ mod commands;
 mod driver;
 mod error;
 mod idlers;
+mod keys;
 mod measure;
 mod process;
 mod report;

@@ -104,6 +104,7 @@ fn measure(options: &Options, address: &str, pids: &[u32]) -> Result<()> {
     let (usage, _) = monitor.join()?;
     let measured =
         Measured { latency: client.meter.latency(), seconds: options.duration.as_secs_f64(), usage };
+    let usage = &measured.usage;
     let report = report! {
         "server": options.server,
         "sessions": options.sessions,

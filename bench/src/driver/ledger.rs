@@ -55,6 +55,11 @@ impl Ledger {
         }
     }
 
+    /// The number stands for another key from now on.
+    pub(super) fn forget(&mut self, key: u32) {
+        self.keys[key as usize] = Entry::default();
+    }
+
     /// Who holds a key.
     pub(super) fn holder(&self, key: u32) -> Option<u32> {
         self.keys[key as usize].holder

@@ -1,6 +1,7 @@
 //! The driver of sessions on the wire. A command describes its sessions as a [`Scenario`], and then scripts the
 //! phases: it sets a pace, begins a window of measurement, and runs until a time or a condition.
 
+mod fill;
 mod ledger;
 mod pace;
 mod recovery;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use palisade_wire::Frame;
 
+pub(crate) use fill::fill_caches;
 pub(crate) use pace::{Pace, Pacer};
 pub(crate) use scenario::{Cohort, Mix, RenewalPlan, Scenario, WRITTEN_VALUE};
 pub(crate) use sessions::Totals;

@@ -231,6 +231,7 @@ impl Sessions {
     fn pushed(&mut self, push: &Push, now: u64, out: &mut Outbox) -> Result<()> {
         match push {
             _ if self.is_closing => {}
+            Push::Registering => self.sends_claims = false,
             Push::LeaderChanged { .. } => return Err(leader_changed()),
             Push::SessionEnded { session, cause } => match self.by_id.get(session).copied() {
                 Some(n) if self.may_end(n) => self.session_ended(n, now, out),

@@ -38,6 +38,8 @@ pub(crate) struct Scenario {
     pub(crate) mix: Mix,
     /// Of all workers together.
     pub(crate) keys: u32,
+    /// Each cycle takes a key that was never used. A number of a key then stands for its latest name.
+    pub(crate) new_keys: bool,
     /// The exponent by which a worker picks among its keys; with 0 all are alike.
     pub(crate) zipf: f64,
     pub(crate) key_bytes: usize,
@@ -62,6 +64,7 @@ impl Default for Scenario {
             workers: Cohort::new(0, 0..1),
             mix: Mix::Cycle,
             keys: 0,
+            new_keys: false,
             zipf: 0.0,
             key_bytes: 24,
             fenced: false,

@@ -15,6 +15,7 @@ use super::session::{Session, State, Tag};
 use super::zipf::Zipf;
 use crate::clock::{MILLISECOND, NEVER, nanos};
 use crate::error::Result;
+use crate::keys::randomize;
 use crate::measure::Meter;
 use crate::wire::Outbox;
 use crate::wire::template::{self, KeyNames};
@@ -67,6 +68,8 @@ pub(super) struct Sessions {
     pub(super) meter: Meter,
     pub(super) ledger: Ledger,
     pub(super) renewals: Renewals,
+    /// The leader has not said that an acquire registers its resource.
+    pub(super) sends_claims: bool,
     /// For each key of a fenced lock, whether its resource is still to be claimed.
     pub(super) unclaimed: Vec<bool>,
     /// When a session has held its lock for long enough, or is to repeat a request that was put off.
@@ -103,6 +106,7 @@ impl Sessions {
             meter: Meter::new(NEVER..NEVER),
             ledger: Ledger::new(keys),
             renewals,
+            sends_claims: true,
             unclaimed: vec![true; if scenario.fenced { keys as usize + scenario.locks as usize } else { 0 }],
             timers: BinaryHeap::new(),
             next_to_open: 0,
@@ -282,11 +286,26 @@ impl Sessions {
     pub(super) fn acquire(&mut self, n: u32, key: u32, state: State, out: &mut Outbox) {
         let session = &mut self.all[n as usize];
         (session.ticket, session.key, session.state) = (session.ticket + 1, key, state);
-        template::fill_acquire(&mut session.request, session.ticket, key);
+        let is_new = self.scenario.new_keys && state == State::Working;
+        if is_new {
+            self.ledger.forget(key);
+            template::fill_acquire(&mut session.request, session.ticket, |name| {
+                randomize(name, &mut self.rng)
+            });
+        } else {
+            template::fill_acquire(&mut session.request, session.ticket, |name| {
+                template::renumber(name, key)
+            });
+        }
         self.send(n, out);
         // As a client does: beside the first acquire of the key, which does not wait for it.
-        if self.unclaimed.get_mut(key as usize).is_some_and(std::mem::take)
-            && let Ok(name) = self.names.name(key)
+        if self.sends_claims
+            && self
+                .unclaimed
+                .get_mut(key as usize)
+                .is_some_and(|unclaimed| std::mem::take(unclaimed) || is_new)
+            && let name = template::key_of(&self.all[n as usize].request, self.scenario.key_bytes)
+            && let Ok(Ok(name)) = str::from_utf8(name).map(Name::new)
         {
             Request::ClaimResource { resource: name.clone(), key: name }
                 .encode(Tag::Claim.id(key), out.to(self.all[n as usize].connection));

@@ -197,6 +197,26 @@ fn a_resource_is_claimed_beside_the_first_acquire_and_again_only_if_that_was_put
 }
 
 #[test]
+fn every_new_key_has_its_own_epochs_and_a_claim_only_if_the_leader_needs_one() {
+    for sends_claims in [true, false] {
+        let mut world = world(|s| (s.workers.sessions, s.keys, s.fenced, s.new_keys) = (1, 1, true, true));
+        if !sends_claims {
+            world.push(&Push::Registering).unwrap();
+        }
+        let (mut world, mut seen) = (world.begun(), Vec::new());
+        for _ in 0..3 {
+            let asked = world.acquire();
+            let claim = Request::ClaimResource { resource: asked.key.clone(), key: asked.key.clone() };
+            assert_eq!(world.next().map(|(_, request)| request), sends_claims.then_some(claim));
+            world.grant(&asked, 1).unwrap();
+            world.release(&asked);
+            assert!(!seen.contains(&asked.key));
+            seen.push(asked.key);
+        }
+    }
+}
+
+#[test]
 fn grants_to_sessions_that_are_being_closed_may_arrive_in_any_order() {
     let mut world = world(contend).begun();
     let (first, second) = (world.acquire(), world.acquire());

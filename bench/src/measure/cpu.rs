@@ -37,6 +37,10 @@ impl Sampler {
         let at = Instant::now();
         let servers = pids.iter().filter_map(|&pid| Some((pid, process(pid)?.ticks))).collect();
         let consensus = pids.iter().flat_map(|&pid| consensus_ns(pid)).collect();
+        let threads = pids
+            .iter()
+            .flat_map(|&pid| threads(pid).map(move |(id, name, ns)| ((pid, id), (name, ns))))
+            .collect();
         let own = process(std::process::id()).map_or(0, |p| p.ticks);
         let stat = fs::read_to_string("/proc/stat").map_err(|e| BenchError::io("/proc/stat", e))?;
         let machine = Machine::parse(&stat)
@@ -45,6 +49,7 @@ impl Sampler {
             at,
             servers,
             consensus,
+            threads,
             own,
             machine,
             kernel: kernel_threads(),
@@ -60,6 +65,8 @@ pub(crate) struct Sample {
     servers: BTreeMap<u32, u64>,
     /// Of the consensus threads, by their shards and servers, in nanoseconds.
     consensus: BTreeMap<(u32, u32), u64>,
+    /// The name and the nanoseconds of every thread, by server and thread.
+    threads: BTreeMap<(u32, u32), (String, u64)>,
     own: u64,
     machine: Machine,
     kernel: BTreeMap<u32, u64>,
@@ -87,6 +94,19 @@ impl Sample {
         self.consensus_until(later).filter(move |(thread, _)| thread.1 == pid).map(|(_, seconds)| seconds)
     }
 
+    fn threads_until(&self, later: &Sample) -> Vec<BTreeMap<String, f64>> {
+        let mut servers = BTreeMap::<u32, BTreeMap<String, f64>>::new();
+        for (thread, (name, ns)) in &later.threads {
+            let ns = ns.saturating_sub(self.threads.get(thread).map_or(0, |before| before.1));
+            // The kernel puts a thread's id into the names of its io_uring workers.
+            let name = if name.starts_with("iou-") { "io_uring" } else { name };
+            *servers.entry(thread.0).or_default().entry(name.to_owned()).or_default() += ns as f64 / 1e9;
+        }
+        let mut servers = Vec::from_iter(servers.into_values());
+        servers.sort_by(|a, b| b.values().sum::<f64>().total_cmp(&a.values().sum()));
+        servers
+    }
+
     /// What was used between this sample and a later one. A process that was not there at the
     /// beginning counts whole, one that is gone at the end not at all.
     pub(crate) fn until(&self, later: &Sample) -> Usage {
@@ -104,6 +124,7 @@ impl Sample {
             seconds: later.at.duration_since(self.at).as_secs_f64(),
             servers: (!later.servers.is_empty()).then(|| grown(&self.servers, &later.servers)),
             consensus: busiest.into_values().reduce(|all, one| all + one),
+            threads: self.threads_until(later),
             own: seconds(later.own.saturating_sub(self.own)),
             kernel: grown(&self.kernel, &later.kernel),
             busy: seconds(later.machine.busy.saturating_sub(self.machine.busy)),
@@ -122,7 +143,7 @@ impl Sample {
 }
 
 /// CPU time used in a window, in seconds.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Usage {
     /// The length of the window.
     pub(crate) seconds: f64,
@@ -130,6 +151,8 @@ pub(crate) struct Usage {
     pub(crate) servers: Option<f64>,
     /// By the busiest of their consensus threads, which is the leader's; of all shards together.
     pub(crate) consensus: Option<f64>,
+    /// By the threads of each server, under their names. The busiest server comes first.
+    pub(crate) threads: Vec<BTreeMap<String, f64>>,
     /// By this process.
     pub(crate) own: f64,
     /// By the threads of the kernel.
@@ -301,6 +324,7 @@ mod tests {
             at: Instant::now(),
             servers: servers.iter().copied().collect(),
             consensus: servers.iter().map(|&(pid, ticks)| ((0, pid), ticks * 5_000_000)).collect(),
+            threads: BTreeMap::new(),
             own,
             machine: Machine { busy, steal },
             kernel: kernel.iter().copied().collect(),
@@ -320,6 +344,7 @@ mod tests {
                 seconds: 2.0,
                 servers: Some(1.4),
                 consensus: Some(0.5),
+                threads: Vec::new(),
                 own: 0.2,
                 kernel: 0.05,
                 busy: 3.0,
@@ -341,6 +366,17 @@ mod tests {
     }
 
     #[test]
+    fn threads_are_summed_by_name_and_the_busiest_server_comes_first() {
+        let thread =
+            |pid, id, name: &str, seconds: u64| ((pid, id), (name.to_owned(), seconds * 1_000_000_000));
+        let (mut before, mut after) = (sample(&[], 0, &[], 0, 0), sample(&[], 0, &[], 0, 0));
+        before.threads = [thread(1, 1, "main", 8)].into();
+        after.threads =
+            [thread(1, 1, "main", 9), thread(2, 3, "iou-wrk-2", 1), thread(2, 4, "iou-wrk-5", 2)].into();
+        assert_eq!(format!("{:?}", before.until(&after).threads), r#"[{"io_uring": 3.0}, {"main": 1.0}]"#);
+    }
+
+    #[test]
     fn without_servers_their_share_and_that_of_others_are_unknown() {
         let before = sample(&[], 0, &[], 0, 0);
         let usage = before.until(&sample(&[], 1, &[], 5, 0));
@@ -354,6 +390,7 @@ mod tests {
             seconds: 1.0,
             servers: Some(1.0),
             consensus: None,
+            threads: Vec::new(),
             own: 0.5,
             kernel: 0.0,
             busy: 1.4,

@@ -6,6 +6,7 @@ pub(crate) mod metrics;
 mod monitor;
 pub(crate) mod probe;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,6 +54,17 @@ impl Measured {
     pub(crate) fn allocations(&self) -> Report {
         let each = |count: fn((u64, u64)) -> u64| self.per_operation(count(self.usage.allocated?) as f64);
         report! { "allocations_per_op": each(|all| all.0), "allocated_bytes_per_op": each(|all| all.1) }
+    }
+
+    /// Each thread's CPU time for an operation in the busiest server, which is the leader, and in the next one.
+    /// Threads that did next to nothing are left out.
+    pub(crate) fn threads(&self) -> Report {
+        let [leader, follower] = [0, 1].map(|nth| {
+            let each =
+                self.usage.threads.get(nth)?.iter().map(|(name, seconds)| (name, self.cpu_us(*seconds)));
+            Some(each.filter(|(_, us)| *us >= Some(0.005)).collect::<BTreeMap<_, _>>())
+        });
+        report! { "thread_cpu_us_per_op": { "leader": leader, "follower": follower } }
     }
 
     /// Seconds of CPU, if they are known, as microseconds an operation.

@@ -86,20 +86,24 @@ pub(crate) fn encode(id: RequestId, request: &Request) -> Box<[u8]> {
     bytes.into_boxed_slice()
 }
 
-/// Writes ticket and key of an acquire, and its resource if it has one.
-pub(crate) fn fill_acquire(frame: &mut [u8], ticket: u64, key: u32) {
+/// Writes the ticket of an acquire, and lets `rename` change its key. A resource gets the same name.
+pub(crate) fn fill_acquire(frame: &mut [u8], ticket: u64, rename: impl FnOnce(&mut [u8])) {
     frame[TICKET_AT..TICKET_AT + 8].copy_from_slice(&ticket.to_le_bytes());
-    let digits = KEY_AT + NUMBER_AT..KEY_AT + NUMBER_AT + NUMBER_DIGITS;
-    for (n, digit) in frame[digits.clone()].iter_mut().enumerate() {
-        *digit = b"0123456789abcdef"[(key >> (28 - 4 * n) & 15) as usize];
-    }
+    let key = KEY_AT..KEY_AT + usize::from(u16::from_le_bytes([frame[KEY_AT - 2], frame[KEY_AT - 1]]));
+    rename(&mut frame[key.clone()]);
     // A resource ends the frame, and is as long as the key.
-    let key_bytes = usize::from(u16::from_le_bytes([frame[KEY_AT - 2], frame[KEY_AT - 1]]));
-    let resource_at = frame.len() - key_bytes;
-    if resource_at > KEY_AT + key_bytes {
-        frame.copy_within(digits, resource_at + NUMBER_AT);
+    let resource_at = frame.len() - key.len();
+    if resource_at > key.end {
+        frame.copy_within(key, resource_at);
     }
     seal(frame);
+}
+
+/// Changes one of the [`KeyNames`] into the name with this number.
+pub(crate) fn renumber(name: &mut [u8], number: u32) {
+    for (n, digit) in name[NUMBER_AT..NUMBER_AT + NUMBER_DIGITS].iter_mut().enumerate() {
+        *digit = b"0123456789abcdef"[(number >> (28 - 4 * n) & 15) as usize];
+    }
 }
 
 /// Writes the ticket of a release.
@@ -134,7 +138,7 @@ mod tests {
             let mut frame =
                 encode(RequestId(42), &acquire(SESSION, Ticket(0), names.name(0).unwrap(), Wait::Forever));
             for (ticket, number) in [(1, 0), (2, 0x1234_abcd), (u64::MAX, u32::MAX)] {
-                fill_acquire(&mut frame, ticket, number);
+                fill_acquire(&mut frame, ticket, |name| renumber(name, number));
                 let key = names.name(number).unwrap();
                 assert_eq!((key.len(), key_of(&frame, bytes)), (bytes, key.as_bytes()));
                 assert_eq!(decode(&frame), (42, acquire(SESSION, Ticket(ticket), key, Wait::Forever)));

@@ -11,6 +11,7 @@ use crate::clock::{Clock, nanos};
 use crate::driver::{Mix, Totals, WRITTEN_VALUE};
 use crate::error::{BenchError, Result};
 use crate::idlers::{Idlers, one_thread};
+use crate::keys::NewKeys;
 use crate::measure::cpu::Sampler;
 use crate::measure::{Meter, observe};
 use crate::wire::template::KeyNames;
@@ -24,7 +25,7 @@ pub(super) fn run(
 ) -> Result<Run> {
     let clock = Clock::start();
     let idlers = Idlers::of_palisade(options.idle, endpoints)?;
-    let names = KeyNames::new(wire::random()? as u32, options.key_bytes);
+    let names = KeyNames::new(wire::random()? as u32, options.key_bytes());
     let each = options.keys() / options.sessions;
     one_thread()?.block_on(async {
         let client = tls::client(endpoints).map_err(failed)?;
@@ -39,7 +40,10 @@ pub(super) fn run(
         let mut tasks = JoinSet::new();
         for (n, session) in (0..).zip(sessions) {
             let keys = (n * each..(n + 1) * each).map(|key| Ok((names.name(key)?.to_string(), 0)));
-            let task = Task { keys: keys.collect::<Result<_>>()?, fenced: options.fenced, clock, end };
+            let new_keys =
+                options.new_keys.then(|| NewKeys::new("bench-", options.key_bytes())).transpose()?;
+            let task =
+                Task { keys: keys.collect::<Result<_>>()?, new_keys, fenced: options.fenced, clock, end };
             let (session, meter) = (session.map_err(failed)?, meter.clone());
             match options.mix {
                 Mix::Write => tasks.spawn(task.write(session, meter)),
@@ -57,6 +61,8 @@ pub(super) fn run(
 struct Task {
     /// Its own, each with the last epoch granted, or the revision of its last write.
     keys: Vec<(String, u64)>,
+    /// Gives its key another name for each cycle.
+    new_keys: Option<NewKeys>,
     fenced: bool,
     clock: Clock,
     end: u64,
@@ -70,6 +76,10 @@ impl Task {
             let ((key, last), asked) = (&mut self.keys[n], self.clock.now());
             if asked >= self.end {
                 break;
+            }
+            if let Some(new_keys) = &mut self.new_keys {
+                new_keys.next().clone_into(key);
+                *last = 0;
             }
             let guard = match self.fenced {
                 true => session.fenced(key.as_str(), key.as_str()).acquire().await,

@@ -8,7 +8,7 @@ use std::fs;
 
 pub(crate) use options::{Options, Workload, parse};
 
-use crate::driver::{Mix, Team, Totals};
+use crate::driver::{Mix, Team, Totals, fill_caches};
 use crate::error::{BenchError, Result};
 use crate::measure::cpu::{Sampler, Usage};
 use crate::measure::metrics::LogCounters;
@@ -31,7 +31,9 @@ log, per op     fsyncs {fsyncs_per_op}  bytes {bytes_per_op} (all nodes)  entrie
 log, per s      blocks {blocks_per_s:.0}  fsyncs {fsyncs_per_s:.0} (all nodes)
 heap, per op    allocations {allocations_per_op}  bytes {allocated_bytes_per_op} (generator)
 errors          {errors}  left waiting {backlog}  recoveries {recoveries}
-host            {host}";
+host            {host}
+threads, us/op  leader {thread_cpu_us_per_op.leader}
+                follower {thread_cpu_us_per_op.follower}";
 
 pub(super) fn run(options: &Options) -> Result<()> {
     if options.tls {
@@ -39,6 +41,9 @@ pub(super) fn run(options: &Options) -> Result<()> {
     }
     if let Some(old) = &options.against {
         return versus::old_and_new(options, old);
+    }
+    if let Some(sessions) = options.against_sessions {
+        return versus::few_and_many(options, sessions);
     }
     let (measured, report) = measure(options)?;
     if let Some(path) = &options.histogram {
@@ -80,12 +85,16 @@ pub(super) fn measure(options: &Options) -> Result<(Measured, Report)> {
             }
             let options = Options { shards: Some(shards), ..options.clone() };
             options.check()?;
+            if options.new_keys && !options.no_fill {
+                fill_caches(endpoints, options.key_bytes())?;
+            }
             let run = if options.client { client::run } else { drive };
             run(&options, endpoints, &members, sampler).map(|run| (options, run))
         })?;
     let measured = Measured { latency, seconds: options.duration.as_secs_f64(), usage };
     let report = figures(&options, nodes, &measured, log, &totals);
-    Ok((measured, report.and(report! { "host": host() })))
+    let threads = measured.threads();
+    Ok((measured, report.and(threads).and(report! { "host": host() })))
 }
 
 /// The run of the generators that speak the wire themselves, one for each shard.
@@ -115,6 +124,7 @@ fn figures(
         "connections": if options.client { 1 } else { options.connections },
         "idle": options.idle,
         "fenced": options.fenced,
+        "new_keys": options.new_keys,
         "signed": options.target.launch.sign,
         "client": options.client,
         "nodes": nodes,
@@ -159,7 +169,8 @@ fn text(options: &Options, report: &Report) -> String {
         _ if options.fenced => "fenced",
         _ => "advisory",
     };
-    let locks = format!("{class}{}", if options.client { " through the client crate" } else { "" });
+    let keys = if options.new_keys { " on new keys" } else { "" };
+    let locks = format!("{class}{keys}{}", if options.client { " through the client crate" } else { "" });
     let sharded =
         report.number("shards").filter(|n| *n > 1.0).map(|n| format!(", {n} shards")).unwrap_or_default();
     report
@@ -194,6 +205,7 @@ mod tests {
             seconds: 2.0,
             servers,
             consensus,
+            threads: Vec::new(),
             own: 0.002,
             kernel: 0.001,
             busy: 0.02,
@@ -220,7 +232,7 @@ mod tests {
         }
         .and(report! {
             "shards": 1, "idle": 16, "fenced": false, "signed": false, "client": false, "blocks_per_s": 5.0, "fsyncs_per_s": 15.0,
-            "allocations_per_op": 0.5, "allocated_bytes_per_op": 64.0,
+            "new_keys": false, "allocations_per_op": 0.5, "allocated_bytes_per_op": 64.0,
         });
         assert_eq!(figures(&options, 3, &measured(), Some(log), &totals), expected);
     }
@@ -233,7 +245,10 @@ mod tests {
         for name in ["acquisitions_per_s", "server_cpu_us_per_op", "others_cores", "fsyncs_per_op"] {
             assert!(report.get(name).is_null(), "{name}");
         }
-        assert!(text(&options, &report.and(report! { "host": "h" })).contains("servers unknown"));
+        assert!(
+            text(&options, &report.and(measured.threads()).and(report! { "host": "h" }))
+                .contains("servers unknown")
+        );
     }
 
     #[test]

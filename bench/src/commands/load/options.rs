@@ -12,6 +12,7 @@ use crate::commands::seconds;
 use crate::driver::{Cohort, Generator, Mix, Pace, RenewalPlan, Scenario};
 use crate::error::{BenchError, Result};
 use crate::idlers::IDLE_SESSIONS;
+use crate::keys::NEW_KEY_BYTES;
 use crate::wire::Part;
 
 #[derive(Args, Clone, Debug)]
@@ -48,9 +49,17 @@ pub(crate) struct Options {
     /// Picks among a session's keys with this exponent of Zipf's law; 0, all alike.
     #[arg(long, default_value_t = 0.0)]
     pub(crate) zipf: f64,
-    /// The length of a key's name.
-    #[arg(long, default_value_t = 24)]
-    pub(crate) key_bytes: usize,
+    /// Takes a key that was never used for each cycle: a common prefix and 16 random digits.
+    ///
+    /// Before the warm-up, such keys are taken until the nodes' records of free keys stop growing.
+    #[arg(long, conflicts_with_all = ["keys", "zipf"])]
+    pub(crate) new_keys: bool,
+    /// Begins without filling the records of free keys.
+    #[arg(long, requires = "new_keys")]
+    pub(crate) no_fill: bool,
+    /// The length of a key's name [default: 24; 44 with --new-keys].
+    #[arg(long)]
+    pub(crate) key_bytes: Option<usize>,
     /// Operations a second, all sessions together, begun when they are due whether or not others are
     /// done [default: each session begins the next when the last is done].
     #[arg(long)]
@@ -79,10 +88,13 @@ pub(crate) struct Options {
     /// Measures plain connections and mutual TLS by turns, and prints the medians and their ratios.
     #[arg(long, group = "turns", requires = "nodes", conflicts_with_all = ["tls_only", "histogram"])]
     pub(crate) tls: bool,
+    /// Measures so many sessions and --sessions by turns, on the same keys, and prints the medians and their ratios.
+    #[arg(long, value_name = "N", group = "turns", requires = "nodes", conflicts_with = "histogram")]
+    pub(crate) against_sessions: Option<u32>,
     /// Measures this executable of the server and that of --palisade by turns, and prints the medians and their ratios.
     #[arg(long, value_name = "PATH", group = "turns", requires = "nodes", conflicts_with = "histogram")]
     pub(crate) against: Option<PathBuf>,
-    /// How often --tls and --against measure each.
+    /// How often --tls, --against and --against-sessions measure each.
     #[arg(long, default_value_t = 3, requires = "turns", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rounds: u32,
     /// Measures once, with mutual TLS on all links.
@@ -181,7 +193,8 @@ impl Options {
             // Each worker has as many as with one shard. Those who contend have one at least.
             keys: (u64::from(self.keys()) * u64::from(sessions) / u64::from(self.sessions)).max(1) as u32,
             zipf: self.zipf,
-            key_bytes: self.key_bytes,
+            new_keys: self.new_keys,
+            key_bytes: self.key_bytes(),
             hold: Duration::from_millis(self.hold_ms),
             survive: self.survive,
         }
@@ -190,11 +203,16 @@ impl Options {
     /// How many different keys there are.
     pub(super) fn keys(&self) -> u32 {
         let default = match self.mix {
+            Mix::Cycle if self.new_keys => self.sessions,
             Mix::Cycle => self.sessions.saturating_mul(KEYS_PER_SESSION),
             Mix::Contend => 1,
             Mix::Read | Mix::Renew | Mix::Session | Mix::Write => self.sessions,
         };
         self.keys.unwrap_or(default)
+    }
+
+    pub(super) fn key_bytes(&self) -> usize {
+        self.key_bytes.unwrap_or(if self.new_keys { NEW_KEY_BYTES } else { 24 })
     }
 
     fn renew_every(&self) -> Duration {
@@ -209,13 +227,15 @@ impl Options {
             "there must be sessions and connections"
         } else if self.mix != Mix::Cycle && self.client != (self.mix == Mix::Write) {
             "--mix write needs --client, and --client does only cycles and writes"
+        } else if self.new_keys && self.mix != Mix::Cycle {
+            "--new-keys needs --mix cycle"
         } else if self.sessions / shards < self.connections && !self.client {
             "there are more connections than sessions, in a shard at least"
         } else if self.rate.is_some_and(|rate| (1..shards.into()).contains(&rate)) {
             "every shard needs one operation a second at least: raise --rate"
         } else if self.keys() == 0 || (own_keys && self.keys() < self.sessions) {
             "every session needs a key of its own: raise --keys"
-        } else if !(KEY_BYTES_MIN..=palisade_types::name::NAME_BYTES_MAX).contains(&self.key_bytes) {
+        } else if !(KEY_BYTES_MIN..=palisade_types::name::NAME_BYTES_MAX).contains(&self.key_bytes()) {
             "a key has 23 to 512 bytes here"
         } else if self.target.launch.sign && !(self.fenced && self.target.nodes.is_some()) {
             "--sign needs --fenced and --nodes: only fenced locks are signed, and the nodes are given the key"
@@ -285,6 +305,7 @@ mod tests {
             &["--key-bytes", "22"],
             &["--mix", "write"],
             &["--mix", "read", "--client"],
+            &["--mix", "read", "--new-keys"],
             &["--rate", "0"],
             &["--rate", "3", "--shards", "4"],
             &["--sessions", "15", "--shards", "4"],

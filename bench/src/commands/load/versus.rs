@@ -1,4 +1,4 @@
-//! `load --tls` and `load --against`: two set-ups by turns, each round on a fresh cluster.
+//! `load --tls`, `--against` and `--against-sessions`: two set-ups by turns, each round on a fresh cluster.
 
 use std::path::Path;
 
@@ -29,6 +29,13 @@ pub(super) fn old_and_new(options: &Options, old: &Path) -> Result<()> {
     let mut baseline = options.clone();
     baseline.target.launch.palisade = Some(old.to_owned());
     run(["old", "new"], &[baseline, options.clone()])
+}
+
+/// The baseline has the default number of connections at most: many would slow a few sessions down.
+pub(super) fn few_and_many(options: &Options, sessions: u32) -> Result<()> {
+    let connections = options.connections.min(super::parse(&[]).connections);
+    let baseline = Options { sessions, connections, keys: Some(options.keys()), ..options.clone() };
+    run(["few", "many"], &[baseline, options.clone()])
 }
 
 fn run(names: Names, sides: &[Options; 2]) -> Result<()> {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the clients for Python, Node and Go beside their Redis and etcd libraries, and prints Markdown tables.
+"""Measures the clients for Python, Node, Go and Java beside Redis and etcd, and prints Markdown tables.
 
 Each language has a workload program. It reads a number of seconds from stdin, lets its callers acquire and release
 for so long, each at least once, and prints a line of JSON: `cycles`, `handovers` and `worst_ms`. CPU time is read
@@ -29,14 +29,15 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 PATIENCE_S = 120
-# Node optimises a function only after many calls. Until then, its compiler is what gets measured.
-NODE_WARM_CYCLES = {1: 3_000, 256: 20_000}
+# Node and Java optimise a function only after many calls. Until then, their compilers are what gets measured.
+JIT_WARM_CYCLES = {1: 3_000, 256: 20_000}
 # For each language: its name, its Redis library and its etcd library.
 LANGUAGES = {
     "threads": ("Python threads", "redis-py", "etcd3gw"),
     "asyncio": ("Python asyncio", "redis-py", "aetcd"),
     "node": ("Node", "redlock", "etcd3"),
     "go": ("Go", "go-redis", "clientv3"),
+    "java": ("Java", "plain sockets", "JSON gateway"),
 }
 
 T = TypeVar("T")
@@ -54,8 +55,9 @@ class Row:
 
 
 ROWS = [
+    *(Row(language, 256, "new") for language in LANGUAGES),
     *(Row("threads", callers, "own") for callers in (1, 32, 256)),
-    *(Row(language, callers, "own") for language in ("asyncio", "node", "go") for callers in (1, 256)),
+    *(Row(language, callers, "own") for language in ("asyncio", "node", "go", "java") for callers in (1, 256)),
     *(Row(language, 32, "one") for language in LANGUAGES),
 ]
 
@@ -140,6 +142,11 @@ class Stage:
             sys.exit(f"cannot read the CPU time of the nodes: /proc lists {len(nodes)} children of `palisade dev`")
         return Servers("palisade", ",".join(urls), nodes)
 
+    def fill(self, generator: Path) -> None:
+        """Fills Palisade's records of free keys, which would take these clients minutes."""
+        options = f"--new-keys --warmup 0 --duration 0.01 --endpoints 127.0.0.1:{self.port + 1}"
+        subprocess.run([generator, "load", *options.split()], stdout=subprocess.DEVNULL, check=True)
+
     def redis(self) -> Servers:
         port = self.port + 10
         options = f"--bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always"
@@ -185,6 +192,9 @@ def build(checkout: Path, built: Path, languages: set[str], peers: Path | None) 
         go = ["go", "build", "-trimpath", f"-tags={'peers' if peers else ''}", "palisade.invalid/workload"]
         env = {**os.environ, "GO111MODULE": "off", "GOPATH": path, "CGO_ENABLED": "0"}
         subprocess.run(go, cwd=built, env=env, stdout=sys.stderr, check=True)
+    if "java" in languages:
+        javac = ["javac", "-d", f"{built}", "-sourcepath", f"{checkout}/net/java/src/main/java"]
+        subprocess.run([*javac, *HERE.glob("*.java")], stdout=sys.stderr, check=True)
 
 
 class Workload:
@@ -197,6 +207,7 @@ class Workload:
         command = {
             "node": ["node", f"{HERE}/workload.mjs", *words, f"{column.built}/index.js"],
             "go": [f"{column.built}/workload", *words],
+            "java": ["java", "-cp", f"{column.built}", "Workload", *words],
         }.get(row.language, [python, f"{HERE}/workload.py", *words, row.language])
         env = {name: value for name, value in os.environ.items() if not name.startswith("PALISADE_")}
         env |= {"PALISADE_URL": column.servers.address, "PYTHONPATH": f"{column.checkout}/net/python", "no_proxy": "*"}
@@ -247,7 +258,7 @@ def measure(row: Row, columns: list[Column], options: argparse.Namespace, peers:
     rounds: dict[str, list[Figures]] = {column.name: [] for column in columns}
     with ExitStack() as stack:
         turns = [(column.name, Workload(stack, row, column, peers)) for column in columns]
-        cycles = NODE_WARM_CYCLES.get(row.callers, 0) if row.language == "node" else 0
+        cycles = JIT_WARM_CYCLES.get(row.callers, 0) if row.language in ("node", "java") else 0
         is_warm = {name: workload.warm_up(cycles, options.warmup) for name, workload in turns}
         for _ in range(options.rounds):
             for name, workload in turns:
@@ -277,6 +288,7 @@ def print_tables(rows: list[Row], columns: list[Column], options: argparse.Names
     failures, has_cold = 0, False
     costs = ["Cycles/s", "Client CPU, µs", "Server CPU, µs"]
     for keys, title, head in [
+        ("new", "A new key for each cycle", costs),
         ("own", "A key for each caller", costs),
         ("one", "Waiters for one key", ["Hand-overs/s", "Worst wait, ms", *costs]),
     ]:
@@ -293,7 +305,7 @@ def print_tables(rows: list[Row], columns: list[Column], options: argparse.Names
     if "redis" in options.peers:
         print("Brackets hold the ratio to Redis.")
     if has_cold:
-        print("† Too few cycles in the warm-up for Node's compiler, so the client's CPU time may be too high.")
+        print("† Too few cycles in the warm-up for the JIT compiler, so the client's CPU time may be too high.")
     return failures
 
 
@@ -316,11 +328,14 @@ def parse() -> argparse.Namespace:
     options = parser.parse_args()
     options.peers = set(options.peers.split(",")) - {""}
     options.rows = [row for row in ROWS if any(word in str(row) for word in options.rows or [""])]
+    options.generator = options.palisade.with_name("palisade-bench")
+    options.fills = options.warmup > 0 and any(row.keys == "new" for row in options.rows)
     for is_wrong, message in [
         (not options.rows, "no row has such a name; --help lists the rows"),
         (options.peers - {"redis", "etcd"}, "--peers takes redis, etcd, both or nothing"),
         (options.rounds < 1 or options.duration <= 0, "--rounds and --duration must be above 0"),
         (not options.palisade.is_file(), f"{options.palisade} is missing; run `cargo build --release`"),
+        (options.fills and not options.generator.is_file(), f"{options.generator} is missing; see bench/peers.md"),
         (options.against and not (options.against / "net/python").is_dir(), "--against is not a checkout of Palisade"),
         ("redis" in options.peers and not shutil.which("redis-server"), "redis-server is missing; install it"),
     ]:
@@ -344,6 +359,8 @@ def main() -> int:
             build(options.against, folder / "other", languages, peers)
         stage = Stage(stack, folder, options.port)
         palisade = stage.palisade(options.palisade)
+        if options.fills:
+            stage.fill(options.generator)
         columns = [Column("Palisade", palisade, ROOT, folder / "ours")]
         if options.against:
             columns.append(Column("Palisade, other checkout", palisade, options.against, folder / "other"))

@@ -1,7 +1,7 @@
 // A build without modules would otherwise get the timers of Go 1.20.
 //go:debug default=go1.23
 
-// The callers in Go: workload SYSTEM ADDRESS CALLERS own|one. run.py has the protocol.
+// The callers in Go: workload SYSTEM ADDRESS CALLERS new|own|one. run.py has the protocol.
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log"
+	"math/rand"
 	"os"
 	"strconv"
 	"sync"
@@ -19,6 +20,7 @@ import (
 )
 
 const hold = time.Millisecond
+const newPrefix = "shop/production/order-locks/"
 
 // A locker belongs to one caller. It waits for the key, and returns the function that releases it.
 type locker func(key string) (unlock func())
@@ -55,12 +57,16 @@ type round struct {
 }
 
 // run cycles until the round is over. Callers are numbered from 1.
-func (r *round) run(lock locker, caller int64, isContended bool) {
+func (r *round) run(lock locker, caller int64, keys string) {
+	isContended := keys == "one"
 	key := fmt.Sprintf("k%d-%d", os.Getpid(), caller)
 	if isContended {
 		key = fmt.Sprintf("k%d", os.Getpid())
 	}
 	for asked, isFirst := time.Now(), true; isFirst || asked.Before(r.end); asked, isFirst = time.Now(), false {
+		if keys == "new" {
+			key = fmt.Sprintf("%s%016x", newPrefix, rand.Uint64())
+		}
 		unlock := lock(key)
 		if isContended {
 			if last := r.holder.Swap(caller); last != 0 && last != caller && time.Now().Before(r.end) {
@@ -94,7 +100,7 @@ func main() {
 			callers.Add(1)
 			go func(lock locker, caller int64) {
 				defer callers.Done()
-				r.run(lock, caller, os.Args[4] == "one")
+				r.run(lock, caller, os.Args[4])
 			}(lock, int64(i+1))
 		}
 		callers.Wait()

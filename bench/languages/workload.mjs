@@ -1,4 +1,4 @@
-// The callers in Node: workload.mjs SYSTEM ADDRESS CALLERS own|one CLIENT. run.py has the protocol.
+// The callers in Node: workload.mjs SYSTEM ADDRESS CALLERS new|own|one CLIENT. run.py has the protocol.
 // CLIENT is the compiled client of Palisade. The other libraries are found through NODE_PATH.
 
 import { createRequire } from "node:module";
@@ -13,6 +13,7 @@ const ETCD_TTL_S = 3600;
 const HOLD_MS = 1;
 // etcd3 does not wait by itself.
 const RETRY_MS = 100;
+const NEW_PREFIX = "shop/production/order-locks/";
 
 const [system, address, callers, keys, compiled] = process.argv.slice(2);
 const load = createRequire(import.meta.url);
@@ -44,6 +45,8 @@ async function locks() {
   };
 }
 
+const randomDigits = () => ((Math.random() * 2 ** 32) >>> 0).toString(16).padStart(8, "0");
+
 const lock = await locks();
 for await (const seconds of createInterface({ input: process.stdin })) {
   const end = performance.now() + Number(seconds) * 1000;
@@ -55,7 +58,7 @@ for await (const seconds of createInterface({ input: process.stdin })) {
     const key = `k${process.pid}-${keys === "one" ? 0 : caller}`;
     let asked = performance.now();
     do {
-      const held = await lock(key);
+      const held = await lock(keys === "new" ? NEW_PREFIX + randomDigits() + randomDigits() : key);
       if (keys === "one") {
         const now = performance.now();
         if (now < end && holder !== -1 && holder !== caller) counts.handovers++;

@@ -1,8 +1,9 @@
-"""The callers in Python: workload.py SYSTEM ADDRESS CALLERS own|one threads|asyncio. run.py has the protocol."""
+"""The callers in Python: workload.py SYSTEM ADDRESS CALLERS new|own|one threads|asyncio. run.py has the protocol."""
 
 import asyncio
 import json
 import os
+import random
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -15,6 +16,7 @@ ETCD_TTL_S = 3600
 HOLD_S = 0.001
 # redis-py's interval. etcd3gw does not wait by itself.
 RETRY_S = 0.1
+NEW_PREFIX = "shop/production/order-locks/"
 
 system, address, count, keys, style = sys.argv[1:]
 host, _, port = address.rpartition(":")
@@ -79,6 +81,10 @@ def key_of(caller: int) -> str:
     return f"k{os.getpid()}-{0 if is_contended else caller}"
 
 
+def new_key() -> str:
+    return f"{NEW_PREFIX}{random.getrandbits(64):016x}"
+
+
 class Round:
     def __init__(self, seconds: float) -> None:
         self.end = time.monotonic() + seconds
@@ -101,7 +107,7 @@ class Round:
     def run_thread(self, lock: Callable[[str], AbstractContextManager[object]], caller: int) -> None:
         key = key_of(caller)
         while (asked := time.monotonic()) < self.end or not self.cycles[caller]:
-            with lock(key):
+            with lock(new_key() if keys == "new" else key):
                 if is_contended:
                     self.note_grant(caller, asked)
                     time.sleep(HOLD_S)
@@ -111,7 +117,7 @@ class Round:
     async def run_task(self, lock: Callable[[str], AbstractAsyncContextManager[object]], caller: int) -> None:
         key = key_of(caller)
         while (asked := time.monotonic()) < self.end or not self.cycles[caller]:
-            async with lock(key):
+            async with lock(new_key() if keys == "new" else key):
                 if is_contended:
                     self.note_grant(caller, asked)
                     await asyncio.sleep(HOLD_S)

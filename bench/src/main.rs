@@ -6,7 +6,7 @@
 //! - [`driver`] plays a scenario of sessions, over the connections of [`wire`];
 //! - [`turns`] alternates the set-ups that are compared;
 //! - [`measure`] takes latencies, CPU time and the nodes' metrics;
-//! - [`report`] turns figures into JSON, text and medians.
+//! - [`report`] turns figures into JSON, text and medians, and [`plot`] draws them.
 
 mod clock;
 mod cluster;
@@ -16,6 +16,7 @@ mod error;
 mod idlers;
 mod keys;
 mod measure;
+mod plot;
 mod process;
 mod report;
 mod sys;
@@ -43,5 +44,13 @@ fn main() -> ExitCode {
             eprintln!("palisade-bench: {error}");
             error.exit_code()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_options_of_all_commands_are_consistent() {
+        <super::Cli as clap::CommandFactory>::command().debug_assert();
     }
 }

@@ -1,6 +1,7 @@
 //! The launcher: nodes on loopback with their data on a disk, each a `palisade serve` of its own, so that a run
 //! can kill and start them one by one. Nodes are counted from 0 here, and from 1 on disk and in messages.
 
+pub(crate) mod delay;
 mod dir;
 pub(crate) mod others;
 
@@ -79,6 +80,9 @@ pub(crate) struct Launch {
     /// Only commands that know shards set it.
     #[arg(skip = 1_u32)]
     pub(crate) shards: u32,
+    /// How long bytes take from one node to another. Only for one shard.
+    #[arg(skip)]
+    pub(crate) delay: Option<Duration>,
 }
 
 impl Target {
@@ -105,7 +109,7 @@ impl Target {
 impl Launch {
     /// Nodes with default settings, in a directory that is removed at the end.
     pub(crate) fn plain(palisade: Option<PathBuf>, port: u16) -> Launch {
-        Launch { palisade, dir: None, port, sign: false, socket_cores: None, shards: 1 }
+        Launch { palisade, dir: None, port, sign: false, socket_cores: None, shards: 1, delay: None }
     }
 
     /// The server's executable: the one given, or the one beside ours.
@@ -130,6 +134,7 @@ pub(crate) struct Cluster {
     port: u16,
     shards: u32,
     secured: Option<Secured>,
+    delay: Option<delay::Delay>,
     /// The environment of the nodes.
     variables: Vec<(&'static str, String)>,
     /// Where each node serves the HTTP API from its next start on, if it does.
@@ -145,17 +150,27 @@ impl Cluster {
             dir: DataDir::claim(launch.dir.as_deref())?,
             port: launch.port,
             shards: launch.shards,
+            delay: None,
             secured: None,
             variables: Vec::from_iter(launch.socket_cores.map(|n| ("PALISADE_SOCKET_CORES", n.to_string()))),
             http: Vec::new(),
         };
         cluster.check_ports()?;
         cluster.wipe()?;
-        let peers: Vec<String> = (0..nodes).map(|n| format!("{}={}", n + 1, cluster.endpoint(n))).collect();
+        cluster.delay =
+            launch.delay.map(|time| delay::Delay::start(&cluster.endpoints(), time)).transpose()?;
+        let address = |node| {
+            if cluster.delay.is_some() {
+                delay::delayed(&cluster.endpoint(node))
+            } else {
+                cluster.endpoint(node)
+            }
+        };
+        let peers: Vec<String> = (0..nodes).map(|n| format!("{}={}", n + 1, address(n))).collect();
         for node in 0..nodes {
             let mut command = Command::new(&cluster.program);
             command.args(["format", "--cluster", "bench", "--node", &(node + 1).to_string()]);
-            command.args(["--shards", &launch.shards.to_string()]);
+            command.args(["--shards", &launch.shards.to_string(), "--listen", &cluster.endpoint(node)]);
             command.args(["--peers", &peers.join(",")]).arg(cluster.node_dir(node));
             let output = command.output().map_err(|e| BenchError::io(cluster.program.display(), e))?;
             if !output.status.success() {
@@ -371,6 +386,7 @@ mod tests {
             program: "/bin/false".into(),
             port,
             shards: 1,
+            delay: None,
             secured: None,
             variables: Vec::new(),
             http: Vec::new(),

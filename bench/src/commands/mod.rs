@@ -16,6 +16,7 @@ mod page;
 mod record;
 mod shards;
 mod startup;
+mod sustain;
 mod watch;
 
 use std::path::PathBuf;
@@ -31,6 +32,10 @@ pub(crate) enum Command {
     Load(load::Options),
     /// Measures Palisade and its peers beside each other on this machine.
     Compare(compare::Options),
+    /// Plots the latency of Palisade and its peers against the offered rate.
+    Curve(compare::curve::Options),
+    /// Takes fenced locks on new keys for minutes, and plots latency and memory over time.
+    Sustain(sustain::Options),
     /// Measures all that the benchmarks page shows, and writes its tables and its chart.
     Page(page::Options),
     /// Measures the standard workloads and adds a line to the history of this repository.
@@ -68,6 +73,8 @@ impl Command {
         match self {
             Command::Load(options) => load::run(options),
             Command::Compare(options) => compare::run(options),
+            Command::Curve(options) => compare::curve::run(options),
+            Command::Sustain(options) => sustain::run(options),
             Command::Page(options) => page::run(options),
             Command::Record(options) => record::run(options),
             Command::Shards(options) => shards::run(options),

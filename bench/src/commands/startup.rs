@@ -2,11 +2,12 @@
 //! much CPU time that takes until it serves.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::cluster::{Cluster, READY_TIME, Target};
+use crate::cluster::{Cluster, Launch, READY_TIME, Target};
 use crate::driver::{Cohort, Driver, Scenario};
 use crate::error::{BenchError, Result};
 use crate::measure::cpu;
@@ -43,15 +44,29 @@ pub(crate) struct Options {
     /// Keys that those use.
     #[arg(long, default_value_t = 8_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     keys: u32,
+    /// Measures this executable of the server first, on data of its own, and prints the ratio of the CPU times.
+    #[arg(long, value_name = "PATH")]
+    against: Option<PathBuf>,
     /// The node is always one of its own: of `--nodes`, `--endpoints` and `--pids` nothing is read.
     #[command(flatten)]
     target: Target,
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
+    let launch = &options.target.launch;
+    let old = options.against.clone().map(|old| Launch { palisade: Some(old), ..launch.clone() });
+    let old = old.map(|old| measure(options, &old)).transpose()?;
+    if let Some((new, old)) = measure(options, launch)?.zip(old.flatten()) {
+        println!("CPU, new / old: {:.2}", new / old);
+    }
+    Ok(())
+}
+
+/// Prints the rounds of one executable, and returns the median of their CPU times.
+fn measure(options: &Options, launch: &Launch) -> Result<Option<f64>> {
     let Options { workers, keys, sessions, locks, .. } = *options;
     let scenario = Scenario::cycles_beside_locks(workers, keys, sessions, locks, 4)?;
-    let mut cluster = Cluster::format(1, &options.target.launch, false)?;
+    let mut cluster = Cluster::format(1, launch, false)?;
     make_snapshot(&mut cluster, scenario.clone())?;
     let workers_alone = Scenario { holders: Cohort::new(0, 0..1), locks: 0, ..scenario };
     let last_index = make_tail(&mut cluster, workers_alone, options.tail_mib << 20)?;
@@ -63,8 +78,9 @@ pub(super) fn run(options: &Options) -> Result<()> {
         println!("{}", round.text(LAYOUT));
         rounds.push(round);
     }
-    println!("median: {}", Report::median_round(&rounds, "cpu").text(LAYOUT));
-    Ok(())
+    let median = Report::median_round(&rounds, "cpu");
+    println!("median: {}", median.text(LAYOUT));
+    Ok(median.number("cpu"))
 }
 
 /// Sessions and locks, and cycles until all of that is in the older of the node's snapshots too, so that the log is

@@ -111,6 +111,16 @@ impl Driver {
         self.drive(NEVER, |sessions| sessions.are_workers_idle())
     }
 
+    /// Watches so many of the kept locks, on the connections in turn, and waits until all watches are confirmed.
+    pub(crate) fn watch_locks(&mut self, watches: u32) -> Result<()> {
+        self.sessions.watch_locks(watches, &mut self.poller.out)?;
+        self.run_until(self.clock.now() + OPENING_TIME, |totals| totals.watches == watches)?;
+        match watches - self.totals().watches {
+            0 => Ok(()),
+            missing => Err(BenchError::Protocol(format!("{missing} watches do not start"))),
+        }
+    }
+
     /// Reports all holders dead, as an operator would.
     pub(crate) fn report_holders_dead(&mut self) {
         self.sessions.report_holders_dead(&mut self.poller.out);

@@ -23,6 +23,8 @@ impl Sessions {
         match frame.kind {
             _ if tag == Tag::Renewal => self.batch_renewed(n, frame, now, out)?,
             _ if tag == Tag::Claim => self.claimed(n, frame, now, out)?,
+            Kind::Watching => self.counted.watches += 1,
+            _ if tag == Tag::Watch => return Err(BenchError::unexpected(decode_reply(frame)?)),
             Kind::Granted => self.granted(n, frame.body, now, out)?,
             Kind::PushGranted => {
                 // Else it is of a session that has been replaced.
@@ -44,6 +46,8 @@ impl Sessions {
             Kind::Denied => {
                 return Err(BenchError::Protocol("a key of this run is held by another".to_owned()));
             }
+            // `Push::Registering`
+            kind if kind.number() == 0x030b => self.sends_claims = false,
             kind if kind.group() == Group::Push => self.pushed(&Push::decode(frame)?, now, out)?,
             _ => match decode_reply(frame)? {
                 Reply::Opened { session, .. } => self.opened(n, session, now, out)?,
@@ -93,9 +97,9 @@ impl Sessions {
         if grant.key != template::key_of(&session.request, self.scenario.key_bytes) {
             return Err(format!("session {n} was granted a key it did not ask for"));
         }
-        // A holder's key is granted once. A session whose lease has run out, or whose close is on its way, passes
+        // A kept key is granted once. A session whose lease has run out, or whose close is on its way, passes
         // its key on without a release, so grants may be read in any order.
-        if !self.is_worker(n) || now >= session.lease_until || self.is_closing {
+        if session.key >= self.kept_key(0) || now >= session.lease_until || self.is_closing {
             return Ok(());
         }
         if let Some(holder) = self.ledger.holder(session.key)
@@ -161,13 +165,13 @@ impl Sessions {
 
     fn next_kept_key(&self, n: u32) -> Option<u32> {
         let acquired = self.all[n as usize].ticket as u32;
-        if self.is_worker(n) {
-            return (self.scenario.mix == Mix::Read && acquired == 0).then(|| self.first_key(n));
+        if self.is_worker(n) && self.scenario.mix == Mix::Read {
+            return (acquired == 0).then(|| self.first_key(n));
         }
-        // The holders take the locks in turn.
-        let holders = self.holders();
-        let lock = acquired * holders.len() as u32 + (n - holders.start);
-        (lock < self.scenario.locks).then(|| self.scenario.keys.max(holders.start) + lock)
+        // They take the locks in turn.
+        let keepers = if self.holders().is_empty() { self.workers() } else { self.holders() };
+        let lock = acquired * keepers.len() as u32 + n.checked_sub(keepers.start)?;
+        (lock < self.scenario.locks).then(|| self.kept_key(lock))
     }
 
     /// A claim that was put off is made again with the next acquire of its key.
@@ -231,7 +235,7 @@ impl Sessions {
     fn pushed(&mut self, push: &Push, now: u64, out: &mut Outbox) -> Result<()> {
         match push {
             _ if self.is_closing => {}
-            Push::Registering => self.sends_claims = false,
+            Push::WatchEnded { .. } => return Err(BenchError::Protocol(format!("{push:?}"))),
             Push::LeaderChanged { .. } => return Err(leader_changed()),
             Push::SessionEnded { session, cause } => match self.by_id.get(session).copied() {
                 Some(n) if self.may_end(n) => self.session_ended(n, now, out),

@@ -49,7 +49,7 @@ pub(crate) struct Scenario {
     pub(crate) hold: Duration,
     /// They acquire their locks while they are opened, and keep them.
     pub(crate) holders: Cohort,
-    /// Of all holders together.
+    /// Of all holders together. Without holders, the workers keep these locks beside their cycles.
     pub(crate) locks: u32,
     /// Goes on when the leader, a connection or a worker's session is lost.
     pub(crate) survive: bool,

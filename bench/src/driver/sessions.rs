@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::ops::Range;
 
-use palisade_types::{Name, OperatorAct, Rng, SessionId};
+use palisade_types::{Name, OperatorAct, Rng, Selector, SessionId};
 use palisade_wire::Request;
 
 use super::ledger::Ledger;
@@ -39,6 +39,8 @@ pub(crate) struct Totals {
     pub(crate) renewals_refused: u64,
     /// Sessions that have ended and are not replaced.
     pub(crate) ended: u32,
+    /// Watches that the leader has confirmed.
+    pub(crate) watches: u32,
 }
 
 impl std::iter::Sum for Totals {
@@ -51,6 +53,7 @@ impl std::iter::Sum for Totals {
             renewed: a.renewed + b.renewed,
             renewals_refused: a.renewals_refused + b.renewals_refused,
             ended: a.ended + b.ended,
+            watches: a.watches + b.watches,
         })
     }
 }
@@ -158,6 +161,11 @@ impl Sessions {
         if self.scenario.mix == Mix::Contend { 0 } else { n * self.keys.bound() }
     }
 
+    /// The key of one of the locks that are kept for the whole run.
+    pub(super) fn kept_key(&self, lock: u32) -> u32 {
+        self.scenario.keys.max(self.scenario.workers.sessions) + lock
+    }
+
     pub(super) fn totals(&self) -> Totals {
         Totals { backlog: self.pacer.backlog(), grants: self.ledger.grants(), ..self.counted }
     }
@@ -206,6 +214,15 @@ impl Sessions {
         self.renewals.send_due(&self.all, now, out);
         let timer = self.timers.peek().map_or(NEVER, |&Reverse((at, _))| at);
         Ok(timer.min(self.pacer.wake_at()).min(self.renewals.wake_at()).min(self.check_silence(now)?))
+    }
+
+    pub(super) fn watch_locks(&self, watches: u32, out: &mut Outbox) -> Result<()> {
+        for lock in 0..watches {
+            let selector = Selector::Key(self.names.name(self.kept_key(lock))?);
+            Request::Watch { watch: lock.into(), selector, present: false, cursor: None }
+                .encode(Tag::Watch.id(0), out.to((lock % self.scenario.connections()) as usize));
+        }
+        Ok(())
     }
 
     pub(super) fn report_holders_dead(&mut self, out: &mut Outbox) {

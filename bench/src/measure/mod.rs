@@ -2,6 +2,7 @@
 
 pub(crate) mod cpu;
 pub(crate) mod delivery;
+pub(crate) mod floor;
 pub(crate) mod metrics;
 mod monitor;
 pub(crate) mod probe;

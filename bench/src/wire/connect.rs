@@ -10,6 +10,7 @@ use palisade_wire::{ClientHello, Frames, Kind, ServerHello, VERSION_MAX, VERSION
 use super::stream::{RECORD_ROOM, Stream};
 use super::{Part, Poller};
 use crate::clock::Clock;
+use crate::cluster::delay::direct;
 use crate::error::{BenchError, Result};
 use crate::process::poll;
 
@@ -93,9 +94,9 @@ pub(crate) fn find_leader(endpoints: &[String]) -> Option<Leader> {
     endpoints.iter().find_map(|endpoint| {
         let (_, hello, _) = greet(endpoint).ok()?;
         let leader = hello.members.iter().find(|member| Some(member.node) == hello.leader)?;
-        let members = hello.members.iter().map(|member| member.address.clone()).collect();
+        let members = hello.members.iter().map(|member| direct(&member.address)).collect();
         Some(Leader {
-            address: leader.address.clone(),
+            address: direct(&leader.address),
             members,
             part: Part { shard: hello.shard, shards: hello.shards },
         })

@@ -1,6 +1,7 @@
 //! Palisade beside its peers on one machine: one system at a time, fresh servers in every round, and the
 //! order of the systems turned from round to round.
 
+pub(super) mod curve;
 mod failover;
 #[cfg(feature = "peers")]
 mod peers;
@@ -64,6 +65,31 @@ pub(super) struct Stage {
 impl Stage {
     pub(super) fn launch(&self) -> Launch {
         Launch { dir: self.dir.clone(), ..Launch::plain(self.palisade.clone(), self.port) }
+    }
+
+    /// Palisade, and the peers that can be measured here.
+    fn systems(&self, tls: bool, listener: Listener<'_>) -> Result<Vec<Box<dyn System>>> {
+        let palisade = self.launch();
+        palisade.program()?;
+        let mut systems: Vec<Box<dyn System>> = vec![Box::new(palisade)];
+        for &peer in &self.peers {
+            let why = match systems::find(peer, self.peers_dir.as_deref()) {
+                Ok(_) if tls && peer != Peer::Etcd => "it is not set up for TLS".to_owned(),
+                Ok(system) => {
+                    systems.push(system);
+                    continue;
+                }
+                Err(why) => why,
+            };
+            println!("skipped: {}: {why}", peer.name());
+            listener(Err(format!("{}: {why}", peer.name())))?;
+        }
+        Ok(systems)
+    }
+
+    fn start(&self, system: &dyn System, dir: DataDir, tls: bool) -> Result<Live, SystemError> {
+        let running = system.start(dir.path(), tls)?;
+        Ok(Live { idlers: running.idle(self.idle)?, running, _dir: dir })
     }
 }
 
@@ -139,15 +165,15 @@ impl<'a> Comparison<'a> {
 
     /// Plays all rounds.
     pub(super) fn play(&mut self) -> Result<()> {
-        let Options { stage, rounds, brief, .. } = self.options;
-        let systems = self.systems()?;
+        let Options { stage, rounds, brief, tls, .. } = self.options;
+        let systems = stage.systems(*tls, self.listener)?;
         let dir = DataDir::claim(stage.dir.as_deref())?;
         let mut kept: Vec<Option<Live>> = systems.iter().map(|_| None).collect();
         for (round, n) in turns(systems.len(), *rounds, Order::Rotated) {
             let system = systems[n].as_ref();
             println!("round {round}: {} {}", system.name(), system.version());
             let own = || dir.below(&format!("compare-{}-{round}-{}", std::process::id(), system.name()));
-            match kept[n].take().map_or_else(|| self.start(system, own()), Ok) {
+            match kept[n].take().map_or_else(|| stage.start(system, own(), *tls), Ok) {
                 Ok(mut live) => {
                     self.measure(system, round, &mut live)?;
                     kept[n] = (*brief && system.peer() == Some(Peer::Zookeeper)).then_some(live);
@@ -158,38 +184,15 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Palisade, and the peers that can be measured here.
-    fn systems(&mut self) -> Result<Vec<Box<dyn System>>> {
-        let Options { stage, tls, .. } = self.options;
-        let palisade = stage.launch();
-        palisade.program()?;
-        let mut systems: Vec<Box<dyn System>> = vec![Box::new(palisade)];
-        for &peer in &stage.peers {
-            let why = match systems::find(peer, stage.peers_dir.as_deref()) {
-                Ok(_) if *tls && peer != Peer::Etcd => "it is not set up for TLS".to_owned(),
-                Ok(system) => {
-                    systems.push(system);
-                    continue;
-                }
-                Err(why) => why,
-            };
-            println!("skipped: {}: {why}", peer.name());
-            (self.listener)(Err(format!("{}: {why}", peer.name())))?;
-        }
-        Ok(systems)
-    }
-
-    fn start(&self, system: &dyn System, dir: DataDir) -> Result<Live, SystemError> {
-        let running = system.start(dir.path(), self.options.tls)?;
-        Ok(Live { idlers: running.idle(self.options.stage.idle)?, running, _dir: dir })
-    }
-
     /// One system's part of a round.
     fn measure(&mut self, system: &dyn System, round: u32, live: &mut Live) -> Result<()> {
         let Options { stage, works, tls, warmup, duration, faults, brief, .. } = self.options;
         let version = format!("{}{}", system.version(), if *tls { " with mutual TLS" } else { "" });
-        for preset in if works.is_empty() { PRESETS.iter().collect() } else { works.clone() } {
-            if *brief && preset.fenced && system.peer().is_some() {
+        let mut works = if works.is_empty() { PRESETS.iter().collect() } else { works.clone() };
+        // New keys come last, because they leave a large state behind.
+        works.sort_by_key(|preset| preset.new_keys);
+        for preset in works {
+            if *brief && preset.only_adds_a_fence() && system.peer().is_some() {
                 continue;
             }
             let task = preset.task(*warmup, *duration);
@@ -254,7 +257,12 @@ fn perform(
     faults: u32,
 ) -> Result<Vec<(&'static str, Report)>, SystemError> {
     let figures = match task {
-        Task::Operations(workload) => results::figures(&running.measure(workload, at)?),
+        Task::Operations(workload) => {
+            if workload.new_keys {
+                running.fill()?;
+            }
+            results::figures(&running.measure(workload, at)?)
+        }
         Task::Watch(load) => {
             let (deliveries, usage) = running.watch(load, at)?;
             let events = Measured { latency: deliveries.to_each.clone(), seconds: usage.seconds, usage };

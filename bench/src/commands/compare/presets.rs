@@ -47,13 +47,26 @@ pub(crate) struct Preset {
     /// Or watchers.
     pub(crate) sessions: u32,
     pub(crate) connections: u32,
-    /// These two are as in a [`Workload`].
+    /// These three are as in a [`Workload`].
     pub(crate) fenced: bool,
     pub(crate) client: bool,
+    pub(crate) new_keys: bool,
 }
 
 const fn preset(name: &'static str, mix: Mix, sessions: u32, connections: u32) -> Preset {
-    Preset { name, kind: Kind::Mix(mix), sessions, connections, fenced: false, client: false }
+    Preset {
+        name,
+        kind: Kind::Mix(mix),
+        sessions,
+        connections,
+        fenced: false,
+        client: false,
+        new_keys: false,
+    }
+}
+
+const fn new_keys(name: &'static str, sessions: u32, connections: u32) -> Preset {
+    Preset { fenced: true, new_keys: true, ..preset(name, Mix::Cycle, sessions, connections) }
 }
 
 const fn watch(name: &'static str, watchers: u32, connections: u32) -> Preset {
@@ -67,7 +80,7 @@ const fn watch(name: &'static str, watchers: u32, connections: u32) -> Preset {
 const CHANGES_PER_SECOND: u64 = 5;
 
 /// Those that run unless the command line names others, in this order.
-pub(crate) const PRESETS: [Preset; 13] = [
+pub(crate) const PRESETS: [Preset; 16] = [
     preset("cycle-1000x4", Mix::Cycle, 1000, 4),
     Preset { fenced: true, ..preset("fenced-1000x4", Mix::Cycle, 1000, 4) },
     preset("cycle-1000x16", Mix::Cycle, 1000, 16),
@@ -81,6 +94,9 @@ pub(crate) const PRESETS: [Preset; 13] = [
     preset("read-256x4", Mix::Read, 256, 4),
     preset("solo", Mix::Cycle, 1, 1),
     watch("watch-2000x20", 2000, 20),
+    new_keys("new-1000x4", 1000, 4),
+    new_keys("new-1000", 1000, 1000),
+    Preset { client: true, ..new_keys("client-new-1000x1", 1000, 1) },
 ];
 
 /// Those that run only if they are named.
@@ -130,11 +146,19 @@ impl Arrangement {
 impl Preset {
     /// What the sessions do, and for how long; or that the key is watched.
     pub(crate) fn task(&self, warmup: Duration, duration: Duration) -> Task {
-        let Preset { kind, sessions, connections, fenced, client, .. } = *self;
+        let Preset { kind, sessions, connections, fenced, client, new_keys, .. } = *self;
         match kind {
-            Kind::Mix(mix) => {
-                Task::Operations(Workload { mix, sessions, connections, fenced, client, warmup, duration })
-            }
+            Kind::Mix(mix) => Task::Operations(Workload {
+                mix,
+                sessions,
+                connections,
+                fenced,
+                client,
+                new_keys,
+                rate: None,
+                warmup,
+                duration,
+            }),
             Kind::Watch { per_second } => {
                 let watchers = sessions;
                 Task::Watch(WatchLoad {
@@ -147,6 +171,11 @@ impl Preset {
             }
             Kind::Failover => Task::Failover,
         }
+    }
+
+    /// Whether another workload is the same to a peer.
+    pub(crate) fn only_adds_a_fence(&self) -> bool {
+        self.fenced && !self.new_keys
     }
 
     fn is_watch(&self) -> bool {
@@ -179,7 +208,7 @@ impl Preset {
             Peer::Zookeeper if self.kind == Kind::Mix(Mix::Renew) => Some("its client renews by itself"),
             Peer::Zookeeper if self.is_connection_each() || self.client => None,
             Peer::Zookeeper => Some("a session is a connection and cannot share one"),
-            Peer::Redis if self.fenced => Some("its lock has no fence"),
+            Peer::Redis if self.only_adds_a_fence() => Some("its lock has no fence"),
             Peer::Redis if self.client => {
                 Some("the benchmark speaks its protocol itself, through no client crate")
             }
@@ -241,11 +270,16 @@ mod tests {
             "contend-32",
             "read-256",
             "solo",
+            "new-1000",
+            "client-new-1000x1",
             "session-32",
             "failover",
         ];
         assert_eq!(does(Peer::Zookeeper), own_connections);
-        assert_eq!(does(Peer::Redis), ["cycle-1000x4", "cycle-1000x16", "cycle-1000", "cycle-64", "solo"]);
+        assert_eq!(
+            does(Peer::Redis),
+            ["cycle-1000x4", "cycle-1000x16", "cycle-1000", "cycle-64", "solo", "new-1000x4", "new-1000"]
+        );
     }
 
     #[test]

@@ -10,8 +10,10 @@ use super::results::PALISADE;
 use crate::cluster::{Cluster, Launch};
 use crate::commands::load::{self, Workload};
 use crate::commands::watch::changes;
+use crate::driver::fill_caches;
 use crate::error::BenchError;
 use crate::idlers::Idlers;
+use crate::keys::NEW_KEY_BYTES;
 use crate::measure::Measured;
 use crate::measure::cpu::Usage;
 use crate::measure::delivery::{Deliveries, WatchLoad};
@@ -27,6 +29,16 @@ pub(crate) enum SystemError {
     #[cfg(feature = "peers")]
     #[error(transparent)]
     Peer(#[from] super::peers::PeerError),
+}
+
+impl From<SystemError> for BenchError {
+    fn from(error: SystemError) -> BenchError {
+        match error {
+            SystemError::Bench(error) => error,
+            #[cfg(feature = "peers")]
+            SystemError::Peer(error) => BenchError::Clients(error.to_string()),
+        }
+    }
 }
 
 /// A system that can be started, once a round.
@@ -52,6 +64,11 @@ pub(crate) trait Running {
     /// False if a warm-up was given up, so that the figures flatter the others.
     fn is_warm(&self) -> bool {
         true
+    }
+
+    /// Takes new keys until the caches of free keys are full. The peers have no such caches.
+    fn fill(&self) -> Result<(), SystemError> {
+        Ok(())
     }
 
     fn measure(&mut self, workload: &Workload, at: Arrangement) -> Result<Measured, SystemError>;
@@ -87,11 +104,18 @@ impl Running for Cluster {
         Idlers::of_palisade(sessions, &self.endpoints())
     }
 
+    fn fill(&self) -> Result<(), SystemError> {
+        Ok(fill_caches(&self.endpoints(), NEW_KEY_BYTES)?)
+    }
+
     /// Sessions are always at the leader.
     fn measure(&mut self, workload: &Workload, _: Arrangement) -> Result<Measured, SystemError> {
         // The idle sessions are there already.
-        let options =
-            load::Options { idle: 0, ..load::Options::of(workload, &self.endpoints(), &self.pids()) };
+        let options = load::Options {
+            idle: 0,
+            no_fill: true,
+            ..load::Options::of(workload, &self.endpoints(), &self.pids())
+        };
         Ok(load::measure(&options)?.0)
     }
 

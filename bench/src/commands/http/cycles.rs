@@ -12,7 +12,9 @@ use super::{gather, leader, lock};
 use crate::cluster::Cluster;
 use crate::cluster::others::free_ports;
 use crate::commands::seconds;
+use crate::driver::fill_caches;
 use crate::error::Result;
+use crate::keys::{NEW_KEY_BYTES, NewKeys};
 use crate::measure::cpu::Sampler;
 use crate::measure::{Measured, histogram};
 use crate::report::{Report, Spread, quantile_ms, report};
@@ -38,6 +40,13 @@ pub(crate) struct Options {
     /// Seconds of each measurement.
     #[arg(long, default_value = "4", value_parser = seconds)]
     duration: Duration,
+    /// Takes a key that was never used for each cycle, after filling the nodes' records of free keys.
+    #[arg(long)]
+    new_keys: bool,
+    /// The length of such a key.
+    #[arg(long, requires = "new_keys", default_value_t = NEW_KEY_BYTES as u16)]
+    #[arg(value_parser = clap::value_parser!(u16).range(23..=512))]
+    key_bytes: u16,
     /// etcd's executable, to measure it too.
     #[arg(long, value_name = "PATH")]
     etcd: Option<PathBuf>,
@@ -54,6 +63,13 @@ impl Lock {
         match is_etcd {
             true => etcd::Lock::open(caller, number).await.map(Lock::Etcd),
             false => lock::Lock::open(caller, number).await.map(Lock::Palisade),
+        }
+    }
+
+    fn rename(&mut self, key: &str) {
+        match self {
+            Lock::Palisade(lock) => lock.rename(key),
+            Lock::Etcd(lock) => lock.rename(key),
         }
     }
 
@@ -76,6 +92,9 @@ impl Lock {
 pub(super) async fn run(cluster: &mut Cluster, options: &Options) -> Result<(Report, &'static str)> {
     cluster.http = free_ports(3)?.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     cluster.start_all()?;
+    if options.new_keys {
+        fill_caches(&cluster.endpoints(), options.key_bytes.into())?;
+    }
     let etcd = match &options.etcd {
         Some(program) => Some(Etcd::start(program, cluster.dir().join("etcd")).await?),
         None => None,
@@ -124,7 +143,7 @@ async fn better_layout(
         "cpu_us": best.cpu_us(best.usage.servers),
         "others_cores": best.usage.others_cores(),
     };
-    Ok((report, first + second))
+    Ok((report.and(best.threads()), first + second))
 }
 
 async fn measure(
@@ -140,10 +159,16 @@ async fn measure(
     }
     let start = Instant::now() + WARMUP;
     let (end, mut tasks) = (start + options.duration, JoinSet::new());
+    // etcd reads the name as base64, in which four characters are three bytes.
+    let bytes = if is_etcd { options.key_bytes.div_ceil(3) * 4 } else { options.key_bytes };
     for (mut lock, mut caller) in callers {
+        let mut keys = options.new_keys.then(|| NewKeys::new("bench/", bytes.into())).transpose()?;
         tasks.spawn(async move {
             let (mut micros, mut cycles) = (Vec::new(), 0);
             while Instant::now() < end {
+                if let Some(keys) = &mut keys {
+                    lock.rename(keys.next());
+                }
                 let took = lock.cycle(&mut caller).await?;
                 micros.extend((start..end).contains(&Instant::now()).then_some(took.as_micros() as u64));
                 cycles += 1;

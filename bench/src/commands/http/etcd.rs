@@ -67,6 +67,7 @@ impl Drop for Etcd {
 
 /// The two requests of one caller's cycle.
 pub(super) struct Lock {
+    key: String,
     take: String,
     delete: String,
 }
@@ -79,7 +80,13 @@ impl Lock {
         let free = json!({ "key": key, "target": "CREATE", "create_revision": 0 });
         let put = json!({ "request_put": { "key": key, "value": "mine", "lease": lease } });
         let take = json!({ "compare": [free], "success": [put] }).to_string();
-        Ok(Lock { take, delete: json!({ "key": key }).to_string() })
+        Ok(Lock { take, delete: json!({ "key": key }).to_string(), key })
+    }
+
+    /// Takes this key, which is base64, from now on.
+    pub(super) fn rename(&mut self, key: &str) {
+        (self.take, self.delete) = (self.take.replace(&self.key, key), self.delete.replace(&self.key, key));
+        key.clone_into(&mut self.key);
     }
 
     pub(super) async fn acquire(&self, caller: &mut Caller) -> Result<()> {

@@ -6,29 +6,33 @@ use super::caller::Caller;
 use crate::error::{BenchError, Result};
 
 pub(crate) struct Lock {
-    /// The beginnings of its two bodies, which end with the ticket.
-    acquire: String,
-    release: String,
+    /// As a JSON string.
+    session: String,
+    key: String,
     ticket: u64,
 }
 
 impl Lock {
     pub(crate) async fn open(caller: &mut Caller, number: u32) -> Result<Lock> {
-        let session = caller.open(3_600_000).await?;
-        let acquire =
-            json!({ "session": session, "key": format!("lock{number}"), "resource": format!("db{number}") });
-        let bodies = [acquire, json!({ "session": session })];
-        let [acquire, release] = bodies.map(|body| body.to_string().replace('}', ",\"ticket\":"));
-        Ok(Lock { acquire, release, ticket: 0 })
+        let session = json!(caller.open(3_600_000).await?).to_string();
+        Ok(Lock { session, key: format!("lock{number}"), ticket: 0 })
+    }
+
+    /// Acquires this key from now on. Its resource has the same name.
+    pub(super) fn rename(&mut self, key: &str) {
+        key.clone_into(&mut self.key);
     }
 
     pub(crate) async fn acquire(&mut self, caller: &mut Caller) -> Result<()> {
         self.ticket += 1;
-        let answer = caller.call("/v1/locks/acquire", &format!("{}{}}}", self.acquire, self.ticket)).await?;
+        let Lock { session, key, ticket } = self;
+        let body = format!(r#"{{"session":{session},"key":"{key}","resource":"{key}","ticket":{ticket}}}"#);
+        let answer = caller.call("/v1/locks/acquire", &body).await?;
         if answer.contains("\"fence\"") { Ok(()) } else { Err(BenchError::Protocol(answer)) }
     }
 
     pub(crate) async fn release(&self, caller: &mut Caller) -> Result<()> {
-        caller.call("/v1/release", &format!("{}{}}}", self.release, self.ticket)).await.map(drop)
+        let body = format!(r#"{{"session":{},"ticket":{}}}"#, self.session, self.ticket);
+        caller.call("/v1/release", &body).await.map(drop)
     }
 }

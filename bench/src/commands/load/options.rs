@@ -89,6 +89,8 @@ pub(crate) struct Options {
     #[arg(long, group = "turns", requires = "nodes", conflicts_with_all = ["tls_only", "histogram"])]
     pub(crate) tls: bool,
     /// Measures so many sessions and --sessions by turns, on the same keys, and prints the medians and their ratios.
+    ///
+    /// The N sessions share four connections at most.
     #[arg(long, value_name = "N", group = "turns", requires = "nodes", conflicts_with = "histogram")]
     pub(crate) against_sessions: Option<u32>,
     /// Measures this executable of the server and that of --palisade by turns, and prints the medians and their ratios.
@@ -126,6 +128,10 @@ pub(crate) struct Workload {
     pub(crate) fenced: bool,
     /// The sessions are tasks that share one client of the system's own crate, and one thread.
     pub(crate) client: bool,
+    /// Each cycle takes a key that was never used.
+    pub(crate) new_keys: bool,
+    /// Cycles a second that are due on a schedule. Without a rate the loop is closed.
+    pub(crate) rate: Option<u64>,
     pub(crate) warmup: Duration,
     pub(crate) duration: Duration,
 }
@@ -139,7 +145,17 @@ impl Workload {
         warmup: Duration,
         duration: Duration,
     ) -> Workload {
-        Workload { mix, sessions, connections, fenced: false, client: false, warmup, duration }
+        Workload {
+            mix,
+            sessions,
+            connections,
+            fenced: false,
+            client: false,
+            new_keys: false,
+            rate: None,
+            warmup,
+            duration,
+        }
     }
 }
 
@@ -164,10 +180,24 @@ pub(crate) fn parse(words: &[&str]) -> Options {
 impl Options {
     /// This workload, against a running cluster whose nodes are these processes; all else as by default.
     pub(crate) fn of(workload: &Workload, endpoints: &[String], pids: &[u32]) -> Options {
-        let (Workload { mix, sessions, connections, fenced, client, warmup, duration }, defaults) =
-            (workload.clone(), parse(&[]));
+        let (
+            Workload { mix, sessions, connections, fenced, client, new_keys, rate, warmup, duration },
+            defaults,
+        ) = (workload.clone(), parse(&[]));
         let target = Target { endpoints: endpoints.to_vec(), pids: pids.to_vec(), ..defaults.target };
-        Options { mix, sessions, connections, fenced, client, warmup, duration, target, ..defaults }
+        Options {
+            mix,
+            sessions,
+            connections,
+            fenced,
+            client,
+            new_keys,
+            rate,
+            warmup,
+            duration,
+            target,
+            ..defaults
+        }
     }
 
     /// The generator for one shard of these nodes.

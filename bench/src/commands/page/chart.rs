@@ -4,10 +4,10 @@
 use super::rounds::{Lines, RATE, Rounds};
 use super::tables::{SYSTEMS, WORKS, Work};
 use crate::commands::compare::PALISADE;
+use crate::plot::{COLOURS, TEXT};
 
-const TEXT: &str = "#777c85";
-const OURS: &str = "#2f7de1";
-const THEIRS: &str = "#9aa0a8";
+const OURS: &str = COLOURS[0];
+const THEIRS: &str = COLOURS[3];
 const COLUMNS: usize = 2;
 const PANEL_WIDTH: usize = 380;
 const LINE: usize = 18;

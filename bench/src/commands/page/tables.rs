@@ -33,7 +33,9 @@ impl Work {
 
 pub(super) const WATCH: &str = "watch-2000x20";
 
-pub(super) const WORKS: [Work; 9] = [
+pub(super) const WORKS: [Work; 11] = [
+    work("new-1000x4", "New keys, fenced, 1,000 sessions, cycles/s"),
+    work("client-new-1000x1", "New keys, fenced, 1,000 tasks on one client, cycles/s"),
     work("cycle-1000x4", "1,000 sessions over 4 connections, cycles/s"),
     Work { twin: "cycle-1000x4", ..work("fenced-1000x4", "The same with fenced locks, cycles/s") },
     work("cycle-1000", "1,000 sessions, a connection each, cycles/s"),
@@ -49,7 +51,13 @@ pub(super) const WORKS: [Work; 9] = [
 type Side = (&'static str, &'static str);
 
 /// What is compared, by which figure, and the two sides.
-const COSTS: [(&str, &str, Side, Side); 14] = [
+const COSTS: [(&str, &str, Side, Side); 15] = [
+    (
+        "New keys and 8,000 reused keys, fenced: cycles/s",
+        RATE,
+        ("new-1000x4", PALISADE),
+        ("fenced-1000x4", PALISADE),
+    ),
     (
         "100 busy sessions, with idle ones and without: cycles/s",
         RATE,
@@ -249,7 +257,9 @@ mod tests {
     fn every_row_names_something_that_is_measured() {
         assert!(WORKS.iter().all(|work| preset(work.name).is_ok()));
         for (_, figure, (first, _), (second, _)) in COSTS {
-            let is_load = |name| loads::COSTS.iter().chain(&loads::TLS).any(|setup| setup.name == name);
+            let is_load = |name| {
+                preset(name).is_ok() || loads::COSTS.iter().chain(&loads::TLS).any(|setup| setup.name == name)
+            };
             assert_eq!([first, second].map(is_load), [figure != "ms"; 2], "{first} {second}");
         }
     }

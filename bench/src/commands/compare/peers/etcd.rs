@@ -9,9 +9,10 @@ use etcd_client::{
 use tokio::task::JoinSet;
 
 use super::window::{Samples, Window, gather, in_batches, lifetime};
-use super::{PeerError, RENEW_EVERY, failover, fresh_name};
+use super::{PeerError, RENEW_EVERY, failover, fresh_name, new_keys};
 use crate::commands::load::Workload;
 use crate::driver::{Mix, WRITTEN_VALUE};
+use crate::keys::NewKeys;
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
 use crate::measure::probe::Pulse;
@@ -37,9 +38,9 @@ pub(crate) async fn run(
     let window = Window::of(workload);
     let mut tasks = JoinSet::new();
     for session in sessions.iter().cloned() {
-        let samples = Samples::new(window);
+        let samples = Samples::new(window.clone());
         match workload.mix {
-            Mix::Cycle => tasks.spawn(session.cycle(samples)),
+            Mix::Cycle => tasks.spawn(session.cycle(samples, new_keys(workload, &name)?)),
             Mix::Contend => tasks.spawn(session.contend(samples, name.clone())),
             Mix::Read => tasks.spawn(session.read(samples)),
             Mix::Renew => tasks.spawn(session.renew(samples)),
@@ -154,9 +155,11 @@ impl Session {
         Ok(())
     }
 
-    async fn cycle(mut self, mut samples: Samples) -> Result<Samples, PeerError> {
-        while samples.is_open() {
-            let asked = Instant::now();
+    async fn cycle(mut self, mut samples: Samples, mut keys: Option<NewKeys>) -> Result<Samples, PeerError> {
+        while let Some(asked) = samples.next().await {
+            if let Some(keys) = &mut keys {
+                keys.next().clone_into(&mut self.key);
+            }
             self.take().await?;
             samples.record(asked);
             self.leave().await?;

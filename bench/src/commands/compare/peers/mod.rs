@@ -1,6 +1,7 @@
 //! The peers that `compare` measures: their servers on loopback, and a module for each that does the same workloads
 //! as Palisade's generator, through the client a Rust program would use.
 
+mod arrivals;
 mod etcd;
 mod etcd_watch;
 mod failover;
@@ -18,7 +19,9 @@ use std::time::Duration;
 
 pub(super) use system::find;
 
+use crate::commands::load::Workload;
 use crate::error::BenchError;
+use crate::keys::{NEW_KEY_BYTES, NewKeys};
 
 /// How often an idle session is renewed: as by Palisade's client, three times in its TTL of 30 s.
 const RENEW_EVERY: Duration = Duration::from_secs(10);
@@ -42,6 +45,11 @@ pub(crate) enum PeerError {
     Task,
     #[error("{0} has no such workload")]
     NoSuchWorkload(&'static str),
+}
+
+/// The keys of one caller below a name, if the workload has new keys.
+fn new_keys(workload: &Workload, name: &str) -> Result<Option<NewKeys>, BenchError> {
+    workload.new_keys.then(|| NewKeys::new(&format!("{name}/"), NEW_KEY_BYTES)).transpose()
 }
 
 /// A prefix for keys that no other run has.

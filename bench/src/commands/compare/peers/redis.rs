@@ -9,9 +9,10 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::window::{Samples, Window, gather, in_batches};
-use super::{PeerError, RENEW_EVERY, fresh_name};
+use super::{PeerError, RENEW_EVERY, fresh_name, new_keys};
 use crate::commands::load::Workload;
 use crate::driver::Mix;
+use crate::keys::NewKeys;
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
 
@@ -41,8 +42,10 @@ pub(crate) async fn run(
     let mut tasks = JoinSet::new();
     for (n, pipe) in (0..).zip(pipes) {
         let members = (n..workload.sessions).step_by(workload.connections as usize);
-        let members = members.map(|s| Member::new(&name, s, &script)).collect();
-        tasks.spawn(pipe.cycle(members, Samples::new(window)));
+        let members = members
+            .map(|s| Ok(Member::new(&name, s, &script, new_keys(workload, &name)?)))
+            .collect::<Result<_, PeerError>>()?;
+        tasks.spawn(pipe.cycle(members, Samples::new(window.clone())));
     }
     gather(workload, window, tasks, sampler).await
 }
@@ -75,22 +78,36 @@ fn command(output: &mut Vec<u8>, words: &[&str]) {
 struct Member {
     acquire: Vec<u8>,
     release: Vec<u8>,
-    asked: Instant,
+    keys: Option<NewKeys>,
+    /// Where the key begins in each command.
+    key_at: [usize; 2],
 }
 
 impl Member {
-    fn new(name: &str, n: u32, script: &str) -> Member {
-        let (key, token) = (format!("{name}:{n}"), format!("token-{n}"));
+    fn new(name: &str, n: u32, script: &str, mut keys: Option<NewKeys>) -> Member {
+        let key = keys.as_mut().map_or_else(|| format!("{name}:{n}"), |keys| keys.next().to_owned());
+        let token = format!("token-{n}");
         let (mut acquire, mut release) = (Vec::new(), Vec::new());
         command(&mut acquire, &["SET", &key, &token, "NX", "PX", TTL_MS]);
         command(&mut release, &["EVALSHA", script, "1", &key, &token]);
-        Member { acquire, release, asked: Instant::now() }
+        let key_at = [&acquire, &release]
+            .map(|command| String::from_utf8_lossy(command).find(&key).expect("the command names the key"));
+        Member { acquire, release, keys, key_at }
+    }
+
+    fn next_acquire(&mut self) -> &[u8] {
+        if let Some(key) = self.keys.as_mut().map(NewKeys::next) {
+            for (command, at) in [&mut self.acquire, &mut self.release].into_iter().zip(self.key_at) {
+                command[at..at + key.len()].copy_from_slice(key.as_bytes());
+            }
+        }
+        &self.acquire
     }
 }
 
 /// Which answer is awaited.
 enum Awaited {
-    Acquired(usize),
+    Acquired(usize, Instant),
     Released(usize),
 }
 
@@ -117,10 +134,7 @@ impl Pipe {
 
     /// Sends what is to be sent, waits until a line has come, and takes all that have, up to `most`.
     async fn lines(&mut self, most: usize) -> Result<Vec<String>, PeerError> {
-        if !self.output.is_empty() {
-            self.stream.write_all(&self.output).await?;
-            self.output.clear();
-        }
+        self.flush().await?;
         let mut lines = Vec::new();
         loop {
             let mut taken = 0;
@@ -141,34 +155,44 @@ impl Pipe {
         }
     }
 
+    async fn flush(&mut self) -> Result<(), PeerError> {
+        self.stream.write_all(&self.output).await?;
+        self.output.clear();
+        Ok(())
+    }
+
     async fn cycle(mut self, mut members: Vec<Member>, mut samples: Samples) -> Result<Samples, PeerError> {
-        let mut awaited = VecDeque::new();
-        for n in 0..members.len() {
-            self.acquire(&mut members, n, &mut awaited);
-        }
-        while !awaited.is_empty() {
-            for line in self.lines(awaited.len()).await? {
+        let (mut idle, mut awaited, mut due) = (Vec::from_iter(0..members.len()), VecDeque::new(), None);
+        loop {
+            while let Some(&n) = idle.last()
+                && let Some(asked) = due.take().or_else(|| samples.try_next())
+            {
+                idle.pop();
+                self.output.extend(members[n].next_acquire());
+                awaited.push_back(Awaited::Acquired(n, asked));
+            }
+            // With nothing left to write, the wait for lines can be cancelled.
+            self.flush().await?;
+            let lines = tokio::select! {
+                lines = self.lines(awaited.len()), if !awaited.is_empty() => lines?,
+                Some(asked) = samples.next(), if !idle.is_empty() => {
+                    due = Some(asked);
+                    continue;
+                }
+                else => return Ok(samples),
+            };
+            for line in lines {
                 match (awaited.pop_front(), line.as_str()) {
-                    (Some(Awaited::Acquired(n)), "+OK") => {
-                        samples.record(members[n].asked);
+                    (Some(Awaited::Acquired(n, asked)), "+OK") => {
+                        samples.record(asked);
                         self.output.extend(&members[n].release);
                         awaited.push_back(Awaited::Released(n));
                     }
-                    (Some(Awaited::Released(n)), ":1") if samples.is_open() => {
-                        self.acquire(&mut members, n, &mut awaited);
-                    }
-                    (Some(Awaited::Released(_)), ":1") => {}
+                    (Some(Awaited::Released(n)), ":1") => idle.push(n),
                     (_, other) => return Err(PeerError::Answer(other.to_owned())),
                 }
             }
         }
-        Ok(samples)
-    }
-
-    fn acquire(&mut self, members: &mut [Member], n: usize, awaited: &mut VecDeque<Awaited>) {
-        members[n].asked = Instant::now();
-        self.output.extend(&members[n].acquire);
-        awaited.push_back(Awaited::Acquired(n));
     }
 }
 

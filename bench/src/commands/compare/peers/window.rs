@@ -1,11 +1,13 @@
 //! The part of a run that counts, and the tasks that work in it.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
 use super::PeerError;
+use super::arrivals::Arrivals;
 use crate::commands::load::Workload;
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
@@ -15,17 +17,20 @@ use crate::measure::histogram;
 const AT_ONCE: usize = 64;
 
 /// From when to when operations count.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Window {
     begin: Instant,
     end: Instant,
+    /// None in a closed loop.
+    arrivals: Option<Arc<Arrivals>>,
 }
 
 impl Window {
     /// The window of a run that starts at once.
     pub(crate) fn of(workload: &Workload) -> Window {
         let begin = Instant::now() + workload.warmup;
-        Window { begin, end: begin + workload.duration }
+        let end = begin + workload.duration;
+        Window { begin, end, arrivals: workload.rate.map(|rate| Arrivals::start(rate, end)) }
     }
 }
 
@@ -43,6 +48,22 @@ impl Samples {
     /// Whether another operation is to begin.
     pub(crate) fn is_open(&self) -> bool {
         Instant::now() < self.window.end
+    }
+
+    /// Waits until another cycle is to begin, and returns the time from which its latency counts.
+    pub(crate) async fn next(&self) -> Option<Instant> {
+        match &self.window.arrivals {
+            Some(arrivals) => arrivals.next().await,
+            None => self.try_next(),
+        }
+    }
+
+    /// The same without waiting.
+    pub(crate) fn try_next(&self) -> Option<Instant> {
+        match &self.window.arrivals {
+            Some(arrivals) => arrivals.try_next(),
+            None => Some(Instant::now()).filter(|now| *now < self.window.end),
+        }
     }
 
     /// Records an operation that has just ended.

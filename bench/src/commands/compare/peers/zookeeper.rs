@@ -8,9 +8,10 @@ use tokio::task::JoinSet;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionState};
 
 use super::window::{Samples, Window, gather, in_batches};
-use super::{PeerError, failover, fresh_name};
+use super::{PeerError, failover, fresh_name, new_keys};
 use crate::commands::load::Workload;
 use crate::driver::Mix;
+use crate::keys::NewKeys;
 use crate::measure::Measured;
 use crate::measure::cpu::Sampler;
 use crate::measure::probe::Pulse;
@@ -42,9 +43,9 @@ pub(crate) async fn run(
     let window = Window::of(workload);
     let mut tasks = JoinSet::new();
     for session in sessions {
-        let samples = Samples::new(window);
+        let samples = Samples::new(window.clone());
         match workload.mix {
-            Mix::Cycle => tasks.spawn(session.cycle(samples)),
+            Mix::Cycle => tasks.spawn(session.cycle(samples, new_keys(workload, &root)?)),
             Mix::Contend => tasks.spawn(session.contend(samples)),
             Mix::Read => tasks.spawn(session.read(samples)),
             Mix::Renew | Mix::Write | Mix::Session => tasks.spawn(session.open_and_close(samples)),
@@ -153,10 +154,12 @@ impl Session {
         Ok(())
     }
 
-    async fn cycle(self, mut samples: Samples) -> Result<Samples, PeerError> {
+    async fn cycle(mut self, mut samples: Samples, mut keys: Option<NewKeys>) -> Result<Samples, PeerError> {
         let ephemeral = options(CreateMode::Ephemeral);
-        while samples.is_open() {
-            let asked = Instant::now();
+        while let Some(asked) = samples.next().await {
+            if let Some(keys) = &mut keys {
+                keys.next().clone_into(&mut self.key);
+            }
             self.client.create(&self.key, b"holder", &ephemeral).await?;
             samples.record(asked);
             self.client.delete(&self.key, None).await?;

@@ -1,0 +1,84 @@
+//! `curve`: the latency of each system against the rate that it is offered, on new keys.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::presets::Arrangement;
+use super::systems::{System, SystemError};
+use super::{LAYOUT, Peer, Stage, results};
+use crate::cluster::DataDir;
+use crate::commands::counted_seconds;
+use crate::commands::load::Workload;
+use crate::driver::Mix;
+use crate::error::Result;
+use crate::measure::Histogram;
+use crate::measure::floor::Floor;
+use crate::plot::{self, Panel, Scale};
+use crate::report::{latency_ms, quantile_ms};
+
+/// A system that completes less than this share of a rate is offered no higher rate.
+const KEPT_UP: f64 = 0.95;
+
+#[derive(Args, Clone, Debug)]
+#[command(mut_arg("peers", |peers| peers.default_value("etcd,redis")))]
+pub(crate) struct Options {
+    #[command(flatten)]
+    stage: Stage,
+    /// Cycles a second, in rising order. A system stops at the first rate that it cannot hold.
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    #[arg(default_value = "1000,2000,5000,10000,20000,50000,100000,200000")]
+    rates: Vec<u64>,
+    /// Seconds that are counted at each rate, after a warm-up of a tenth of that.
+    #[arg(long, default_value = "10", value_parser = counted_seconds)]
+    duration: Duration,
+    /// Writes the plot to this file, as SVG.
+    #[arg(long, value_name = "FILE")]
+    plot: Option<PathBuf>,
+}
+
+/// The latency at each offered rate.
+type Curve = Vec<(u64, Histogram)>;
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let systems = options.stage.systems(false, &mut |_| Ok(()))?;
+    let dir = DataDir::claim(options.stage.dir.as_deref())?;
+    let floor = Floor::alone(dir.path(), None, options.duration)?;
+    println!("{}", latency_ms(&floor).text("floor: p50 {p50_ms:ms}, p99 {p99_ms:ms}"));
+    let mut curves = Vec::new();
+    for system in systems {
+        println!("{} {}", system.name(), system.version());
+        let curve = measure(options, system.as_ref(), dir.below(&format!("curve-{}", std::process::id())));
+        curves.push((system.name(), curve?));
+    }
+    curves.push(("Floor", options.rates.iter().map(|rate| (*rate, floor.clone())).collect()));
+    let panels =
+        [("Median time to acquire, ms", 0.5), ("99th percentile, ms", 0.99)].map(|(title, quantile)| {
+            let point =
+                |(rate, latency): &(u64, Histogram)| Some((*rate as f64, quantile_ms(latency, quantile)?));
+            let lines = curves.iter().map(|(name, curve)| (*name, curve.iter().filter_map(point).collect()));
+            Panel { title, scale: Scale::Log, lines: lines.collect() }
+        });
+    plot::write(options.plot.as_deref(), "Offered cycles a second", Scale::Log, &panels)
+}
+
+fn measure(options: &Options, system: &dyn System, dir: DataDir) -> Result<Curve, SystemError> {
+    let mut live = options.stage.start(system, dir, false)?;
+    live.running.fill()?;
+    let connections = if system.peer() == Some(Peer::Zookeeper) { 1_000 } else { 4 };
+    let cycles = Workload::new(Mix::Cycle, 1_000, connections, options.duration / 10, options.duration);
+    let mut curve = Vec::new();
+    for &rate in &options.rates {
+        let workload = Workload { fenced: true, new_keys: true, rate: Some(rate), ..cycles };
+        let measured = live.running.measure(&workload, Arrangement::Leader)?;
+        live.idlers.check()?;
+        println!("  {rate:>8} offered {}", results::figures(&measured).text(LAYOUT));
+        let has_kept_up = measured.per_second() >= KEPT_UP * rate as f64;
+        curve.push((rate, measured.latency));
+        if !has_kept_up {
+            break;
+        }
+    }
+    Ok(curve)
+}

@@ -43,6 +43,7 @@ impl World {
             mode: Mode::Exclusive,
             wait: true,
             on_death: OnDeath::Release,
+            registers: true,
         });
     }
 }

@@ -124,6 +124,7 @@ impl Cycle {
             mode: Mode::Exclusive,
             wait: false,
             on_death: OnDeath::Release,
+            registers: true,
         }
     }
 

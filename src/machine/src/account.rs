@@ -5,9 +5,7 @@
 //! count of nothing but the resource they name. Sessions that have ended count no more, and what they
 //! leave counts until it is released.
 
-use palisade_types::limits::{
-    CLAIM_COST, KEPT_SHARE, KEY_COST, RESOURCE_CLAIM_COST, SESSION_COST, VALUE_COST,
-};
+use palisade_types::limits::{CLAIM_COST, KEPT_SHARE, KEY_COST, SESSION_COST, VALUE_COST};
 use palisade_types::{Key, LimitKind, Name, Refusal};
 
 use crate::locks::bytes_of;
@@ -27,7 +25,7 @@ impl Machine {
         let keys = self.locks.records.len() as u64 * KEY_COST + self.locks.name_bytes;
         let claims = self.claims.records.len() as u64 * CLAIM_COST + self.claims.resource_bytes();
         let values = self.values.len() as u64 * VALUE_COST + self.values.bytes();
-        let resources = self.resources.len() as u64 * RESOURCE_CLAIM_COST + self.resources.bytes();
+        let resources = self.resources.bytes();
         let kept = self.notes.bytes() + self.jobs.bytes() + self.service.bytes();
         sessions + keys + claims + values + resources + kept + self.candidates.bytes()
     }
@@ -38,9 +36,10 @@ impl Machine {
         (bytes > limit).then(|| kind.exceeded(limit))
     }
 
-    /// Whether so many bytes more exceed the quota, and how that is refused.
+    /// Whether so many bytes more exceed the quota, and how that is refused. What gives way does not count.
     pub(crate) fn over_quota(&self, more: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes;
-        (self.state_bytes() + more > limit).then(|| LimitKind::StateBytes.exceeded(limit))
+        (self.state_bytes() - self.remembered_bytes() + more > limit)
+            .then(|| LimitKind::StateBytes.exceeded(limit))
     }
 }

@@ -9,6 +9,7 @@ use palisade_types::{Class, HolderInfo, LimitKind, Mutant, Outcome, Refusal, Rep
 use crate::access::Use;
 use crate::account::cost_of_new;
 use crate::claims::{Claim, State, flag};
+use crate::idle::Rank;
 use crate::locks::Lock;
 use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
 use crate::once::key_is_a_job;
@@ -163,10 +164,19 @@ impl Machine {
         ticket: Ticket,
         wish: Wish<'_>,
     ) -> Reply {
-        let Wish { key, class, resource, flags, value, once, pool, .. } = wish;
+        let Wish { key, class, resource, flags, value, once, pool, registers, .. } = wish;
         let (lock, is_known) = match key {
-            Wanted::Known(lock) => (lock, true),
-            Wanted::New(key) => (self.locks.create(key, class), false),
+            Wanted::Known(lock) => {
+                if self.locks.records[lock].holder == NONE {
+                    self.locks.wake(lock);
+                }
+                self.locks.records[lock].rank = Rank::Reused;
+                (lock, true)
+            }
+            Wanted::New(key) => {
+                let rank = if self.has_budgets() { Rank::Brief } else { Rank::Reused };
+                (self.locks.create(key, class, rank), false)
+            }
         };
         if let Some(size) = pool.filter(|_| !is_known) {
             self.found_pool(lock, size);
@@ -185,15 +195,18 @@ impl Machine {
         if !self.may_enter(lock, flags) {
             let place = self.join_queue(lock, claim);
             self.count_claim(owner, lock, Use::Waiter, 1);
+            if registers {
+                self.register(lock, claim);
+            }
             return Reply::Queued { session, ticket, place, holder: self.holder_box(lock, at.clock_ms) };
         }
         if pool.is_some() {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, lock, claim) };
         }
-        if is_known && self.locks.records[lock].holder == NONE {
-            self.locks.wake(lock);
-        }
         let fence = self.grant(at, lock, claim);
+        if registers {
+            self.register(lock, claim);
+        }
         if is_run {
             self.start_run(at, claim);
         }

@@ -30,7 +30,7 @@ impl Machine {
         assert!(self.lost.iter().all(|(session, tickets)| self.lost_fits(*session, tickets)));
         assert!(self.receipts.iter().all(|(session, receipts)| self.receipts_fit(*session, receipts)));
         self.check_access();
-        self.resources.check(self.limits_past.highest.resource_claims as usize);
+        self.check_resources();
         self.candidates.check();
         self.check_notes();
         self.check_jobs();
@@ -63,8 +63,8 @@ impl Machine {
                 continue;
             }
             held += self.check_holders(slot);
-            assert!(!self.has_room_for_more(slot) || lock.is_due, "S4: {} lets in who may enter", lock.key);
-            assert_eq!(lock.is_due, self.due.contains(&slot));
+            assert!(!self.has_room_for_more(slot) || lock.is_due(), "S4: {} lets in who may enter", lock.key);
+            assert_eq!(lock.is_due(), self.due.contains(&slot));
         }
         let shared = |lock: &Lock| lock.holder != NONE && self.claims.records[lock.holder].is_shared();
         let groups = self.locks.records.iter().filter(|(_, lock)| shared(lock)).count();

@@ -12,7 +12,8 @@ use palisade_types::waits::HeldGrants;
 use palisade_types::{Class, LogIndex, Mode, Name, Ticket};
 
 use crate::garbage::Garbage;
-use crate::locks::{When, bytes_of};
+use crate::locks::bytes_of;
+use crate::past::When;
 use crate::slab::{NONE, Record, Slab, Slot};
 use crate::snapshot::frozen::FreezableMap;
 use crate::steps::StepBudget;

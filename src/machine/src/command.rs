@@ -57,6 +57,8 @@ pub enum CommandRef<'a> {
         wait: bool,
         /// What becomes of the key should the session die with it.
         on_death: OnDeath,
+        /// Whether to put the resource on record.
+        registers: bool,
     },
     /// See [`Command::Release`].
     Release {

@@ -9,9 +9,9 @@ use palisade_types::{
 };
 
 use crate::claims::State;
-use crate::locks::When;
 use crate::machine::{Machine, SessionView};
 use crate::page::page;
+use crate::past::When;
 use crate::slab::{NONE, Slot};
 
 /// One of a key's last transitions.

@@ -116,7 +116,7 @@ impl Machine {
             self.digest_session(&mut d, session);
         }
         d.u64(self.locks.records.len() as u64);
-        for slot in self.locks.after(None) {
+        for slot in self.locks.walk(None, None) {
             self.digest_lock(&mut d, slot);
         }
         d.u64(u64::from(self.locks.idle_len()));
@@ -286,6 +286,9 @@ impl Machine {
             Class::Election => 3,
         });
         d.name(lock.resource.as_ref());
+        if self.has_budgets() {
+            d.bytes(&[lock.rank as u8, lock.is_registered().into()]);
+        }
         let transitions = self.transitions(slot);
         d.u64(transitions.len() as u64);
         for happened in &transitions {

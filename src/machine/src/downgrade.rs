@@ -8,9 +8,9 @@ use palisade_types::{Class, Happened, Mutant, Outcome, Refusal, Reply, SessionId
 
 use crate::acquire::tickets_full;
 use crate::claims::flag;
-use crate::locks::Tenure;
 use crate::machine::{Applied, Effect, Machine};
 use crate::news::of_grant;
+use crate::past::Tenure;
 use crate::repeats::Purpose;
 use crate::slab::{NONE, Slot};
 

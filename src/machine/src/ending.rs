@@ -55,7 +55,10 @@ impl Machine {
             return effects.push(Effect::Reply(Reply::Refused(refusal)));
         }
         let tag_bytes: usize = tags.iter().flatten().map(|tag| tag.len()).sum();
-        if let Some(refusal) = self.over_quota(SESSION_COST + tag_bytes as u64) {
+        // Deleting a key needs a session, so a full state must not refuse one. Their number has its own limit.
+        if !self.has_budgets()
+            && let Some(refusal) = self.over_quota(SESSION_COST + tag_bytes as u64)
+        {
             return effects.push(Effect::Reply(Reply::Refused(refusal)));
         }
         let [owner, incarnation] =

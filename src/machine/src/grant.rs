@@ -7,9 +7,11 @@ use palisade_types::{Class, Epoch, Fence, Happened, Mutant, SessionId, Transitio
 
 use crate::access::Use;
 use crate::claims::{Claim, State, flag};
-use crate::locks::{Role, Tenure, bytes_of};
+use crate::idle::{NOTABLE_MS, Rank};
+use crate::locks::{Role, mark};
 use crate::machine::{Applied, Effect, Machine};
 use crate::news::of_grant;
+use crate::past::Tenure;
 use crate::slab::{NONE, Slot};
 use crate::tenures::Release;
 
@@ -31,11 +33,7 @@ impl Machine {
         assert!(held.epoch < Epoch::MAX, "epochs stay below 2^63");
         held.epoch.0 += 1;
         let epoch = held.epoch;
-        if held.resource != record.resource {
-            self.locks.name_bytes += bytes_of(record.resource.as_ref());
-            self.locks.name_bytes -= bytes_of(held.resource.as_ref());
-            held.resource.clone_from(&record.resource);
-        }
+        let has_other_resource = held.resource != record.resource;
         let barrier = if record.is_shared() {
             self.join_holders(lock, claim)
         } else {
@@ -43,6 +41,9 @@ impl Machine {
             held.holder = claim;
             epoch
         };
+        if has_other_resource {
+            self.change_resource(lock, claim);
+        }
         let (held, owner) = (&self.locks.records[lock], &self.sessions.records[by]);
         let session = SessionId { shard: self.shard, opened: owner.opened };
         let what = match held.class {
@@ -108,6 +109,9 @@ impl Machine {
         let what = Happened::Released { epoch, barrier, how };
         let lock = &self.locks.records[ended.lock];
         let is_kept = lock.is_kept();
+        let is_notable = lock.rank == Rank::Brief
+            && (how != TransitionKind::Released
+                || self.calendar.ago(at.clock_ms, ended.since.clock_ms) >= NOTABLE_MS);
         self.access.sign(self.news.len(), ended.session);
         let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);
         self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place });
@@ -119,6 +123,9 @@ impl Machine {
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
         self.locks.history_mut(ended.lock).record(tenure);
+        if is_notable {
+            self.locks.records[ended.lock].rank = Rank::Notable;
+        }
         if is_kept {
             self.leave_note_or_job(at, ended.lock, how, effects);
         }
@@ -209,14 +216,14 @@ impl Machine {
     /// Puts a key at the end of those whose waiters wait for room in an entry, or takes it off.
     #[inline(always)]
     pub(crate) fn set_due(&mut self, lock: Slot, is_due: bool) {
-        if self.locks.records[lock].is_due != is_due {
+        if self.locks.records[lock].is_due() != is_due {
             self.change_due(lock, is_due);
         }
     }
 
     #[cold]
     fn change_due(&mut self, lock: Slot, is_due: bool) {
-        self.locks.records[lock].is_due = is_due;
+        self.locks.records[lock].set(mark::DUE, is_due);
         if is_due {
             self.due.push_back(lock);
         } else {

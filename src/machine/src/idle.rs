@@ -13,6 +13,31 @@ use core::ops::{Index, IndexMut};
 use crate::garbage::Garbage;
 use crate::slab::{NONE, Slot};
 
+/// How much the record of a key is worth once the key is free. Each rank has its own order, and lower ranks are
+/// forgotten first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rank {
+    /// The key was acquired once, and soon released.
+    Brief,
+    /// The key was acquired once, and held for [`NOTABLE_MS`] or not released by its holder. A nightly job's key has
+    /// this rank until the second night.
+    Notable,
+    /// The key was acquired again. Before cluster version 8, all records had this rank.
+    Reused,
+}
+
+impl Rank {
+    pub(crate) const ALL: [Rank; 3] = [Rank::Brief, Rank::Notable, Rank::Reused];
+}
+
+pub(crate) const NOTABLE_MS: u64 = 1_000;
+
+/// Whether the records that are forgotten first have more than their reserved part of all. Without a reserve, old
+/// records could fill the limit, and no new record would last until its second use.
+pub(crate) fn exceeds_reserve(count: usize, all: usize) -> bool {
+    count > (all / 8).max(1)
+}
+
 /// As many as fill a cache line with the rest.
 const CHUNK: usize = 11;
 

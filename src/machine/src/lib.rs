@@ -59,10 +59,12 @@
 //! # Reading order
 //!
 //! 1. The way in: `command`, `machine`.
-//! 2. The main records: `session`, `locks`, `claims`; a session's tickets are in `open`, `tickets` and `repeats`.
-//! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle`. Shared mode adds `holders` and `downgrade`.
+//! 2. The main records: `session`, `locks` with `catalog` and `past`, `claims`; a session's tickets are in `open`,
+//!    `tickets` and `repeats`.
+//! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle` and `budgets`. Shared mode adds `holders` and
+//!    `downgrade`.
 //! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
-//! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` (what keys
+//! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` with `registry` (what keys
 //!    protect), `operate` (operators) with `lost`, `service` (drained places and paused jobs), `access` (names, rights and
 //!    their limits), `limits` (the cluster's).
 //! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `tenures` for the history, `account` for the
@@ -80,7 +82,9 @@ extern crate std;
 mod access;
 mod account;
 mod acquire;
+mod budgets;
 mod calendar;
+mod catalog;
 mod check;
 mod claims;
 mod command;
@@ -109,12 +113,14 @@ mod once;
 mod open;
 mod operate;
 mod page;
+mod past;
 mod places;
 mod pools;
 mod prefetch;
 mod put;
 mod queue;
 mod receipts;
+mod registry;
 mod release;
 mod repeats;
 mod resources;

@@ -1,19 +1,17 @@
 //! The records of keys: found by hash, listed in order, reclaimed when idle for longest.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::hash::{BuildHasher, Hasher};
-use core::ops::Bound;
 
 use foldhash::fast::FixedState;
-use palisade_types::limits::TRANSITIONS_KEPT;
-use palisade_types::{Class, Epoch, Key, LogIndex, Name, TransitionKind};
+use palisade_types::limits::KEY_COST;
+use palisade_types::{Class, Epoch, Key, Name};
 
+use crate::catalog::Catalog;
 use crate::claims::List;
 use crate::garbage::Garbage;
-use crate::idle::Idle;
-use crate::index::Index;
+use crate::idle::{Idle, Rank, exceeds_reserve};
 use crate::limits::EVICTIONS_MAX;
+use crate::past::History;
 use crate::slab::{NONE, Slab, Slot};
 use crate::steps::StepBudget;
 
@@ -34,10 +32,20 @@ pub(crate) struct Lock {
     /// read it directly, because they take records in any state.
     pub(crate) chunk_or_group: Slot,
     pub(crate) class: Class,
-    /// The first of its queue may enter, but the entry had no room: a sweep goes on.
-    pub(crate) is_due: bool,
-    pub(crate) has_note: bool,
+    /// See [`mark`].
+    pub(crate) marks: u8,
+    /// It changes only while the key is not idle.
+    pub(crate) rank: Rank,
     pub(crate) role: Role,
+}
+
+/// The bits of [`Lock::marks`].
+pub(crate) mod mark {
+    /// The first of its queue may enter, but the entry had no room: a sweep goes on.
+    pub(crate) const DUE: u8 = 1;
+    pub(crate) const NOTE: u8 = 2;
+    /// The record is also the claim of its key to its resource: see `resources.rs`.
+    pub(crate) const REGISTERED: u8 = 4;
 }
 
 /// What a key is beside its class. Reads show only the class, because clients match on classes exhaustively.
@@ -53,10 +61,39 @@ pub(crate) enum Role {
 const _: () = assert!(size_of::<Option<Lock>>() == 64);
 
 impl Lock {
+    #[inline]
+    pub(crate) fn is_due(&self) -> bool {
+        self.marks & mark::DUE != 0
+    }
+
+    #[inline]
+    pub(crate) fn has_note(&self) -> bool {
+        self.marks & mark::NOTE != 0
+    }
+
+    #[inline]
+    pub(crate) fn is_registered(&self) -> bool {
+        self.marks & mark::REGISTERED != 0
+    }
+
+    pub(crate) fn set(&mut self, mark: u8, is_set: bool) {
+        self.marks = if is_set { self.marks | mark } else { self.marks & !mark };
+    }
+
+    #[inline]
+    fn name_bytes(&self) -> u64 {
+        self.key.len() as u64 + bytes_of(self.resource.as_ref())
+    }
+
+    #[inline]
+    fn resource_bytes(&self) -> &[u8] {
+        self.resource.as_deref().unwrap_or_default().as_bytes()
+    }
+
     /// Whether the record must stay while nobody holds the key. It is not among the idle ones then.
     #[inline]
     pub(crate) fn is_kept(&self) -> bool {
-        self.has_note | (self.role != Role::Lock)
+        self.has_note() | (self.role != Role::Lock)
     }
 
     #[inline]
@@ -83,81 +120,21 @@ impl Lock {
     }
 }
 
-/// The point in the log, and on the cluster's clock, at which something happened.
-#[derive(Clone, Copy)]
-pub(crate) struct When {
-    pub(crate) revision: LogIndex,
-    pub(crate) clock_ms: u64,
-}
-
-/// One of a key's past holders, from the grant to the end: one cache line.
-#[derive(Clone, Copy)]
-#[repr(align(64))]
-pub(crate) struct Tenure {
-    /// The session's id within the shard.
-    pub(crate) session: LogIndex,
-    pub(crate) epoch: Epoch,
-    pub(crate) granted: When,
-    pub(crate) ended: When,
-    pub(crate) how: TransitionKind,
-}
-
-/// Each tenure is two of the transitions to keep; that of the present holder is in its claim.
-pub(crate) const TENURES_KEPT: usize = TRANSITIONS_KEPT / 2;
-
-/// A key's last tenures. A grant has an epoch one above the grant before, so each tenure has its place,
-/// and nothing else is read to write it. Holders that share a key may leave in any order: of those with
-/// the same place the last to leave is kept.
-pub(crate) struct History([Option<Tenure>; TENURES_KEPT]);
-
-const _: () = assert!(size_of::<Option<History>>() == 64 * TENURES_KEPT);
-
-fn place(epoch: Epoch) -> usize {
-    (epoch.0 % TENURES_KEPT as u64) as usize
-}
-
-impl History {
-    pub(crate) const EMPTY: History = History([None; TENURES_KEPT]);
-
-    /// The tenure of an epoch, if it is still kept.
-    #[inline]
-    pub(crate) fn tenure(&self, epoch: Epoch) -> Option<&Tenure> {
-        self.0[place(epoch)].as_ref().filter(|tenure| tenure.epoch == epoch)
-    }
-
-    /// Keeps a tenure; says in which place.
-    pub(crate) fn record(&mut self, tenure: Tenure) -> usize {
-        let place = place(tenure.epoch);
-        self.0[place] = Some(tenure);
-        place
-    }
-
-    /// All that are kept, in no order of time.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Tenure> {
-        self.0.iter().flatten()
-    }
-}
-
-fn hash(hasher: &FixedState, key: &[u8]) -> u64 {
-    let mut hash = hasher.build_hasher();
-    hash.write(key);
-    hash.finish()
-}
-
 /// All records of keys.
 pub(crate) struct Locks {
     pub(crate) records: Slab<Lock>,
     /// Beside `records`, in the same places: what only `describe` reads.
     histories: Slab<History>,
-    by_key: Index<Slot>,
-    /// For listings. Changes only when a record comes or goes.
-    order: BTreeMap<Key, Slot>,
-    idle: Idle,
+    by_key: Catalog,
+    /// Only the registered records.
+    by_resource: Catalog,
+    /// The idle keys of each rank, and what they count in the account of the state.
+    idle: [Idle; Rank::ALL.len()],
+    idle_bytes: [u64; Rank::ALL.len()],
     /// No reclaimed record had a higher epoch.
     pub(crate) epoch_floor: Epoch,
     /// Of keys and resources.
     pub(crate) name_bytes: u64,
-    hasher: FixedState,
 }
 
 /// Bytes of a name that may be absent.
@@ -170,32 +147,32 @@ impl Locks {
         Locks {
             records: Slab::new(),
             histories: Slab::new(),
-            by_key: Index::default(),
-            order: BTreeMap::new(),
-            idle: Idle::new(),
+            by_key: Catalog::new(hasher),
+            by_resource: Catalog::new(hasher),
+            idle: Rank::ALL.map(|_| Idle::new()),
+            idle_bytes: [0; Rank::ALL.len()],
             epoch_floor: Epoch(0),
             name_bytes: 0,
-            hasher,
         }
     }
 
     pub(crate) fn freeze(&mut self, is_leaky: bool) {
         self.records.freeze(is_leaky);
         self.histories.freeze(is_leaky);
-        self.idle.freeze();
+        self.idle.iter_mut().for_each(Idle::freeze);
     }
 
     pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         self.records.thaw(garbage);
         self.histories.thaw(garbage);
-        self.idle.thaw(garbage);
+        self.idle.iter_mut().for_each(|idle| idle.thaw(garbage));
     }
 
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.records.discard(garbage);
         self.histories.discard(garbage);
-        garbage.add(self.by_key.into_entries());
-        garbage.add(self.order);
+        self.by_key.discard(garbage);
+        self.by_resource.discard(garbage);
     }
 
     /// The next of a snapshot's free places. False if there are too many.
@@ -203,10 +180,20 @@ impl Locks {
         self.records.restore_free(slot) && self.histories.restore_free(slot)
     }
 
-    /// Puts a record from a snapshot in its place. False if that is taken, or its key has another.
+    /// Puts a record from a snapshot in its place. False if that is taken, or its key or registered resource has another.
     pub(crate) fn restore(&mut self, slot: Slot, lock: Lock) -> bool {
         let chunk_or_group = if lock.holder == NONE { NONE } else { lock.chunk_or_group };
-        self.records.restore(slot, Lock { chunk_or_group, ..lock }) && self.list(slot)
+        let registered = lock.resource.as_ref().filter(|_| lock.is_registered());
+        if self.find(lock.key.as_bytes()).or_else(|| self.registered_for(registered?)).is_some()
+            || !self.records.restore(slot, Lock { chunk_or_group, ..lock })
+        {
+            return false;
+        }
+        self.list(slot);
+        if self.records[slot].is_registered() {
+            self.register(slot);
+        }
+        true
     }
 
     /// Puts the next of a snapshot's idle keys at the end of their order. False if somebody holds it, or awaits
@@ -217,7 +204,7 @@ impl Locks {
         if self.records.get(slot).filter(is_free).is_none() {
             return false;
         }
-        self.records[slot].chunk_or_group = self.idle.push(slot);
+        self.push_idle(slot);
         true
     }
 
@@ -235,30 +222,42 @@ impl Locks {
 
     /// The next of the idle keys that were idle at the freeze.
     pub(crate) fn give_idle(&mut self, max: usize) -> Option<Vec<Slot>> {
-        self.idle.give(max)
+        self.idle.iter_mut().find_map(|idle| idle.give(max))
     }
 
     #[inline]
     pub(crate) fn find(&self, key: &[u8]) -> Option<Slot> {
-        let hash = hash(&self.hasher, key);
-        self.by_key.find(hash, |&slot| self.records[slot].key.as_bytes() == key).copied()
+        self.by_key.find(key, |slot| self.records[slot].key.as_bytes())
     }
 
     #[inline]
     pub(crate) fn hash_of(&self, key: &[u8]) -> u64 {
-        hash(&self.hasher, key)
+        self.by_key.hash(key)
     }
 
     /// A record that is that of the key with this hash, if it has one.
     #[inline]
     pub(crate) fn guess(&self, hash: u64) -> Slot {
-        self.by_key.find(hash, |_| true).copied().unwrap_or(NONE)
+        self.by_key.guess(hash)
+    }
+
+    /// The same for the record that is registered for a resource.
+    #[inline]
+    pub(crate) fn guess_registered(&self, resource: &[u8]) -> Slot {
+        self.by_resource.guess(self.by_resource.hash(resource))
+    }
+
+    /// Reads a record's entries in the catalogs, for the sake of reading.
+    #[inline]
+    pub(crate) fn look_catalogs(&self, slot: Slot) -> u64 {
+        self.by_key.touch(slot)
+            ^ if self.records[slot].is_registered() { self.by_resource.touch(slot) } else { 0 }
     }
 
     /// Reads from an idle key's place in the order, for the sake of reading.
     #[inline]
     pub(crate) fn look_idle(&self, lock: &Lock) -> u64 {
-        u64::from(self.idle.look(lock.chunk_or_group))
+        u64::from(self.idle[lock.rank as usize].look(lock.chunk_or_group))
     }
 
     #[inline]
@@ -271,12 +270,17 @@ impl Locks {
     }
 
     pub(crate) fn idle_len(&self) -> u32 {
-        self.idle.len()
+        self.idle.iter().map(Idle::len).sum()
+    }
+
+    #[inline]
+    pub(crate) fn idle_bytes(&self, rank: Rank) -> u64 {
+        self.idle_bytes[rank as usize]
     }
 
     /// A record for a key that has none. Nobody holds it, and it is not among the idle: the caller
     /// grants it at once.
-    pub(crate) fn create(&mut self, key: Key, class: Class) -> Slot {
+    pub(crate) fn create(&mut self, key: Key, class: Class, rank: Rank) -> Slot {
         let slot = self.records.insert(Lock {
             key,
             resource: None,
@@ -285,107 +289,151 @@ impl Locks {
             queue: List::EMPTY,
             chunk_or_group: NONE,
             class,
-            is_due: false,
-            has_note: false,
+            marks: 0,
+            rank,
             role: Role::Lock,
         });
         let history = self.histories.insert(History::EMPTY);
         assert_eq!(history, slot, "records and histories come and go together");
-        let is_new = self.list(slot);
-        assert!(is_new, "a key has one record");
+        self.list(slot);
         slot
     }
 
-    /// Notes the resource of a key's last grant.
-    #[inline]
+    /// Notes the resource of a key's last grant. The key is neither idle nor registered.
     pub(crate) fn set_resource(&mut self, slot: Slot, resource: &Option<Name>) {
         let record = &mut self.records[slot];
-        if record.resource != *resource {
-            self.name_bytes += bytes_of(resource.as_ref());
-            self.name_bytes -= bytes_of(record.resource.as_ref());
-            record.resource.clone_from(resource);
-        }
+        self.name_bytes += bytes_of(resource.as_ref());
+        self.name_bytes -= bytes_of(record.resource.as_ref());
+        record.resource.clone_from(resource);
     }
 
-    /// Puts a record into the indexes; says whether its key had none.
-    fn list(&mut self, slot: Slot) -> bool {
-        let Locks { records, by_key, order, hasher, .. } = self;
-        let lock = &records[slot];
-        self.name_bytes += lock.key.len() as u64 + bytes_of(lock.resource.as_ref());
-        let hash_of = |slot: &Slot| hash(hasher, records[*slot].key.as_bytes());
-        by_key.insert(hash_of(&slot), slot, hash_of);
-        order.insert(lock.key.clone(), slot).is_none()
+    fn list(&mut self, slot: Slot) {
+        self.name_bytes += self.records[slot].name_bytes();
+        self.by_key.insert(slot, |slot| self.records[slot].key.as_bytes());
     }
 
-    /// Puts a key that nobody holds or awaits at the end of the idle ones, and reclaims the record
-    /// that has been idle for longest if there are too many now. A key that is kept stays out of this.
-    pub(crate) fn make_idle(&mut self, slot: Slot, idle_max: u32) {
+    /// Makes a record the claim to its resource, for which no other is registered.
+    pub(crate) fn register(&mut self, slot: Slot) {
+        self.records[slot].set(mark::REGISTERED, true);
+        self.by_resource.insert(slot, |slot| self.records[slot].resource_bytes());
+    }
+
+    pub(crate) fn unregister(&mut self, slot: Slot) {
+        self.records[slot].set(mark::REGISTERED, false);
+        self.by_resource.remove(slot);
+    }
+
+    pub(crate) fn registered_for(&self, resource: &str) -> Option<Slot> {
+        self.by_resource.find(resource.as_bytes(), |slot| self.records[slot].resource_bytes())
+    }
+
+    pub(crate) fn registered_len(&self) -> usize {
+        self.by_resource.len()
+    }
+
+    /// The resource and the key of a registered record.
+    pub(crate) fn registration(&self, slot: Slot) -> (&Name, &Key) {
+        let lock = &self.records[slot];
+        (lock.resource.as_ref().expect("a registered record has a resource"), &lock.key)
+    }
+
+    #[inline]
+    fn push_idle(&mut self, slot: Slot) {
         let lock = &mut self.records[slot];
-        assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due, "idle is free and not awaited");
+        lock.chunk_or_group = self.idle[lock.rank as usize].push(slot);
+        self.idle_bytes[lock.rank as usize] += KEY_COST + lock.name_bytes();
+    }
+
+    /// Puts a key that nobody holds or awaits at the end of the idle ones, and reclaims old records
+    /// if there are too many now. A key that is kept stays out of this.
+    pub(crate) fn make_idle(&mut self, slot: Slot, idle_max: u32) {
+        let lock = &self.records[slot];
+        assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due(), "idle is free and not awaited");
         if lock.is_kept() {
             return;
         }
-        lock.chunk_or_group = self.idle.push(slot);
-        for _ in 0..(self.idle.len().saturating_sub(idle_max) as usize).min(EVICTIONS_MAX) {
-            let oldest = self.idle.iter().next();
-            self.reclaim(oldest.expect("one at least is idle"));
+        self.push_idle(slot);
+        for _ in 0..(self.idle_len().saturating_sub(idle_max) as usize).min(EVICTIONS_MAX) {
+            let count = |rank: &Rank| self.idle[*rank as usize].len() as usize;
+            let lowest =
+                Rank::ALL.into_iter().find(|rank| exceeds_reserve(count(rank), self.idle_len() as usize));
+            let rank = lowest.or_else(|| Rank::ALL.into_iter().rfind(|rank| count(rank) > 0));
+            self.forget_oldest(rank.expect("one at least is idle"));
         }
+    }
+
+    /// Reclaims the record of this rank that has been idle for longest. False if there is none.
+    #[inline(never)]
+    pub(crate) fn forget_oldest(&mut self, rank: Rank) -> bool {
+        let oldest = self.idle_of(rank).next();
+        oldest.map(|slot| self.reclaim(slot)).is_some()
     }
 
     /// Takes a free key out of the idle ones, if it is there, to be granted.
     pub(crate) fn wake(&mut self, slot: Slot) {
-        let chunk = self.records[slot].take_idle_chunk();
+        let lock = &mut self.records[slot];
+        let chunk = lock.take_idle_chunk();
         if chunk != NONE {
-            self.idle.remove(chunk, slot);
+            self.idle[lock.rank as usize].remove(chunk, slot);
+            self.idle_bytes[lock.rank as usize] -= KEY_COST + lock.name_bytes();
         }
     }
 
     /// Forgets the record of a free key; its epoch lives on in the floor.
     pub(crate) fn reclaim(&mut self, slot: Slot) {
         self.wake(slot);
-        let hash = hash(&self.hasher, self.records[slot].key.as_bytes());
-        const LISTED: &str = "a record is in every index";
-        self.by_key.remove(hash, |&s| s == slot).expect(LISTED);
         let lock = self.records.remove(slot);
-        self.name_bytes -= lock.key.len() as u64 + bytes_of(lock.resource.as_ref());
+        self.by_key.remove(slot);
+        if lock.is_registered() {
+            self.by_resource.remove(slot);
+        }
+        self.name_bytes -= lock.name_bytes();
         self.histories.remove(slot);
-        self.order.remove(&*lock.key).expect(LISTED);
         self.epoch_floor = self.epoch_floor.max(lock.epoch);
     }
 
-    /// Records from behind a key, in the order of their keys.
-    pub(crate) fn after(&self, after: Option<&str>) -> impl Iterator<Item = Slot> {
-        self.range(after, None).map(|(_, slot)| slot)
+    /// Records whose keys begin so, from behind a key, in order.
+    pub(crate) fn walk<'a>(
+        &'a self,
+        prefix: Option<&'a str>,
+        after: Option<&'a str>,
+    ) -> impl Iterator<Item = Slot> + 'a {
+        self.by_key.walk(prefix.unwrap_or_default(), after, |slot| self.records[slot].key.as_bytes())
     }
 
-    /// Records and their keys from behind a key, or from a key on, in order.
-    pub(crate) fn range(
-        &self,
-        after: Option<&str>,
-        first: Option<&str>,
-    ) -> impl Iterator<Item = (&Key, Slot)> {
-        let from = first.map(Bound::Included).or(after.map(Bound::Excluded)).unwrap_or(Bound::Unbounded);
-        self.order.range::<str, _>((from, Bound::Unbounded)).map(|(key, &slot)| (key, slot))
+    /// The registered records whose resources are above `after`, in the order of the resources.
+    pub(crate) fn walk_registered<'a>(&'a self, after: Option<&'a str>) -> impl Iterator<Item = Slot> + 'a {
+        self.by_resource.walk("", after, |slot| self.records[slot].resource_bytes())
     }
 
-    /// Idle records, the one to be reclaimed first ahead.
+    /// The idle records of a rank, the one to be reclaimed first ahead.
+    pub(crate) fn idle_of(&self, rank: Rank) -> impl Iterator<Item = Slot> {
+        self.idle[rank as usize].iter()
+    }
+
+    /// All idle records, rank by rank.
     pub(crate) fn idle(&self) -> impl Iterator<Item = &Lock> {
-        self.idle.iter().map(|slot| &self.records[slot])
+        self.idle.iter().flat_map(Idle::iter).map(|slot| &self.records[slot])
     }
 
     pub(crate) fn check(&self) {
-        let count = self.records.len();
-        assert!(count == self.by_key.len() && count == self.order.len() && count == self.histories.len());
-        for (key, &slot) in &self.order {
-            assert!(self.records[slot].key == *key && self.find(key.as_bytes()) == Some(slot));
+        let all = || self.records.iter().map(|(_, lock)| lock);
+        assert!(self.records.len() == self.by_key.len() && self.records.len() == self.histories.len());
+        assert_eq!(all().filter(|lock| lock.is_registered()).count(), self.by_resource.len());
+        self.by_key.check(|slot| self.records[slot].key.as_bytes());
+        self.by_resource.check(|slot| self.records[slot].resource_bytes());
+        assert_eq!(self.name_bytes, all().map(Lock::name_bytes).sum::<u64>());
+        for rank in Rank::ALL {
+            self.idle[rank as usize].check();
+            let mut bytes = 0;
+            for lock in self.idle_of(rank).map(|slot| &self.records[slot]) {
+                assert!(lock.is_idle() && lock.queue.len == 0 && !lock.is_kept(), "nobody needs an idle key");
+                assert!(lock.rank == rank);
+                bytes += KEY_COST + lock.name_bytes();
+            }
+            assert_eq!(bytes, self.idle_bytes(rank));
         }
-        let names = |lock: &Lock| lock.key.len() as u64 + bytes_of(lock.resource.as_ref());
-        assert_eq!(self.name_bytes, self.records.iter().map(|(_, lock)| names(lock)).sum::<u64>());
-        self.idle.check();
-        for lock in self.idle() {
-            assert!(lock.is_idle() && lock.queue.len == 0 && !lock.is_kept(), "nobody needs an idle key");
-        }
-        let free = self.records.iter().filter(|(_, lock)| lock.holder == NONE && !lock.is_kept()).count();
-        assert_eq!(free, self.idle.len() as usize, "every free key is idle or kept");
+        let free = all().filter(|lock| lock.holder == NONE && !lock.is_kept()).count();
+        assert_eq!(free, self.idle_len() as usize, "every free key is idle or kept");
     }
 }

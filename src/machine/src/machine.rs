@@ -22,15 +22,16 @@ use crate::garbage::Garbage;
 use crate::holders::Holders;
 use crate::jobs::Jobs;
 use crate::limits::LimitsPast;
-use crate::locks::{Locks, When};
+use crate::locks::Locks;
 use crate::lost::Lost;
 use crate::notes::{ByHolder, Notes};
 use crate::once::SlotWish;
 use crate::operate::Acts;
+use crate::past::When;
 use crate::places::Pools;
 use crate::receipts::AllReceipts;
+use crate::registry::Registry;
 use crate::repeats::Purpose;
-use crate::resources::Resources;
 use crate::roll::Roll;
 use crate::service::Service;
 use crate::session::{Session, Sessions};
@@ -160,7 +161,7 @@ pub struct Counts {
     pub resources: u64,
     /// Those of them that several keys claim.
     pub resource_conflicts: u64,
-    /// Claims of keys to resources.
+    /// Claims of keys to resources, except those that are kept in the records of the keys.
     pub resource_claims: u64,
 }
 
@@ -207,12 +208,24 @@ pub(crate) struct Wish<'a> {
     pub(crate) once: Option<Box<SlotWish>>,
     /// Of a claim to a place: the size that the pool gets if it is new.
     pub(crate) pool: Option<PoolSize>,
+    /// Whether to put the resource on record.
+    pub(crate) registers: bool,
 }
 
 impl<'a> Wish<'a> {
     #[inline]
     fn new(key: Wanted, spelled: &'a [u8], class: Class, flags: u8) -> Wish<'a> {
-        Wish { key, spelled, class, resource: None, flags, value: None, once: None, pool: None }
+        Wish {
+            key,
+            spelled,
+            class,
+            resource: None,
+            flags,
+            value: None,
+            once: None,
+            pool: None,
+            registers: false,
+        }
     }
 
     pub(crate) fn purpose(&self) -> Purpose<'_> {
@@ -283,7 +296,7 @@ pub struct Machine {
     pub(crate) calendar: Calendar,
     pub(crate) access: Access,
     /// Which keys claim to protect which resources.
-    pub(crate) resources: Resources,
+    pub(crate) resources: Registry,
     /// Who was heard under which leadership.
     pub(crate) roll: Roll,
     /// The members, and where in the log their record stands; none before they changed for the first time.
@@ -333,7 +346,7 @@ impl Machine {
             service: Service::default(),
             calendar: Calendar::default(),
             access: Access::new(),
-            resources: Resources::default(),
+            resources: Registry::new(hasher),
             roll: Roll::default(),
             members: None,
             news: Vec::new(),
@@ -371,15 +384,41 @@ impl Machine {
             self.members = Some((at.index, members.map_err(refuse)?));
             return Ok(());
         }
+        self.carry_out(at, command, effects)?;
+        if self.has_budgets() {
+            self.give_way(command.len());
+        }
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn carry_out(
+        &mut self,
+        at: Applied,
+        command: &[u8],
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), ApplyError> {
+        let refuse = |error| ApplyError::Malformed { index: at.index, error };
         match CommandRef::decode(command).map_err(refuse)? {
             CommandRef::EndSession { session, cause, release_now } => {
                 self.end_session(at, session, cause, release_now, effects);
             }
             CommandRef::Sweep { releases } => self.sweep(at, releases, effects),
-            CommandRef::Acquire { session, ticket, key: spelled, class, resource, mode, wait, on_death } => {
+            CommandRef::Acquire {
+                session,
+                ticket,
+                key: spelled,
+                class,
+                resource,
+                mode,
+                wait,
+                on_death,
+                registers,
+            } => {
                 let (key, resource) = self.wanted(spelled, resource).map_err(refuse)?;
                 let flags = flags(mode, wait, on_death);
-                let wish = Wish { resource, ..Wish::new(key, spelled, class, flags) };
+                let registers = registers && self.version >= ClusterVersion::REGISTERING;
+                let wish = Wish { resource, registers, ..Wish::new(key, spelled, class, flags) };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Release { session, ticket } => self.release(at, session, ticket, effects),
@@ -466,10 +505,16 @@ impl Machine {
 
     /// The names of an acquire: shared with the key's record as far as that has the same, as it mostly
     /// has, and else checked.
-    fn wanted(&self, key: &[u8], resource: Option<&[u8]>) -> Result<(Wanted, Option<Name>), DecodeError> {
+    pub(crate) fn wanted(
+        &self,
+        key: &[u8],
+        resource: Option<&[u8]>,
+    ) -> Result<(Wanted, Option<Name>), DecodeError> {
         let Some(slot) = self.locks.find(key) else {
-            let resource = resource.map(Name::from_bytes).transpose()?;
-            return Ok((Wanted::New(Key::from_bytes(key)?), resource));
+            let name = Key::from_bytes(key)?;
+            let resource =
+                resource.map(|text| if text == key { Ok(name.clone()) } else { Name::from_bytes(text) });
+            return Ok((Wanted::New(name), resource.transpose()?));
         };
         let resource = match (resource, &self.locks.records[slot].resource) {
             (None, _) => None,
@@ -555,8 +600,8 @@ impl Machine {
             value_bytes: self.values.ephemeral().bytes,
             state_bytes: self.state_bytes(),
             ended_sessions: self.ended.len() as u64,
-            resources: self.resources.resources_len() as u64,
-            resource_conflicts: self.resources.conflicts_len() as u64,
+            resources: (self.resources.resources_len() + self.locks.registered_len()) as u64,
+            resource_conflicts: self.resources.conflicts().len() as u64,
             resource_claims: self.resources.len() as u64,
         }
     }

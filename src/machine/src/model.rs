@@ -22,6 +22,7 @@ pub use rights::allows;
 mod access;
 mod account;
 mod bounds;
+mod budgets;
 mod calendar;
 mod convert;
 mod ending;
@@ -96,6 +97,10 @@ struct Claim {
 struct Lock {
     class: Class,
     resource: Option<Name>,
+    /// The key claims that resource for as long as this record exists.
+    is_registered: bool,
+    /// 0: used once. 1: used once, and held for long or lost. 2: used again.
+    rank: usize,
     epoch: u64,
     /// In the order of their epochs.
     holders: Vec<Claim>,
@@ -125,6 +130,8 @@ impl Lock {
         Lock {
             class,
             resource,
+            is_registered: false,
+            rank: 2,
             epoch,
             holders,
             queue,
@@ -274,9 +281,13 @@ impl Model {
             return Ok(());
         }
         self.shared_grants = 0;
-        let command =
+        let decoded =
             Command::decode(command).map_err(|error| ApplyError::Malformed { index: at.index, error })?;
-        self.carry_out(at, &self.nobody.clone(), command, effects)
+        self.carry_out(at, &self.nobody.clone(), decoded, effects)?;
+        if self.version.0 >= 8 {
+            self.give_way(command);
+        }
+        Ok(())
     }
 
     fn carry_out(
@@ -306,7 +317,7 @@ impl Model {
                 self.end(at, session, cause, release_now, effects);
             }
             Command::Sweep { releases } => self.sweep(at, releases, effects),
-            Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
+            Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death, .. } => {
                 let claim = Claim { resource, mode, wait, on_death, ..self.claim(at, session, ticket) };
                 let reply = self.acquire(at, key, class, claim);
                 effects.push(Effect::Reply(reply));

@@ -4,7 +4,7 @@ use palisade_types::{
     AnyEvent, Class, Epoch, Event, Happened, Key, LogIndex, Mutant, Name, NoteEvent, Selector, SessionId,
 };
 
-use crate::locks::{Lock, Locks};
+use crate::locks::Lock;
 use crate::machine::Machine;
 use crate::page::with_prefix;
 use crate::session::Session;
@@ -378,24 +378,4 @@ pub(crate) fn of_grant(
     what: Happened,
 ) -> Event {
     Event { revision, key: Some(lock.key.clone()), session, owner: owner.cloned(), what }
-}
-
-impl Locks {
-    /// Records whose keys begin so, from behind a key, in order.
-    pub(crate) fn walk<'a>(
-        &'a self,
-        prefix: Option<&'a str>,
-        after: Option<&'a str>,
-    ) -> impl Iterator<Item = Slot> + 'a {
-        let from = match (prefix, after) {
-            (Some(prefix), Some(after)) if after < prefix => Err(prefix),
-            (Some(prefix), None) => Err(prefix),
-            (_, after) => Ok(after),
-        };
-        let slots = match from {
-            Ok(after) => self.range(after, None),
-            Err(first) => self.range(None, Some(first)),
-        };
-        slots.take_while(move |(key, _)| prefix.is_none_or(|prefix| key.starts_with(prefix))).map(|(_, s)| s)
-    }
 }

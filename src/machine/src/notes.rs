@@ -12,6 +12,7 @@ use palisade_types::{
 };
 
 use crate::access::Use;
+use crate::locks::mark;
 use crate::machine::{Applied, Effect, Machine};
 use crate::page::{page_of_values, with_prefix};
 use crate::repeats::Purpose;
@@ -142,16 +143,16 @@ impl Machine {
     /// The one place where a note changes. No bytes remove it. The key is held, or about to be forgotten.
     pub(crate) fn write_note(&mut self, lock: Slot, writer: Option<Slot>, value: &[u8]) {
         let lock = &mut self.locks.records[lock];
-        if !lock.has_note && value.is_empty() {
+        if !lock.has_note() && value.is_empty() {
             return;
         }
         self.access.count(
             None,
             &lock.key,
             Use::Kept,
-            i32::from(!value.is_empty()) - i32::from(lock.has_note),
+            i32::from(!value.is_empty()) - i32::from(lock.has_note()),
         );
-        lock.has_note = !value.is_empty();
+        lock.set(mark::NOTE, !value.is_empty());
         let (key, note) = (lock.key.clone(), Note { value: Value::from(value), epoch: lock.epoch });
         self.notes.set(&key, note.clone());
         let writer = writer.map(|writer| &self.sessions.records[writer]);
@@ -177,7 +178,7 @@ impl Machine {
     #[inline]
     pub fn note(&self, key: &Key) -> Option<&Note> {
         // Every grant asks. The key's record is in the cache then, and the tree of notes is not.
-        if self.notes.by_key.is_empty() || !self.locks.records[self.locks.find(key.as_bytes())?].has_note {
+        if self.notes.by_key.is_empty() || !self.locks.records[self.locks.find(key.as_bytes())?].has_note() {
             return None;
         }
         self.notes.by_key.get(key)
@@ -194,9 +195,9 @@ impl Machine {
         let Notes { by_key, value_bytes, key_bytes } = &self.notes;
         for (key, note) in by_key.iter() {
             let lock = &self.locks.records[self.locks.find(key.as_bytes()).expect("a note keeps its key")];
-            assert!(lock.has_note && note.epoch <= lock.epoch && !note.value.is_empty());
+            assert!(lock.has_note() && note.epoch <= lock.epoch && !note.value.is_empty());
         }
-        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.has_note).count(), by_key.len());
+        assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.has_note()).count(), by_key.len());
         assert_eq!(*value_bytes, by_key.values().map(|note| note.value.len() as u64).sum::<u64>());
         assert_eq!(*key_bytes, by_key.keys().map(|key| key.len() as u64).sum::<u64>());
         assert!(by_key.len() <= NOTES_MAX);

@@ -18,6 +18,7 @@ use palisade_types::{
 
 use crate::access::Use;
 use crate::claims::{Claim, State, flag};
+use crate::idle::Rank;
 use crate::locks::{Lock, Role};
 use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
 use crate::page::{page, with_prefix};
@@ -86,6 +87,9 @@ pub(crate) fn nobody(epoch: Epoch) -> HolderInfo {
 impl Machine {
     /// The record of the pool that a key is a place of, and the place.
     pub(crate) fn pool_of(&self, key: &str) -> Option<(Slot, u16)> {
+        if self.pools.sizes.is_empty() {
+            return None;
+        }
         let (pool, place) = place_of(key)?;
         self.locks
             .find(pool.as_bytes())
@@ -151,10 +155,11 @@ impl Machine {
         self.pools.take(pool, number, claim);
         let Lock { ref key, class, epoch, .. } = self.locks.records[pool];
         let key = place_key(key, number).expect("a pool's key leaves room");
-        let place = self.locks.find(key.as_bytes()).unwrap_or_else(|| self.locks.create(key, class));
+        let place =
+            self.locks.find(key.as_bytes()).unwrap_or_else(|| self.locks.create(key, class, Rank::Reused));
         self.locks.wake(place);
         let record = &mut self.locks.records[place];
-        record.class = class;
+        (record.class, record.rank) = (class, Rank::Reused);
         record.epoch =
             if self.mutants.has(Mutant::ResizedPoolCountsAnew) { epoch } else { record.epoch.max(epoch) };
         let session = self.claims.records[claim].session;
@@ -163,7 +168,7 @@ impl Machine {
         self.claims.records[claim].lock = place;
         let fence = self.grant(at, place, claim);
         self.locks.records[pool].epoch = fence.epoch();
-        self.locks.set_resource(pool, &self.claims.records[claim].resource);
+        self.change_resource(pool, claim);
         fence
     }
 
@@ -281,7 +286,7 @@ impl Machine {
     /// Whether a pool keeps nobody waiting who could enter, and a place is neither a job nor a pool.
     pub(crate) fn pool_fits(&self, slot: Slot, lock: &Lock) -> bool {
         let is_open = || lock.queue.len > 0 && self.has_room(slot);
-        let is_sound = || !is_open() || (lock.is_due && self.pools.held(slot) > 0);
+        let is_sound = || !is_open() || (lock.is_due() && self.pools.held(slot) > 0);
         lock.role == Role::Lock
             || (self.pool_of(&lock.key).is_none() && (lock.role == Role::Job || is_sound()))
     }

@@ -11,10 +11,11 @@ use core::hint::black_box;
 use palisade_types::{LogIndex, Name, SessionId, SessionToken, Ticket};
 
 use crate::command::CommandRef;
+use crate::idle::Rank;
 use crate::locks::Lock;
 use crate::machine::Machine;
 use crate::session::Session;
-use crate::slab::Slot;
+use crate::slab::{NONE, Slot};
 
 /// How many commands are looked at together: enough to wait in common, and what they fetch stays in the
 /// first cache until it is used.
@@ -61,8 +62,8 @@ impl Machine {
         for command in commands.take(AHEAD) {
             count += 1;
             match CommandRef::decode(command) {
-                Ok(CommandRef::Acquire { session, key, .. }) => {
-                    acquires.push((session.opened, self.locks.hash_of(key)))
+                Ok(CommandRef::Acquire { session, key, resource, .. }) => {
+                    acquires.push((session.opened, self.locks.hash_of(key), resource))
                 }
                 Ok(CommandRef::Release { session, ticket }) => releases.push((session.opened, ticket)),
                 _ => {}
@@ -88,9 +89,12 @@ impl Machine {
         }
     }
 
-    fn warm_acquires(&self, acquires: &Few<(LogIndex, u64)>) {
-        let locks = acquires.pass(|(_, hash)| self.locks.guess(hash));
-        let sessions = acquires.pass(|(opened, _)| self.sessions.guess(opened));
+    fn warm_acquires(&self, acquires: &Few<(LogIndex, u64, Option<&[u8]>)>) {
+        let locks = acquires.pass(|(_, hash, _)| self.locks.guess(hash));
+        let sessions = acquires.pass(|(opened, ..)| self.sessions.guess(opened));
+        if locks.items[..locks.len].contains(&NONE) {
+            acquires.touch(|(.., resource)| Some(self.locks.guess_registered(resource?).into()));
+        }
         let locks = locks.pass(|slot| self.locks.records.get(slot));
         self.warm_trailers(&sessions, |slot| slot);
         let sessions = sessions.pass(|slot| self.sessions.records.get(slot));
@@ -121,6 +125,21 @@ impl Machine {
         locks.touch(|found| {
             found.and_then(|(slot, lock)| self.locks.history(slot).tenure(lock.epoch)).map(|t| t.session.0)
         });
+        let brief =
+            locks.items[..locks.len].iter().flatten().filter(|(_, lock)| lock.rank == Rank::Brief).count();
+        if brief > 1 {
+            self.warm_oldest(brief);
+        }
+    }
+
+    /// The release of a new key usually pushes out the oldest, which has long left the caches.
+    fn warm_oldest(&self, count: usize) {
+        let mut slots = Few::new();
+        self.locks.idle_of(Rank::Brief).take(count).for_each(|slot| slots.push(slot));
+        let locks = slots.pass(|slot| self.locks.records.get(slot));
+        slots.touch(|slot| self.locks.history(slot).iter().next().map(|tenure| tenure.session.0));
+        locks.touch(|lock| lock.map(names));
+        slots.touch(|slot| Some(self.locks.look_catalogs(slot)));
     }
 }
 

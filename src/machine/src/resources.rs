@@ -1,237 +1,114 @@
-//! The registry of resources: which keys claim to protect which resource, so that two
-//! locks for one thing are noticed. A claim decides nothing and belongs to no session; it stays until its key
-//! is retired, or until it is the one that was not made again for longest and there are too many.
+//! Which keys claim to protect which resource, so that two locks for one thing are noticed. A claim decides nothing and
+//! belongs to no session.
 //!
-//! Claims are rare beside acquires (one of each pair and client), so these are plain maps. An acquire neither
-//! reads nor writes them.
+//! Nearly every resource has one key, whose record names it anyway. An acquire *registers* that record as the claim, and
+//! the two are forgotten together. All other claims are in the registry (`registry.rs`): those in a conflict, a key's
+//! earlier resources, and those that came as commands of their own. No resource is in both places.
 
-use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use palisade_types::access::{Need, Rights, Verb};
-use palisade_types::limits::{
-    PAGE_ROWS_MAX, RESOURCE_CLAIM_COST, RESOURCE_KEYS_SHOWN, RESOURCES_PER_KEY_MAX,
+use palisade_types::limits::{PAGE_ROWS_MAX, RESOURCE_KEYS_SHOWN, RESOURCES_PER_KEY_MAX};
+use palisade_types::{
+    Actor, Caller, Key, LimitKind, LogIndex, Mutant, Name, Reply, ResourceRow, SessionId, Ticket,
 };
-use palisade_types::{Caller, Key, LimitKind, LogIndex, Mutant, Name, Reply, ResourceRow};
 
-use crate::garbage::Garbage;
 use crate::limits::EVICTIONS_MAX;
 use crate::machine::{Applied, Machine};
-use crate::snapshot::frozen::FrozenMap;
+use crate::page::{page, with_prefix};
+use crate::registry;
+use crate::slab::Slot;
 
-/// Every claim, found by its resource, by its key and by its age.
-#[derive(Default)]
-pub(crate) struct Resources {
-    /// The keys of each resource that has some, each with the number of the last time it was claimed.
-    by_resource: BTreeMap<Name, BTreeMap<Key, u64>>,
-    /// The resources of each key that claims some.
-    by_key: BTreeMap<Key, BTreeSet<Name>>,
-    /// From the one that was not made again for longest.
-    by_age: BTreeMap<u64, (Name, Key)>,
-    /// Resources with more than one key.
-    conflicts: BTreeSet<Name>,
-    /// The number of the last claim: one more for each that is applied.
-    last: u64,
-    /// Of the names of all claims.
-    bytes: u64,
-    frozen: Option<Box<FrozenMap<u64, (Name, Key)>>>,
-}
-
-fn size(resource: &str, key: &str) -> u64 {
-    (resource.len() + key.len()) as u64
-}
-
-impl Resources {
-    /// How many claims there are.
-    pub(crate) fn len(&self) -> usize {
-        self.by_age.len()
-    }
-
-    pub(crate) fn resources_len(&self) -> usize {
-        self.by_resource.len()
-    }
-
-    pub(crate) fn conflicts_len(&self) -> usize {
-        self.conflicts.len()
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    pub(crate) fn last(&self) -> u64 {
-        self.last
-    }
-
-    /// Whether the key claims anything.
-    pub(crate) fn is_claimant(&self, key: &str) -> bool {
-        self.by_key.contains_key(key)
-    }
-
-    fn keep(&mut self, number: u64) {
-        if let Some(frozen) = &mut self.frozen {
-            frozen.keep(&number, self.by_age.get(&number));
-        }
-    }
-
-    pub(crate) fn freeze(&mut self) {
-        self.frozen = Some(Box::new(FrozenMap::new(&self.by_age)));
-    }
-
-    pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
-        if let Some(frozen) = self.frozen.take() {
-            frozen.discard(garbage);
-        }
-    }
-
-    pub(crate) fn discard(mut self, garbage: &mut Garbage) {
-        self.thaw(garbage);
-        garbage.add(self.by_resource.into_values().flatten());
-        garbage.add(self.by_key.into_values().flatten());
-        garbage.add(self.by_age);
-        garbage.add(self.conflicts);
-    }
-
-    /// The next claims of the freeze.
-    pub(crate) fn give(&mut self, bytes_max: usize) -> Option<Vec<(u64, (Name, Key))>> {
-        let cost = |_: &u64, (resource, key): &(Name, Key)| 24 + size(resource, key) as usize;
-        self.frozen.as_mut()?.give(&self.by_age, bytes_max, cost)
-    }
-
-    /// The next of a snapshot's claims. False if their numbers do not ascend, or it is there already.
-    pub(crate) fn restore(&mut self, number: u64, resource: Name, key: Key) -> bool {
-        let is_next = number > self.last || self.by_age.is_empty();
-        self.last = number;
-        if !is_next || self.find(&resource, &key).is_some() {
-            return false;
-        }
-        let resource = known(&self.by_resource, &resource).unwrap_or(resource);
-        let key = known(&self.by_key, &key).unwrap_or(key);
-        self.add(resource, key);
-        true
-    }
-
-    /// The number of the last claim that was made, whether or not it is still there. False if there is a later one.
-    pub(crate) fn restore_last(&mut self, last: u64) -> bool {
-        core::mem::replace(&mut self.last, last) <= last
-    }
-
-    /// The number of a claim.
-    fn find(&self, resource: &str, key: &str) -> Option<u64> {
-        self.by_resource.get(resource)?.get(key).copied()
-    }
-
-    /// The newest claim is this one from now on.
-    fn claim(&mut self, resource: &str, key: &str) {
-        self.last += 1;
-        self.keep(self.last);
-        if let Some(before) = self.find(resource, key) {
-            self.keep(before);
-            let names = self.by_age.remove(&before).expect("a claim has its place in the order");
-            if let Some(keys) = self.by_resource.get_mut(resource)
-                && let Some(number) = keys.get_mut(key)
-            {
-                *number = self.last;
-            }
-            self.by_age.insert(self.last, names);
-            return;
-        }
-        let resource = known(&self.by_resource, resource).unwrap_or_else(|| checked(resource));
-        let key = known(&self.by_key, key).unwrap_or_else(|| checked(key));
-        self.add(resource, key);
-    }
-
-    /// Adds a claim that is not there, as the newest.
-    fn add(&mut self, resource: Name, key: Key) {
-        self.bytes += size(&resource, &key);
-        let keys = self.by_resource.entry(resource.clone()).or_default();
-        keys.insert(key.clone(), self.last);
-        if keys.len() > 1 {
-            self.conflicts.insert(resource.clone());
-        }
-        self.by_key.entry(key.clone()).or_default().insert(resource.clone());
-        self.by_age.insert(self.last, (resource, key));
-    }
-
-    fn remove(&mut self, resource: &Name, key: &Key) {
-        let Some(keys) = self.by_resource.get_mut(resource) else { return };
-        let Some(number) = keys.remove(key) else { return };
-        if keys.len() < 2 {
-            self.conflicts.remove(resource);
-        }
-        if keys.is_empty() {
-            self.by_resource.remove(resource);
-        }
-        if let Some(resources) = self.by_key.get_mut(key) {
-            resources.remove(resource);
-            if resources.is_empty() {
-                self.by_key.remove(key);
-            }
-        }
-        self.keep(number);
-        self.by_age.remove(&number);
-        self.bytes -= size(resource, key);
-    }
-
-    /// Forgets all claims to the other resources.
-    pub(crate) fn retain(&mut self, stays: impl Fn(&str) -> bool) {
-        let others: Vec<_> = self.by_age.values().filter(|(resource, _)| !stays(resource)).cloned().collect();
-        others.iter().for_each(|(resource, key)| self.remove(resource, key));
-    }
-
-    fn reclaim_oldest(&mut self) {
-        if let Some((_, (resource, key))) = self.by_age.first_key_value() {
-            let (resource, key) = (resource.clone(), key.clone());
-            self.remove(&resource, &key);
-        }
-    }
-
-    /// All of them, the one that was not made again for longest ahead.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Name, &Key)> {
-        self.by_age.iter().map(|(number, (resource, key))| (*number, resource, key))
-    }
-
-    fn row(&self, resource: &Name, keys: &BTreeMap<Key, u64>) -> ResourceRow {
-        let shown = keys.keys().take(RESOURCE_KEYS_SHOWN).cloned().collect();
-        ResourceRow { resource: resource.clone(), count: keys.len() as u32, keys: shown }
-    }
-
-    /// Asserts that the indexes agree and that no more is kept than may be.
-    pub(crate) fn check(&self, most: usize) {
-        assert!(self.len() <= most, "claims to resources are bounded");
-        let mut bytes = 0;
-        for (number, resource, key) in self.iter() {
-            bytes += size(resource, key);
-            assert!(
-                number <= self.last && self.find(resource, key) == Some(number),
-                "a claim has one number"
-            );
-            assert!(self.by_key.get(key).is_some_and(|resources| resources.contains(resource)));
-        }
-        assert_eq!(self.bytes, bytes);
-        assert_eq!(self.by_resource.values().map(BTreeMap::len).sum::<usize>(), self.len());
-        assert_eq!(self.by_key.values().map(BTreeSet::len).sum::<usize>(), self.len());
-        assert!(self.by_resource.values().all(|keys| !keys.is_empty()));
-        assert!(self.by_key.values().all(|resources| !resources.is_empty()));
-        let several =
-            self.by_resource.iter().filter(|(_, keys)| keys.len() > 1).map(|(resource, _)| resource);
-        assert!(several.eq(&self.conflicts), "a conflict is a resource with several keys");
-    }
-}
-
-/// The name that is in use already.
-fn known<T>(names: &BTreeMap<Name, T>, text: &str) -> Option<Name> {
-    names.get_key_value(text).map(|(name, _)| name.clone())
-}
-
-fn checked(text: &str) -> Name {
-    Name::new(text).expect("checked when the command was decoded")
+/// The first other key that the claimant may read, so that a stranger's key hides no conflict.
+fn other_key(keys: &BTreeMap<Key, u64>, key: &str, rights: Option<&Rights>) -> Option<Key> {
+    let first_with = |prefix: &str| {
+        with_prefix(keys, prefix, None).map(|(other, _)| other).find(|other| other.as_str() != key).cloned()
+    };
+    rights.map_or_else(|| first_with(""), |rights| rights.keys(Verb::Read).iter().find_map(first_with))
 }
 
 impl Machine {
-    /// Puts a claim on record. One that is on record already becomes the newest, whatever the quota.
+    /// Puts the resource of an acquire on record, after it was granted or queued.
+    #[inline]
+    pub(crate) fn register(&mut self, lock: Slot, claim: Slot) {
+        let record = &self.locks.records[lock];
+        if !record.is_registered() || record.resource != self.claims.records[claim].resource {
+            self.register_anew(lock, claim);
+        }
+    }
+
+    #[inline(never)]
+    fn register_anew(&mut self, lock: Slot, claim: Slot) {
+        let (record, claim) = (&self.locks.records[lock], &self.claims.records[claim]);
+        let Some(resource) = claim.resource.clone() else { return };
+        let (key, session) = (record.key.clone(), claim.session);
+        let keys = self.resources.keys_len(&resource);
+        let is_known = keys > 0 && self.resources.find(&resource, &key).is_some();
+        let is_alone = keys == usize::from(is_known) && self.locks.registered_for(&resource).is_none();
+        if is_alone && record.resource == claim.resource {
+            if is_known {
+                self.resources.remove(&resource, &key);
+            }
+            self.locks.register(lock);
+        } else if is_known || self.has_room_for_resource(&key) {
+            self.add_to_registry(resource.clone(), key.clone());
+        } else {
+            return;
+        }
+        if !is_known {
+            self.audit_claim(Actor::of(self.access.caller_of(session)), &resource, key);
+        }
+    }
+
+    fn audit_claim(&mut self, by: Actor, resource: &str, key: Key) {
+        let row = self.audit_as("resource-claimed", by);
+        row.key = Some(key);
+        row.detail.push_str(resource);
+    }
+
+    fn has_room_for_resource(&self, key: &str) -> bool {
+        self.resources.resources_of(key).len() < RESOURCES_PER_KEY_MAX
+    }
+
+    /// Gives a record the resource of its latest grant. Its claim to the resource before stays on record.
+    #[inline(never)]
+    pub(crate) fn change_resource(&mut self, lock: Slot, claim: Slot) {
+        if self.locks.records[lock].is_registered() {
+            self.move_to_registry(lock);
+            self.trim_registry();
+        }
+        self.locks.set_resource(lock, &self.claims.records[claim].resource);
+    }
+
+    fn move_to_registry(&mut self, lock: Slot) {
+        let (resource, key) = self.locks.registration(lock);
+        if self.has_room_for_resource(key) {
+            self.resources.claim(resource.clone(), key.clone());
+        }
+        self.locks.unregister(lock);
+    }
+
+    fn add_to_registry(&mut self, resource: Name, key: Key) {
+        if let Some(other) = self.locks.registered_for(&resource) {
+            self.move_to_registry(other);
+        }
+        self.resources.claim(resource, key);
+        self.trim_registry();
+    }
+
+    fn trim_registry(&mut self) {
+        let excess = self.resources.len().saturating_sub(self.limits.resource_claims as usize);
+        for _ in 0..excess.min(EVICTIONS_MAX) {
+            self.resources.forget_one(self.has_budgets());
+        }
+    }
+
+    fn is_registered(&self, resource: &str, key: &str) -> bool {
+        self.locks.registered_for(resource).is_some_and(|lock| *self.locks.records[lock].key == *key)
+    }
+
+    /// Puts a claim on record. One that is in the registry already becomes the newest.
     pub(crate) fn claim_resource(
         &mut self,
         at: Applied,
@@ -243,27 +120,31 @@ impl Machine {
             Ok(rights) => rights,
             Err(refusal) => return Reply::Refused(refusal),
         };
-        if self.resources.find(resource, key).is_none() {
-            let claimed = self.resources.by_key.get(key).map_or(0, BTreeSet::len);
-            if claimed >= RESOURCES_PER_KEY_MAX {
-                return Reply::Refused(LimitKind::ResourcesPerKey.exceeded(RESOURCES_PER_KEY_MAX as u64));
+        if !self.is_registered(resource, key) {
+            let (resource, key) =
+                self.share_names(resource, key).expect("checked when the command was decoded");
+            if self.resources.find(&resource, &key).is_none() {
+                if !self.has_room_for_resource(&key) {
+                    return Reply::Refused(LimitKind::ResourcesPerKey.exceeded(RESOURCES_PER_KEY_MAX as u64));
+                }
+                if !self.has_budgets()
+                    && let Some(refusal) = self.over_quota(registry::cost(&resource, &key))
+                {
+                    return Reply::Refused(refusal);
+                }
+                self.audit_claim(Actor::of(caller), &resource, key.clone());
             }
-            if let Some(refusal) = self.over_quota(RESOURCE_CLAIM_COST + size(resource, key)) {
-                return Reply::Refused(refusal);
-            }
-            let row = self.audit("resource-claimed", caller);
-            (row.key, row.detail) = (Some(checked(key)), resource.into());
-        }
-        self.resources.claim(resource, key);
-        for _ in
-            0..self.resources.len().saturating_sub(self.limits.resource_claims as usize).min(EVICTIONS_MAX)
-        {
-            self.resources.reclaim_oldest();
+            self.add_to_registry(resource, key);
         }
         self.resource_claimed(at.index, resource, key, rights.as_ref())
     }
 
-    /// It names the first other key that the claimant may read, so that a stranger's key hides no conflict.
+    /// The names of a claim, which share their memory with each other and with the key's record where they can.
+    fn share_names(&self, resource: &str, key: &str) -> Option<(Name, Key)> {
+        let (key, resource) = self.wanted(key.as_bytes(), Some(resource.as_bytes())).ok()?;
+        Some((resource?, key.name(&self.locks).clone()))
+    }
+
     fn resource_claimed(
         &self,
         revision: LogIndex,
@@ -271,32 +152,67 @@ impl Machine {
         key: &str,
         rights: Option<&Rights>,
     ) -> Reply {
-        let keys = self.resources.by_resource.get(resource);
-        let first_with = |prefix: &str| {
-            let from =
-                keys?.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)).map(|(other, _)| other);
-            from.take_while(|other| other.starts_with(prefix)).find(|other| other.as_str() != key).cloned()
-        };
-        let other = rights
-            .map_or_else(|| first_with(""), |rights| rights.keys(Verb::Read).iter().find_map(first_with));
-        Reply::ResourceClaimed { revision, keys: keys.map_or(0, BTreeMap::len) as u32, other }
+        let keys =
+            self.resources.keys_len(resource) + usize::from(self.locks.registered_for(resource).is_some());
+        let other = self.resources.conflicts().get(resource).and_then(|keys| other_key(keys, key, rights));
+        Reply::ResourceClaimed { revision, keys: keys as u32, other }
     }
 
-    /// The answer to a claim that need not be made again: it is on record, and so new that half as many
-    /// claims as are kept must be made before it can be the next to be reclaimed.
+    /// The answer to a claim that need not be made again: it is in its key's record, or among the newer half of what the
+    /// registry has room for.
     pub fn fresh_claim(&self, resource: &str, key: &str, rights: Option<&Rights>) -> Option<Reply> {
-        let number = self.resources.find(resource, key)?;
-        let is_fresh = self.resources.last - number < u64::from(self.limits.resource_claims / 2);
+        let mut room = u64::from(self.limits.resource_claims);
+        if self.has_budgets() {
+            room = room.min(self.registry_budget() / registry::cost(resource, key));
+        }
+        let is_fresh = self.is_registered(resource, key)
+            || self
+                .resources
+                .find(resource, key)
+                .is_some_and(|number| self.resources.last() - number < room / 2);
         is_fresh.then(|| self.resource_claimed(self.applied, resource, key, rights))
     }
 
-    /// Forgets all claims of a key; says whether there were any.
-    pub(crate) fn withdraw_claims(&mut self, key: &Key) -> bool {
-        let Some(resources) = self.resources.by_key.get(key).cloned() else { return false };
-        if !self.mutants.has(Mutant::RetiredKeyKeepsResources) {
-            resources.iter().for_each(|resource| self.resources.remove(resource, key));
+    /// If the resource of an open claim has several keys: the claim's key, the resource, the number of keys, and another
+    /// key that a caller with these rights may read.
+    #[inline]
+    pub fn conflict_of(
+        &self,
+        session: SessionId,
+        ticket: Ticket,
+        rights: Option<&Rights>,
+    ) -> Option<(Key, Name, u32, Key)> {
+        if self.resources.conflicts().is_empty() {
+            return None;
         }
-        true
+        let claim =
+            &self.claims.records[self.sessions.records[self.find_session(session)?].open.find(ticket)?];
+        let (key, resource) = (&self.locks.records[claim.lock].key, claim.resource.as_ref()?);
+        let keys = self.resources.conflicts().get(resource).filter(|keys| keys.contains_key(key))?;
+        Some((key.clone(), resource.clone(), keys.len() as u32, other_key(keys, key, rights)?))
+    }
+
+    /// Forgets the claims of a key that are in the registry; says whether there were any.
+    pub(crate) fn withdraw_claims(&mut self, key: &Key) -> bool {
+        let resources = self.resources.resources_of(key).to_vec();
+        if !self.mutants.has(Mutant::RetiredKeyKeepsResources) {
+            resources.iter().for_each(|resource| _ = self.resources.remove(resource, key));
+        }
+        !resources.is_empty()
+    }
+
+    /// Keeps only the claims to resources that stay in this shard, also if their keys leave it.
+    pub(crate) fn retain_resources(&mut self, stays: impl Fn(&str) -> bool) {
+        self.resources.retain(&stays);
+        for lock in self.locks.walk_registered(None).collect::<Vec<_>>() {
+            let (resource, key) = self.locks.registration(lock);
+            if !stays(resource) {
+                self.locks.unregister(lock);
+            } else if !stays(key) {
+                self.move_to_registry(lock);
+                self.trim_registry();
+            }
+        }
     }
 
     /// A page of resources in order, from behind `after`, of at most [`PAGE_ROWS_MAX`] rows; and whether
@@ -307,18 +223,28 @@ impl Machine {
         after: Option<&str>,
         rows: u32,
     ) -> (Vec<ResourceRow>, bool) {
-        let from = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let registry = &self.resources;
-        let rows = rows.min(PAGE_ROWS_MAX) as usize;
-        let mut page: Vec<ResourceRow> = if conflicts {
-            let names = registry.conflicts.range::<str, _>(from).take(rows + 1);
-            names.filter_map(|name| Some(registry.row(name, registry.by_resource.get(name)?))).collect()
-        } else {
-            let all = registry.by_resource.range::<str, _>(from).take(rows + 1);
-            all.map(|(name, keys)| registry.row(name, keys)).collect()
-        };
-        let more = page.len() > rows;
-        page.truncate(rows);
-        (page, more)
+        let most = rows.min(PAGE_ROWS_MAX) as usize + 1;
+        let several =
+            with_prefix(self.resources.conflicts(), "", after).take(most).map(|(resource, keys)| {
+                let shown = keys.keys().take(RESOURCE_KEYS_SHOWN).cloned().collect();
+                ResourceRow { resource: resource.clone(), count: keys.len() as u32, keys: shown }
+            });
+        let mut found: Vec<ResourceRow> = several.collect();
+        if !conflicts {
+            let registered = self.locks.walk_registered(after).map(|lock| self.locks.registration(lock));
+            let sole = registered.take(most).chain(self.resources.walk_sole(after).take(most));
+            found.extend(sole.map(|(resource, key)| ResourceRow {
+                resource: resource.clone(),
+                count: 1,
+                keys: Vec::from([key.clone()]),
+            }));
+            found.sort_by(|a, b| a.resource.cmp(&b.resource));
+        }
+        page(found.into_iter(), rows, |row| row)
+    }
+
+    pub(crate) fn check_resources(&self) {
+        self.resources.check(self.limits_past.highest.resource_claims as usize);
+        assert!(self.resources.iter().all(|(_, resource, _)| self.locks.registered_for(resource).is_none()));
     }
 }

@@ -149,6 +149,7 @@ impl Machine {
     /// Drops what other shards keep. Only keys in quarantine are held by now. A session that has such keys in several
     /// shares is in each, with one token: a report of its death finds all, as it finds the parts of any session.
     fn keep_only(&mut self, at: Applied, share: Share) {
+        self.retain_resources(|name| share.has(name));
         let claims = self.claims.records.iter();
         let others = claims.filter(|(_, claim)| !share.has(&self.locks.records[claim.lock].key));
         for (claim, session) in others.map(|(slot, claim)| (slot, claim.session)).collect::<Vec<_>>() {
@@ -164,7 +165,6 @@ impl Machine {
         for key in others.cloned().collect::<Vec<_>>() {
             self.remove_value(&key);
         }
-        self.resources.retain(|resource| share.has(resource));
         // Each action stays on record once. Those without a key name sessions and members of the old shard.
         let has_old_number = share.shard == self.shard;
         self.acts.retain(|act| act.key().map_or(has_old_number, |key| share.has(key)));

@@ -21,6 +21,7 @@ mod limits;
 mod locks;
 mod lost;
 mod names;
+mod new_keys;
 mod news;
 mod notes;
 mod once;
@@ -67,7 +68,7 @@ pub(crate) fn acquire(session: SessionId, ticket: u64, key: &str, wait: bool) ->
 pub(crate) fn acquire_as(session: SessionId, ticket: u64, key: &str, mode: Mode, wait: bool) -> Command {
     let (ticket, key, class) = (Ticket(ticket), name(key), Class::Advisory);
     let on_death = OnDeath::Release;
-    Command::Acquire { session, ticket, key, class, resource: None, mode, wait, on_death }
+    Command::Acquire { session, ticket, key, class, resource: None, mode, wait, on_death, registers: true }
 }
 
 impl World {

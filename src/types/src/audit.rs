@@ -161,9 +161,25 @@ impl AuditRow {
     /// Encodes the entry as a record for a node's event history. Like an event, the record starts with a kind and a
     /// revision.
     pub fn to_record(&self) -> Vec<u8> {
-        let mut bytes = Vec::from([AUDIT_ONLY]);
-        self.encode(&mut Writer(&mut bytes));
+        let mut bytes = Vec::new();
+        self.encode_record(&mut Writer(&mut bytes));
         bytes
+    }
+
+    /// Appends the bytes of [`AuditRow::to_record`].
+    #[doc(hidden)]
+    pub fn encode_record(&self, w: &mut Writer<'_>) {
+        w.u8(AUDIT_ONLY);
+        self.encode(w);
+    }
+
+    /// An upper bound of the length of that record.
+    #[doc(hidden)]
+    pub fn record_size_max(&self) -> usize {
+        const FIXED_BYTES: usize = 48;
+        let len = |name: &Option<Name>| name.as_deref().map_or(0, str::len);
+        let by = self.by.as_ref().map_or(0, |by| by.name.len() + len(&by.from));
+        FIXED_BYTES + self.what.len() + by + len(&self.key) + self.detail.len()
     }
 
     /// Whether a record of a history was made by [`AuditRow::to_record`].

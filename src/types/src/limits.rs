@@ -116,8 +116,8 @@ pub struct ClusterLimits {
     /// Ends of sessions remembered.
     pub ended_sessions: u32,
     /// Bytes of sessions, keys, claims, ephemeral keys and the registry of resources together, by the account
-    /// described at [`SESSION_COST`]. What would exceed it is refused: opens, acquires of keys without a
-    /// record, puts of more than was there, claims of a key to a resource that are not on record.
+    /// described at [`SESSION_COST`]. New keys and larger values that would exceed it are refused, after the records of
+    /// free keys and the registry have given way.
     pub state_bytes: u64,
     /// Claims of keys to resources kept before the one that was not made again for longest is reclaimed.
     pub resource_claims: u32,

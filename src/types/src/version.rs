@@ -17,6 +17,7 @@ use core::fmt;
 /// | 5 | client names, the access policy, and snapshots of format 3 |
 /// | 6 | force-released locks that are kept on record until released, changeable limits, pools, offers and stops of job runs, dates, and snapshots of format 4 |
 /// | 7 | digests of finished writes, reusable tokens of unused sessions, a record of the longest TTL, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
+/// | 8 | acquires that register their resource, budgets for the records of free keys, and snapshots of format 6 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -47,8 +48,12 @@ impl ClusterVersion {
     /// The first version in which places can be drained and jobs can be paused. From this version on, a slot also
     /// remembers its first run.
     pub const SERVICE: ClusterVersion = ClusterVersion::REPEATS;
+    /// The first version in which an acquire registers its resource in the same log entry.
+    pub const REGISTERING: ClusterVersion = ClusterVersion(8);
+    /// The first version in which the records of free keys and of resources have budgets, and never cause a refusal.
+    pub const BUDGETS: ClusterVersion = ClusterVersion::REGISTERING;
     /// The highest version that this build supports.
-    pub const NEWEST: ClusterVersion = ClusterVersion::REPEATS;
+    pub const NEWEST: ClusterVersion = ClusterVersion::REGISTERING;
 }
 
 impl Default for ClusterVersion {

@@ -117,7 +117,17 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
     for (session, mode) in [(a, Mode::Exclusive), (b, Mode::Shared)] {
         let [key, job, pool] = ["k", "j", "p"].map(name);
         commands.extend([
-            Command::Acquire { session, ticket: t(1), key, class, resource: None, mode, wait, on_death },
+            Command::Acquire {
+                session,
+                ticket: t(1),
+                key,
+                class,
+                resource: None,
+                mode,
+                wait,
+                on_death,
+                registers: true,
+            },
             Command::Campaign { session, ticket: t(2), key: name("e"), value: value(), wait },
             Command::Once { session, ticket: t(3), key: job, slot: name("s"), tries, wait, on_offer: true },
             Command::AcquirePlace {

@@ -8,6 +8,7 @@ mod named;
 mod owners;
 mod tally;
 
+use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -206,7 +207,17 @@ impl Machine {
 
     /// Begins the row of [`Machine::audited`].
     pub(crate) fn audit(&mut self, what: &str, caller: &Caller) -> &mut AuditRow {
-        self.access.audited.insert(Box::new(AuditRow::new(self.applied, what, caller)))
+        self.audit_as(what, Actor::of(caller))
+    }
+
+    /// Reuses the memory of the row before, because every new key has a row.
+    pub(crate) fn audit_as(&mut self, what: &str, by: Actor) -> &mut AuditRow {
+        let row = &mut **self.access.audited.get_or_insert_default();
+        let before = core::mem::take(row);
+        (row.revision, row.by, row.what, row.detail) = (self.applied, Some(by), before.what, before.detail);
+        what.clone_into(&mut row.what);
+        row.detail.clear();
+        row
     }
 
     pub(crate) fn check_access(&self) {

@@ -200,7 +200,7 @@ impl Machine {
             let lock = &self.locks.records[slot];
             usage[Use::Key as usize] += (self.holding(slot) + lock.queue.len) as i32;
             usage[Use::Waiter as usize] += lock.queue.len as i32;
-            usage[Use::Kept as usize] += i32::from(lock.has_note) + i32::from(lock.role != Role::Lock);
+            usage[Use::Kept as usize] += i32::from(lock.has_note()) + i32::from(lock.role != Role::Lock);
         }
         for (_, value) in self.values.after(prefix, None) {
             budget.one().await;

@@ -5,8 +5,8 @@
 //! 1 open session  token u128, ttl_ms u32, owner name?, incarnation name?
 //! 2 end session   session, cause u8 (1 closed, 2 expired), silent_ms u64 (closed: 0), release_now u32
 //! 3 sweep         releases u32
-//! 4 acquire       session, ticket u64, flags u8 (1 fenced, 2 wait, 4 shared, 8 quarantine), key name,
-//!                 resource name?
+//! 4 acquire       session, ticket u64, flags u8 (1 fenced, 2 wait, 4 shared, 8 quarantine, 16 registers),
+//!                 key name, resource name?
 //! 5 release       session, ticket u64
 //! 6 cancel        session, ticket u64, timeout u8 (0 or 1)
 //! 7 operator      by name, reason name, act u8, and then: 1 report dead, 2 evict: session, release_now u32;
@@ -27,7 +27,7 @@
 //! 21 named        as in `access/named.rs`
 //! 22 once, on offer  as 19
 //! 23 stop run     as 20
-//! 24 acquire place   session, ticket u64, flags u8 (as of an acquire, never shared), size u16, key name, resource name?
+//! 24 acquire place   session, ticket u64, flags u8 (1, 2 and 8 of an acquire), size u16, key name, resource name?
 //! 25 date         ms u64
 //! 26 write        session, ticket u64, and the rest as in `palisade_types::write`
 //! session: shard u32, opened u64
@@ -79,7 +79,9 @@ const FLAG_FENCED: u8 = 1;
 const FLAG_WAIT: u8 = 2;
 const FLAG_SHARED: u8 = 4;
 const FLAG_QUARANTINE: u8 = 8;
-const FLAGS: u8 = FLAG_FENCED | FLAG_WAIT | FLAG_SHARED | FLAG_QUARANTINE;
+const FLAG_REGISTERS: u8 = 16;
+const PLACE_FLAGS: u8 = FLAG_FENCED | FLAG_WAIT | FLAG_QUARANTINE;
+const FLAGS: u8 = PLACE_FLAGS | FLAG_SHARED | FLAG_REGISTERS;
 
 const NAME_FIELD_MAX: usize = 2 + NAME_BYTES_MAX;
 const SESSION_BYTES: usize = 12;
@@ -126,9 +128,20 @@ impl<'a> CommandRef<'a> {
                 w.u32(release_now);
             }
             CommandRef::Sweep { releases } => put_number(&mut w, SWEEP, &releases.to_le_bytes()),
-            CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
+            CommandRef::Acquire {
+                session,
+                ticket,
+                key,
+                class,
+                resource,
+                mode,
+                wait,
+                on_death,
+                registers,
+            } => {
                 put_claim(&mut w, ACQUIRE, session, ticket);
-                w.u8(flags_of_acquire(class, mode, wait, on_death));
+                w.u8(flags_of_acquire(class, mode, wait, on_death)
+                    | if registers { FLAG_REGISTERS } else { 0 });
                 put_bytes(&mut w, key);
                 put_bytes(&mut w, resource.unwrap_or_default());
             }
@@ -345,7 +358,7 @@ fn put_place(w: &mut Writer<'_>, flags: u8, size: PoolSize, key: &str, resource:
 
 fn get_place<'a>(r: &mut Reader<'a>) -> Result<CommandRef<'a>, DecodeError> {
     let ((session, ticket), flags) = (get_claim(r)?, r.u8()?);
-    let (class, wait, on_death) = of_flags(flags, FLAGS & !FLAG_SHARED)?;
+    let (class, wait, on_death) = of_flags(flags, PLACE_FLAGS)?;
     let (size, key, resource) = (PoolSize::decode(r)?, r.name_str()?, r.opt_name_str()?);
     Ok(CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death })
 }
@@ -442,7 +455,8 @@ fn get_acquire(bytes: &[u8]) -> Result<CommandRef<'_>, DecodeError> {
         return Err(DecodeError::Trailing(rest.len()));
     }
     let resource = Some(resource).filter(|name| !name.is_empty());
-    Ok(CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death })
+    let registers = flags & FLAG_REGISTERS != 0;
+    Ok(CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death, registers })
 }
 
 #[inline]

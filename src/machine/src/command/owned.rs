@@ -52,6 +52,9 @@ pub enum Command {
         wait: bool,
         /// What becomes of the key should the session die with it.
         on_death: OnDeath,
+        /// Whether to put the resource on record, if the claim is granted or queued. The leader decides, because only it
+        /// knows the resource's shard.
+        registers: bool,
     },
     /// Gives a claim up, whether it holds or waits.
     Release {
@@ -258,9 +261,19 @@ impl Command {
                 CommandRef::EndSession { session, cause, release_now }
             }
             Command::Sweep { releases } => CommandRef::Sweep { releases },
-            Command::Acquire { session, ticket, ref key, class, ref resource, mode, wait, on_death } => {
+            Command::Acquire {
+                session,
+                ticket,
+                ref key,
+                class,
+                ref resource,
+                mode,
+                wait,
+                on_death,
+                registers,
+            } => {
                 let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
-                CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death }
+                CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death, registers }
             }
             Command::Release { session, ticket } => CommandRef::Release { session, ticket },
             Command::Cancel { session, ticket, timeout } => CommandRef::Cancel { session, ticket, timeout },
@@ -321,9 +334,19 @@ impl CommandRef<'_> {
                 Command::EndSession { session, cause, release_now }
             }
             CommandRef::Sweep { releases } => Command::Sweep { releases },
-            CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death } => {
+            CommandRef::Acquire {
+                session,
+                ticket,
+                key,
+                class,
+                resource,
+                mode,
+                wait,
+                on_death,
+                registers,
+            } => {
                 let (key, resource) = (Key::from_bytes(key)?, resource.map(Name::from_bytes).transpose()?);
-                Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death }
+                Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death, registers }
             }
             CommandRef::Release { session, ticket } => Command::Release { session, ticket },
             CommandRef::Cancel { session, ticket, timeout } => Command::Cancel { session, ticket, timeout },

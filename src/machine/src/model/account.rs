@@ -32,7 +32,8 @@ impl Model {
     pub(super) fn over_quota(&self, more: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes;
         let what = "the state in bytes".to_string();
-        (self.state_bytes() + more > limit).then_some(Refusal::QuotaExceeded { what, limit })
+        (self.state_bytes() - self.remembered() + more > limit)
+            .then_some(Refusal::QuotaExceeded { what, limit })
     }
 }
 

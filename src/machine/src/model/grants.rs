@@ -52,8 +52,9 @@ impl Model {
             return reply;
         }
         let enters = self.may_enter(&key, claim.mode);
-        let new = Lock { size: claim.pool, ..Lock::new(class, self.epoch_floor) };
-        let lock = self.locks.entry(key.clone()).or_insert(new);
+        let rank = if self.version.0 >= 8 { 0 } else { 2 };
+        let new = Lock { size: claim.pool, rank, ..Lock::new(class, self.epoch_floor) };
+        let lock = self.locks.entry(key.clone()).and_modify(|lock| lock.rank = 2).or_insert(new);
         lock.queue.push(claim);
         if enters && lock.size.is_some() {
             return Reply::Granted { session, ticket, fence: self.grant_place(at, &key) };
@@ -61,10 +62,12 @@ impl Model {
         if enters {
             self.idle.retain(|k| *k != key);
             let fence = self.grant(at, &key);
+            self.register();
             self.locks.get_mut(&key).expect("granted").start_run(at, &key, self.version);
             return Reply::Granted { session, ticket, fence };
         }
         let place = lock.queue.len() as u32 - 1;
+        self.register();
         self.sort_backlog();
         let holder = self.in_the_way(&key, at.clock_ms);
         Reply::Queued { session, ticket, place, holder: Box::new(holder) }
@@ -82,6 +85,9 @@ impl Model {
 
     /// Makes the first of a key's queue a holder.
     pub(super) fn grant(&mut self, at: Applied, key: &Key) -> Fence {
+        if self.locks[key].resource != self.locks[key].queue[0].resource && self.unregister(key) {
+            self.trim_claims();
+        }
         let lock = self.locks.get_mut(key).expect("a key with a queue");
         let mut claim = lock.queue.remove(0);
         lock.epoch += 1;
@@ -110,6 +116,9 @@ impl Model {
         let ended = (at.index, at.clock_ms);
         let tenure = Tenure { session: old.session, epoch, granted: old.since, ended, how };
         keep(lock, tenure.clone());
+        if how != TransitionKind::Released || at.clock_ms.saturating_sub(old.since.1) >= 1_000 {
+            lock.rank = lock.rank.max(1);
+        }
         self.tell_release(key, &old, how);
         self.end_run(at, key, effects);
         self.admit(at, key, effects);
@@ -161,10 +170,6 @@ impl Model {
             return;
         }
         self.idle.push(key.clone());
-        for _ in 0..limits::evictions(self.idle.len(), self.limits.idle_keys) {
-            let oldest = self.idle.remove(0);
-            let record = self.locks.remove(&oldest).expect("an idle key has a record");
-            self.epoch_floor = self.epoch_floor.max(record.epoch);
-        }
+        self.trim_idle();
     }
 }

@@ -76,7 +76,7 @@ impl Model {
         let (claim, class, epoch) = (record.queue.remove(0), record.class, record.epoch);
         record.resource = claim.resource.clone();
         let place = self.locks.entry(key.clone()).or_insert(Lock::new(class, self.epoch_floor));
-        (place.class, place.epoch) = (class, place.epoch.max(epoch));
+        (place.class, place.epoch, place.rank) = (class, place.epoch.max(epoch), 2);
         place.queue.push(claim);
         self.idle.retain(|idle| *idle != key);
         let fence = self.grant(at, &key);

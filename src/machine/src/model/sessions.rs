@@ -22,7 +22,7 @@ impl Model {
             let what = "the number of live sessions".to_string();
             Some(Refusal::QuotaExceeded { what, limit: self.limits.sessions.into() })
         } else {
-            self.over_quota(256 + len(&fresh.owner) + len(&fresh.incarnation))
+            self.over_quota(256 + len(&fresh.owner) + len(&fresh.incarnation)).filter(|_| self.version.0 < 8)
         };
         if let Some(refusal) = refusal {
             return effects.push(Effect::Reply(Reply::Refused(refusal)));

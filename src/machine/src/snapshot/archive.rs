@@ -22,6 +22,12 @@ const PLACES: u32 = 2_048;
 /// Slots of a chunk of nothing but slots.
 const SLOTS: usize = 4_096;
 
+/// The same two limits for the chunks of keys and claims. These are most of a snapshot, and each chunk costs a write, so
+/// format 6 makes them larger.
+fn limits_of_keys(format: u16) -> (usize, u32) {
+    if format >= 6 { (96 << 10, 1_024) } else { (BYTES, PLACES) }
+}
+
 /// What a machine that is being archived knows of it.
 pub(crate) struct Freeze {
     section: u16,
@@ -77,7 +83,7 @@ impl Machine {
         self.ended.freeze();
         self.acts.freeze();
         self.values.freeze();
-        self.resources.freeze();
+        self.resources.by_age.freeze();
         self.roll.freeze();
         self.notes.by_key.freeze();
         self.jobs.freeze();
@@ -106,7 +112,7 @@ impl Machine {
         self.ended.thaw(garbage);
         self.acts.thaw(garbage);
         self.values.thaw(garbage);
-        self.resources.thaw(garbage);
+        self.resources.by_age.thaw(garbage);
         self.roll.thaw(garbage);
         self.notes.by_key.thaw(garbage);
         self.jobs.thaw(garbage);
@@ -121,7 +127,7 @@ impl Machine {
     /// [`palisade_types::SNAPSHOT_CHUNK_MAX`] bytes. `None` when all were given: the freeze is over. The same
     /// state gives the same chunks on every replica, whatever commands come between.
     ///
-    /// A call does bounded work: it archives some 24 KiB or looks at some 2,000 places.
+    /// A call does bounded work: it archives at most some 96 KiB or looks at some 2,000 places.
     pub fn next_chunk(&mut self) -> Option<Vec<u8>> {
         let mut freeze = self.frozen.take()?;
         while freeze.section <= section::LAST {
@@ -203,11 +209,12 @@ impl Machine {
             section::FREE_HOLDS => self.holders.holds_mut().give_free(SLOTS).map(|v| chunk(at, &v)),
             section::FREE_GROUPS => self.holders.groups_mut().give_free(SLOTS).map(|v| chunk(at, &v)),
             section::SESSIONS => self.session_chunk(freeze.format),
-            section::LOCKS => self.lock_chunk(),
+            section::LOCKS => self.lock_chunk(freeze.format),
             section::HISTORIES => {
-                self.locks.histories_mut().give(BYTES, PLACES, records::history_size).map(|v| chunk(at, &v))
+                let (bytes, places) = limits_of_keys(freeze.format);
+                self.locks.histories_mut().give(bytes, places, records::history_size).map(|v| chunk(at, &v))
             }
-            section::CLAIMS => self.claim_chunk(),
+            section::CLAIMS => self.claim_chunk(freeze.format),
             section::HOLDS => self.holders.holds_mut().give(BYTES, PLACES, |_| 40).map(|v| chunk(at, &v)),
             section::GROUPS => self.holders.groups_mut().give(BYTES, PLACES, |_| 20).map(|v| chunk(at, &v)),
             section::CANDIDATES => self.candidates.give(BYTES).map(|v| chunk(at, &v)),
@@ -270,17 +277,22 @@ impl Machine {
         })
     }
 
-    fn lock_chunk(&mut self) -> Option<Vec<u8>> {
-        let mut locks = self.locks.records.give(BYTES, PLACES, records::lock_size)?;
+    fn lock_chunk(&mut self, format: u16) -> Option<Vec<u8>> {
+        let (bytes, places) = limits_of_keys(format);
+        let mut locks = self.locks.records.give(bytes, places, records::lock_size)?;
         if self.mutants.has(Mutant::SnapshotReversesQueues) {
-            let queues = locks.iter_mut().map(|lock| &mut lock.queue);
+            let queues = locks.iter_mut().map(|lock| &mut lock.base.queue);
             queues.for_each(|queue| core::mem::swap(&mut queue.head, &mut queue.tail));
         }
-        Some(chunk(section::LOCKS, &locks))
+        Some(match format {
+            6.. => chunk(section::LOCKS, &locks),
+            _ => chunk(section::LOCKS, &locks.into_iter().map(|lock| lock.base).collect()),
+        })
     }
 
-    fn claim_chunk(&mut self) -> Option<Vec<u8>> {
-        let mut claims = self.claims.records.give(BYTES, PLACES, records::claim_size)?;
+    fn claim_chunk(&mut self, format: u16) -> Option<Vec<u8>> {
+        let (bytes, places) = limits_of_keys(format);
+        let mut claims = self.claims.records.give(bytes, places, records::claim_size)?;
         if self.mutants.has(Mutant::SnapshotReversesQueues) {
             let queued = claims.iter_mut().filter(|claim| claim.state == 0);
             queued.for_each(|claim| core::mem::swap(&mut claim.prev, &mut claim.next));

@@ -218,12 +218,12 @@ impl Machine {
         for &slot in &self.due {
             budget.one().await;
             let lock = found(self.locks.records.get(slot), "a key that is due for a grant does not exist")?;
-            require(lock.is_due, "a key is listed as due for a grant, but is not marked as due")?;
+            require(lock.is_due(), "a key is listed as due for a grant, but is not marked as due")?;
         }
         let mut marked = 0;
         for (_, lock) in self.locks.records.iter() {
             budget.one().await;
-            marked += usize::from(lock.is_due);
+            marked += usize::from(lock.is_due());
         }
         require(marked == self.due.len(), "the list of keys that are due for a grant is incomplete")
     }

@@ -26,6 +26,7 @@ mod v2;
 pub(crate) mod v3;
 mod v4;
 mod v5;
+mod v6;
 
 pub(crate) use archive::Freeze;
 pub use restore::Restore;
@@ -33,7 +34,7 @@ pub use restore::Restore;
 /// Of every chunk, in its first four bytes.
 const MAGIC: u32 = u32::from_le_bytes(*b"PSNP");
 /// The newest format. This build reads all up to it.
-const FORMAT_MAX: u16 = 5;
+const FORMAT_MAX: u16 = 6;
 /// magic 4, format 2, section 2, count 4, payload length 4, crc32 4.
 const HEADER: usize = 20;
 const CRC_AT: usize = 16;
@@ -140,8 +141,13 @@ pub enum SnapshotFault {
 /// The format of a cluster's snapshots. It follows the cluster's version and not the build, because members of an older
 /// build must read them, and replicas compare their bytes.
 fn format_at(version: ClusterVersion) -> u16 {
-    let steps =
-        [ClusterVersion::NOTES, ClusterVersion::ACCESS, ClusterVersion::LIMITS, ClusterVersion::REPEATS];
+    let steps = [
+        ClusterVersion::NOTES,
+        ClusterVersion::ACCESS,
+        ClusterVersion::LIMITS,
+        ClusterVersion::REPEATS,
+        ClusterVersion::BUDGETS,
+    ];
     1 + steps.into_iter().map(|step| u16::from(version >= step)).sum::<u16>()
 }
 

@@ -4,10 +4,11 @@ use alloc::vec::Vec;
 
 use palisade_types::Name;
 
-use super::{code, v1, v5};
+use super::{code, v1, v5, v6};
 use crate::claims::{Claim, List, State};
 use crate::holders::{Group, Hold};
-use crate::locks::{History, Lock, When, bytes_of};
+use crate::locks::{Lock, bytes_of};
+use crate::past::{History, When};
 use crate::session::{Life, Session};
 use crate::slab::{NONE, Record, Slot};
 
@@ -55,10 +56,10 @@ pub(crate) fn session_size(v5::Session { base: s, digests }: &v5::Session) -> us
 }
 
 impl Record for Lock {
-    type Saved = v1::Lock;
+    type Saved = v6::Lock;
 
-    fn save(&self, slot: Slot) -> v1::Lock {
-        v1::Lock {
+    fn save(&self, slot: Slot) -> v6::Lock {
+        let base = v1::Lock {
             slot,
             key: self.key.clone(),
             resource: self.resource.clone(),
@@ -67,12 +68,13 @@ impl Record for Lock {
             queue: list(&self.queue),
             group: if self.holder == NONE { NONE } else { self.chunk_or_group },
             class: code::class(self.class),
-            is_due: self.is_due,
-        }
+            is_due: self.is_due(),
+        };
+        v6::Lock { base, rank: self.rank as u8, is_registered: self.is_registered() }
     }
 }
 
-pub(crate) fn lock_size(l: &v1::Lock) -> usize {
+pub(crate) fn lock_size(v6::Lock { base: l, .. }: &v6::Lock) -> usize {
     64 + size_of_names(&[Some(&l.key), l.resource.as_ref()])
 }
 
@@ -80,7 +82,7 @@ impl Record for History {
     type Saved = v1::History;
 
     fn save(&self, slot: Slot) -> v1::History {
-        let tenure = |tenure: &crate::locks::Tenure| {
+        let tenure = |tenure: &crate::past::Tenure| {
             let (how, detail) = code::how(tenure.how);
             v1::Tenure {
                 session: tenure.session.0,

@@ -14,15 +14,17 @@ use rkyv::rancor;
 use rkyv::string::ArchivedString;
 use rkyv::vec::ArchivedVec;
 
-use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5};
+use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6};
 use crate::TICKET_MAX;
 use crate::claims::{Claim, List, flag};
 use crate::ended::EndedSession;
 use crate::holders::{Group, Hold};
-use crate::locks::{History, Lock, Role, Tenure, When};
+use crate::idle::Rank;
+use crate::locks::{Lock, Locks, Role, mark};
 use crate::machine::Machine;
 use crate::open::Open;
 use crate::operate;
+use crate::past::{History, Tenure, When};
 use crate::session::{Life, Session};
 use crate::slab::Slot;
 use crate::steps::{Steps, at_once};
@@ -223,13 +225,17 @@ impl Restore {
                 };
                 if format >= 5 { to.all(what, v5::session, put) } else { to.all(what, session, put) }
             }
-            section::LOCKS => to.all("two records have the same key or position", lock, |(slot, lock)| {
-                m.locks.restore(slot, lock)
-            }),
+            section::LOCKS => {
+                let what = "two records have the same key, registered resource or position";
+                let put = |(slot, lock)| m.locks.restore(slot, lock);
+                if format >= 6 { to.all(what, v6::lock, put) } else { to.all(what, lock, put) }
+            }
             section::HISTORIES => {
                 to.all(PLACES, history, |(slot, history)| m.locks.histories_mut().restore(slot, history))
             }
-            section::CLAIMS => to.all(PLACES, claim, |(slot, claim)| m.claims.restore(slot, claim)),
+            section::CLAIMS => {
+                to.all(PLACES, |it| claim(it, &m.locks), |(slot, claim)| m.claims.restore(slot, claim))
+            }
             section::HOLDS => to.all(PLACES, hold, |(slot, hold)| m.holders.holds_mut().restore(slot, hold)),
             section::GROUPS => {
                 to.all(PLACES, group, |(slot, group)| m.holders.groups_mut().restore(slot, group))
@@ -271,7 +277,7 @@ impl Restore {
             }),
             section::RESOURCES => {
                 to.all("claims to resources are not in order", resource, |(number, resource, key)| {
-                    m.resources.restore(number, resource, key)
+                    m.locks.registered_for(&resource).is_none() && m.resources.restore(number, resource, key)
                 })
             }
             _ => take_uncounted(at, to, m, missing),
@@ -404,6 +410,11 @@ pub(super) fn maybe(text: &ArchivedOption<ArchivedString>) -> Option<Option<Name
     }
 }
 
+/// The same, but without a copy if it equals a name that is in memory already.
+fn shared(text: &ArchivedOption<ArchivedString>, known: Option<&Name>) -> Option<Option<Name>> {
+    if text.as_deref() == known.map(Name::as_str) { Some(known.cloned()) } else { maybe(text) }
+}
+
 pub(super) fn value(bytes: &ArchivedVec<u8>) -> Option<Value> {
     (bytes.len() <= VALUE_BYTES_MAX).then(|| Value::from(bytes.as_slice()))
 }
@@ -440,18 +451,18 @@ pub(super) fn session(s: &v1::ArchivedSession) -> Option<(Slot, Session)> {
     Some((s.slot.to_native(), record))
 }
 
-fn lock(l: &v1::ArchivedLock) -> Option<(Slot, Lock)> {
-    let epoch = Epoch(l.epoch.to_native());
+pub(super) fn lock(l: &v1::ArchivedLock) -> Option<(Slot, Lock)> {
+    let (epoch, key) = (Epoch(l.epoch.to_native()), name(&l.key)?);
     let record = Lock {
-        key: name(&l.key)?,
-        resource: maybe(&l.resource)?,
+        resource: shared(&l.resource, Some(&key))?,
+        key,
         epoch,
         holder: l.holder.to_native(),
         queue: list(&l.queue),
         chunk_or_group: l.group.to_native(),
         class: code::to_class(l.class)?,
-        is_due: l.is_due,
-        has_note: false,
+        marks: if l.is_due { mark::DUE } else { 0 },
+        rank: Rank::Reused,
         role: Role::Lock,
     };
     (epoch > Epoch(0) && epoch <= Epoch::MAX).then_some((l.slot.to_native(), record))
@@ -477,7 +488,7 @@ fn history(h: &v1::ArchivedHistory) -> Option<(Slot, History)> {
     Some((h.slot.to_native(), history))
 }
 
-fn claim(c: &v1::ArchivedClaim) -> Option<(Slot, Claim)> {
+fn claim(c: &v1::ArchivedClaim, locks: &Locks) -> Option<(Slot, Claim)> {
     let ticket = Ticket(c.ticket.to_native());
     if ticket == Ticket(0) || ticket > TICKET_MAX || c.flags > flag::ALL {
         return None;
@@ -493,7 +504,10 @@ fn claim(c: &v1::ArchivedClaim) -> Option<(Slot, Claim)> {
         next: c.next.to_native(),
         chunk_or_hold: c.hold.to_native(),
         since: when(&c.since),
-        resource: maybe(&c.resource)?,
+        resource: shared(
+            &c.resource,
+            locks.records.get(c.lock.to_native()).and_then(|it| it.resource.as_ref()),
+        )?,
     };
     Some((c.slot.to_native(), record))
 }
@@ -576,5 +590,7 @@ fn ending(e: &v1::ArchivedEndingKey) -> Option<Key> {
 }
 
 fn resource(claim: &v1::ArchivedResourceClaim) -> Option<(u64, Name, Key)> {
-    Some((claim.number.to_native(), name(&claim.resource)?, name(&claim.key)?))
+    let key = name(&claim.key)?;
+    let resource = if claim.resource == claim.key { key.clone() } else { name(&claim.resource)? };
+    Some((claim.number.to_native(), resource, key))
 }

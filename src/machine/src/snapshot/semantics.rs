@@ -53,8 +53,8 @@ impl Machine {
             let both = [lock.holder, lock.queue.head];
             let is_open =
                 lock.queue.len > 0 && both.into_iter().all(|claim| self.claims.records[claim].is_shared());
-            require(!is_open || lock.is_due, "a waiter could be granted the lock, but is not due")?;
-            require(!lock.is_due || lock.holder != NONE, "a free key is due for a grant")?;
+            require(!is_open || lock.is_due(), "a waiter could be granted the lock, but is not due")?;
+            require(!lock.is_due() || lock.holder != NONE, "a free key is due for a grant")?;
             require(self.runs_fit(lock), "a running job has no holder")?;
             require(self.pause_fits(lock), "a run of a paused job could start")?;
         }

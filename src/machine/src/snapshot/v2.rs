@@ -14,7 +14,7 @@ use super::restore::{maybe, name, value};
 use super::v1::{Bytes, Text};
 use super::{section, v5};
 use crate::jobs;
-use crate::locks::Role;
+use crate::locks::{Role, mark};
 use crate::machine::Machine;
 use crate::slab::Slot;
 
@@ -109,7 +109,7 @@ impl Machine {
             return false;
         };
         let lock = &mut self.locks.records[lock];
-        lock.has_note = true;
+        lock.set(mark::NOTE, true);
         self.notes.set(&lock.key, note);
         self.notes.by_key.len() <= NOTES_MAX
     }

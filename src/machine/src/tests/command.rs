@@ -42,6 +42,7 @@ fn samples() -> Vec<Command> {
             mode: Mode::Shared,
             wait: false,
             on_death: OnDeath::Release,
+            registers: true,
         },
         Command::Acquire {
             session,
@@ -52,6 +53,7 @@ fn samples() -> Vec<Command> {
             mode: Mode::Exclusive,
             wait: true,
             on_death: OnDeath::Quarantine,
+            registers: true,
         },
         Command::Downgrade { session, ticket, holds: Ticket(8) },
         Command::Campaign {

@@ -75,7 +75,7 @@ fn put(session: SessionId, ticket: u64, key: &str, bytes: usize) -> Command {
 fn fenced(session: SessionId, ticket: u64, key: &str, resource: &str) -> Command {
     let (ticket, resource) = (Ticket(ticket), Some(name(resource)));
     let (key, class, mode, on_death) = (name(key), Class::Fenced, Mode::Exclusive, OnDeath::Release);
-    Command::Acquire { session, ticket, key, class, resource, mode, wait: true, on_death }
+    Command::Acquire { session, ticket, key, class, resource, mode, wait: true, on_death, registers: true }
 }
 
 #[test]

@@ -16,6 +16,7 @@ fn fenced(session: SessionId, ticket: u64, key: &str, resource: Option<&str>) ->
         mode: Mode::Exclusive,
         wait: false,
         on_death: OnDeath::Release,
+        registers: true,
     }
 }
 
@@ -315,6 +316,7 @@ fn names_that_are_none_stop_the_node_whether_the_key_has_a_record_or_not() {
             mode: Mode::Exclusive,
             wait: true,
             on_death: OnDeath::Release,
+            registers: true,
         }
         .encode(&mut bytes);
         assert_eq!(Command::decode(&bytes).is_ok(), is_good);

@@ -184,6 +184,7 @@ fn retiring_forgets_an_idle_key_and_its_class_but_never_its_epoch() {
         mode: Mode::Exclusive,
         on_death: OnDeath::Release,
         wait: false,
+        registers: true,
     };
     match w.reply(&fenced) {
         Reply::Granted { fence, .. } => assert!(fence.epoch() > epoch),

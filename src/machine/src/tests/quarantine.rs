@@ -16,6 +16,7 @@ fn closed(session: SessionId, ticket: u64, key: &str) -> Command {
         mode: Mode::Exclusive,
         wait: true,
         on_death,
+        registers: true,
     }
 }
 

@@ -36,6 +36,8 @@ struct Shape {
     writes: u64,
     /// Of a thousand commands, how many drain a place or pause a job, or undo that.
     service: u64,
+    /// Whether the cluster has budgets from the start, and most acquires name one of many resources.
+    budgets: bool,
 }
 
 struct Run {
@@ -136,10 +138,14 @@ impl Run {
                 let key = self.keys[rng.below(shape.keys) as usize].clone();
                 let class = if rng.per_mille(150) { Class::Fenced } else { Class::Advisory };
                 let resource = rng.per_mille(300).then(|| name(["db", "bucket"][rng.below(2) as usize]));
+                let is_own = shape.budgets && rng.per_mille(700);
+                let resource =
+                    if is_own { Some(self.keys[rng.below(shape.keys) as usize].clone()) } else { resource };
+                let registers = !shape.budgets || rng.per_mille(900);
                 let mode = if rng.per_mille(shape.shared) { Mode::Shared } else { Mode::Exclusive };
                 let on_death = if rng.per_mille(300) { OnDeath::Quarantine } else { OnDeath::Release };
                 let wait = rng.per_mille(700);
-                Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death }
+                Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death, registers }
             }
             11 | 12 => {
                 let key = self.keys[rng.below(shape.keys) as usize].clone();
@@ -297,6 +303,9 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     if shape.repeats > 0 || shape.writes > 0 {
         run.world.apply(&Command::RaiseVersion { version: ClusterVersion::REPEATS });
     }
+    if shape.budgets {
+        run.world.apply(&Command::RaiseVersion { version: ClusterVersion::BUDGETS });
+    }
     let mut earlier: Vec<Command> = Vec::new();
     for n in 0..shape.commands {
         if leaders.per_mille(60) {
@@ -428,7 +437,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 17] {
+fn shapes() -> [Shape; 19] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     let usual = Shape {
         limits: small(),
@@ -445,6 +454,7 @@ fn shapes() -> [Shape; 17] {
         repeats: 0,
         writes: 0,
         service: 0,
+        budgets: false,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },
@@ -473,6 +483,16 @@ fn shapes() -> [Shape; 17] {
         Shape { limits: roomy, keys: 12, kept: 150, named: true, writes: 400, ..usual },
         Shape { limits: roomy, keys: 9, commands: 1_200, ends: 0, writes: 950, ..usual },
         Shape { limits: roomy, keys: 8, kept: 500, pooled: 300, writes: 10, service: 120, ..usual },
+        Shape {
+            limits: ClusterLimits { idle_keys: 8, ..small() },
+            keys: 12,
+            kept: 60,
+            pooled: 60,
+            writes: 60,
+            budgets: true,
+            ..usual
+        },
+        Shape { limits: roomy, keys: 40, ends: 40, writes: 10, budgets: true, ..usual },
     ]
 }
 

@@ -177,6 +177,7 @@ fn no_chunk_is_too_long_when_every_name_is_as_long_as_may_be() {
             mode: Mode::Exclusive,
             wait: false,
             on_death: OnDeath::Release,
+            registers: true,
         };
         let Reply::Granted { fence, .. } = w.reply(&taken) else { panic!("not granted") };
         w.apply(&Command::ClaimResource { resource, key: key.clone() });
@@ -257,4 +258,8 @@ fn the_format_is_that_of_the_cluster_version_at_the_freeze() {
     w.apply(&Command::RaiseVersion { version: ClusterVersion::REPEATS });
     w.apply(&notes::set(a, 3, 1, b"w", false));
     assert!(rest(&mut w.machine) == before && chunks(&mut w.machine).iter().all(|chunk| chunk[4] == 5));
+    let before = chunks(&mut w.machine);
+    w.machine.freeze();
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::BUDGETS });
+    assert!(rest(&mut w.machine) == before && chunks(&mut w.machine).iter().all(|chunk| chunk[4] == 6));
 }

@@ -147,11 +147,11 @@ fn what_is_wrong_with_a_chunk_is_said() {
     flipped[HEADER] ^= 1;
     assert!(matches!(restore().push(&flipped), Err(SnapshotFault::Damaged { chunk: 0, .. })));
     let mut newer = whole[0].clone();
-    newer[4] = 6;
+    newer[4] = 7;
     seal(&mut newer);
-    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 6 }));
+    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 7 }));
     let mut other_format = whole[0].clone();
-    other_format[4] = other_format[4] % 5 + 1;
+    other_format[4] = other_format[4] % 6 + 1;
     seal(&mut other_format);
     assert!(matches!(restore().push(&other_format), Err(SnapshotFault::Misplaced { chunk: 0, .. })));
     let mut other = Restore::new(limits, ShardId(5), 1, Mutants::NONE);
@@ -182,12 +182,12 @@ fn a_freeze_that_is_given_up_leaves_nothing_behind() {
     assert_eq!((machine.digest(), chunks(&mut machine)), (digest, whole));
 }
 
-/// Makes the golden file of format 5 anew, which is right only until the format is released:
+/// Makes the golden file of format 6 anew, which is right only until the format is released:
 /// `cargo test -p palisade-machine --lib print_the_golden -- --ignored --nocapture | sed -n 's/^golden //p' | xxd -r -p`
 #[test]
 #[ignore = "prints bytes"]
 fn print_the_golden_file() {
-    let mut machine = repeats::some_of_everything().machine;
+    let mut machine = new_keys::some_of_everything().machine;
     let member = |n| (NodeId(n), Incarnation(n.into()), Name::new("host:7400").unwrap());
     let mut members = alloc::vec![MEMBERS_COMMAND];
     members.extend(Members::initial((1..=3).map(member).collect()).to_bytes());

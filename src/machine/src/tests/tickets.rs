@@ -53,6 +53,7 @@ fn an_open_ticket_with_other_parameters_is_a_mismatch_and_changes_nothing() {
             mode: Mode::Exclusive,
             wait,
             on_death: OnDeath::Release,
+            registers: true,
         }
     };
     for (ticket, wait) in [(1, false), (2, true)] {
@@ -94,6 +95,7 @@ fn every_other_answer_finishes_the_ticket_and_says_how() {
         mode: Mode::Exclusive,
         wait: true,
         on_death: OnDeath::Release,
+        registers: true,
     });
     w.take(b, 6, "free");
     w.release(b, 6);

@@ -67,9 +67,19 @@ impl Lead {
                 }
                 let (wait, wait_until) = until(now, wait);
                 let origin = Origin::Client { conn, id, wait_until, proof };
+                let registers = resource.as_ref().is_some_and(|resource| replica.registers(resource));
                 let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
-                let command =
-                    CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death };
+                let command = CommandRef::Acquire {
+                    session,
+                    ticket,
+                    key,
+                    class,
+                    resource,
+                    mode,
+                    wait,
+                    on_death,
+                    registers,
+                };
                 let had_only_waiters = self.block_has_only_waiters;
                 self.submit(replica, command, origin, Priority::Growth)?;
                 // Behind other waiters it is not next in line, so nobody gains if its block is sealed early.

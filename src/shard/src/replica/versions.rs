@@ -8,7 +8,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use palisade_machine::{Command, Machine};
-use palisade_types::{Block, ClusterVersion, Mutant, NodeId, Refusal};
+use palisade_types::{Block, ClusterVersion, Mutant, NodeId, Refusal, shard_of};
 
 use crate::replica::Replica;
 
@@ -49,6 +49,12 @@ impl Replica {
             return Ok(());
         }
         Err(Refusal::NotYet { needed, present, held_by: self.held_back_by(needed) })
+    }
+
+    /// Whether an acquire can put this resource on record by itself.
+    pub(crate) fn registers(&self, resource: &str) -> bool {
+        self.machine.version() >= ClusterVersion::REGISTERING
+            && shard_of(resource, self.config.wal.shards) == self.config.shard
     }
 
     /// The members that have not said that they support a version.

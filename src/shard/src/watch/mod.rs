@@ -246,10 +246,9 @@ impl Watches {
         self.groups.tell(Some(&event.key), number);
     }
 
-    #[cold]
+    #[inline(never)]
     fn record_row(&mut self, row: &AuditRow) {
-        let record = row.to_record();
-        self.history.push_with(record.len(), |w| w.0.extend_from_slice(&record));
+        self.history.push_with(row.record_size_max(), |w| row.encode_record(w));
     }
 
     /// The block that begins at this revision is applied, and has this date.

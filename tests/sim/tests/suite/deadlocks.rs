@@ -106,9 +106,17 @@ impl World {
                 wait: true,
                 on_death,
             },
-            None => {
-                Command::Acquire { session, ticket, key, class, resource: None, mode, wait: true, on_death }
-            }
+            None => Command::Acquire {
+                session,
+                ticket,
+                key,
+                class,
+                resource: None,
+                mode,
+                wait: true,
+                on_death,
+                registers: true,
+            },
         };
         let effects = self.commit(session.shard, &command);
         assert!(!matches!(effects[0], Effect::Reply(Reply::Refused(_))), "{effects:?}");

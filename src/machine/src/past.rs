@@ -1,0 +1,81 @@
+//! The last few holders of a key, which `describe` shows.
+
+use alloc::boxed::Box;
+
+use palisade_types::limits::TRANSITIONS_KEPT;
+use palisade_types::{Epoch, LogIndex, TransitionKind};
+
+/// The point in the log, and on the cluster's clock, at which something happened.
+#[derive(Clone, Copy)]
+pub(crate) struct When {
+    pub(crate) revision: LogIndex,
+    pub(crate) clock_ms: u64,
+}
+
+/// One of a key's past holders, from the grant to the end: one cache line.
+#[derive(Clone, Copy)]
+#[repr(align(64))]
+pub(crate) struct Tenure {
+    /// The session's id within the shard.
+    pub(crate) session: LogIndex,
+    pub(crate) epoch: Epoch,
+    pub(crate) granted: When,
+    pub(crate) ended: When,
+    pub(crate) how: TransitionKind,
+}
+
+/// Each tenure is two of the transitions to keep; that of the present holder is in its claim.
+pub(crate) const TENURES_KEPT: usize = TRANSITIONS_KEPT / 2;
+
+/// A key's last tenures. A grant has an epoch one above the grant before, so each tenure has its place,
+/// and no other is read to write it. Holders that share a key may leave in any order: of those with
+/// the same place the last to leave is kept.
+pub(crate) enum History {
+    /// Most keys never have a second tenure.
+    First(Option<Tenure>),
+    Several(Box<[Option<Tenure>; TENURES_KEPT]>),
+}
+
+const _: () = assert!(size_of::<Option<History>>() == 64);
+
+fn place(epoch: Epoch) -> usize {
+    (epoch.0 % TENURES_KEPT as u64) as usize
+}
+
+impl History {
+    pub(crate) const EMPTY: History = History::First(None);
+
+    /// The tenure of an epoch, if it is still kept.
+    #[inline]
+    pub(crate) fn tenure(&self, epoch: Epoch) -> Option<&Tenure> {
+        let kept = match self {
+            History::First(first) => first,
+            History::Several(places) => &places[place(epoch)],
+        };
+        kept.as_ref().filter(|tenure| tenure.epoch == epoch)
+    }
+
+    /// Keeps a tenure; says in which place.
+    #[inline]
+    pub(crate) fn record(&mut self, tenure: Tenure) -> usize {
+        if let History::First(Some(first)) = *self {
+            let mut places = Box::new([None; TENURES_KEPT]);
+            places[place(first.epoch)] = Some(first);
+            *self = History::Several(places);
+        }
+        match self {
+            History::First(first) => *first = Some(tenure),
+            History::Several(places) => places[place(tenure.epoch)] = Some(tenure),
+        }
+        place(tenure.epoch)
+    }
+
+    /// All that are kept, in the order of their places.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Tenure> {
+        let places = match self {
+            History::First(first) => core::slice::from_ref(first),
+            History::Several(places) => &places[..],
+        };
+        places.iter().flatten()
+    }
+}

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::clients::driver::{Asked, Held};
+use crate::clients::driver::{Asked, Driver, Held};
 use crate::clients::lies::falsify;
-use crate::clients::meddler::{ACQUIRE, Call, Trap, WAIT};
+use crate::clients::meddler::{ACQUIRE, Call, EXPLAIN, Exchange, Trap, WAIT};
 use crate::clients::scene::{CONNECTIONS_MAX, HOUR, Scene, Source};
 use crate::shell::has;
 use crate::support::until;
@@ -39,20 +39,29 @@ fn until_on_few_connections(scene: &Scene) {
     until("it keeps few connections", || (scene.meddler.open_connections() <= CONNECTIONS_MAX).then_some(()));
 }
 
+/// Returns when a new caller is in the client's own queue. Only an explanation shows that from outside, and only for a
+/// caller that holds something. So the caller first takes the key `own`, which must sort before `key`.
+fn queue_locally<'a>(scene: &Scene, client: &'a Driver, own: &str, key: &str) -> Asked<'a> {
+    let waiter = client.ask("lock_all", json!({ "keys": [own, key] }));
+    let names_it = |seen: &Exchange| {
+        seen.request.path == EXPLAIN && seen.request.body["holding"].to_string().contains(own)
+    };
+    until("the caller has queued", || scene.meddler.exchanges().into_iter().find(names_it));
+    waiter
+}
+
 fn many_waiters_on_one_key_are_served_in_order_and_starve_nobody(scene: &Scene) {
     let (client, holder, late, key) = (scene.client(HOUR), scene.rival(), scene.rival(), scene.key("k"));
     let (_short, waits) = (scene.meddler.shorten_claims(), scene.meddler.trap(WAIT));
     let held = holder.claim(&key);
-    // A waiter has taken its place by the time that a later caller has been through two commits.
-    let use_another_key = || client.lock(&scene.key("other")).release();
-    let first = [1, 2, 2, 2, 2].map(|in_the_cluster| {
+    let [one, two] = [1, 2].map(|in_the_cluster| {
         let waiter = client.wait_for(&key);
         scene.until_claims(&key, 1, in_the_cluster);
-        use_another_key();
         waiter
     });
+    let [three, four, five] = ["3", "4", "5"].map(|own| queue_locally(scene, &client, &scene.key(own), &key));
     let rest: Vec<Asked> = (0..MANY).map(|_| client.wait_for(&key)).collect();
-    use_another_key();
+    client.lock(&scene.key("other")).release();
     let wait = wait_with(&waits, 2);
     until_on_few_connections(scene);
     let queued = late.claim(&key);
@@ -61,11 +70,17 @@ fn many_waiters_on_one_key_are_served_in_order_and_starve_nobody(scene: &Scene) 
     holder.release(held);
     drop(waits);
     wait.pass();
-    let [one, two, three, four, five] = first;
-    [one, two].into_iter().for_each(|waiter| waiter.done().release());
+    // Each grant sends another caller's claim. That claim must arrive before the next grant, because two claims that
+    // are on their way together may overtake each other.
+    let take_turn = |waiter: Asked, waiting| {
+        let lock = waiter.done();
+        scene.until_claims(&key, 1, waiting);
+        lock.release();
+    };
+    [one, two].into_iter().for_each(|waiter| take_turn(waiter, 3));
     scene.until_held_by(&key, "rival");
     late.release(queued);
-    [three, four].into_iter().for_each(|waiter| waiter.done().release());
+    [three, four].into_iter().for_each(|waiter| take_turn(waiter, 2));
     five.done();
     client.run("close", json!({}));
     // The close may free the key before it has ended the last waiter.

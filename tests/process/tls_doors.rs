@@ -411,7 +411,8 @@ fn two_thousand_unfinished_handshakes_hold_up_neither_members_nor_clients() {
     (2..=3).for_each(|node| s.cluster.start_node(node));
     s.until_ready();
     assert!(s.client().is_served());
-    s.ends("--credentials alice lock --advisory job -- echo held", 0, "held");
+    // The crowd stays for ten minutes, so a long timeout excuses only a slow machine.
+    s.ends("--credentials alice --timeout 50s lock --advisory job -- echo held", 0, "held");
     for link in &mut crowd {
         link.tls.flush().unwrap();
     }

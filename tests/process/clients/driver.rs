@@ -21,6 +21,9 @@ type Waiting = Arc<Mutex<HashMap<u64, Sender<(Value, Instant)>>>>;
 /// The pause between two questions about a lease. Many cases ask at the same time, and for seconds.
 const PACE: Duration = Duration::from_millis(30);
 
+/// Every library gives the cluster at least this long to respond, however short the timeout of a call is.
+const GRACE_MIN: Duration = Duration::from_millis(500);
+
 /// The latest end of a belief that rests on a request which was sent before this instant.
 pub(super) fn allowed(arrived: Instant, ttl: Duration) -> Instant {
     let (margin, rounding) = ((ttl / 10).min(Duration::from_secs(1)), Duration::from_millis(2));
@@ -174,6 +177,13 @@ impl Driver {
         self.wait_for(key).done()
     }
 
+    /// Asks for a key that is held, and returns the error's message.
+    #[track_caller]
+    pub(super) fn finds_busy(&self, key: &str, timeout_ms: u64) -> String {
+        until("a response in time", || self.ask_lock(key, false, Some(timeout_ms)).within_grace())
+            .fails("busy")
+    }
+
     /// What the client has logged so far, in lower case.
     pub(super) fn log(&self) -> String {
         locked(&self.log).to_lowercase()
@@ -229,6 +239,34 @@ impl<'a> Asked<'a> {
             panic!("{} does not answer {}", self.driver.owner, self.command)
         };
         answer
+    }
+
+    /// Waits for the answer. Returns `None` if the answer is this error, and has taken so long that the error is right.
+    #[track_caller]
+    fn unless_failed_after(mut self, kind: &str, limit: Duration) -> Option<Self> {
+        let (answer, received) = self.receive();
+        if answer["error"] == kind && received >= self.sent + limit {
+            eprintln!("the machine was too slow for {}: {answer}", self.command);
+            return None;
+        }
+        let again;
+        (again, self.answer) = channel();
+        again.send((answer, received)).expect("a receiver");
+        Some(self)
+    }
+
+    /// For a call with a timeout. Returns `None` if the cluster has not responded in time.
+    #[track_caller]
+    pub(super) fn within_grace(self) -> Option<Self> {
+        let timeout = Duration::from_millis(self.command["timeout_ms"].as_u64().expect("a timeout"));
+        self.unless_failed_after("unavailable", timeout + GRACE_MIN)
+    }
+
+    /// For a call with a longest hold. Returns `None` if the hold was over before the driver could read the fence.
+    #[track_caller]
+    pub(super) fn within_hold(self) -> Option<Self> {
+        let hold = Duration::from_millis(self.command["max_hold_ms"].as_u64().expect("a longest hold"));
+        self.unless_failed_after("lost", hold)
     }
 
     /// The whole answer, whether it is a result or an error.

@@ -68,6 +68,12 @@ impl Scene {
         Scene { language, name, meddler, stage, clients: Cell::new(0), is_crowded: false }
     }
 
+    /// For an uncrowded case that runs against a time limit of the library. The case returns `None` if it has measured
+    /// that the machine was too slow, and then begins again with new keys.
+    pub(super) fn until_conclusive(&self, case: impl Fn(&Scene) -> Option<()>) {
+        until("a run that is fast enough", || case(&Scene::new(self.language, self.stage.shards)));
+    }
+
     pub(super) fn key(&self, name: &str) -> String {
         format!("{}/{name}", self.name)
     }

@@ -96,27 +96,31 @@ fn lock_all_begins_again_after_an_early_loss_and_is_lost_with_any_key(scene: &Sc
 
 fn a_lock_ends_after_its_longest_hold_and_no_other_does(scene: &Scene) {
     const LONGEST: Duration = Duration::from_millis(400);
-    let (client, key, beside) = (scene.client(HOUR), scene.key("k"), scene.key_beside_k("kept"));
-    let is_locked = |key: &str| client.run("is_locked", json!({ "key": key }))["locked"].clone();
-    let lock = |key: &str, longest: Duration| {
-        client
-            .ask("lock", json!({ "key": key, "timeout_ms": null, "max_hold_ms": longest.as_millis() as u64 }))
-            .done()
-    };
-    assert_eq!(is_locked(&key), false);
-    let (kept, releases) = (lock(&beside, HOUR), scene.meddler.trap(RELEASE));
-    let brief = lock(&key, LONGEST);
-    let release = releases.next();
-    drop(releases);
-    assert!(release.arrived >= brief.sent + LONGEST, "the lock was released early");
-    // The holder has been told, although the cluster has not released the key yet.
-    brief.until_lost();
-    release.pass();
-    scene.until_claims(&key, 0, 0);
-    assert!(kept.is_valid());
-    assert_eq!([is_locked(&key), is_locked(&beside)], [false, true]);
-    scene.rival().claim(&key);
-    assert_eq!(is_locked(&key), true);
+    scene.until_conclusive(|scene| {
+        let (client, key, beside) = (scene.client(HOUR), scene.key("k"), scene.key_beside_k("kept"));
+        let is_locked = |key: &str| client.run("is_locked", json!({ "key": key }))["locked"].clone();
+        let lock = |key: &str, longest: Duration| {
+            client.ask(
+                "lock",
+                json!({ "key": key, "timeout_ms": null, "max_hold_ms": longest.as_millis() as u64 }),
+            )
+        };
+        assert_eq!(is_locked(&key), false);
+        let (kept, releases) = (lock(&beside, HOUR).done(), scene.meddler.trap(RELEASE));
+        let brief = lock(&key, LONGEST).within_hold()?.done();
+        let release = releases.next();
+        drop(releases);
+        assert!(release.arrived >= brief.sent + LONGEST, "the lock was released early");
+        // The holder has been told, although the cluster has not released the key yet.
+        brief.until_lost();
+        release.pass();
+        scene.until_claims(&key, 0, 0);
+        assert!(kept.is_valid());
+        assert_eq!([is_locked(&key), is_locked(&beside)], [false, true]);
+        scene.rival().claim(&key);
+        assert_eq!(is_locked(&key), true);
+        Some(())
+    });
 }
 
 fn a_leader_is_elected_again_and_observed(scene: &Scene) {

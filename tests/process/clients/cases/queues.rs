@@ -190,7 +190,7 @@ fn a_caller_that_leaves_the_local_queue_names_the_present_holder_and_leaves_no_g
     scene.until_held_by(&key, "rival");
     let cancelled = client.wait_for(&key);
     // Some clients ask who holds the key shortly before the timeout, and need time for the answer.
-    [2_000, 0].into_iter().for_each(|ms| has(&client.ask_lock(&key, false, Some(ms)).fails("busy"), "rival"));
+    [2_000, 0].into_iter().for_each(|ms| has(&client.finds_busy(&key, ms), "rival"));
     let last = client.wait_for(&key);
     cancelled.cancel();
     assert_eq!(scene.describe(&key)["waiting"], 2);

@@ -39,7 +39,7 @@ fn a_cancelled_wait_leaves_the_queue_although_its_release_is_lost(scene: &Scene)
 fn a_wait_that_times_out_leaves_the_queue(scene: &Scene) {
     let (client, rival, key) = (scene.client_in_session(HOUR), scene.rival(), scene.key("k"));
     let ticket = rival.claim(&key);
-    client.ask_lock(&key, false, Some(1000)).fails("busy");
+    client.finds_busy(&key, 1000);
     scene.until_claims(&key, 1, 0);
     rival.release(ticket);
     assert_eq!(scene.describe(&key)["holding"], 0);

@@ -1,5 +1,7 @@
 //! Work never outlives its lock unknowingly.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::row::{Flavour, Row};
@@ -94,27 +96,34 @@ fn a_lost_lock_gives_no_fence(row: &Row) {
 }
 
 fn a_set_a_term_and_a_run_end_after_their_longest_hold(row: &Row) {
-    let (client, [a, b, term, led, job]) =
-        (row.client(), ["a", "b", "term", "led", "job"].map(|name| row.key(name)));
-    let kept = client.lock(&row.key("kept"));
-    let begin = |op, mut command: Value| {
-        // The driver must get to read the fence within this time.
-        command["max_hold_ms"] = 2000.into();
-        client.ask(op, command).done()
-    };
-    let set = begin("lock_all", json!({ "keys": [a, b] }));
-    let leadership = begin("elect", json!({ "key": term, "value": "v" }));
-    let candidate = begin("lead", json!({ "key": led, "value": "v" }));
-    let run = begin("job", json!({ "key": job, "slot": "a" }));
-    set.until_lost();
-    leadership.until_lost();
-    [a, b, term].iter().for_each(|key| row.until_free(key));
-    candidate.until_begun(2);
-    run.until_told();
-    run.ask("finish", json!({ "how": "return" })).answer();
-    run.ended().fails("lost");
-    assert_ne!(result_of(row, &job), "done");
-    assert!(kept.is_valid());
+    const LONGEST: Duration = Duration::from_secs(2);
+    row.until_conclusive(|row| {
+        let (client, [a, b, term, led, job]) =
+            (row.client(), ["a", "b", "term", "led", "job"].map(|name| row.key(name)));
+        let kept = client.lock(&row.key("kept"));
+        let begin = |op, mut command: Value| {
+            command["max_hold_ms"] = json!(LONGEST.as_millis() as u64);
+            Some(client.ask(op, command).within_hold()?.done())
+        };
+        let set = begin("lock_all", json!({ "keys": [a, b] }))?;
+        let leadership = begin("elect", json!({ "key": term, "value": "v" }))?;
+        let candidate = begin("lead", json!({ "key": led, "value": "v" }))?;
+        let run = begin("job", json!({ "key": job, "slot": "a" }))?;
+        if let Err((kind, message)) = run.ask("led", json!({ "times": 1 })).end() {
+            assert!(kind == "lost" && run.sent.elapsed() >= LONGEST, "{message}");
+            return None;
+        }
+        set.until_lost();
+        leadership.until_lost();
+        [a, b, term].iter().for_each(|key| row.until_free(key));
+        candidate.until_begun(2);
+        run.until_told();
+        run.ask("finish", json!({ "how": "return" })).answer();
+        run.ended().fails("lost");
+        assert_ne!(result_of(row, &job), "done");
+        assert!(kept.is_valid());
+        Some(())
+    });
 }
 
 fn one_resource_twice_in_a_set_is_refused_or_logged(row: &Row) {

@@ -178,7 +178,8 @@ impl<'a> Model<'a> {
         let asked = match self.obstacle(&claim).map(|_| self.below(4)) {
             None => self.ask(&claim, None),
             Some(n @ (0 | 1)) => {
-                let answer = self.ask(&claim, Some(n as u64 * 20)).answer();
+                let ask = || self.ask(&claim, Some(n as u64 * 20)).within_grace();
+                let answer = until("a response in time", ask).answer();
                 return require(answer["error"] == "busy", Step::Lock, || {
                     format!("a held key gives {answer}")
                 });

@@ -98,6 +98,12 @@ impl Row {
         Row::at(Node::start(None), self.flavour)
     }
 
+    /// For a scenario that runs against a time limit of the library. The scenario returns `None` if it has measured that
+    /// the machine was too slow, and then begins again with new keys.
+    pub(super) fn until_conclusive(&self, scenario: impl Fn(&Row) -> Option<()>) {
+        until("a run that is fast enough", || scenario(&Row::at(Arc::clone(&self.node), self.flavour)));
+    }
+
     pub(super) fn key(&self, name: &str) -> String {
         format!("{}/{name}", self.name)
     }

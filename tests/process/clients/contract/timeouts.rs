@@ -1,12 +1,13 @@
 //! A timeout limits the wait for another holder, and nothing else.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use super::relay::Fate;
 use super::row::Row;
 use crate::clients::driver::epoch_of;
+use crate::support::until;
 
 rows!(
     a_tiny_timeout_gets_a_free_key_and_calls_a_held_key_busy,
@@ -17,16 +18,19 @@ rows!(
 const LATENCY: Duration = Duration::from_millis(20);
 
 fn a_tiny_timeout_gets_a_free_key_and_calls_a_held_key_busy(row: &Row) {
-    let [free, a, b, held] = ["free", "a", "b", "held"].map(|name| row.key(name));
-    row.rival().lock(&held);
-    row.relay.delay_replies(LATENCY);
-    let client = row.client();
-    client.ask_lock(&free, false, Some(1)).done();
-    client.ask("lock_all", json!({ "keys": [a, b], "timeout_ms": 1 })).done();
-    for key in [held, free] {
-        client.ask_lock(&key, false, Some(1)).fails("busy");
-        client.ask("lock_all", json!({ "keys": [key], "timeout_ms": 1 })).fails("busy");
-    }
+    row.until_conclusive(|row| {
+        let [free, a, b, held] = ["free", "a", "b", "held"].map(|name| row.key(name));
+        row.rival().lock(&held);
+        row.relay.delay_replies(LATENCY);
+        let client = row.client();
+        client.ask_lock(&free, false, Some(1)).within_grace()?.done();
+        client.ask("lock_all", json!({ "keys": [a, b], "timeout_ms": 1 })).within_grace()?.done();
+        for key in [held, free] {
+            client.ask_lock(&key, false, Some(1)).within_grace()?.fails("busy");
+            client.ask("lock_all", json!({ "keys": [key], "timeout_ms": 1 })).within_grace()?.fails("busy");
+        }
+        Some(())
+    });
 }
 
 fn finished_work_succeeds_although_its_release_gets_no_answer(row: &Row) {
@@ -44,20 +48,45 @@ fn finished_work_succeeds_although_its_release_gets_no_answer(row: &Row) {
     keys.iter().for_each(|key| row.until_free(key));
 }
 
+/// Calls `probe` again and again while `work` runs. Returns the work's result and the time of the slowest call.
+fn probed<T: Send>(probe: impl Fn(), work: impl FnOnce() -> T + Send) -> (T, Duration) {
+    std::thread::scope(|threads| {
+        let (work, mut slowest) = (threads.spawn(work), Duration::ZERO);
+        until("the work ends", || {
+            let began = Instant::now();
+            probe();
+            slowest = slowest.max(began.elapsed());
+            work.is_finished().then_some(())
+        });
+        (work.join().expect("the work's result"), slowest)
+    })
+}
+
 fn an_overloaded_key_uses_most_of_its_grants(row: &Row) {
-    let (client, key) = (row.client(), row.key("k"));
-    let first = client.lock(&key);
-    first.release();
-    row.relay.delay_replies(LATENCY);
-    let groups = [(); 8].map(|()| {
-        // A round trip between the groups spreads their deadlines.
-        client.run("get", json!({ "key": key }));
-        client.ask("contend", json!({ "key": key, "callers": 5, "calls": 6, "timeout_ms": 200 }))
+    /// A key needs two round trips to pass on. If each takes this long, no grant reaches a caller within its timeout.
+    const TOO_SLOW: Duration = Duration::from_millis(100);
+    row.until_conclusive(|row| {
+        let (client, rival, key) = (row.client(), row.rival(), row.key("k"));
+        let first = client.lock(&key);
+        first.release();
+        row.relay.delay_replies(LATENCY);
+        let contend = |()| {
+            // A round trip between the groups spreads their deadlines.
+            client.run("get", json!({ "key": key }));
+            client.ask("contend", json!({ "key": key, "callers": 5, "calls": 6, "timeout_ms": 200 }))
+        };
+        // This needs the node, its disk and the driver, but waits in none of the library's queues.
+        let probe = || {
+            rival.set([(row.key("probe"), "")]);
+            first.is_valid();
+        };
+        let (counts, slowest) = probed(probe, || [(); 8].map(contend).map(|group| group.done().answer));
+        let sum = |outcome: &str| counts.iter().filter_map(|group| group[outcome].as_u64()).sum::<u64>();
+        row.until_free(&key);
+        let (used, made) = (sum("granted"), epoch_of(&row.describe(&key)) - first.epoch());
+        eprintln!("{used} of {made} grants were used, and the slowest probe took {slowest:?}");
+        let is_right = used + sum("busy") == 8 * 5 * 6 && used * 2 > made;
+        assert!(is_right || slowest + LATENCY >= TOO_SLOW, "{counts:?}");
+        is_right.then_some(())
     });
-    let counts = groups.map(|group| group.done().answer);
-    let sum = |outcome: &str| counts.iter().filter_map(|group| group[outcome].as_u64()).sum::<u64>();
-    assert_eq!(sum("granted") + sum("busy"), 8 * 5 * 6, "{counts:?}");
-    row.until_free(&key);
-    let (used, made) = (sum("granted"), epoch_of(&row.describe(&key)) - first.epoch());
-    assert!(used * 2 > made, "only {used} of {made} grants were used");
 }

@@ -33,6 +33,8 @@ pub struct Condition {
     pub is_stalled: bool,
     /// See [`Raft::set_standing`].
     pub standing: Standing,
+    /// See [`Raft::set_watched`].
+    pub is_watched: bool,
 }
 
 impl Condition {
@@ -63,7 +65,12 @@ impl Raft {
     }
 
     pub(crate) fn condition(&self) -> Condition {
-        Condition { is_full: self.full, is_stalled: self.disk_is_stalled(), standing: self.standing }
+        Condition {
+            is_full: self.full,
+            is_stalled: self.disk_is_stalled(),
+            standing: self.standing,
+            is_watched: self.is_watched,
+        }
     }
 
     /// At a leader: the most clients that cannot reach it at any one member that is there. No sum, because a client

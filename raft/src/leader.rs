@@ -3,11 +3,11 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use palisade_types::block::Seal;
 use palisade_types::{Block, BlockBuilder, LogIndex, Mutant, NodeId, Time};
 
+use crate::announce::Announcements;
 use crate::lease::Lease;
 use crate::message::{Append, AppendReply, AppendResult, AskId, Message};
 use crate::node::{Raft, State};
@@ -16,19 +16,13 @@ use crate::rounds::Rounds;
 use crate::stall::Race;
 use crate::transfer::Transfer;
 
-/// Followers are told of what is committed after so long, should no block have told them by then. Under load the next
-/// block does; a message of its own for each would cost more than it brings.
-const COMMIT_TOLD_WITHIN: Duration = Duration::from_millis(5);
-
 /// What a leader keeps for the length of its term.
 #[derive(Debug)]
 pub(crate) struct Leadership {
     /// The other members, learners included.
     pub(crate) peers: BTreeMap<NodeId, Progress>,
     pub(crate) heartbeat_at: Time,
-    /// When followers are told of what is committed, should no block have told them before. Their watchers wait
-    /// for it.
-    pub(crate) tell_at: Time,
+    pub(crate) announcements: Announcements,
     pub(crate) rounds: Rounds,
     pub(crate) lease: Lease,
     /// The newest question for a read index of each follower.
@@ -50,7 +44,7 @@ impl Raft {
         self.state = State::Leader(Leadership {
             peers,
             heartbeat_at,
-            tell_at: Time::FAR,
+            announcements: Announcements::new(),
             rounds: Rounds::default(),
             lease: Lease::default(),
             asked: BTreeMap::new(),
@@ -99,14 +93,18 @@ impl Raft {
             self.beat();
             self.send_invitation();
         }
-        if due(|lead| lead.tell_at, self) {
-            self.tell_commit();
+        if due(|lead| lead.announcements.due, self) {
+            self.announce_to_all();
         }
     }
 
     pub(crate) fn leader_deadline(&self, lead: &Leadership) -> Time {
         let given_up = lead.transfer.as_ref().map_or(Time::FAR, |transfer| transfer.until);
-        lead.heartbeat_at.min(lead.tell_at).min(self.quorum_deadline()).min(lead.race.lost_at).min(given_up)
+        lead.heartbeat_at
+            .min(lead.announcements.due)
+            .min(self.quorum_deadline())
+            .min(lead.race.lost_at)
+            .min(given_up)
     }
 
     /// When the leader steps down unless it hears from more voters: `election_max` after a quorum, itself
@@ -130,18 +128,6 @@ impl Raft {
         for peer in peers {
             self.send_append(peer, false);
             self.pump_snapshot(peer);
-        }
-    }
-
-    /// An Append without blocks to whoever has what is committed and does not know that it is.
-    fn tell_commit(&mut self) {
-        let commit = self.commit;
-        let State::Leader(lead) = &mut self.state else { return };
-        lead.tell_at = Time::FAR;
-        let untold = |progress: &Progress| progress.commit_sent < commit && progress.next.prev() >= commit;
-        let peers: Vec<NodeId> = lead.peers.iter().filter(|(_, p)| untold(p)).map(|(&id, _)| id).collect();
-        for peer in peers {
-            self.send_append(peer, false);
         }
     }
 
@@ -181,7 +167,7 @@ impl Raft {
         }
     }
 
-    fn send_append(&mut self, peer: NodeId, with_blocks: bool) {
+    pub(crate) fn send_append(&mut self, peer: NodeId, with_blocks: bool) {
         let State::Leader(lead) = &mut self.state else { return };
         let Some(progress) = lead.peers.get_mut(&peer) else { return };
         let prev = self.log.edge(progress.next.prev()).expect("sending starts at an edge");
@@ -203,8 +189,8 @@ impl Raft {
         }
         let commit = self.commit.min(proved);
         progress.commit_sent = progress.commit_sent.max(commit);
-        if lead.tell_at != Time::FAR && lead.peers.values().all(|p| p.commit_sent >= self.commit) {
-            lead.tell_at = Time::FAR;
+        if lead.announcements.due != Time::FAR && lead.peers.values().all(|p| p.commit_sent >= self.commit) {
+            lead.announcements.due = Time::FAR;
         }
         let append = Append {
             term: self.term,
@@ -258,6 +244,8 @@ impl Raft {
         }
         self.confirm_rounds();
         self.pump(from);
+        // This answer may be the first to tell of a watcher.
+        self.announce_to_watched();
         self.invite();
     }
 
@@ -282,11 +270,11 @@ impl Raft {
         let own_term = self.log.term_at(reached) == Some(self.term);
         if own_term || self.config.mutants.has(Mutant::CommitOldTermByCount) {
             self.commit = reached;
-            let tell_at = self.now + COMMIT_TOLD_WITHIN;
             if let State::Leader(lead) = &mut self.state {
-                lead.tell_at = tell_at;
+                lead.announcements.on_commit(self.now);
             }
             self.settle_members();
+            self.announce_to_watched();
         }
     }
 }

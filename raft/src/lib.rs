@@ -76,7 +76,7 @@
 //! # Reading order
 //! 1. The interface: `config`, `message`, `ready`, then `node`, which holds the state and dispatches events.
 //! 2. The bookkeeping: `log`, `ledger`, `outbox`, `membership`.
-//! 3. Basic Raft: `election`, `follower`, `leader`, `progress`. `check` asserts the invariants.
+//! 3. Basic Raft: `election`, `follower`, `leader`, `progress`, `announce`. `check` asserts the invariants.
 //! 4. Reads: `rounds`, `follower_reads`, `lease`.
 //! 5. Snapshots: `snapshot`, `snapshot_send`, `snapshot_receive`.
 //! 6. Changes of leader and members: `suspicion`, `transfer`, `change`.
@@ -84,6 +84,7 @@
 
 extern crate alloc;
 
+mod announce;
 mod change;
 mod check;
 mod condition;

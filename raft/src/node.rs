@@ -110,6 +110,8 @@ pub struct Raft {
     pub(crate) repair: Option<Repair>,
     /// The disk is full.
     pub(crate) full: bool,
+    /// Clients watch at this node.
+    pub(crate) is_watched: bool,
     pub(crate) standing: Standing,
     /// The role, term and leader that the driver last got in a [`Ready`].
     reported_role: RoleChange,
@@ -175,6 +177,7 @@ impl Raft {
                 .in_doubt
                 .map(|in_doubt| Repair::new(in_doubt, TailQuery::new(config.boot, last, now))),
             full: false,
+            is_watched: false,
             standing: Standing::default(),
             reported_role: RoleChange { role: Role::Follower, term, leader: None },
             config,

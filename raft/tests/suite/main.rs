@@ -1,6 +1,7 @@
 //! Tests of the Raft crate from outside: rules of the paper, scripted scenarios, quorum arithmetic,
 //! and random schedules, all on one small cluster in memory.
 
+mod announcements;
 mod cluster;
 mod contradictions;
 mod elections;

@@ -38,6 +38,9 @@ const APPEND_7: u8 = 13;
 const APPEND_ACCEPTED_7: u8 = 14;
 const APPEND_REJECTED_7: u8 = 15;
 const TIMEOUT_NOW: u8 = 16;
+// The kinds 14 and 15 from a node that has watchers.
+const APPEND_ACCEPTED_WATCHED: u8 = 17;
+const APPEND_REJECTED_WATCHED: u8 = 18;
 const MENDING: u8 = 24;
 const MENDED: u8 = 25;
 const DOUBT: u8 = 26;
@@ -50,6 +53,8 @@ const SETTINGS: u8 = 35;
 /// From this version of the protocol on, an Append has the true commit index and asks for its promise, and the answer
 /// has the follower's whole condition.
 const VERSION_CONDITION: u16 = 7;
+/// From this version on, the answer also says whether the follower has watchers.
+const VERSION_WATCHED: u16 = 9;
 
 /// Bytes that are no peer message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +73,6 @@ pub enum PeerCodecError {
 /// Appends the bytes of a message of a shard, for a peer that speaks the protocol up to `version`. What that does not
 /// know is left out.
 pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>) {
-    let is_7 = version >= VERSION_CONDITION;
     let mut w = Writer(out);
     w.u32(shard.0);
     match message {
@@ -92,8 +96,8 @@ pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>
             w.u64(m.term.0);
             w.bool(m.granted);
         }
-        Message::Append(m) => encode_append(&mut w, m, is_7),
-        Message::AppendReply(m) => encode_append_reply(&mut w, m, is_7),
+        Message::Append(m) => encode_append(&mut w, m, version >= VERSION_CONDITION),
+        Message::AppendReply(m) => encode_append_reply(&mut w, m, version),
         Message::ReadIndex(m) => {
             w.u8(READ_INDEX);
             put_ask(&mut w, m.term, m.ask);
@@ -128,7 +132,7 @@ pub fn encode(shard: ShardId, message: &Message, version: u16, out: &mut Vec<u8>
         Message::Mending(m) => {
             w.u8(MENDING);
             w.u64(m.start);
-            encode_append_reply(&mut w, &m.reply, is_7);
+            encode_append_reply(&mut w, &m.reply, version);
         }
         Message::Mended(m) => {
             w.u8(MENDED);
@@ -178,9 +182,12 @@ fn encode_append(w: &mut Writer<'_>, m: &Append, is_7: bool) {
     }
 }
 
-fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply, is_7: bool) {
-    let (accepted, rejected) =
-        if is_7 { (APPEND_ACCEPTED_7, APPEND_REJECTED_7) } else { (APPEND_ACCEPTED, APPEND_REJECTED) };
+fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply, version: u16) {
+    let (accepted, rejected) = match version {
+        VERSION_WATCHED.. if m.condition.is_watched => (APPEND_ACCEPTED_WATCHED, APPEND_REJECTED_WATCHED),
+        VERSION_CONDITION.. => (APPEND_ACCEPTED_7, APPEND_REJECTED_7),
+        _ => (APPEND_ACCEPTED, APPEND_REJECTED),
+    };
     let (kind, a, b, c) = match m.result {
         AppendResult::Accepted { verified, durable } => (accepted, verified.0, durable.0, None),
         AppendResult::Rejected { prev_index, hint_index, hint_term } => {
@@ -191,7 +198,7 @@ fn encode_append_reply(w: &mut Writer<'_>, m: &AppendReply, is_7: bool) {
     w.u64(m.term.0);
     w.u64(m.round);
     w.bool(m.condition.is_full);
-    if is_7 {
+    if version >= VERSION_CONDITION {
         w.bool(m.condition.is_stalled);
         w.bool(m.condition.standing.is_fit);
         w.u16(m.condition.standing.stranded);
@@ -299,9 +306,12 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
         }
         VOTE_REPLY => Message::VoteReply(VoteReply { term: Term(r.u64()?), granted: r.bool("boolean")? }),
         APPEND | APPEND_7 => return Ok((shard, Message::Append(decode_append(kind, shard, bytes, r)?))),
-        APPEND_ACCEPTED | APPEND_REJECTED | APPEND_ACCEPTED_7 | APPEND_REJECTED_7 => {
-            Message::AppendReply(decode_append_reply(kind, &mut r)?)
-        }
+        APPEND_ACCEPTED
+        | APPEND_REJECTED
+        | APPEND_ACCEPTED_7
+        | APPEND_REJECTED_7
+        | APPEND_ACCEPTED_WATCHED
+        | APPEND_REJECTED_WATCHED => Message::AppendReply(decode_append_reply(kind, &mut r)?),
         MENDING => {
             let (start, kind) = (r.u64()?, r.u8()?);
             Message::Mending(Mending { start, reply: decode_append_reply(kind, &mut r)? })
@@ -344,14 +354,17 @@ pub fn decode(bytes: &Bytes) -> Result<(ShardId, Message), PeerCodecError> {
 fn decode_append_reply(kind: u8, r: &mut Reader<'_>) -> Result<AppendReply, DecodeError> {
     let (term, round) = (Term(r.u64()?), r.u64()?);
     let mut condition = Condition { is_full: r.bool("boolean")?, ..Condition::default() };
-    if matches!(kind, APPEND_ACCEPTED_7 | APPEND_REJECTED_7) {
+    condition.is_watched = matches!(kind, APPEND_ACCEPTED_WATCHED | APPEND_REJECTED_WATCHED);
+    if condition.is_watched || matches!(kind, APPEND_ACCEPTED_7 | APPEND_REJECTED_7) {
         condition.is_stalled = r.bool("boolean")?;
         condition.standing = Standing { is_fit: r.bool("boolean")?, stranded: r.u16()? };
     }
     let (a, b) = (LogIndex(r.u64()?), LogIndex(r.u64()?));
     let result = match kind {
-        APPEND_ACCEPTED | APPEND_ACCEPTED_7 => AppendResult::Accepted { verified: a, durable: b },
-        APPEND_REJECTED | APPEND_REJECTED_7 => {
+        APPEND_ACCEPTED | APPEND_ACCEPTED_7 | APPEND_ACCEPTED_WATCHED => {
+            AppendResult::Accepted { verified: a, durable: b }
+        }
+        APPEND_REJECTED | APPEND_REJECTED_7 | APPEND_REJECTED_WATCHED => {
             AppendResult::Rejected { prev_index: a, hint_index: b, hint_term: Term(r.u64()?) }
         }
         other => return Err(DecodeError::Unknown { what: "append reply kind", value: u64::from(other) }),
@@ -418,7 +431,7 @@ mod tests {
     fn samples() -> Vec<Message> {
         let (term, last_term, last_index) = (Term(9), Term(8), LogIndex(7));
         let standing = Standing { is_fit: false, stranded: 0x0102 };
-        let condition = Condition { is_full: true, is_stalled: true, standing };
+        let condition = Condition { is_full: true, is_stalled: true, standing, is_watched: true };
         let ask = AskId { boot: 3, count: 12 };
         let id = SnapshotId {
             last: LogIndex(7),
@@ -511,8 +524,11 @@ mod tests {
             (7, &beat, "0d 09. 08. 07. 03. 4d. 20. 00c2eb0b00000000 00000000"),
             (6, accepted, "06 09. 01. 01 05. 04."),
             (7, accepted, "0e 09. 01. 01 01 00 0201 05. 04."),
+            (8, accepted, "0e 09. 01. 01 01 00 0201 05. 04."),
+            (9, accepted, "11 09. 01. 01 01 00 0201 05. 04."),
             (6, rejected, "07 09. 01. 01 05. 04. 02."),
             (7, rejected, "0f 09. 01. 01 01 00 0201 05. 04. 02."),
+            (9, rejected, "12 09. 01. 01 01 00 0201 05. 04. 02."),
             (6, mending, "18 03. 06 09. 01. 01 05. 04."),
             (7, mending, "18 03. 0e 09. 01. 01 01 00 0201 05. 04."),
         ];

@@ -312,6 +312,9 @@ impl Sockets {
 
     /// What a connection still holds, without a receive: for one that was held back.
     fn held(&mut self, id: ConnId) -> Option<Chunk> {
+        if let Some(conn) = self.get_mut(id).filter(|conn| conn.is_resuming) {
+            (conn.paused, conn.is_resuming) = (false, false);
+        }
         let mut buffer = std::mem::take(&mut self.buffer);
         let Some(conn) = self.get_mut(id).filter(|c| !c.closing && !c.rest.is_empty()) else {
             self.buffer = buffer;

@@ -3,8 +3,8 @@
 use palisade_shard::{CoreId, DrainId};
 use palisade_types::{ConnId, Fence, Refusal, Reply, RequestId, Signature, Time};
 use palisade_wire::{
-    Frame, Frames, HEADER_BYTES, HelloRefused, MessageError, ProtocolError, Push, REQUEST_BODY_BYTES_MAX,
-    RefusedReason, Request, VERSION_SIGNED, encode_reply_in,
+    Frame, Frames, HEADER_BYTES, HelloRefused, Kind, MessageError, ProtocolError, Push,
+    REQUEST_BODY_BYTES_MAX, RefusedReason, Request, VERSION_SIGNED, encode_reply_in,
 };
 
 use super::conn::Conn;
@@ -51,6 +51,14 @@ pub(crate) enum Order {
     Drain(DrainId),
 }
 
+/// Whether a connection with this load may have another request. Clients send renewals and pings regardless of the
+/// limit, and need the answers most when the leader is full.
+fn has_room(load: usize, limit: usize, kind: Kind) -> bool {
+    load < limit
+        || load < 2 * limit
+            && matches!(kind, Kind::Renew | Kind::RenewWithTokens | Kind::Status | Kind::Unreached)
+}
+
 impl Sockets {
     /// Call it between two polls.
     #[inline]
@@ -79,15 +87,14 @@ impl Sockets {
     /// Decodes the whole frames of a client's chunk, as far as there is room for what they ask.
     pub(super) fn take_requests(&mut self, id: ConnId, chunk: Chunk, news: &mut Vec<News>) {
         let (mut frames, mut count, limit) = (Frames::new(chunk.bytes()), 0, self.limits.in_flight);
-        let held_back = loop {
-            let Some(conn) =
-                Self::find(&mut self.slots, id).filter(|conn| !conn.closing && conn.load() < limit)
-            else {
-                break true;
+        let (consumed, held_back) = loop {
+            let consumed = frames.consumed();
+            let Some(conn) = Self::find(&mut self.slots, id).filter(|conn| !conn.closing) else {
+                break (consumed, true);
             };
             let frame = match frames.next_frame() {
-                Ok(Some(frame)) => frame,
-                Ok(None) => break false,
+                Ok(Some(frame)) if has_room(conn.load(), limit, frame.kind) => frame,
+                Ok(frame) => break (consumed, frame.is_some()),
                 Err(error) => {
                     self.protocol_error(id, error.to_string());
                     continue;
@@ -111,7 +118,6 @@ impl Sockets {
             }
         };
         self.metrics.requests.add(count);
-        let consumed = frames.consumed();
         if !held_back {
             self.bound_unfinished(id, chunk.bytes().len() - consumed);
         }
@@ -163,10 +169,11 @@ impl Sockets {
     /// Encodes an answer into its connection's buffer.
     fn reply(&mut self, id: ConnId, request: RequestId, reply: &Reply, is_signed: bool) {
         let Some(conn) = Self::find(&mut self.slots, id) else { return };
-        conn.answered(request);
-        // Half, so that a full connection is not opened and closed for every answer.
-        if conn.paused && conn.load() <= self.limits.in_flight / 2 {
-            conn.paused = false;
+        // Half, so that a full connection is not opened and closed for every answer. But a listing can fill the
+        // connection of a client that keeps to the limit, and its renewals must not wait for deferred requests.
+        let limit = self.limits.in_flight;
+        let resumes_at = if conn.answered(request) > 1 { limit - 1 } else { limit / 2 };
+        if conn.paused && conn.load() <= resumes_at && !std::mem::replace(&mut conn.is_resuming, true) {
             self.resumable.push(id);
         }
         let version = conn.version;

@@ -73,6 +73,9 @@ pub(crate) struct Conn {
     pub(crate) dirty: bool,
     /// Frames may wait in `rest` for room.
     pub(crate) paused: bool,
+    /// There is room for those frames, and the next poll takes them. The socket stays unread until then, or `rest`
+    /// would grow faster than it is used.
+    pub(crate) is_resuming: bool,
     /// Nothing more is read; it is closed once all is sent.
     pub(crate) closing: bool,
     /// The attempt to connect has not ended.
@@ -160,6 +163,7 @@ impl Conn {
             interest: 0,
             dirty: false,
             paused: false,
+            is_resuming: false,
             closing: false,
             connecting: false,
             watched: false,
@@ -210,8 +214,8 @@ impl Conn {
         }
     }
 
-    /// A request was answered.
-    pub(crate) fn answered(&mut self, id: RequestId) {
+    /// A request was answered. Returns its weight.
+    pub(crate) fn answered(&mut self, id: RequestId) -> usize {
         let weight = match self.heavy.iter().position(|h| *h == id) {
             Some(at) => {
                 self.heavy.swap_remove(at);
@@ -220,6 +224,7 @@ impl Conn {
             None => 1,
         };
         self.in_flight = self.in_flight.saturating_sub(weight);
+        weight
     }
 
     /// Whether bytes have arrived that were not received.

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use palisade_datadir::config::Security;
 use palisade_shard::CoreId;
 use palisade_tls::TokenHash;
-use palisade_types::RequestId;
+use palisade_types::{ConnId, LogIndex, Reply, RequestId, SessionId, SessionToken, ShardId};
 
 use super::*;
 use crate::sockets::conn::Role;
@@ -75,4 +75,55 @@ fn a_core_that_stood_still_while_a_token_was_removed_takes_no_request_of_that_cl
     ask(&mut client);
     let news = news_of_turn(&mut worker);
     assert!(matches!(news[..], [News::Closed(_)]), "{news:?}");
+}
+
+fn send(client: &mut TcpStream, request: &Request, times: u64) {
+    let mut frames = Vec::new();
+    (1..=times).for_each(|id| request.encode(RequestId(id), &mut frames));
+    client.write_all(&frames).unwrap();
+}
+
+const OPEN: Request =
+    Request::OpenSession { token: SessionToken(1), ttl_ms: 0, owner: None, incarnation: None };
+
+/// A core that has taken 16 of so many requests, which is its limit.
+fn full_of(requests: u64) -> (Worker, TcpStream, ConnId) {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut worker, mut client) =
+        with_client(&Arc::new(Guard::new(dir.path(), &Security::default()).unwrap()), b"");
+    client.set_nodelay(true).unwrap();
+    send(&mut client, &OPEN, requests);
+    let news = news_of_turn(&mut worker);
+    let (16, Some(&News::Request(conn, ..))) = (news.len(), news.first()) else { panic!("{news:?}") };
+    (worker, client, conn)
+}
+
+#[test]
+fn a_full_connection_takes_as_many_renewals_again() {
+    let (mut worker, mut client, _) = full_of(16);
+    send(
+        &mut client,
+        &Request::Renew { sessions: vec![SessionId { shard: ShardId(0), opened: LogIndex(1) }] },
+        20,
+    );
+    assert_eq!(news_of_turn(&mut worker).len(), 16);
+}
+
+#[test]
+fn nothing_more_is_received_while_requests_are_held_back() {
+    let (mut worker, mut client, conn) = full_of(64);
+    let held = |worker: &Worker| worker.sockets.get(conn).unwrap().rest.len();
+    let before = held(&worker);
+    send(&mut client, &OPEN, 64);
+    let answer = |id| Order::Reply {
+        conn,
+        id: RequestId(id),
+        reply: Reply::Renewed { refused: Vec::new() },
+        is_signed: false,
+    };
+    worker.mailbox.send(Mail::Orders((1..=16).map(answer).collect()));
+    for _ in 0..3 {
+        worker.turn(Duration::ZERO).unwrap();
+    }
+    assert_eq!(held(&worker), before / 48 * 32);
 }

@@ -467,3 +467,24 @@ fn a_release_that_is_the_first_to_learn_of_a_forced_release_reports_the_loss() {
     w.reply(id, Reply::Finished { session, ticket, outcome: Outcome::Forced });
     assert_eq!(w.take_events(), [Event::ClaimLost { claim, reason: LostReason::Finished(Outcome::Forced) }]);
 }
+
+#[test]
+fn a_release_overtakes_the_acquires_that_wait_for_a_full_link() {
+    let mut w = World::new();
+    let (handle, session) = w.open(TTL);
+    let (claim, held) = w.granted(handle, session);
+    let window = World::hello(1, None).inflight_max;
+    for _ in 0..window + 2 {
+        w.acquire(handle, Wait::Forever);
+    }
+    let sent: Vec<_> = (0..window).map(|_| w.acquire_request()).collect();
+    w.core.release(w.now, claim);
+    w.no_request();
+    for &(id, ticket) in &sent[..4] {
+        w.reply(id, Reply::Queued { session, ticket, place: 0, holder: holder() });
+    }
+    assert_eq!(w.request().1, Request::Release { session, ticket: held });
+    w.acquire_request();
+    w.acquire_request();
+    w.no_request();
+}

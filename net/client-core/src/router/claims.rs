@@ -211,6 +211,10 @@ impl Claims {
             claim.phase = phase;
         } else {
             claim.turn_to(out, id, phase);
+            // Others may wait for the key. But an unsent write of the session may still need it.
+            if parts.get(claim.part).is_some_and(|part| part.writes.is_empty()) {
+                out.overtake(claim.part.shard, Item::Claim(id));
+            }
         }
         if claim.ticket.is_none() {
             self.end(out, parts, id, ClaimResult::Released);

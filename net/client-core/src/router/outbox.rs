@@ -126,6 +126,13 @@ impl Outbox {
         of_shard(&mut self.queues, shard).items.push_back(item);
     }
 
+    /// Lets a queued item go first, if the node takes no more requests at present. Otherwise items keep their order.
+    pub(super) fn overtake(&mut self, shard: ShardId, item: Item) {
+        if self.peer(shard).is_some() && self.channel.peer_with_room(ConnectionId::first(shard)).is_none() {
+            of_shard(&mut self.queues, shard).items.push_front(item);
+        }
+    }
+
     /// The next item of a shard, and its node, if that has room.
     pub(super) fn next_item(&mut self, shard: ShardId) -> Option<(Item, Peer)> {
         let items = &mut self.queues.get_mut(shard.0 as usize).filter(|queue| !queue.items.is_empty())?.items;

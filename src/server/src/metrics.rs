@@ -110,6 +110,8 @@ metrics! {
     leader_changes, "counter", "palisade_leader_changes_total";
     /// Requests rejected with Busy, QuotaExceeded or DiskFull.
     turned_away, "counter", "palisade_requests_turned_away_total";
+    /// Requests that waited because the leader was at capacity.
+    deferred, "counter", "palisade_requests_deferred_total";
     /// Operator actions that this node reported as completed.
     operator_acts, "counter", "palisade_operator_acts_total";
     /// Leadership transfers that this node started.

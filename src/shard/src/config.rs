@@ -39,11 +39,17 @@ pub struct ShardConfig {
     /// Reads that ask for it may be answered by lease; what that takes of the consensus is in
     /// `raft.leases`. The driver then hands in a second clock ([`crate::Shard::lease_time`]).
     pub lease_reads: bool,
-    /// Commands in hand before new ones are answered `Busy`; releases may go to twice that.
+    /// Commands in hand before new ones are deferred; releases may go to twice that.
     pub in_hand_max: usize,
     /// So many are taken however slowly blocks commit, and more only if they commit in time. A large command counts as
     /// several. Default: a full block.
     pub in_hand_min: usize,
+    /// The bytes of deferred releases, and again of other deferred requests, beyond which the answer is `Busy`. Default
+    /// 64 MiB.
+    pub deferred_bytes_max: usize,
+    /// The same limit for the number of one connection's requests, releases aside. It should be below the number of
+    /// unanswered requests that a client may have, so that the client can still send a release.
+    pub deferred_per_connection: usize,
     /// While a session is unheard, a leader logs the ages of leaderships so often, or more seldom if it has led for long.
     /// Default 250 ms.
     pub ages_every: Duration,
@@ -121,6 +127,8 @@ impl ShardConfig {
             lease_reads: false,
             in_hand_max: 50_000,
             in_hand_min: COMMANDS_MAX,
+            deferred_bytes_max: 64 << 20,
+            deferred_per_connection: 1_000,
             ages_every: Duration::from_millis(250),
             stall_min,
             block_commands: 512,

@@ -27,6 +27,8 @@ pub struct Counters {
     pub leader_changes: u64,
     /// Requests answered `Busy`, `QuotaExceeded` or `DiskFull`.
     pub turned_away: u64,
+    /// Requests that had to wait for room in the log.
+    pub deferred: u64,
     /// Milliseconds of stalls credited to sessions.
     pub stalled_ms: u64,
     /// Operators' actions answered as done by this node.

@@ -147,6 +147,7 @@ impl Shard {
     /// do. Carry that out before [`Shard::apply_turn`].
     pub fn finish_turn(&mut self, now: Time, out: &mut Actions) {
         self.pass_time(now, out);
+        self.replica.raft.set_watched(!self.watches.is_empty());
         self.tick_raft(now, out);
         self.note_hand_over(out);
         self.replica.look_for_room(now, out);
@@ -158,6 +159,7 @@ impl Shard {
             lead.rounds.begin_turn();
             lead.serve_rounds(&mut self.replica, now, out);
             lead.act_on_due(&mut self.replica, now, out);
+            lead.take_deferred(&mut self.replica, now, out);
         }
         self.reads.begin_turn();
         self.serve_reads(now, out);

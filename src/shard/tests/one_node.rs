@@ -452,7 +452,7 @@ fn a_full_log_refuses_what_grows_and_lets_pass_what_frees() {
 
 #[test]
 fn a_server_with_enough_in_hand_is_busy_for_what_grows_then_for_what_frees_and_never_for_renewals() {
-    let mut node = Node::start_with(|c| c.in_hand_max = 3);
+    let mut node = Node::start_with(|c| (c.in_hand_max, c.deferred_bytes_max) = (3, 0));
     let session = node.open(1, 0);
     let mut out = Actions::default();
     let mut refused = |request: Request| {
@@ -538,7 +538,7 @@ fn a_value_is_put_by_its_session_alone_read_by_anybody_and_gone_with_the_session
 
 #[test]
 fn values_that_wait_for_the_disk_leave_room_for_those_who_release() {
-    let mut node = Node::start();
+    let mut node = Node::start_with(|c| c.deferred_bytes_max = 0);
     let session = node.open(1, 0);
     assert_eq!(node.epoch(session, 1, "lock"), 1);
     let mut out = Actions::default();

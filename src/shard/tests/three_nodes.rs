@@ -22,6 +22,8 @@ mod access;
 mod agreement;
 #[path = "three_nodes/backups.rs"]
 mod backups;
+#[path = "three_nodes/deferral.rs"]
+mod deferral;
 #[path = "three_nodes/health.rs"]
 mod health;
 #[path = "three_nodes/members.rs"]

@@ -67,6 +67,7 @@ impl Options {
             harm: None,
             mutants: Mutants::NONE,
         };
+        draw_overload(&mut options.shard, seed);
         options.aim(&mut rng);
         // Drawn apart, so that the rest of a seed's draw stays what it was.
         let mut apart = Rng::new(seed ^ 0x4ead_5eed);
@@ -381,12 +382,24 @@ fn draw_snapshots(rng: &mut Rng) -> SnapshotOptions {
     }
 }
 
+/// A leader that was drawn with little capacity refuses what exceeds it. As many other leaders defer it.
+fn draw_overload(shard: &mut ShardOptions, seed: u64) {
+    let mut rng = Rng::new(seed ^ 0xdefe_44ed);
+    if shard.in_hand_max < shard.in_hand_min {
+        shard.deferred_bytes_max = 0;
+    } else if rng.per_mille(250) {
+        shard.in_hand_max = rng.between(2, 8) as usize;
+        shard.deferred_bytes_max = 1 << rng.between(9, 18);
+    }
+}
+
 fn draw_shard(rng: &mut Rng) -> ShardOptions {
     ShardOptions {
         expiry_slack: Duration::from_millis(if rng.per_mille(500) { 1_000 } else { rng.between(20, 300) }),
         releases_per_second: if rng.per_mille(300) { rng.between(50, 500) } else { 20_000 },
         in_hand_max: if rng.per_mille(200) { rng.between(2, 20) as usize } else { 50_000 },
         in_hand_min: 32,
+        deferred_bytes_max: 1 << 20,
         block_commands: rng.between(1, 64) as u32,
         light_commands: rng.between(1, 16) as u32,
         commands_per_turn: if rng.per_mille(300) { rng.between(1, 3) as u32 } else { 1_024 },

@@ -172,6 +172,7 @@ impl Node {
         config.releases_per_second = s.releases_per_second;
         config.in_hand_max = s.in_hand_max;
         config.in_hand_min = s.in_hand_min;
+        config.deferred_bytes_max = s.deferred_bytes_max;
         config.log_bytes_max = s.log_bytes_max;
         config.block_commands = s.block_commands;
         config.light_commands = s.light_commands;

@@ -285,10 +285,12 @@ pub struct ShardOptions {
     pub expiry_slack: Duration,
     /// Releases of ended sessions a second.
     pub releases_per_second: u64,
-    /// Commands in hand before new ones are refused.
+    /// Commands in hand before new ones are deferred.
     pub in_hand_max: usize,
     /// Those that are taken however slowly blocks commit.
     pub in_hand_min: usize,
+    /// The bytes of deferred requests before new ones are refused.
+    pub deferred_bytes_max: usize,
     /// Bytes of log beyond which it takes only what frees something.
     pub log_bytes_max: u64,
     /// Commands that seal a block under load.

@@ -30,6 +30,7 @@ impl Options {
             ordered: true,
         };
         options.shard.in_hand_max = 1_000;
+        options.shard.deferred_bytes_max = 1 << 20;
         options.workload.clients = clients;
         options.workload.readers = 0;
         options.leases = false;
@@ -245,6 +246,11 @@ impl World {
     pub fn describe(&self, node: usize, key: &str) -> Option<Description> {
         let key = Key::new(key).expect("a name");
         Some(self.nodes[node].shard.as_ref()?.machine().describe(&key, 0))
+    }
+
+    /// The shard of a node that runs.
+    pub fn shard_at(&self, node: usize) -> Option<&palisade_shard::Shard> {
+        self.nodes[node].shard.as_deref()
     }
 
     /// The node that leads and serves.

@@ -9,6 +9,8 @@ use palisade_wal::{Identity, WalConfig};
 const APPEND_BYTES_MAX: usize = 256 << 10;
 /// Room for an event, on average: names may have 512 bytes, but hardly all of them.
 const WATCH_EVENT_BYTES: usize = 640;
+/// Deferred requests leave one in so many of a connection's unanswered requests free, for releases.
+const RELEASES_SHARE: usize = 64;
 
 /// `salt` and `hash_seed` are random.
 pub(crate) fn shard_config(
@@ -42,6 +44,7 @@ pub(crate) fn shard_config(
     // counts as light or not.
     shard.light_commands = shard.light_commands.div_ceil(shard.wal.shards);
     shard.block_commands = config.batch_commands;
+    shard.deferred_per_connection = config.inflight_max - config.inflight_max.div_ceil(RELEASES_SHARE);
     shard.watch.per_node = config.watches_max;
     shard.watch.per_connection = config.watches_per_connection;
     shard.watch.history_events = config.watch_history;

@@ -26,6 +26,7 @@ impl Group {
         metrics.expiries.set(counters.expiries);
         metrics.leader_changes.set(counters.leader_changes);
         metrics.turned_away.set(counters.turned_away);
+        metrics.deferred.set(counters.deferred);
         metrics.stalled_ms.set(counters.stalled_ms);
         metrics.operator_acts.set(counters.operator_acts);
         metrics.hand_overs.set(counters.hand_overs);

@@ -4,12 +4,13 @@ use alloc::vec::Vec;
 
 use palisade_machine::{Command, CommandRef};
 use palisade_types::block::{BODY_BYTES_MAX, COMMANDS_MAX};
-use palisade_types::{LimitKind, Refusal, SessionId, Ticket, Time};
+use palisade_types::{LimitKind, Refusal, Time};
 
 use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::pending::Origin;
-use crate::lead::window::{COME_AGAIN, weight};
+use crate::lead::priority::Priority;
+use crate::lead::window::weight;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
@@ -23,24 +24,6 @@ const GROWTH_LEAVES: (usize, u32) = (BODY_BYTES_MAX / 8, COMMANDS_MAX as u32 / 8
 
 /// What all others leave free of it for roll calls: after a change of leader, who wants to renew waits for nobody.
 const ROLL_LEAVES: (usize, u32) = (2 * Command::ROLL_BYTES_MAX, 8);
-
-/// How a command competes for room. Under load, values are refused first and releases last.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Priority {
-    /// It carries a value.
-    Value,
-    /// It makes the state or the log grow.
-    Growth,
-    /// It frees something.
-    Release,
-}
-
-/// Whether giving a ticket up frees something. One that was never seen holds nothing: on a full disk its end waits
-/// with the rest, or whoever asks again and again would use up what is kept for releases.
-pub(crate) fn priority_of_end(replica: &Replica, session: SessionId, ticket: Ticket) -> Priority {
-    let waits = replica.space.short_at.is_some() && !replica.machine.has_seen(session, ticket);
-    if waits { Priority::Growth } else { Priority::Release }
-}
 
 impl Lead {
     /// Appends a command to the open block.
@@ -57,8 +40,9 @@ impl Lead {
         Ok(())
     }
 
-    /// Whether a command may join the open block.
-    pub(crate) fn admit(&self, replica: &Replica, priority: Priority) -> Result<(), Refusal> {
+    /// Whether the open block and the window have room for a command.
+    #[inline]
+    pub(crate) fn has_capacity(&self, replica: &Replica, priority: Priority) -> bool {
         let in_hand = self.pending.len() + self.open.count() as usize;
         let times = if priority == Priority::Release { 2 } else { 1 };
         let bytes = match priority {
@@ -68,11 +52,14 @@ impl Lead {
         };
         let leaves = if priority == Priority::Release { ROLL_LEAVES.1 } else { GROWTH_LEAVES.1 };
         let is_full = self.open.count() + leaves >= COMMANDS_MAX as u32 || !self.open.fits(bytes);
-        let taken = self.window.taken(replica.seen) + weight(self.open.count(), self.open.body_len());
-        if taken / times as u64 >= self.window.size(replica.seen, replica.config.in_hand_min as u64) {
-            return Err(Refusal::Busy { retry_after_ms: COME_AGAIN.as_millis() as u32 });
-        }
-        if in_hand >= replica.config.in_hand_max * times || is_full {
+        let taken = self.window.taken() + weight(self.open.count(), self.open.body_len());
+        let size = self.window.size(replica.seen, replica.config.in_hand_min as u64);
+        !is_full && taken < size * times as u64 && in_hand < replica.config.in_hand_max * times
+    }
+
+    /// Whether a command may join the open block.
+    pub(crate) fn admit(&self, replica: &Replica, priority: Priority) -> Result<(), Refusal> {
+        if !self.has_capacity(replica, priority) {
             return Err(BUSY);
         }
         if priority == Priority::Release {

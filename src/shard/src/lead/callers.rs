@@ -15,8 +15,8 @@ use palisade_wire::Push;
 
 use crate::action::Actions;
 use crate::lead::Lead;
-use crate::lead::admission::Priority;
 use crate::lead::pending::Origin;
+use crate::lead::priority::Priority;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 

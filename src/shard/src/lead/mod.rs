@@ -1,8 +1,8 @@
 //! One leadership, as a value. [`Lead`] is made when this node wins an election and consumed when it is deposed, so
 //! nothing that was decided in one leadership can be proposed in another. What must outlive it is in [`Replica`].
 //!
-//! A command goes through `precheck`, `requests`, `admission`, `pending` and `answers`. A renewal goes through
-//! `roll_call`, `confirmation`, `confirmed` and `session_clocks`. A silent session goes through `expiry`, which
+//! A command goes through `deferral`, `precheck`, `requests`, `admission`, `pending` and `answers`. A renewal goes
+//! through `roll_call`, `confirmation`, `confirmed` and `session_clocks`. A silent session goes through `expiry`, which
 //! explains its way. Requests that carry a token begin in `tokens`. The rules of sessions are in
 //! `docs/internals/sessions.md`.
 
@@ -12,11 +12,14 @@ mod attachments;
 mod awaits;
 mod callers;
 mod confirmation;
+mod deferral;
 mod expiry;
+mod fair_queue;
 pub(crate) mod leftovers;
 mod members;
 mod pending;
 mod precheck;
+mod priority;
 mod requests;
 mod resources;
 mod roll_call;
@@ -40,6 +43,7 @@ use palisade_types::{BlockBuilder, ConnId, NodeId, Refusal, Term, Time};
 
 use self::attachments::Attachments;
 use self::confirmation::Rounds;
+use self::deferral::Deferred;
 use self::expiry::{Ends, Own};
 use self::members::Ordered;
 pub(crate) use self::pending::Proof;
@@ -75,6 +79,7 @@ pub(crate) struct Lead {
     block_has_only_waiters: bool,
     /// What this leader has put into the open block by itself.
     own: Own,
+    deferred: Deferred,
     pending: Pending,
     window: Window,
     stages: Stages,
@@ -118,6 +123,7 @@ impl Lead {
             opened_at: replica.seen,
             block_has_only_waiters: true,
             own: Own::default(),
+            deferred: Deferred::new(&replica.config),
             pending: Pending::default(),
             window: Window::default(),
             stages: Stages::default(),
@@ -167,6 +173,7 @@ impl Lead {
         for origin in self.pending.take_all() {
             origin.refuse(Refusal::Interrupted { leader }, out);
         }
+        self.deferred.redirect_all(leader, out);
         self.rounds.redirect_all(leader, out);
         for item in self.roll.take_all() {
             item.redirect(leader, out);
@@ -181,6 +188,7 @@ impl Lead {
 
     pub(crate) fn on_closed(&mut self, now: Time, conn: ConnId) {
         self.succession.on_closed(now, conn);
+        self.deferred.close(conn);
         self.attachments.close(conn);
         self.waiter_conns.close(conn);
         self.tokens.close(conn);
@@ -208,7 +216,7 @@ impl Lead {
 
     /// When the leader needs a turn if nothing happens before.
     pub(crate) fn next_deadline(&self, replica: &Replica) -> Time {
-        let mut next = Time::FAR;
+        let mut next = self.deferred_deadline(replica);
         if self.serving {
             next = next.min(self.next_end(replica));
             if self.has_room_for_roll() {

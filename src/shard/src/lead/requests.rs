@@ -13,23 +13,48 @@ use palisade_types::{
 use palisade_wire::{Request, Wait};
 
 use crate::lead::Lead;
-use crate::lead::admission::{Priority, priority_of_end};
 use crate::lead::callers::{delegated, on_record};
 use crate::lead::confirmation::Item;
 use crate::lead::pending::{Origin, Proof};
+use crate::lead::priority::Priority;
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
 
 const NO_RESOURCE: &str = "a fenced acquire must name the resource that it protects";
 
 impl Lead {
-    pub(crate) fn take_request(
+    /// Takes a request that needs no log entry. These keep sessions alive, so they always pass.
+    pub(super) fn take_for_round(
         &mut self,
         replica: &mut Replica,
         now: Time,
-        conn: ConnId,
-        id: RequestId,
+        (conn, id): (ConnId, RequestId),
         proof: Proof,
+        request: Request,
+    ) -> Result<(), Refusal> {
+        self.precheck(replica, conn, proof, &request)?;
+        let item = match request {
+            Request::Renew { sessions } => return self.take_renewal(replica, now, conn, id, &sessions),
+            Request::Attach { token, session } => Item::Attach { conn, id, token, session },
+            Request::AttachMany { sessions } => Item::AttachMany { conn, id, sessions },
+            Request::Await { session, tickets } => {
+                self.must_own(replica, conn, proof, session)?;
+                Item::Await { conn, id, session, tickets }
+            }
+            _ => return Err(bad("this request is not handled by the leader (any node can answer it)")),
+        };
+        self.rounds.join(item);
+        Ok(())
+    }
+
+    /// Takes a request for the log. Its time to wait for a lock counts from when it `arrived`.
+    pub(super) fn take_command(
+        &mut self,
+        replica: &mut Replica,
+        arrived: Time,
+        (conn, id): (ConnId, RequestId),
+        proof: Proof,
+        priority: Priority,
         request: Request,
     ) -> Result<(), Refusal> {
         self.precheck(replica, conn, proof, &request)?;
@@ -49,10 +74,9 @@ impl Lead {
         }
         let origin = Origin::Client { conn, id, wait_until: None, proof };
         match request {
-            Request::Renew { sessions } => self.take_renewal(replica, now, conn, id, &sessions),
             Request::CloseSession { session } => {
-                self.admit(replica, Priority::Release)?;
-                let release_now = self.releases_of(replica, now, session);
+                self.admit(replica, priority)?;
+                let release_now = self.releases_of(replica, replica.seen, session);
                 self.push(
                     replica,
                     CommandRef::EndSession { session, cause: Cause::Closed, release_now },
@@ -65,7 +89,7 @@ impl Lead {
                 if class == Class::Fenced && resource.is_none() {
                     return Err(bad(NO_RESOURCE));
                 }
-                let (wait, wait_until) = until(now, wait);
+                let (wait, wait_until) = until(arrived, wait);
                 let origin = Origin::Client { conn, id, wait_until, proof };
                 let registers = resource.as_ref().is_some_and(|resource| replica.registers(resource));
                 let (key, resource) = (key.as_bytes(), resource.as_ref().map(|name| name.as_bytes()));
@@ -81,47 +105,38 @@ impl Lead {
                     registers,
                 };
                 let had_only_waiters = self.block_has_only_waiters;
-                self.submit(replica, command, origin, Priority::Growth)?;
+                self.submit(replica, command, origin, priority)?;
                 // Behind other waiters it is not next in line, so nobody gains if its block is sealed early.
                 self.block_has_only_waiters = had_only_waiters && wait && replica.machine.is_awaited(key);
                 Ok(())
             }
             Request::Campaign { session, ticket, key, value, wait } => {
-                let (wait, wait_until) = until(now, wait);
+                let (wait, wait_until) = until(arrived, wait);
                 let origin = Origin::Client { conn, id, wait_until, proof };
                 let command =
                     CommandRef::Campaign { session, ticket, key: key.as_bytes(), value: &value, wait };
-                self.submit(replica, command, origin, Priority::Value)
+                self.submit(replica, command, origin, priority)
             }
             Request::Proclaim { session, ticket, leads, value } => {
                 let command = CommandRef::Proclaim { session, ticket, leads, value: &value };
-                self.submit(replica, command, origin, Priority::Value)
+                self.submit(replica, command, origin, priority)
             }
-            Request::Downgrade { session, ticket, holds } => self.submit(
-                replica,
-                CommandRef::Downgrade { session, ticket, holds },
-                origin,
-                Priority::Growth,
-            ),
+            Request::Downgrade { session, ticket, holds } => {
+                self.submit(replica, CommandRef::Downgrade { session, ticket, holds }, origin, priority)
+            }
             Request::Release { session, ticket } => {
-                let priority = priority_of_end(replica, session, ticket);
                 self.submit(replica, CommandRef::Release { session, ticket }, origin, priority)
             }
             Request::Cancel { session, ticket } => {
-                let priority = priority_of_end(replica, session, ticket);
                 self.submit(replica, CommandRef::Cancel { session, ticket, timeout: false }, origin, priority)
             }
             Request::Put { session, ticket, key, value } => {
                 let command = CommandRef::Put { session, ticket, key: &key, value: &value };
-                self.submit(replica, command, origin, Priority::Value)
+                self.submit(replica, command, origin, priority)
             }
             Request::Delete { session, ticket, key } => {
                 let command = CommandRef::Delete { session, ticket, key: &key };
-                self.submit(replica, command, origin, Priority::Release)
-            }
-            Request::Await { session, tickets } => {
-                self.rounds.join(Item::Await { conn, id, session, tickets });
-                Ok(())
+                self.submit(replica, command, origin, priority)
             }
             Request::ExplainWait { session, ticket, holding } => {
                 self.requires(replica, ClusterVersion::EXPLAINED_WAITS)?;
@@ -130,13 +145,13 @@ impl Lead {
                     conn,
                     Deed::ExplainWait { session, ticket, holding },
                     origin,
-                    Priority::Growth,
+                    priority,
                 )
             }
             request if request.session().is_some() => {
-                self.take_kept(replica, now, (conn, id), proof, &request)
+                self.take_kept(replica, arrived, (conn, id), proof, priority, &request)
             }
-            request => self.take_sessionless(replica, now, (conn, id), origin, request),
+            request => self.take_sessionless(replica, (conn, id), origin, priority, request),
         }
     }
 
@@ -145,73 +160,47 @@ impl Lead {
     fn take_sessionless(
         &mut self,
         replica: &mut Replica,
-        now: Time,
         (conn, id): (ConnId, RequestId),
         origin: Origin,
+        priority: Priority,
         request: Request,
     ) -> Result<(), Refusal> {
         match request {
-            Request::OpenSession { token, ttl_ms, owner, incarnation } => self.submit_deed(
-                replica,
-                conn,
-                open(token, ttl_ms, &[owner, incarnation])?,
-                origin,
-                Priority::Growth,
-            ),
+            Request::OpenSession { token, ttl_ms, owner, incarnation } => {
+                self.submit_deed(replica, conn, open(token, ttl_ms, &[owner, incarnation])?, origin, priority)
+            }
             Request::OpenSessionFor { name, token, ttl_ms, tags } => {
                 self.requires(replica, ClusterVersion::ACCESS)?;
                 let named = Named {
                     caller: delegated(replica.clients.caller(conn), &name)?,
                     deed: open(token, ttl_ms, &tags)?,
                 };
-                self.admit_deed(replica, &named.caller, Priority::Growth)?;
+                self.admit_deed(replica, &named.caller, priority)?;
                 self.push_deed(replica, &named, origin);
                 Ok(())
             }
-            // It is how a session is kept, so it always passes, as a renewal does.
-            Request::Attach { token, session } => {
-                self.rounds.join(Item::Attach { conn, id, token, session });
-                Ok(())
-            }
-            Request::AttachMany { sessions } => {
-                self.rounds.join(Item::AttachMany { conn, id, sessions });
-                Ok(())
-            }
-            // It passes like a release: it is how a tenant is stopped that fills the log.
             Request::SetAccess { document, if_revision } => {
                 self.requires(replica, document.version())?;
-                self.submit_deed(
-                    replica,
-                    conn,
-                    Deed::SetAccess { document, if_revision },
-                    origin,
-                    Priority::Release,
-                )
+                self.submit_deed(replica, conn, Deed::SetAccess { document, if_revision }, origin, priority)
             }
             Request::SetLimits { changes, if_revision } => {
                 self.requires(replica, changes.min_version())?;
-                self.submit_deed(
-                    replica,
-                    conn,
-                    Deed::SetLimits { changes, if_revision },
-                    origin,
-                    Priority::Release,
-                )
+                self.submit_deed(replica, conn, Deed::SetLimits { changes, if_revision }, origin, priority)
             }
             Request::ResizePool { key, from, to } => {
                 self.requires(replica, ClusterVersion::POOLS)?;
-                self.submit_deed(replica, conn, Deed::ResizePool { key, from, to }, origin, Priority::Growth)
+                self.submit_deed(replica, conn, Deed::ResizePool { key, from, to }, origin, priority)
             }
             Request::SetService(mut order) => {
                 self.requires(replica, ClusterVersion::SERVICE)?;
                 order.by = Name::new(&on_record(replica.clients.caller(conn), &order.by)).unwrap_or(order.by);
-                self.submit_deed(replica, conn, Deed::SetService(*order), origin, Priority::Growth)
+                self.submit_deed(replica, conn, Deed::SetService(*order), origin, priority)
             }
             Request::ClaimResource { resource, key } => self.take_claim(replica, conn, id, resource, key),
             Request::Operate { by, reason, act } => {
-                self.take_order(replica, now, (conn, id), by, reason, act)
+                self.take_order(replica, (conn, id), priority, by, reason, act)
             }
-            _ => Err(bad("this request is not handled by the leader (any node can answer it)")),
+            _ => Err(bad("expected a request that needs no session")),
         }
     }
 
@@ -219,62 +208,56 @@ impl Lead {
     fn take_kept(
         &mut self,
         replica: &Replica,
-        now: Time,
+        arrived: Time,
         (conn, id): (ConnId, RequestId),
         proof: Proof,
+        priority: Priority,
         request: &Request,
     ) -> Result<(), Refusal> {
         let is_new = replica.machine.version() >= ClusterVersion::POOLS;
-        let (command, priority, wait_until) = match *request {
+        let (command, wait_until) = match *request {
             Request::SetNote { session, ticket, holds, ref value, release } => {
-                (CommandRef::SetNote { session, ticket, holds, value, release }, Priority::Value, None)
+                (CommandRef::SetNote { session, ticket, holds, value, release }, None)
             }
             Request::Write { session, ticket, ref write } => {
-                (CommandRef::Write { session, ticket, write: write.as_ref() }, Priority::Value, None)
+                (CommandRef::Write { session, ticket, write: write.as_ref() }, None)
             }
             Request::Once { session, ticket, ref key, ref slot, tries, wait }
             | Request::OnceOnOffer { session, ticket, ref key, ref slot, tries, wait } => {
-                let (wait, wait_until) = until(now, wait);
+                let (wait, wait_until) = until(arrived, wait);
                 let on_offer = is_new && matches!(request, Request::OnceOnOffer { .. });
-                (
-                    CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer },
-                    Priority::Growth,
-                    wait_until,
-                )
+                (CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer }, wait_until)
             }
-            // It passes like a release: a success that is refused makes the slot run again.
             Request::FinishRun { session, ticket, holds, status }
             | Request::StopRun { session, ticket, holds, status } => {
-                let (priority, is_stop) =
-                    (priority_of_end(replica, session, holds), matches!(request, Request::StopRun { .. }));
+                let is_stop = matches!(request, Request::StopRun { .. });
                 // Logged as a plain end after a raise, it would differ from its own repeat.
                 if is_stop && !is_new && (self.raising || !self.serving) {
                     return Err(BUSY);
                 }
                 let stopped = is_new && is_stop;
-                (CommandRef::FinishRun { session, ticket, holds, status, stopped }, priority, None)
+                (CommandRef::FinishRun { session, ticket, holds, status, stopped }, None)
             }
             Request::AcquirePlace { class: Class::Fenced, resource: None, .. } => {
                 return Err(bad(NO_RESOURCE));
             }
             Request::AcquirePlace { session, ticket, ref key, class, ref resource, size, wait, on_death } => {
-                let ((wait, wait_until), resource) = (until(now, wait), resource.as_deref());
+                let ((wait, wait_until), resource) = (until(arrived, wait), resource.as_deref());
                 let command =
                     CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death };
-                (command, Priority::Growth, wait_until)
+                (command, wait_until)
             }
             _ => return Err(bad("expected a request about a note, a job or a pool")),
         };
         self.submit(replica, command, Origin::Client { conn, id, wait_until, proof }, priority)
     }
 
-    /// An operator's action that frees something, as the state stands, passes when others do not. Any
-    /// other only makes the log grow; its answer still comes from the log.
+    /// Takes an operator's action. Its answer comes from the log, even if it changes nothing.
     fn take_order(
         &mut self,
         replica: &mut Replica,
-        now: Time,
         (conn, id): (ConnId, RequestId),
+        priority: Priority,
         by: Name,
         reason: Name,
         act: OperatorAct,
@@ -291,12 +274,9 @@ impl Lead {
         }
         self.check_transfer(replica, &act)?;
         self.check_members(replica, &act)?;
-        // A leader that has no room is one to hand over, or to replace.
-        let is_of_nodes = matches!(act, OperatorAct::Transfer { .. }) || act.is_of_members();
-        let passes = replica.machine.frees(&act) || is_of_nodes;
         let caller = Arc::clone(replica.clients.caller(conn));
-        self.admit_deed(replica, &caller, if passes { Priority::Release } else { Priority::Growth })?;
-        let release_now = ends.map_or(0, |session| self.releases_of(replica, now, session));
+        self.admit_deed(replica, &caller, priority)?;
+        let release_now = ends.map_or(0, |session| self.releases_of(replica, replica.seen, session));
         let by = on_record(&caller, &by);
         let command = CommandRef::Operator { by: &by, reason: &reason, act: act.as_ref(), release_now };
         let origin = match act {

@@ -20,9 +20,9 @@ use palisade_types::{ConnId, Key, Name, Refusal, Reply, RequestId};
 
 use crate::action::Actions;
 use crate::lead::Lead;
-use crate::lead::admission::Priority;
 use crate::lead::confirmation::Item;
 use crate::lead::pending::Origin;
+use crate::lead::priority::Priority;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 

@@ -17,9 +17,9 @@ use palisade_wire::Request;
 
 use crate::action::Actions;
 use crate::lead::Lead;
-use crate::lead::admission::Priority;
 use crate::lead::confirmation::Item;
 use crate::lead::pending::{Origin, Proof};
+use crate::lead::priority::Priority;
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
 

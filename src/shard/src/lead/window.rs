@@ -15,10 +15,6 @@ use palisade_types::{LogIndex, Time};
 /// A block that is not applied after so long is old.
 const OLD: Duration = Duration::from_millis(250);
 
-/// Who finds no room comes again after this. The room that a block leaves opens evenly over the same time. If it opened
-/// at once, those who were just answered would take it with their next commands, and the refused would starve.
-pub(crate) const COME_AGAIN: Duration = Duration::from_millis(100);
-
 /// What commands weigh: their number, or more if they are large.
 pub(crate) fn weight(commands: u32, bytes: usize) -> u64 {
     u64::from(commands).max((bytes / (BODY_BYTES_MAX / COMMANDS_MAX)) as u64)
@@ -41,8 +37,6 @@ pub(crate) struct Window {
     weight: u64,
     /// What the cluster has shown to commit in [`OLD`].
     shown: u64,
-    /// What applied blocks have left, in thousandths, and when all of it is open.
-    opening: (u64, Time),
 }
 
 impl Window {
@@ -59,13 +53,7 @@ impl Window {
             // A short queue that passes in time says nothing against a longer one.
             self.shown = if took < OLD { self.shown.max(shown) } else { shown };
             self.weight -= flight.weight;
-            self.opening = (self.not_yet_open(now) + flight.weight * 1_000, now + COME_AGAIN);
         }
-    }
-
-    fn not_yet_open(&self, now: Time) -> u64 {
-        let (weight, open_at) = self.opening;
-        weight.saturating_mul(nanos(open_at.since(now))) / nanos(COME_AGAIN)
     }
 
     /// The weight that it has room for in all.
@@ -75,8 +63,8 @@ impl Window {
     }
 
     /// How much of that is taken.
-    pub(crate) fn taken(&self, now: Time) -> u64 {
-        self.weight + self.not_yet_open(now).div_ceil(1_000)
+    pub(crate) fn taken(&self) -> u64 {
+        self.weight
     }
 }
 
@@ -104,14 +92,6 @@ mod tests {
         assert_eq!((w.size(at(269), LEAST), w.size(at(270), LEAST)), (2_500, LEAST));
         w.applied(at(1_020), LogIndex(2_101));
         assert_eq!(w.size(at(1_020), LEAST), 500, "the next flood is no longer than the cluster is quick");
-    }
-
-    #[test]
-    fn the_room_that_a_block_leaves_opens_evenly() {
-        let mut w = Window::default();
-        w.proposed(at(0), LogIndex(100), 100);
-        w.applied(at(5_000), LogIndex(100));
-        assert_eq!([5_000, 5_025, 5_100, 9_000].map(|ms| w.taken(at(ms))), [100, 75, 0, 0]);
     }
 
     #[test]

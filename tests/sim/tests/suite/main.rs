@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+mod announcements;
 mod copies;
 mod cut_from_leader;
 mod deadlocks;

@@ -63,3 +63,24 @@ fn on_slow_disks_everybody_is_served_beside_a_client_that_always_has_its_next_co
         assert!(w.fence(0, held).is_some());
     }
 }
+
+#[test]
+fn a_burst_is_served_without_a_refusal_and_a_release_and_another_client_overtake_it() {
+    let mut options = Options::by_hand(3, 3, 2);
+    (options.disk.floor, options.disk.spread) = (Duration::from_millis(2), Duration::from_micros(100));
+    options.shard.in_hand_max = 8;
+    let mut w = serving_with(options);
+    let [crowd, other] = [0, 1].map(|client| w.client_opens(client, 3 * SECOND).unwrap());
+    let [kept, passed] = ["kept", "passed"].map(|key| w.client_acquires(0, crowd, key, Wait::No).unwrap());
+    assert!(w.pass_until(SECOND, |w| w.fence(0, passed).is_some()).unwrap());
+    let burst: Vec<_> = (0..300).map(|_| w.client_acquires(0, crowd, "kept", Wait::No).unwrap()).collect();
+    let left = |w: &World| burst.iter().filter(|claim| w.has_claim(0, **claim)).count();
+    w.client_releases(0, passed).unwrap();
+    let next = w.client_acquires(1, other, "passed", Wait::Forever).unwrap();
+    assert!(w.pass_until(SECOND, |w| w.fence(1, next).is_some()).unwrap());
+    assert!(left(&w) > 200, "{}", left(&w));
+    w.pass(4 * SECOND).unwrap();
+    let counters = w.shard_at(w.serving().unwrap()).unwrap().counters();
+    assert_eq!((left(&w), counters.turned_away), (0, 0));
+    assert!(counters.deferred > 200 && w.fence(0, kept).is_some());
+}

@@ -1,0 +1,70 @@
+//! Requests that wait at a full leader.
+
+use super::*;
+
+/// A leader with room for one command, which has got so many acquires. Nothing is delivered yet.
+fn flooded(acquires: u64) -> (Cluster, usize, SessionId, Vec<RequestId>) {
+    let mut c = Cluster::new(|config| (config.in_hand_max, config.deferred_per_connection) = (1, 8));
+    let (session, leader) = (c.open(), c.leader().expect("a leader"));
+    let ids = (1..=acquires).map(|ticket| c.send(leader, acquire(session, ticket))).collect();
+    (c, leader, session, ids)
+}
+
+fn hang_disks(c: &mut Cluster) {
+    c.nodes.iter_mut().for_each(|node| node.hung = Some(Vec::new()));
+}
+
+fn answered(c: &Cluster, at: usize) -> Vec<RequestId> {
+    c.nodes[at].replies.iter().map(|(id, _)| *id).collect()
+}
+
+#[test]
+fn releases_go_first_and_then_connections_keep_their_order() {
+    let (mut c, leader, session, acquires) = flooded(6);
+    let releases = [1, 7, 8].map(|n| c.send(leader, Request::Release { session, ticket: Ticket(n) }));
+    c.pass(Duration::from_millis(200));
+    assert_eq!(answered(&c, leader), [&acquires[..1], &releases, &acquires[1..]].concat());
+    let counters = c.nodes[leader].shard.counters();
+    assert_eq!((counters.deferred, counters.turned_away), (7, 0));
+}
+
+#[test]
+fn an_acquire_that_its_own_release_overtakes_holds_nothing() {
+    let (mut c, leader, session, _) = flooded(2);
+    for ticket in [1, 2].map(Ticket) {
+        c.send(leader, Request::Release { session, ticket });
+    }
+    c.pass(Duration::from_millis(200));
+    assert!(matches!(c.ask(leader, acquire(session, 3)), Reply::Granted { .. }));
+}
+
+#[test]
+fn too_many_and_too_old_requests_are_refused_while_renewals_pass() {
+    let (mut c, leader, session, acquires) = flooded(9);
+    hang_disks(&mut c);
+    c.pass(Duration::from_secs(1));
+    let busy = |retry_after_ms| Reply::Refused(Refusal::Busy { retry_after_ms });
+    assert_eq!(c.ask(leader, acquire(session, 10)), busy(1_000));
+    assert_eq!(c.ask(leader, Request::Renew { sessions: vec![session] }), Reply::Renewed { refused: vec![] });
+    assert_eq!(answered(&c, leader), []);
+    c.pass(Duration::from_millis(600));
+    assert!(acquires[1..].iter().all(|id| c.take(leader, *id) == Some(busy(100))));
+}
+
+#[test]
+fn the_requests_of_a_closed_connection_are_dropped() {
+    let (mut c, leader, _, acquires) = flooded(4);
+    c.turn(leader, Some(Input::ConnClosed { conn: CONN }));
+    c.pass(Duration::from_secs(2));
+    assert_eq!(answered(&c, leader), acquires[..1]);
+}
+
+#[test]
+fn a_leader_that_goes_redirects_them() {
+    let (mut c, leader, _, acquires) = flooded(4);
+    c.turn(leader, Some(Input::HandOver));
+    c.pass(Duration::from_millis(200));
+    for id in &acquires[1..] {
+        assert!(matches!(c.take(leader, *id), Some(Reply::Refused(Refusal::NotLeader { .. }))));
+    }
+}

@@ -14,6 +14,7 @@ use core::ops::Bound;
 
 use foldhash::fast::FixedState;
 
+use crate::few::Few;
 use crate::garbage::Garbage;
 use crate::index::Index;
 use crate::slab::{NONE, Slot};
@@ -25,10 +26,10 @@ const SEGMENT: usize = 512;
 /// The bound of the last range. It is above every name, because UTF-8 never has this byte.
 const TOP: &[u8] = &[0xff];
 
-/// What is needed to remove or rehash a slot without reading its name.
+/// What is needed to remove a slot without reading its name.
 #[derive(Clone, Copy, Default)]
 struct Entry {
-    hash: u64,
+    hash: u32,
     bucket: u32,
     position: u32,
 }
@@ -64,12 +65,19 @@ struct Bucket {
 
 pub(crate) struct Catalog {
     hasher: FixedState,
-    by_hash: Index<Slot>,
+    /// Each slot with its hash, so that neither a miss nor the growth of a table reads a record.
+    by_hash: Index<(u32, Slot)>,
     entries: Entries,
     /// The number of each bucket, by its bound. Only the last bucket can be empty.
     ranges: BTreeMap<Box<[u8]>, u32>,
     buckets: Vec<Bucket>,
     unused_buckets: Vec<u32>,
+}
+
+/// The tables use both ends of 64 bits.
+#[inline]
+pub(crate) fn spread(hash: u32) -> u64 {
+    u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 impl Catalog {
@@ -89,28 +97,33 @@ impl Catalog {
     }
 
     #[inline]
-    pub(crate) fn hash(&self, name: &[u8]) -> u64 {
+    pub(crate) fn hash(&self, name: &[u8]) -> u32 {
         let mut hash = self.hasher.build_hasher();
         hash.write(name);
-        hash.finish()
+        hash.finish() as u32
     }
 
     #[inline]
     pub(crate) fn find<'a>(&self, name: &[u8], name_of: impl Fn(Slot) -> &'a [u8]) -> Option<Slot> {
-        self.by_hash.find(self.hash(name), |&slot| name_of(slot) == name).copied()
+        let hash = self.hash(name);
+        self.by_hash
+            .find(spread(hash), |&(of, slot)| of == hash && name_of(slot) == name)
+            .map(|&(_, slot)| slot)
     }
 
     /// The slot that probably has the name with this hash, or [`NONE`]. For prefetching.
     #[inline]
-    pub(crate) fn guess(&self, hash: u64) -> Slot {
-        self.by_hash.find(hash, |_| true).copied().unwrap_or(NONE)
+    pub(crate) fn guess(&self, hash: u32) -> Slot {
+        self.by_hash.find(spread(hash), |&(of, _)| of == hash).map_or(NONE, |&(_, slot)| slot)
     }
 
-    /// Reads what the removal of a slot will need. The result means nothing.
-    #[inline]
-    pub(crate) fn touch(&self, slot: Slot) -> u64 {
-        let Entry { hash, bucket, position } = self.entries.get(slot);
-        u64::from(self.guess(hash) ^ self.buckets[bucket as usize].slots[position as usize])
+    /// Prefetches what the removal of these slots will need, one step at a time for all of them.
+    pub(crate) fn warm_removals(&self, slots: &Few<Slot>) {
+        let entries = slots.pass(|slot| self.entries.get(slot));
+        entries.touch(|it| Some(self.buckets[it.bucket as usize].slots[it.position as usize].into()));
+        let moved = entries.pass(|it| self.buckets[it.bucket as usize].slots.last().copied());
+        moved.touch(|slot| Some(self.entries.get(slot?).hash.into()));
+        entries.touch(|it| Some(self.guess(it.hash).into()));
     }
 
     /// Adds a slot whose name is not in the catalog.
@@ -121,7 +134,7 @@ impl Catalog {
         let slots = &mut self.buckets[bucket as usize].slots;
         *self.entries.get_mut(slot) = Entry { hash, bucket, position: slots.len() as u32 };
         slots.push(slot);
-        self.by_hash.insert(hash, slot, |&slot| self.entries.get(slot).hash);
+        self.by_hash.insert(spread(hash), (hash, slot), |&(hash, _)| spread(hash));
         if slots.len() == BUCKET_MAX {
             self.split(bucket, name_of);
         }
@@ -154,7 +167,9 @@ impl Catalog {
 
     pub(crate) fn remove(&mut self, slot: Slot) {
         let Entry { hash, bucket: number, position } = self.entries.get(slot);
-        self.by_hash.remove(hash, |&other| other == slot).expect("only what was inserted is removed");
+        self.by_hash
+            .remove(spread(hash), |&(_, other)| other == slot)
+            .expect("only what was inserted is removed");
         let bucket = &mut self.buckets[number as usize];
         bucket.slots.swap_remove(position as usize);
         if let Some(&moved) = bucket.slots.get(position as usize) {

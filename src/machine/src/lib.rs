@@ -94,6 +94,7 @@ mod downgrade;
 mod election;
 mod ended;
 mod ending;
+mod few;
 mod findings;
 mod garbage;
 mod grant;

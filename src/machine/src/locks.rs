@@ -1,6 +1,7 @@
 //! The records of keys: found by hash, listed in order, reclaimed when idle for longest.
 
 use alloc::vec::Vec;
+use core::hint::black_box;
 
 use foldhash::fast::FixedState;
 use palisade_types::limits::KEY_COST;
@@ -8,6 +9,7 @@ use palisade_types::{Class, Epoch, Key, Name};
 
 use crate::catalog::Catalog;
 use crate::claims::List;
+use crate::few::{AHEAD, Few};
 use crate::garbage::Garbage;
 use crate::idle::{Idle, Rank, exceeds_reserve};
 use crate::limits::EVICTIONS_MAX;
@@ -180,8 +182,20 @@ impl Locks {
         self.records.restore_free(slot) && self.histories.restore_free(slot)
     }
 
-    /// Puts a record from a snapshot in its place. False if that is taken, or its key or registered resource has another.
-    pub(crate) fn restore(&mut self, slot: Slot, lock: Lock) -> bool {
+    /// Puts records from a snapshot in their places. False if a place is taken, or a key or registered resource has
+    /// another record.
+    pub(crate) fn restore(&mut self, locks: Vec<(Slot, Lock)>) -> bool {
+        for some in locks.chunks(AHEAD) {
+            let keys: Few<u32> = some.iter().map(|(_, lock)| self.by_key.hash(lock.key.as_bytes())).collect();
+            keys.touch(|hash| Some(self.by_key.guess(hash).into()));
+            self.warm_creations(
+                &some.iter().map(|(_, lock)| lock.is_registered().then(|| lock.resource_bytes())).collect(),
+            );
+        }
+        locks.into_iter().all(|(slot, lock)| self.restore_one(slot, lock))
+    }
+
+    fn restore_one(&mut self, slot: Slot, lock: Lock) -> bool {
         let chunk_or_group = if lock.holder == NONE { NONE } else { lock.chunk_or_group };
         let registered = lock.resource.as_ref().filter(|_| lock.is_registered());
         if self.find(lock.key.as_bytes()).or_else(|| self.registered_for(registered?)).is_some()
@@ -231,27 +245,28 @@ impl Locks {
     }
 
     #[inline]
-    pub(crate) fn hash_of(&self, key: &[u8]) -> u64 {
+    pub(crate) fn hash_of(&self, key: &[u8]) -> u32 {
         self.by_key.hash(key)
     }
 
     /// A record that is that of the key with this hash, if it has one.
     #[inline]
-    pub(crate) fn guess(&self, hash: u64) -> Slot {
+    pub(crate) fn guess(&self, hash: u32) -> Slot {
         self.by_key.guess(hash)
     }
 
-    /// The same for the record that is registered for a resource.
-    #[inline]
-    pub(crate) fn guess_registered(&self, resource: &[u8]) -> Slot {
-        self.by_resource.guess(self.by_resource.hash(resource))
+    /// Prefetches what new records with these resources will need.
+    pub(crate) fn warm_creations(&self, resources: &Few<Option<&[u8]>>) {
+        let hashes = resources.pass(|resource| Some(self.by_resource.hash(resource?)));
+        hashes.touch(|hash| Some(self.by_resource.guess(hash?).into()));
+        let count = hashes.items().len();
+        black_box(self.records.look_free(count) ^ self.histories.look_free(count));
     }
 
-    /// Reads a record's entries in the catalogs, for the sake of reading.
-    #[inline]
-    pub(crate) fn look_catalogs(&self, slot: Slot) -> u64 {
-        self.by_key.touch(slot)
-            ^ if self.records[slot].is_registered() { self.by_resource.touch(slot) } else { 0 }
+    pub(crate) fn warm_removals(&self, slots: &Few<Slot>) {
+        self.by_key.warm_removals(slots);
+        let registered = slots.items().iter().copied().filter(|&slot| self.records[slot].is_registered());
+        self.by_resource.warm_removals(&registered.collect());
     }
 
     /// Reads from an idle key's place in the order, for the sake of reading.

@@ -11,47 +11,12 @@ use core::hint::black_box;
 use palisade_types::{LogIndex, Name, SessionId, SessionToken, Ticket};
 
 use crate::command::CommandRef;
+use crate::few::{AHEAD, Few};
 use crate::idle::Rank;
 use crate::locks::Lock;
 use crate::machine::Machine;
 use crate::session::Session;
 use crate::slab::{NONE, Slot};
-
-/// How many commands are looked at together: enough to wait in common, and what they fetch stays in the
-/// first cache until it is used.
-const AHEAD: usize = 32;
-
-/// At most one item for each command.
-struct Few<T> {
-    items: [T; AHEAD],
-    len: usize,
-}
-
-impl<T: Copy + Default> Few<T> {
-    fn new() -> Few<T> {
-        Few { items: [T::default(); AHEAD], len: 0 }
-    }
-
-    #[inline]
-    fn push(&mut self, item: T) {
-        self.items[self.len] = item;
-        self.len += 1;
-    }
-
-    /// One step for each item.
-    #[inline]
-    fn pass<U: Copy + Default>(&self, step: impl Fn(T) -> U) -> Few<U> {
-        let mut items = [U::default(); AHEAD];
-        items.iter_mut().zip(&self.items[..self.len]).for_each(|(to, &item)| *to = step(item));
-        Few { items, len: self.len }
-    }
-
-    /// A last step, which only reads.
-    #[inline]
-    fn touch(&self, read: impl Fn(T) -> Option<u64>) {
-        black_box(self.items[..self.len].iter().fold(0, |sum, &item| sum ^ read(item).unwrap_or(0)));
-    }
-}
 
 impl Machine {
     /// Fetches what the next few commands will work on into the caches, and returns how many commands
@@ -69,10 +34,10 @@ impl Machine {
                 _ => {}
             }
         }
-        if acquires.len > 1 {
+        if acquires.items().len() > 1 {
             self.warm_acquires(&acquires);
         }
-        if releases.len > 1 {
+        if releases.items().len() > 1 {
             self.warm_releases(&releases);
         }
         count
@@ -89,16 +54,16 @@ impl Machine {
         }
     }
 
-    fn warm_acquires(&self, acquires: &Few<(LogIndex, u64, Option<&[u8]>)>) {
+    fn warm_acquires(&self, acquires: &Few<(LogIndex, u32, Option<&[u8]>)>) {
         let locks = acquires.pass(|(_, hash, _)| self.locks.guess(hash));
         let sessions = acquires.pass(|(opened, ..)| self.sessions.guess(opened));
-        if locks.items[..locks.len].contains(&NONE) {
-            acquires.touch(|(.., resource)| Some(self.locks.guess_registered(resource?).into()));
+        if locks.items().contains(&NONE) {
+            self.locks.warm_creations(&acquires.pass(|(.., resource)| resource));
         }
         let locks = locks.pass(|slot| self.locks.records.get(slot));
         self.warm_trailers(&sessions, |slot| slot);
         let sessions = sessions.pass(|slot| self.sessions.records.get(slot));
-        black_box(self.claims.records.look_free(acquires.len));
+        black_box(self.claims.records.look_free(acquires.items().len()));
         sessions.touch(|session| session.map(|session| session.opened.0 ^ owner(session)));
         locks.touch(|lock| lock.map(|lock| names(lock) ^ self.locks.look_idle(lock)));
     }
@@ -125,8 +90,7 @@ impl Machine {
         locks.touch(|found| {
             found.and_then(|(slot, lock)| self.locks.history(slot).tenure(lock.epoch)).map(|t| t.session.0)
         });
-        let brief =
-            locks.items[..locks.len].iter().flatten().filter(|(_, lock)| lock.rank == Rank::Brief).count();
+        let brief = locks.items().iter().flatten().filter(|(_, lock)| lock.rank == Rank::Brief).count();
         if brief > 1 {
             self.warm_oldest(brief);
         }
@@ -134,12 +98,11 @@ impl Machine {
 
     /// The release of a new key usually pushes out the oldest, which has long left the caches.
     fn warm_oldest(&self, count: usize) {
-        let mut slots = Few::new();
-        self.locks.idle_of(Rank::Brief).take(count).for_each(|slot| slots.push(slot));
+        let slots: Few<Slot> = self.locks.idle_of(Rank::Brief).take(count).collect();
         let locks = slots.pass(|slot| self.locks.records.get(slot));
         slots.touch(|slot| self.locks.history(slot).iter().next().map(|tenure| tenure.session.0));
         locks.touch(|lock| lock.map(names));
-        slots.touch(|slot| Some(self.locks.look_catalogs(slot)));
+        self.locks.warm_removals(&slots);
     }
 }
 

@@ -8,7 +8,7 @@ use foldhash::fast::FixedState;
 use palisade_types::limits::{RESOURCE_CLAIM_COST, RESOURCE_KEYS_SHOWN};
 use palisade_types::{Key, Name};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, spread};
 use crate::garbage::Garbage;
 use crate::idle::exceeds_reserve;
 use crate::index::Index;
@@ -121,7 +121,7 @@ impl Registry {
     }
 
     pub(crate) fn resources_of(&self, key: &str) -> &[Name] {
-        let hash = self.sole_by_resource.hash(key.as_bytes());
+        let hash = spread(self.sole_by_resource.hash(key.as_bytes()));
         self.by_key.find(hash, |it| *it.key == *key).map_or(&[], |it| &it.resources)
     }
 
@@ -140,7 +140,7 @@ impl Registry {
         let number = self.last;
         self.bytes += cost(&resource, &key);
         self.by_age.insert(number, (resource.clone(), key.clone()));
-        let hash = self.sole_by_resource.hash(key.as_bytes());
+        let hash = spread(self.sole_by_resource.hash(key.as_bytes()));
         match self.by_key.find_mut(hash, |it| it.key == key) {
             Some(claimant) => claimant.resources.push(resource.clone()),
             None => {
@@ -196,7 +196,7 @@ impl Registry {
             None => self.leave_conflict(resource, key),
         };
         let Some(number) = number else { return false };
-        let hash = self.sole_by_resource.hash(key.as_bytes());
+        let hash = spread(self.sole_by_resource.hash(key.as_bytes()));
         let claimant = self.by_key.find_mut(hash, |it| it.key == *key).expect("a claim is in every index");
         claimant.resources.retain(|other| other != resource);
         if claimant.resources.is_empty() {

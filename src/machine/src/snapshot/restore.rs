@@ -225,11 +225,7 @@ impl Restore {
                 };
                 if format >= 5 { to.all(what, v5::session, put) } else { to.all(what, session, put) }
             }
-            section::LOCKS => {
-                let what = "two records have the same key, registered resource or position";
-                let put = |(slot, lock)| m.locks.restore(slot, lock);
-                if format >= 6 { to.all(what, v6::lock, put) } else { to.all(what, lock, put) }
-            }
+            section::LOCKS => take_locks(to, format, &mut m.locks),
             section::HISTORIES => {
                 to.all(PLACES, history, |(slot, history)| m.locks.histories_mut().restore(slot, history))
             }
@@ -285,7 +281,21 @@ impl Restore {
     }
 }
 
-/// The same for the sections that the head does not count. The one record of some of them counts those behind it.
+/// Keys are taken a chunk at a time, so that their lookups overlap.
+fn take_locks(mut to: Taker<'_>, format: u16, locks: &mut Locks) -> Result<usize, SnapshotFault> {
+    let (what, mut taken) = ("two records have the same key, registered resource or position", Vec::new());
+    let put = |record| {
+        taken.push(record);
+        true
+    };
+    let count = if format >= 6 { to.all(what, v6::lock, put) } else { to.all(what, lock, put) }?;
+    if !locks.restore(taken) {
+        *to.wrong = Some(what);
+    }
+    Ok(count)
+}
+
+/// Takes a section that the head does not count. The one record of some of them counts those behind it.
 fn take_uncounted(
     at: u16,
     mut to: Taker<'_>,

@@ -7,6 +7,7 @@ mod openapi;
 mod pins;
 mod routes;
 mod secured;
+mod threads;
 mod ties;
 
 use std::os::unix::fs::PermissionsExt;
@@ -57,9 +58,23 @@ fn what_is_beyond_a_limit_is_refused_and_others_are_served() {
     let proxy = Proxy::start(&cluster, "a", "");
     let slow = limits::begin_slowly(&proxy);
     limits::bad_requests_are_told_why(&proxy);
-    limits::a_flood_leaves_room_for_renewals(&cluster);
+    limits::a_flood_leaves_room_for_renewals(&cluster, "");
     limits::a_rate_binds_its_caller_alone(&cluster);
     limits::slow_senders_are_cut_off(slow);
+}
+
+#[test]
+fn a_proxy_with_several_threads_acts_as_one_proxy() {
+    let _one = one_cluster();
+    let cluster = cluster();
+    let proxy = Proxy::start(&cluster, "a", threads::OPTION);
+    threads::each_thread_renews_and_none_acknowledges_an_ended_session(&proxy);
+    threads::a_grant_reaches_every_request_that_waits_for_it(&cluster, &proxy);
+    threads::a_shared_wait_ends_the_previous_one_and_gets_the_grant(&proxy);
+    threads::a_stop_answers_the_waits_and_watches_of_all_threads(&cluster, proxy);
+    limits::a_flood_leaves_room_for_renewals(&cluster, threads::OPTION);
+    Proxy::start(&cluster, "b", "--threads auto").holder("auto");
+    cluster.ends("palisade proxy --threads 0", 64, "from 1 to 64, or auto");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::snapshots::run;
-use crate::support::{Cluster, PATIENCE, Process, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, Process, http_threads, one_cluster, until};
 use crate::upgrade::all_at;
 
 pub(crate) struct Proxy {
@@ -181,14 +181,14 @@ fn equal_watchers_are_one_watch_and_others_pass_the_limit_of_a_connection() {
         assert_eq!(stream.status(), 200);
         stream.lists_nothing("asked");
     }
-    until("one watch", || (watches_at_nodes(&cluster) == 1).then_some(()));
+    until("one watch for each thread", || (watches_at_nodes(&cluster) == http_threads()).then_some(()));
     let gauges =
         || ["watchers", "upstream_watches"].map(|name| proxy.metric("", &format!("palisade_proxy_{name}")));
-    assert_eq!(gauges(), [300, 1]);
+    assert_eq!(gauges(), [300, http_threads()]);
 
     let mut others: Vec<Stream> =
         (0..30).map(|n| proxy.watch("", &json!({ "key": format!("k{n}") }))).collect();
-    until("a watch for each", || (watches_at_nodes(&cluster) == 31).then_some(()));
+    until("a watch for each", || (watches_at_nodes(&cluster) == 30 + http_threads()).then_some(()));
     cluster.prints("palisade lock --advisory k29 -- true");
     equal.iter_mut().for_each(|stream| stream.sees_a_turn_at("k29"));
     others[29].next("listing");
@@ -230,7 +230,8 @@ fn each_token_sees_what_it_may_and_a_right_that_is_taken_away_relists_or_ends() 
     let mut bob = proxy.watch(&bearer("bob"), &all);
     alice.iter_mut().chain([&mut bob]).for_each(|stream| stream.lists_nothing("asked"));
     until("a watch for each token", || {
-        (proxy.metric(&bearer("bob"), "palisade_proxy_upstream_watches") == 2).then_some(())
+        (proxy.metric(&bearer("bob"), "palisade_proxy_upstream_watches") == 1 + http_threads().min(2))
+            .then_some(())
     });
     lock("k/b1");
     lock("k/a1");

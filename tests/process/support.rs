@@ -74,7 +74,18 @@ pub(crate) fn program(path: impl AsRef<OsStr>) -> Command {
             command.env_remove(name);
         }
     }
+    if http_threads() > 1 {
+        command.envs(
+            ["PALISADE_HTTP_THREADS", "PALISADE_PROXY_THREADS"]
+                .map(|name| (name, http_threads().to_string())),
+        );
+    }
     command
+}
+
+/// How many threads serve HTTP in each node and proxy, unless a test says otherwise.
+pub(crate) fn http_threads() -> u64 {
+    std::env::var("PALISADE_TEST_HTTP_THREADS").map_or(1, |count| count.parse().expect("a number of threads"))
 }
 
 /// What a finished process left.

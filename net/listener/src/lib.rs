@@ -3,7 +3,7 @@
 //!
 //! `server.rs` accepts, `conversation.rs` serves one connection, `link.rs` records what each connection is doing, and
 //! `connections.rs` chooses those to close. `certificates.rs` reads and reloads the certificate of a proxy or a gate,
-//! and `report.rs` has the metrics of credentials.
+//! and `report.rs` has the metrics of credentials. `threads.rs` lets a server use several cores.
 
 mod address;
 mod certificates;
@@ -14,6 +14,7 @@ mod loan;
 mod report;
 mod server;
 mod socket;
+mod threads;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -25,6 +26,7 @@ pub use loan::Loan;
 pub use report::{CredentialReport, refused_files};
 pub use server::{Counts, Limits, Server, raise_file_limit};
 pub use socket::{Bound, Listener};
+pub use threads::{PerThread, Running, ThreadSetup, Threads};
 
 /// What a panic leaves behind these locks is still usable: they guard times and counts.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,5 +1,6 @@
 //! Accepts connections on one or more sockets, within limits that they share.
 
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,6 +15,7 @@ use crate::connections::Connections;
 use crate::conversation::{Service, converse};
 use crate::link::Link;
 use crate::socket::Listener;
+use crate::threads::Threads;
 
 /// How often the time limits are checked.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,9 +63,14 @@ pub struct Server {
 
 impl Server {
     pub fn new(limits: Limits) -> Arc<Server> {
+        Server::on(Threads::default(), limits)
+    }
+
+    /// A server that gives its connections to these threads in turn. The limits apply to all threads together.
+    pub fn on(threads: Threads, limits: Limits) -> Arc<Server> {
         Arc::new(Server {
             limits,
-            connections: Connections::new(limits.connections),
+            connections: Connections::new(limits.connections, threads),
             overdue: AtomicU64::new(0),
             displaced: AtomicU64::new(0),
             is_stopping: watch::Sender::new(false),
@@ -87,7 +94,7 @@ impl Server {
         accepting.shutdown().await;
         self.is_stopping.send_replace(true);
         let finished = timeout(grace, self.connections.ended()).await;
-        self.connections.end(|_| true);
+        self.connections.end(|_| true).await;
         finished.is_ok()
     }
 
@@ -109,20 +116,24 @@ impl Server {
     async fn accept(self: Arc<Self>, listener: Listener, service: Arc<impl Service>) {
         let is_full = || self.connections.len() + service.other_descriptors() >= self.limits.connections;
         let mut next_warning = Instant::now();
-        loop {
-            let accepted = listener.accept(self.limits.unread).await;
+        let threads = &self.connections.threads;
+        for thread in (0..threads.count()).cycle() {
+            let accepted = poll_fn(|cx| {
+                let _entered = threads.enter(thread);
+                listener.poll_accept(cx, self.limits.unread)
+            });
+            let accepted = accepted.await;
             if accepted.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::ConnectionAborted) {
                 continue;
             }
             // Another error mostly means that too many files are open.
             if accepted.is_err() || is_full() {
-                self.displaced.fetch_add(self.connections.make_way() as u64, Ordering::Relaxed);
-                tokio::task::yield_now().await;
+                self.displaced.fetch_add(self.connections.make_way().await as u64, Ordering::Relaxed);
             }
             match accepted {
                 Ok(link) if !is_full() => {
                     let talk = converse(Arc::clone(&self), Arc::clone(&service), Arc::clone(&link));
-                    self.connections.spawn(link, talk);
+                    self.connections.spawn(thread, link, talk);
                 }
                 Ok(_) => drop(self.displaced.fetch_add(1, Ordering::Relaxed)),
                 Err(error) => {
@@ -139,14 +150,15 @@ impl Server {
     async fn sweep(self: Arc<Self>) {
         loop {
             sleep(SWEEP_INTERVAL).await;
-            let now = Instant::now();
-            self.connections.end(|link: &Link| {
-                let is_overdue = link.is_overdue(now, &self.limits);
+            let (server, now) = (Arc::clone(&self), Instant::now());
+            let goes = move |link: &Link| {
+                let is_overdue = link.is_overdue(now, &server.limits);
                 if is_overdue {
-                    self.overdue.fetch_add(1, Ordering::Relaxed);
+                    server.overdue.fetch_add(1, Ordering::Relaxed);
                 }
                 is_overdue || link.is_abandoned(now)
-            });
+            };
+            self.connections.end(goes).await;
         }
     }
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -127,20 +128,21 @@ impl From<TcpListener> for Listener {
 
 impl Listener {
     /// The peer may leave data unacknowledged for the time `unread`. That ends the streams to a host that has vanished.
-    pub(crate) async fn accept(&self, unread: Duration) -> io::Result<Arc<Link>> {
-        match &self.0 {
+    /// The new socket belongs to the current runtime, which need not be the listener's.
+    pub(crate) fn poll_accept(&self, cx: &mut Context<'_>, unread: Duration) -> Poll<io::Result<Arc<Link>>> {
+        Poll::Ready(match &self.0 {
             Kind::Tcp(socket) => {
-                let (stream, from) = socket.accept().await?;
+                let (stream, from) = ready!(socket.poll_accept(cx))?;
                 // Without these all works, only later.
                 let _ = stream.set_nodelay(true);
                 let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(unread));
                 Ok(Link::new(Stream::Tcp(stream), Peer::Host(from.ip().to_canonical()), Some(from)))
             }
             Kind::Unix { socket, .. } => {
-                let (stream, _) = socket.accept().await?;
+                let (stream, _) = ready!(socket.poll_accept(cx))?;
                 let user = stream.peer_cred()?.uid();
                 Ok(Link::new(Stream::Unix(stream), Peer::User(user), None))
             }
-        }
+        })
     }
 }

@@ -56,6 +56,8 @@ pub struct Config {
     /// Whether callers without a token act under the proxy's own name. Otherwise they are anonymous.
     pub own_name: bool,
     pub limits: Limits,
+    /// How many threads serve callers, including the thread that runs [`crate::Proxy::serve`]. They share the limits.
+    pub threads: usize,
 }
 
 impl Config {
@@ -70,6 +72,7 @@ impl Config {
             insecure: false,
             own_name: false,
             limits: Limits::DEFAULT,
+            threads: 1,
         }
     }
 

@@ -29,9 +29,9 @@ mod rules;
 mod serve;
 mod shards;
 mod shared;
+mod sync;
+mod upstreams;
 mod watch;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use config::{Config, Limits, StartError, TlsFiles};
 pub use palisade_listener::Address;
@@ -39,8 +39,3 @@ pub use serve::Proxy;
 #[expect(deprecated, reason = "it was released")]
 pub use serve::block_on;
 pub use shared::CurrentTls;
-
-/// What a panic leaves behind these locks is still usable: they guard counts and caches.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

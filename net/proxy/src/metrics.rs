@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use axum::http::StatusCode;
 use palisade_client::upstream::Counters;
-use palisade_listener::Counts;
+use palisade_listener::{Counts, PerThread, Threads};
 
-use crate::lock;
 use crate::problem::Code;
+use crate::sync::lock;
 
 /// How many of something there are now.
 #[derive(Clone, Default)]
@@ -49,10 +49,26 @@ impl Counter {
     }
 }
 
-#[derive(Default)]
+/// A counter for each label. Each thread counts separately, and a scrape adds the counts up.
+struct Labeled<L>(PerThread<Mutex<BTreeMap<L, u64>>>);
+
+impl<L: Copy + Ord> Labeled<L> {
+    fn count(&self, label: L) {
+        *lock(self.0.local()).entry(label).or_default() += 1;
+    }
+
+    fn sums(&self) -> BTreeMap<L, u64> {
+        let mut sums = BTreeMap::new();
+        for counts in self.0.iter() {
+            lock(counts).iter().for_each(|(label, count)| *sums.entry(*label).or_default() += count);
+        }
+        sums
+    }
+}
+
 pub(crate) struct Metrics {
-    answers: Mutex<BTreeMap<(&'static str, u16), u64>>,
-    refusals: Mutex<BTreeMap<&'static str, u64>>,
+    answers: Labeled<(&'static str, u16)>,
+    refusals: Labeled<&'static str>,
     pub(crate) conflicts: Counter,
     pub(crate) ties: Gauge,
     pub(crate) ties_broken: Counter,
@@ -68,18 +84,30 @@ pub(crate) struct Levels {
 }
 
 impl Metrics {
+    pub(crate) fn new(threads: &Threads) -> Metrics {
+        Metrics {
+            answers: Labeled(threads.each(Mutex::default)),
+            refusals: Labeled(threads.each(Mutex::default)),
+            conflicts: Counter::default(),
+            ties: Gauge::default(),
+            ties_broken: Counter::default(),
+            watchers: Gauge::default(),
+            upstream_watches: Gauge::default(),
+        }
+    }
+
     pub(crate) fn answered(&self, route: &'static str, status: StatusCode) {
-        *lock(&self.answers).entry((route, status.as_u16())).or_default() += 1;
+        self.answers.count((route, status.as_u16()));
     }
 
     pub(crate) fn refused(&self, code: Code) {
-        *lock(&self.refusals).entry(code.word()).or_default() += 1;
+        self.refusals.count(code.word());
     }
 
     /// The text format of Prometheus.
     pub(crate) fn render(&self, Levels { connections, upstreams, totals }: Levels) -> String {
         let mut out = String::new();
-        let answers = lock(&self.answers).clone().into_iter();
+        let answers = self.answers.sums().into_iter();
         let answers =
             answers.map(|((route, status), n)| (format!(r#"{{route="{route}",status="{status}"}}"#), n));
         family(
@@ -88,7 +116,7 @@ impl Metrics {
             "Requests answered, by route and HTTP status.",
             answers,
         );
-        let refusals = lock(&self.refusals).clone().into_iter();
+        let refusals = self.refusals.sums().into_iter();
         let refusals = refusals.map(|(code, n)| (format!(r#"{{code="{code}"}}"#), n));
         family(&mut out, "palisade_proxy_refusals_total", "Requests that failed, by error code.", refusals);
         let mut one = |name, help, value| family(&mut out, name, help, [("", value)]);

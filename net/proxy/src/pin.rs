@@ -27,7 +27,7 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<ClusterPin>, Problem> {
 pub(crate) async fn identify(entry: &Entry) -> Result<(), Problem> {
     entry.shards().await?;
     // A dead shard 0 must not hold up the requests for other shards, so its last hello then stands.
-    match timeout(HEAD_START, entry.upstream.identify()).await {
+    match timeout(HEAD_START, entry.upstreams.local()?.identify()).await {
         Ok(Err(failure)) => Err(entry.problem(failure)),
         _ => Ok(()),
     }

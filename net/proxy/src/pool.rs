@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock, RwLock};
 use std::time::Duration;
 
 use palisade_client::ClientConfig;
 use palisade_client::upstream::{Answer, Counters, Failure, Identity, KnownLayout, Upstream};
-use palisade_listener::Peer;
+use palisade_listener::{Peer, PerThread, Threads};
 use palisade_tls::TokenHash;
 use palisade_types::ShardId;
 use palisade_types::reply::Consistency;
@@ -19,8 +19,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::config::Config;
-use crate::lock;
 use crate::problem::{Code, Problem};
+use crate::sync::{AtomicInstant, read, write};
+use crate::upstreams::Upstreams;
 use crate::watch::LazySource;
 
 /// The most trials at once, and the most for one peer.
@@ -43,10 +44,10 @@ const UNUSED_MAX_IF_PLAIN: Duration = Duration::from_secs(12);
 pub(crate) struct Entry {
     pub(crate) key: Key,
     pub(crate) identity: Identity,
-    pub(crate) upstream: Upstream,
+    pub(crate) upstreams: Upstreams,
     /// Whether it might read a node's status when a node last said so.
     pub(crate) sees_status: AtomicBool,
-    pub(crate) watches: LazySource,
+    pub(crate) watches: PerThread<LazySource>,
     refusal: OnceLock<String>,
 }
 
@@ -72,11 +73,13 @@ impl Entry {
     /// The same, and waits so long for the end of a claim that is queued.
     pub(crate) async fn claim(&self, request: Request, wait: Duration) -> Result<Answer, Problem> {
         let shard = self.shard_for(&request).await?;
-        self.upstream.call(shard, request, wait).await.map_err(|failure| self.problem(failure))
+        let upstream = self.upstreams.of_request(&request)?;
+        upstream.call(shard, request, wait).await.map_err(|failure| self.problem(failure))
     }
 
     pub(crate) async fn call_at(&self, shard: ShardId, request: Request) -> Result<Answer, Problem> {
-        self.upstream.call(shard, request, Duration::ZERO).await.map_err(|failure| self.problem(failure))
+        let upstream = self.upstreams.of_request(&request)?;
+        upstream.call(shard, request, Duration::ZERO).await.map_err(|failure| self.problem(failure))
     }
 
     /// Whether the nodes accept the identity now.
@@ -133,13 +136,15 @@ pub(crate) struct Pool {
     plain: Option<ClientConfig>,
     pub(crate) layout: KnownLayout,
     tokens_max: usize,
-    state: Mutex<State>,
+    threads: Threads,
+    /// A request of a known identity only reads it.
+    state: RwLock<State>,
 }
 
 #[derive(Default)]
 struct State {
     /// Each with its last use.
-    entries: BTreeMap<Key, (Arc<Entry>, Instant)>,
+    entries: BTreeMap<Key, (Arc<Entry>, AtomicInstant)>,
     trials: BTreeMap<Key, (Peer, watch::Receiver<Option<EntryResult>>)>,
     /// Each with the time at which it is forgotten.
     refusals: BTreeMap<Key, (String, Instant)>,
@@ -148,10 +153,17 @@ struct State {
 }
 
 impl Pool {
-    pub(crate) fn new(config: &Config) -> Arc<Pool> {
+    pub(crate) fn new(config: &Config, threads: &Threads) -> Arc<Pool> {
         let (cluster, plain, tokens_max) =
             (config.cluster.clone(), config.plain.clone(), config.limits.tokens);
-        Arc::new(Pool { cluster, plain, layout: KnownLayout::default(), tokens_max, state: Mutex::default() })
+        Arc::new(Pool {
+            cluster,
+            plain,
+            layout: KnownLayout::default(),
+            tokens_max,
+            threads: threads.clone(),
+            state: RwLock::default(),
+        })
     }
 
     pub(crate) fn accepts_plain(&self) -> bool {
@@ -175,14 +187,16 @@ impl Pool {
     }
 
     fn find(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> Result<Found, Problem> {
-        let (mut state, now) = (lock(&self.state), Instant::now());
-        if let Some((entry, used)) = state.entries.get_mut(&key) {
-            if entry.refusal.get().is_none() {
-                *used = now;
-                return Ok(Found::Entry(Arc::clone(entry)));
-            }
-            state.remove(key, now);
+        let now = Instant::now();
+        if let Some(entry) = read(&self.state).working(key, now) {
+            return Ok(Found::Entry(entry));
         }
+        let mut state = write(&self.state);
+        // A trial may have ended on another thread meanwhile.
+        if let Some(entry) = state.working(key, now) {
+            return Ok(Found::Entry(entry));
+        }
+        state.remove(key, now);
         if let Some((why, _)) = state.refusals.get(&key).filter(|(_, until)| now < *until) {
             return Err(Failure::Unauthenticated(why.clone()).into());
         }
@@ -193,31 +207,31 @@ impl Pool {
         if key.token().is_some() && (state.trials.len() >= TRIALS_MAX || of_peer >= TRIALS_OF_PEER_MAX) {
             return Err(Problem::busy("too many new tokens are being checked"));
         }
-        let (entry, (result, trial)) = (self.start(key, identity)?, watch::channel(None));
+        let (entry, (result, trial)) = (self.start(key, identity), watch::channel(None));
         state.trials.insert(key, (peer, trial.clone()));
         let pool = Arc::clone(self);
         tokio::spawn(async move { result.send_replace(Some(pool.try_out(key, entry).await)) });
         Ok(Found::OnTrial(trial))
     }
 
-    fn start(&self, key: Key, identity: Identity) -> EntryResult {
-        let upstream =
-            Upstream::start(self.cluster(key), identity.clone(), &self.layout).map_err(|error| {
-                Problem::new(Code::Unavailable, format!("the proxy cannot connect to the cluster: {error}"))
-            })?;
-        Ok(Arc::new(Entry {
+    fn start(&self, key: Key, identity: Identity) -> Arc<Entry> {
+        let (cluster, layout) = (self.cluster(key).clone(), self.layout.clone());
+        Arc::new(Entry {
             key,
-            identity,
-            upstream,
+            identity: identity.clone(),
+            upstreams: Upstreams::new(
+                &self.threads,
+                Box::new(move || Upstream::start(&cluster, identity.clone(), &layout)),
+            ),
             sees_status: AtomicBool::new(false),
-            watches: LazySource::default(),
+            watches: self.threads.each(LazySource::default),
             refusal: OnceLock::new(),
-        }))
+        })
     }
 
     async fn try_out(&self, key: Key, entry: Arc<Entry>) -> EntryResult {
         let checked = entry.check().await;
-        let (mut state, now) = (lock(&self.state), Instant::now());
+        let (mut state, now) = (write(&self.state), Instant::now());
         state.trials.remove(&key);
         state.remember_refusal(key, &entry, now);
         checked.map_err(Problem::of_read)?;
@@ -229,32 +243,39 @@ impl Pool {
             let detail = format!("this proxy has reached its limit of {} tokens in use", self.tokens_max);
             return Err(Problem::busy_for(Duration::from_secs(1), detail));
         }
-        state.entries.insert(key, (Arc::clone(&entry), now));
+        state.entries.insert(key, (Arc::clone(&entry), AtomicInstant::new(now)));
         Ok(entry)
     }
 
     /// The entry that was used last, of those that the nodes have not refused.
     pub(crate) fn any(&self) -> Option<Arc<Entry>> {
-        let state = lock(&self.state);
+        let state = read(&self.state);
         let working = state.entries.values().filter(|(entry, _)| entry.refusal.get().is_none());
-        working.max_by_key(|(_, used)| *used).map(|(entry, _)| Arc::clone(entry))
+        working.max_by_key(|(_, used)| used.get()).map(|(entry, _)| Arc::clone(entry))
     }
 
     /// The number of entries, and what all have done since the start.
     pub(crate) fn totals(&self) -> (usize, Counters) {
-        let state = lock(&self.state);
-        let all = state.entries.values().map(|(entry, _)| entry.upstream.counters());
+        let state = read(&self.state);
+        let all = state.entries.values().map(|(entry, _)| entry.upstreams.counters());
         (state.entries.len(), all.fold(state.past, |sum, counters| sum + counters))
     }
 
     pub(crate) fn sweep(&self, now: Instant) {
-        let mut state = lock(&self.state);
+        let mut state = write(&self.state);
         state.refusals.retain(|_, (_, until)| now < *until);
         state.remove_unused(now, UNUSED_MAX);
     }
 }
 
 impl State {
+    /// Returns the entry and notes its use, unless the nodes have refused it.
+    fn working(&self, key: Key, now: Instant) -> Option<Arc<Entry>> {
+        let (entry, used) = self.entries.get(&key).filter(|(entry, _)| entry.refusal.get().is_none())?;
+        used.raise(now);
+        Some(Arc::clone(entry))
+    }
+
     fn tokens(&self) -> usize {
         self.entries.keys().filter(|key| key.token().is_some()).count()
     }
@@ -262,12 +283,12 @@ impl State {
     /// Removes the entries that are refused, and those that no request has held for so long.
     fn remove_unused(&mut self, now: Instant, unused_max: Duration) {
         let mut gone = Vec::new();
-        for (key, (entry, used)) in &mut self.entries {
+        for (key, (entry, used)) in &self.entries {
             if Arc::strong_count(entry) > 1 {
-                *used = now;
+                used.raise(now);
             }
             let unused_max = if matches!(key, Key::Plain(_)) { UNUSED_MAX_IF_PLAIN } else { unused_max };
-            if entry.refusal.get().is_some() || now > *used + unused_max {
+            if entry.refusal.get().is_some() || now > used.get() + unused_max {
                 gone.push(*key);
             }
         }
@@ -276,7 +297,7 @@ impl State {
 
     fn remove(&mut self, key: Key, now: Instant) {
         if let Some((entry, _)) = self.entries.remove(&key) {
-            self.past = self.past + entry.upstream.counters();
+            self.past = self.past + entry.upstreams.counters();
             self.remember_refusal(key, &entry, now);
         }
     }

@@ -1,7 +1,11 @@
 //! How much each caller may ask. What keeps or ends a session is counted apart, so that no other load crowds it out.
+//!
+//! The limits are exact across threads. The counts are atomic, so only a new caller and the sweep make a thread wait.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use palisade_listener::Peer;
@@ -9,8 +13,8 @@ use palisade_tls::TokenHash;
 use tokio::time::Instant;
 
 use crate::config::Limits;
-use crate::lock;
 use crate::problem::Problem;
+use crate::sync::{AtomicInstant, read, write};
 
 /// The most lists of renewals that a caller has in progress.
 const LISTS_MAX: usize = 256;
@@ -44,19 +48,19 @@ pub(crate) struct Quotas {
     /// In progress in the ordinary lane for all callers. The other connections are always to be had for renewals.
     ordinary_max: usize,
     rate: u32,
-    counts: Mutex<Counts>,
-}
-
-#[derive(Default)]
-struct Counts {
-    callers: BTreeMap<(Caller, Lane), Usage>,
-    ordinary: usize,
+    ordinary: AtomicUsize,
+    callers: RwLock<BTreeMap<(Caller, Lane), Arc<Usage>>>,
 }
 
 struct Usage {
-    requests: usize,
+    requests: AtomicUsize,
     /// When the requests so far would have been over, had they come at the allowed rate.
-    paid_until: Instant,
+    paid_until: AtomicInstant,
+}
+
+/// Adds one to a count that is below `max`. Returns whether it did.
+fn take_one(count: &AtomicUsize, max: usize) -> bool {
+    count.try_update(Relaxed, Relaxed, |count| (count < max).then_some(count + 1)).is_ok()
 }
 
 impl Quotas {
@@ -65,7 +69,8 @@ impl Quotas {
             requests_max: limits.requests.min(limits.connections - limits.connections / 3),
             ordinary_max: limits.connections - limits.connections.div_ceil(8),
             rate: limits.rate.max(1),
-            counts: Mutex::default(),
+            ordinary: AtomicUsize::new(0),
+            callers: RwLock::default(),
         })
     }
 
@@ -76,37 +81,46 @@ impl Quotas {
         lane: Lane,
         now: Instant,
     ) -> Result<Permit, Problem> {
-        let Counts { callers, ordinary } = &mut *lock(&self.counts);
-        let usage = callers.entry((caller, lane)).or_insert(Usage { requests: 0, paid_until: now });
+        let usage = self.usage(caller, lane, now);
         let max = if lane == Lane::Lists { LISTS_MAX.min(self.requests_max) } else { self.requests_max };
-        if usage.requests >= max {
+        if !take_one(&usage.requests, max) {
             return Err(Problem::busy(format!(
                 "a client can have at most {max} requests of this kind in progress"
             )));
         }
-        if lane == Lane::Ordinary && *ordinary >= self.ordinary_max {
+        if lane == Lane::Ordinary && !take_one(&self.ordinary, self.ordinary_max) {
+            usage.requests.fetch_sub(1, Relaxed);
             return Err(Problem::busy(format!(
-                "this proxy has reached its limit of {ordinary} requests in progress"
+                "this proxy has reached its limit of {} requests in progress",
+                self.ordinary_max
             )));
         }
-        let paid_until = usage.paid_until.max(now) + Duration::from_secs(1) / self.rate;
-        if paid_until > now + BURST {
+        let permit = Permit { quotas: Arc::clone(self), usage, caller, lane };
+        if let Err(excess) = permit.usage.paid_until.advance(now, Duration::from_secs(1) / self.rate, BURST) {
             let detail = format!("a client can send at most {} requests of this kind per second", self.rate);
-            return Err(Problem::busy_for(paid_until - (now + BURST), detail));
+            return Err(Problem::busy_for(excess, detail));
         }
-        *usage = Usage { requests: usage.requests + 1, paid_until };
-        *ordinary += usize::from(lane == Lane::Ordinary);
-        Ok(Permit { quotas: Arc::clone(self), caller, lane })
+        Ok(permit)
     }
 
-    /// Forgets the callers that have their whole quota again.
+    fn usage(&self, caller: Caller, lane: Lane, now: Instant) -> Arc<Usage> {
+        if let Some(usage) = read(&self.callers).get(&(caller, lane)) {
+            return Arc::clone(usage);
+        }
+        let new = || Arc::new(Usage { requests: AtomicUsize::new(0), paid_until: AtomicInstant::new(now) });
+        Arc::clone(write(&self.callers).entry((caller, lane)).or_insert_with(new))
+    }
+
+    /// Forgets the callers that have their whole quota again, unless another thread is about to count a request.
     pub(crate) fn sweep(&self, now: Instant) {
-        lock(&self.counts).callers.retain(|_, usage| usage.requests > 0 || usage.paid_until > now);
+        write(&self.callers)
+            .retain(|_, usage| Arc::get_mut(usage).is_none_or(|usage| usage.paid_until.get() > now));
     }
 }
 
 pub(crate) struct Permit {
     quotas: Arc<Quotas>,
+    usage: Arc<Usage>,
     caller: Caller,
     lane: Lane,
 }
@@ -124,10 +138,9 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut counts = lock(&self.quotas.counts);
-        counts.ordinary -= usize::from(self.lane == Lane::Ordinary);
-        if let Some(usage) = counts.callers.get_mut(&(self.caller, self.lane)) {
-            usage.requests -= 1;
+        self.usage.requests.fetch_sub(1, Relaxed);
+        if self.lane == Lane::Ordinary {
+            self.quotas.ordinary.fetch_sub(1, Relaxed);
         }
     }
 }
@@ -149,7 +162,29 @@ mod tests {
         quotas.sweep(now);
         assert_eq!(passed(1, Lane::Ordinary, now + Duration::from_millis(300)), 3);
         quotas.sweep(now + Duration::from_secs(2));
-        assert!(lock(&quotas.counts).callers.is_empty());
+        assert!(read(&quotas.callers).is_empty());
+    }
+
+    #[test]
+    fn threads_that_race_with_each_other_and_the_sweep_get_exactly_the_limit() {
+        for (limits, callers, expected) in [
+            (Limits { rate: 5_000, ..Limits::DEFAULT }, 1, 5_000),
+            (Limits { requests: 6_000, ..Limits::DEFAULT }, 1, 6_000),
+            (Limits { connections: 8_000, ..Limits::DEFAULT }, 4, 7_000),
+        ] {
+            let (quotas, now) = (Quotas::new(limits), Instant::now());
+            let ask = |n: u32| {
+                quotas.sweep(now);
+                quotas.admit(user(n % callers), Lane::Ordinary, now).ok()
+            };
+            let held = std::thread::scope(|scope| {
+                let threads = [(); 4].map(|()| scope.spawn(|| Vec::from_iter((0..4_000).filter_map(ask))));
+                threads.map(|thread| thread.join().unwrap())
+            });
+            assert_eq!(held.into_iter().flatten().count(), expected);
+            assert_eq!(quotas.ordinary.load(Relaxed), 0);
+            assert!(read(&quotas.callers).values().all(|usage| usage.requests.load(Relaxed) == 0));
+        }
     }
 
     #[test]

@@ -12,8 +12,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::call::Call;
-use crate::lock;
 use crate::problem::{Code, Problem};
+use crate::sync::lock;
 
 /// A generation of remembered pairs ends at this size or age. The cluster may lose a pair, as when its key is retired.
 const PAIRS_MAX: usize = 200_000;

@@ -8,7 +8,9 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::Response;
 use futures_util::future::LocalBoxFuture;
-use palisade_listener::{Address, Bound, Link, Service, Serving, TlsSet, raise_file_limit};
+use palisade_listener::{
+    Address, Bound, Link, Service, Serving, ThreadSetup, Threads, TlsSet, raise_file_limit,
+};
 use palisade_tls::Reloading;
 use palisade_tls::rustls::{CommonState, ServerConfig};
 use tokio::runtime::Runtime;
@@ -16,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::call::{Origin, PlainLinks};
-use crate::config::{Config, Limits, StartError};
+use crate::config::{Config, StartError};
 use crate::precheck::Ingress;
 use crate::problem::Problem;
 use crate::shared::{CurrentTls, Shared};
@@ -34,6 +36,7 @@ pub struct Proxy {
     tls: Option<CurrentTls>,
     /// If it reloads its certificate itself.
     files: Option<Arc<Reloading<TlsSet>>>,
+    setup: ThreadSetup,
 }
 
 impl Proxy {
@@ -59,8 +62,15 @@ impl Proxy {
                 .map_err(|error| StartError::Listen { address: address.clone(), error })
         };
         let sockets = config.listen.iter().map(bind).collect::<Result<_, _>>()?;
-        config.limits.connections = config.limits.connections.min(room_for_connections(config.limits));
-        Ok(Proxy { config, sockets, tls, files: None })
+        config.limits.connections = config.limits.connections.min(room_for_connections(&config));
+        Ok(Proxy { config, sockets, tls, files: None, setup: Arc::new(|_| ()) })
+    }
+
+    /// Runs `setup` first on each thread that the proxy starts. It gets the thread's number, from 1 on, or `None` on a
+    /// helper thread for blocking work.
+    #[must_use]
+    pub fn on_thread_start(self, setup: impl Fn(Option<usize>) + Send + Sync + 'static) -> Proxy {
+        Proxy { setup: Arc::new(setup), ..self }
     }
 
     /// Where it listens, with the ports that were chosen for 0.
@@ -71,9 +81,11 @@ impl Proxy {
     /// Serves until `stop` completes. Waits and streams are then answered at once, and no session is closed.
     ///
     /// # Errors
-    /// When the runtime does not take a socket.
+    /// When the runtime does not take a socket, or a thread cannot be started.
     pub async fn serve(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        let shared = Shared::new(&self.config, self.tls, self.files.clone());
+        // All threads run until the last request has ended, because a request may use another thread's upstream.
+        let (threads, _running) = Threads::start(self.config.threads, &self.setup)?;
+        let shared = Shared::new(&self.config, &threads, self.tls, self.files.clone());
         let mut ports = Vec::new();
         for socket in self.sockets {
             let is_tcp = matches!(socket.address, Address::Tcp(_));
@@ -107,10 +119,10 @@ pub fn block_on(runtime: &Runtime, task: LocalBoxFuture<'_, ()>) {
 }
 
 /// How many connections fit into the limit on open files, after raising it.
-fn room_for_connections(limits: Limits) -> usize {
+fn room_for_connections(Config { limits, threads, .. }: &Config) -> usize {
     let files = limits.files.min(raise_file_limit());
-    // An identity has a connection each for calls, renewals and watches, and five standbys at three nodes.
-    files - limits.tokens.saturating_mul(8).saturating_add(256).min(files / 4)
+    // On each thread, an identity has a connection each for calls, renewals and watches, and five standbys at three nodes.
+    files - limits.tokens.saturating_mul(8 * threads.max(&1)).saturating_add(256).min(files / 4)
 }
 
 async fn sweep(shared: Arc<Shared>) {

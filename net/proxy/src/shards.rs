@@ -24,7 +24,7 @@ pub(crate) fn ask_each<F: Future>(
 
 impl Entry {
     pub(crate) async fn shards(&self) -> Result<u32, Problem> {
-        self.upstream.shards().await.map_err(|failure| self.problem(failure))
+        self.upstreams.local()?.shards().await.map_err(|failure| self.problem(failure))
     }
 
     pub(crate) async fn shard_of_session(&self, session: SessionId) -> Result<ShardId, Problem> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use palisade_client::Credentials;
 use palisade_client::upstream::Identity;
-use palisade_listener::{CredentialReport, Limits, Server, TlsSet};
+use palisade_listener::{CredentialReport, Limits, PerThread, Server, Threads, TlsSet};
 use palisade_tls::Reloading;
 
 use crate::config::Config;
@@ -35,31 +35,31 @@ pub(crate) struct Shared {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) resources: Resources,
-    pub(crate) watches: WatchDriver,
+    pub(crate) watches: PerThread<WatchDriver>,
     pub(crate) metrics: Metrics,
 }
 
 impl Shared {
     pub(crate) fn new(
         config: &Config,
+        threads: &Threads,
         tls: Option<CurrentTls>,
         tls_files: Option<Arc<Reloading<TlsSet>>>,
     ) -> Arc<Shared> {
-        let metrics = Metrics::default();
+        let metrics = Metrics::new(threads);
         Arc::new(Shared {
             tokenless: if config.own_name { Identity::Own } else { Identity::Anonymous },
-            server: Server::new(Limits {
-                connections: config.limits.connections,
-                idle: IDLE_MAX,
-                unread: UNREAD_MAX,
-            }),
+            server: Server::on(
+                threads.clone(),
+                Limits { connections: config.limits.connections, idle: IDLE_MAX, unread: UNREAD_MAX },
+            ),
             tls,
             tls_files,
             credentials: config.cluster.credentials.clone(),
             quotas: Quotas::new(config.limits),
-            pool: Pool::new(config),
+            pool: Pool::new(config, threads),
             resources: Resources::new(),
-            watches: WatchDriver::new(metrics.upstream_watches.clone()),
+            watches: WatchDriver::for_each(threads, &metrics.upstream_watches),
             metrics,
         })
     }

@@ -7,7 +7,10 @@
 //! 2. `feeds.rs` encodes the event once (`events.rs`), and appends it to the buffer (`buffer.rs`) of its *feed*. A feed
 //!    is one upstream watch with all the callers that read it.
 //! 3. The driver wakes those callers. The [`Stream`] of each takes the event when its connection has room.
+//!
+//! Each thread has its own driver and feeds, so an event never crosses threads. They share only `budget.rs`.
 
+mod budget;
 mod buffer;
 mod driver;
 mod events;
@@ -97,7 +100,7 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
         Some(asked) => Some(newest(&call, &selector, asked.0).await.map_err(Problem::of_read)?),
         None => None,
     };
-    let watcher = call.shared.watches.join(&call, selector, known, floor)?;
+    let watcher = call.shared.watches.local().join(&call, selector, known, floor)?;
     tokio::select! {
         served = watcher.served() => served.map_err(|end| problem(end, &call.entry))?,
         () = call.stopping() => return Err(Problem::stopping()),

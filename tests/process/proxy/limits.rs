@@ -54,8 +54,8 @@ pub(super) fn bad_requests_are_told_why(proxy: &Proxy) {
     proxy.tcp().write(&format!("{chunked}{:x}\r\n{long}\r\n", long.len())).answer().is(413, "too_large");
 }
 
-pub(super) fn a_flood_leaves_room_for_renewals(cluster: &Cluster) {
-    let proxy = Proxy::start(cluster, "narrow", "--connections-max 24");
+pub(super) fn a_flood_leaves_room_for_renewals(cluster: &Cluster, options: &str) {
+    let proxy = Proxy::start(cluster, "narrow", &format!("--connections-max 24 {options}"));
     let session = proxy.holder("flooded");
     let mut waiters: Vec<_> = (0..16).map(|_| proxy.tcp()).collect();
     for waiter in &mut waiters {

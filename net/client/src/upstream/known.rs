@@ -1,17 +1,17 @@
 //! The cluster information that all upstreams of a proxy share.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use palisade_client_core::Layout;
-use palisade_types::ClusterIdentity;
+use palisade_types::{ClusterId, ClusterIdentity};
 
 use crate::pin::ClusterPin;
 
 /// The cluster's layout, as reported in the last handshake. The upstreams of a proxy share this value, so that they all
 /// use the same cluster.
 #[derive(Clone, Default)]
-pub struct KnownLayout(Arc<(AtomicU32, Mutex<Option<Hello>>)>);
+pub struct KnownLayout(Arc<(AtomicU32, RwLock<Option<Hello>>)>);
 
 pub(super) struct Hello {
     pub(super) layout: Layout,
@@ -19,14 +19,24 @@ pub(super) struct Hello {
 }
 
 impl KnownLayout {
-    pub(super) fn hello(&self) -> MutexGuard<'_, Option<Hello>> {
-        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn hello(&self) -> RwLockReadGuard<'_, Option<Hello>> {
+        self.0.1.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn set(&self, layout: Layout, identity: Option<ClusterIdentity>) {
-        let mut known = self.hello();
+    /// Replaces the layout, unless another thread has replaced the cluster `seen` first. Returns whether it did.
+    pub(super) fn replace(
+        &self,
+        seen: Option<ClusterId>,
+        layout: Layout,
+        identity: Option<ClusterIdentity>,
+    ) -> bool {
+        let mut known = self.0.1.write().unwrap_or_else(PoisonError::into_inner);
+        if known.as_ref().map(|hello| hello.layout.cluster) != seen {
+            return false;
+        }
         self.0.0.store(layout.shards, Ordering::Relaxed);
         *known = Some(Hello { layout, identity });
+        true
     }
 
     /// Returns the cluster ID, if the last handshake included one.

@@ -135,8 +135,11 @@ impl Task {
         if (has_hello || self.upstream.cluster() != self.seen)
             && let Some(layout) = self.upstream.layout()
         {
-            self.seen = Some(layout.cluster);
-            self.known.set(layout, self.upstream.identity());
+            let cluster = layout.cluster;
+            match self.known.replace(self.seen, layout, self.upstream.identity()) {
+                true => self.seen = Some(cluster),
+                false => self.share_layout(now, has_hello),
+            }
         }
     }
 

@@ -158,7 +158,7 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
     let mut has = None;
     // A stale read needs no quorum, so its answer comes before that of the claim.
     let compare = async {
-        has = size_of_pool(&call, pool.clone()).await;
+        has = size_of_pool(&call, pool.clone(), Consistency::Stale).await;
         std::future::pending().await
     };
     let mut claimed = tokio::select! {
@@ -167,8 +167,10 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
         claimed = asked => claimed?,
     };
     if has.is_none() {
-        // There was no pool. Another caller may have created it just before this claim arrived.
-        has = tokio::time::timeout(SIZE_WAIT, size_of_pool(&call, pool)).await.ok().flatten();
+        // There was no pool. Another caller may have created it just before this claim arrived. This thread's
+        // upstream may be at a follower, which has not yet applied the claim.
+        let read = size_of_pool(&call, pool, Consistency::Linearizable);
+        has = tokio::time::timeout(SIZE_WAIT, read).await.ok().flatten();
     }
     if let State::Granted { key, place, .. } = &mut claimed.state {
         *place = place_of(&key.0).map(|(_, place)| place);
@@ -176,8 +178,8 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
     Ok(Claimed { of: has.filter(|has| *has != size.get()), ..claimed })
 }
 
-async fn size_of_pool(call: &Call, key: Key) -> Option<u16> {
-    let read = Request::Read { consistency: Consistency::Stale, query: Query::Pool { key } };
+async fn size_of_pool(call: &Call, key: Key, consistency: Consistency) -> Option<u16> {
+    let read = Request::Read { consistency, query: Query::Pool { key } };
     let Reply::Pools { rows, .. } = call.entry.call(read).await.ok()?.reply else { return None };
     rows.first().map(|pool| pool.size)
 }

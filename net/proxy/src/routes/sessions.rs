@@ -275,7 +275,7 @@ async fn by_shard(entry: &Entry, sessions: Handles) -> Result<BTreeMap<ShardId, 
 }
 
 async fn renew_at(entry: &Entry, shard: ShardId, sessions: Handles) -> Result<Renewal, Problem> {
-    entry.upstream.renew(shard, sessions).await.map_err(|failure| entry.problem(failure))
+    entry.upstreams.local()?.renew(shard, sessions).await.map_err(|failure| entry.problem(failure))
 }
 
 /// Succeeds only if all parts are renewed, and returns their lost claims. The end of one is told at once, and closes no

@@ -56,9 +56,10 @@ async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Js
     let (entry, handle) = (&call.entry, (session.token(), session.id()));
     let shard = entry.shard_of_session(session.id()).await?;
     let tickets = tickets.iter().map(|ticket| palisade_types::Ticket(ticket.0)).collect();
+    let upstream = entry.upstreams.of_session(session.token())?;
     let awaited = tokio::select! {
         biased;
-        awaited = entry.upstream.await_any(shard, handle, tickets, Duration::from_millis(wait_ms.0)) => awaited,
+        awaited = upstream.await_any(shard, handle, tickets, Duration::from_millis(wait_ms.0)) => awaited,
         () = call.stopping() => return Err(Problem::stopping()),
         // The caller has probably gone, so the wait ends. One that has only closed its sending side gets an answer.
         () = call.serving.link.stopped_sending() => Ok(Awaited::default()),

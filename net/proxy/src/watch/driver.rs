@@ -9,15 +9,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use palisade_client::upstream::{Failure, News, PATIENCE, WatchId, Watches};
+use palisade_listener::{PerThread, Threads};
 use palisade_types::Selector;
 use tokio::time::{Instant, timeout_at};
 
 use super::SIZES;
+use super::budget::Budget;
 use super::buffer::Position;
 use super::feeds::{Effect, End, Feeds, Service, WatcherId};
 use crate::call::Call;
-use crate::lock;
 use crate::metrics::{Counted, Gauge};
+use crate::sync::lock;
 
 /// A proxy that notices a deadline so late was busy itself, and the node's answer may lie here unread. A refusal would
 /// only bring the caller back, so it waits again, …
@@ -47,23 +49,27 @@ impl Hash for Source {
 #[derive(Default)]
 pub(crate) struct LazySource(OnceLock<Source>);
 
-/// All watchers of a proxy.
+/// All watchers of one thread.
 #[derive(Clone)]
 pub(crate) struct WatchDriver(Arc<Mutex<State>>);
 
 struct State {
     feeds: Feeds<Source>,
+    budget: Budget,
     wakers: HashMap<WatcherId, Waker>,
     gauge: Gauge,
     upstream: HashMap<WatchId, Counted>,
 }
 
 impl WatchDriver {
-    /// The gauge counts its upstream watches.
-    pub(crate) fn new(gauge: Gauge) -> WatchDriver {
-        let state =
-            State { feeds: Feeds::new(SIZES), wakers: HashMap::new(), gauge, upstream: HashMap::new() };
-        WatchDriver(Arc::new(Mutex::new(state)))
+    /// The gauge counts the upstream watches of all threads.
+    pub(crate) fn for_each(threads: &Threads, gauge: &Gauge) -> PerThread<WatchDriver> {
+        let budget = Budget::new(SIZES.budget, threads.count());
+        threads.each(|| {
+            let (feeds, budget, gauge) = (Feeds::new(SIZES), budget.clone(), gauge.clone());
+            let state = State { feeds, budget, wakers: HashMap::new(), gauge, upstream: HashMap::new() };
+            WatchDriver(Arc::new(Mutex::new(state)))
+        })
     }
 
     pub(super) fn join(
@@ -82,23 +88,27 @@ impl WatchDriver {
     }
 
     fn source(&self, call: &Call) -> Result<Source, Failure> {
-        if let Some(source) = call.entry.watches.0.get() {
+        if let Some(source) = call.entry.watches.local().0.get() {
             return Ok(source.clone());
         }
         let driver = self.clone();
         let tell = move |news: Vec<(WatchId, News)>| {
-            driver.with(|state| news.into_iter().for_each(|(id, news)| state.feeds.tell(id, news)));
+            driver.with(|state| {
+                state.feeds.set_budget(state.budget.limit());
+                news.into_iter().for_each(|(id, news)| state.feeds.tell(id, news));
+            });
         };
         let watches =
             Watches::start(call.shared.pool.cluster(call.entry.key), call.entry.identity.clone(), tell)
                 .map_err(|error| Failure::Unavailable(error.to_string()))?;
-        Ok(call.entry.watches.0.get_or_init(|| Source(Arc::new(watches))).clone())
+        Ok(call.entry.watches.local().0.get_or_init(|| Source(Arc::new(watches))).clone())
     }
 
     /// Acts on the state, and carries out what follows from that.
     fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         let state = &mut *lock(&self.0);
         let result = act(state);
+        state.budget.set_used(state.feeds.weight());
         for effect in state.feeds.take_effects() {
             match effect {
                 Effect::Start(source, id, selector, from) => {

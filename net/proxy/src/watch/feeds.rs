@@ -203,9 +203,13 @@ impl<S: Clone + Eq + Hash> Feeds<S> {
     }
 
     /// About the bytes that all buffers take.
-    #[cfg(test)]
     pub(super) fn weight(&self) -> usize {
         self.weight
+    }
+
+    /// Sets the bytes that all buffers may take from the next event on.
+    pub(super) fn set_budget(&mut self, bytes: usize) {
+        self.sizes.budget = bytes;
     }
 
     /// Adds a watcher that goes on behind a position, or begins with the present state.

@@ -64,6 +64,20 @@ pub(crate) struct ProxyArgs {
     #[arg(default_value_t = Limits::DEFAULT.tokens, value_parser = from::<usize>(1))]
     #[arg(visible_alias = "max-tokens")]
     tokens_max: usize,
+    /// Serve callers on this many threads, from 1 to 64, or `auto` for one per available CPU, up to 16.
+    #[arg(long, value_name = "N", env = "PALISADE_PROXY_THREADS", default_value = "1", value_parser = threads)]
+    threads: usize,
+}
+
+fn threads(text: &str) -> Result<usize, &'static str> {
+    if text.trim().eq_ignore_ascii_case("auto") {
+        return Ok(palisade_tuning::Host::current().proxy_threads());
+    }
+    text.trim()
+        .parse()
+        .ok()
+        .filter(|count| (1..=64).contains(count))
+        .ok_or("give a number from 1 to 64, or auto")
 }
 
 fn from<T: TryFrom<u64>>(least: u64) -> RangedU64ValueParser<T> {
@@ -97,6 +111,7 @@ pub(crate) async fn run(global: &Global, args: ProxyArgs) -> Result<u8, Failure>
     config.limits.requests = args.requests_max;
     config.limits.rate = args.rate_max;
     config.limits.tokens = args.tokens_max;
+    config.threads = args.threads;
     let mut ends = Ends::but_hang_up()?;
     let proxy = Proxy::bind(config).map_err(failure)?;
     let addresses: Vec<String> = proxy.addresses().iter().map(Address::to_string).collect();

@@ -107,6 +107,7 @@ fn is_confined_and_restarted_after_a_crash(host: &Container) {
 fn has_the_files_of_the_package(host: &Container) {
     assert_eq!(host.output("sudo dpkg --verify palisade"), "");
     assert_eq!(host.output("stat -c '%U:%G %a' /var/lib/palisade"), "palisade:palisade 700");
+    assert!(unit(host, "Environment").contains("PALISADE_DEFAULT_CORES=auto"));
     host.output("zgrep advisory /usr/share/man/man1/palisade-lock.1.gz");
     host.output("bash -c '. /usr/share/bash-completion/completions/palisade && complete -p palisade'");
     host.output("grep '^palisade.*nofile' /etc/security/limits.d/palisade.conf");
@@ -129,6 +130,7 @@ fn keeps_its_data_without_the_package(host: &Container) {
     assert_eq!(host.output("sudo find /etc /usr -name '*palisade*'"), "");
     assert_eq!(host.output(DATA), data);
     host.output("sudo dpkg -i palisade_*-1_*.deb && sudo dpkg -i palisade_*-2_*.deb");
+    assert!(!unit(host, "Environment").contains("CORES"), "an existing node keeps its threads");
     assert_eq!(host.output(DATA), data);
 }
 

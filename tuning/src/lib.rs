@@ -1,16 +1,19 @@
 //! The host under a server: what it is, what is wrong with it, what to change.
 //!
 //! [`examine`] reads the host and gives a [`Report`] of [`Check`]s; each says what was found, whether
-//! that will do, why, and how to change it and back. [`plan`] says which thread belongs on which CPU.
+//! that will do, why, and how to change it and back. [`Host::layout`] places the threads of a node.
 //! Nothing here changes the host: the report names the commands, an operator runs them.
 
 mod check;
 mod checks;
 mod clock;
+mod host;
 mod io;
+mod layout;
 mod parse;
 mod placement;
 mod probe;
+mod quota;
 mod report;
 mod root;
 mod sys;
@@ -19,8 +22,10 @@ mod topology;
 use std::path::Path;
 
 pub use check::{Check, CheckStatus};
+pub use host::Host;
 pub use io::Io;
-pub use placement::{Placement, pin_current_thread, plan};
+pub use layout::{Layout, ShardLayout};
+pub use placement::{Placement, confine_all_threads, confine_current_thread, pin_current_thread, plan};
 pub use report::Report;
 pub use sys::{begin_heaps_whole, free_at_once, try_io_uring};
 pub use topology::Topology;

@@ -13,6 +13,8 @@ pub(crate) struct Limit {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mount {
     pub(crate) point: String,
+    /// The directory of the file system that is mounted there.
+    pub(crate) subtree: String,
     /// The type of the file system.
     pub(crate) kind: String,
     /// The device.
@@ -94,13 +96,14 @@ pub(crate) fn mount_of(mountinfo: &str, path: &str) -> Option<Mount> {
     mountinfo.lines().filter_map(mount).filter(holds).max_by_key(|m| m.point.len())
 }
 
-fn mount(line: &str) -> Option<Mount> {
+pub(crate) fn mount(line: &str) -> Option<Mount> {
     let (front, back) = line.split_once(" - ")?;
     let (front, back): (Vec<_>, Vec<_>) =
         (front.split_whitespace().collect(), back.split_whitespace().collect());
     let options = front.get(5)?.split(',').chain(back.get(2).unwrap_or(&"").split(','));
     Some(Mount {
         point: unescape(front.get(4)?),
+        subtree: unescape(front.get(3)?),
         kind: (*back.first()?).to_owned(),
         source: unescape(back.get(1)?),
         options: options.map(str::to_owned).collect(),

@@ -76,7 +76,7 @@ pub fn plan(cores: &[usize], siblings: &[Vec<usize>], executors: usize, with_gen
 }
 
 /// The physical cores, each with its CPUs, in ascending order of the first.
-fn physical(cores: &BTreeSet<usize>, siblings: &[Vec<usize>]) -> Vec<Vec<usize>> {
+pub(crate) fn physical(cores: &BTreeSet<usize>, siblings: &[Vec<usize>]) -> Vec<Vec<usize>> {
     let mut groups: Vec<Vec<usize>> = Vec::new();
     for &core in cores {
         if groups.iter().any(|group| group.contains(&core)) {
@@ -119,6 +119,17 @@ fn left(groups: &[Vec<usize>], taken: &[usize]) -> Vec<usize> {
 pub fn pin_current_thread(core: usize) -> bool {
     let possible = usize::try_from(libc::CPU_SETSIZE).is_ok_and(|size| core < size);
     possible && core_affinity::set_for_current(core_affinity::CoreId { id: core })
+}
+
+/// Restricts the calling thread to these CPUs. If the process may use none of them, the thread stays where it is.
+pub fn confine_current_thread(cpus: &[usize]) {
+    crate::sys::set_affinity(0, cpus);
+}
+
+/// Restricts every thread that this process has now to these CPUs.
+pub fn confine_all_threads(cpus: &[usize]) {
+    let threads = crate::Root::host().names("/proc/self/task").unwrap_or_default();
+    threads.iter().flat_map(|id| id.parse()).for_each(|id| crate::sys::set_affinity(id, cpus));
 }
 
 #[cfg(test)]

@@ -46,3 +46,14 @@ pub fn begin_heaps_whole(is_whole: bool) {
         libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
     }
 }
+
+/// Restricts a thread of this process to these CPUs, if the kernel allows it. Thread 0 is the calling thread.
+pub(crate) fn set_affinity(thread: libc::pid_t, cpus: &[usize]) {
+    // SAFETY: all zeros are an empty set, only CPUs that fit are added, and the kernel reads no more than the set's size.
+    unsafe {
+        let mut set: libc::cpu_set_t = std::mem::zeroed();
+        let bytes = size_of_val(&set);
+        cpus.iter().filter(|cpu| **cpu < 8 * bytes).for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
+        libc::sched_setaffinity(thread, bytes, &raw const set);
+    }
+}

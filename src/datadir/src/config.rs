@@ -96,7 +96,7 @@ pub struct Config {
     pub listen: SocketAddr,
     /// Where each member is reached, this node included: `host:port`.
     pub peers: BTreeMap<NodeId, String>,
-    /// CPUs to pin the cores to; empty means one core that the kernel places.
+    /// CPUs to pin the cores to; empty if `cores` is not set, or is `"auto"`.
     pub cores: Vec<usize>,
     /// Allows listening beyond loopback without credentials.
     pub insecure: bool,
@@ -158,7 +158,7 @@ pub struct Config {
 struct Raw {
     listen: String,
     peers: BTreeMap<String, String>,
-    cores: Vec<usize>,
+    cores: cores::Cpus,
     io: String,
     insecure: bool,
     log: String,
@@ -189,7 +189,7 @@ impl Default for Raw {
         Raw {
             listen: String::new(),
             peers: BTreeMap::new(),
-            cores: Vec::new(),
+            cores: cores::Cpus::default(),
             io: "auto".to_owned(),
             insecure: false,
             log: "info".to_owned(),
@@ -455,7 +455,7 @@ impl Raw {
         Ok(Config {
             listen,
             peers,
-            cores: self.cores,
+            cores: self.cores.listed().to_vec(),
             insecure: self.insecure,
             log: self.log,
             log_bytes_max: self.log_bytes_max,

@@ -1,4 +1,4 @@
-//! The HTTP API in a node: the proxy's own code on a thread beside the cores. It is a client like any other, and reaches
+//! The HTTP API in a node: the proxy's own code on threads beside the cores. It is a client like any other, and reaches
 //! even this node by a socket.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::error::ServeError;
 use crate::exit::fatal;
+use crate::process::affinity;
 use crate::tls::Guard;
 
 /// Listens where the configuration says. It will use at most so many descriptors.
@@ -23,6 +24,7 @@ pub(crate) fn bind(
     guard: &Arc<Guard>,
     cluster: ClusterId,
     files: usize,
+    threads: usize,
 ) -> Result<Proxy, ServeError> {
     let unfit = |why: &dyn std::fmt::Display| ConfigError::Value {
         file: dir.join(config::FILE),
@@ -54,6 +56,7 @@ pub(crate) fn bind(
         }
     };
     config.listen = all.http.iter().map(|address| listening(dir, address)).collect();
+    config.threads = threads;
     config.insecure = all.base.insecure;
     let (limits, set) = (&mut config.limits, all.http_limits);
     (limits.connections, limits.requests, limits.rate) = (set.connections, set.requests, set.rate);
@@ -83,19 +86,29 @@ fn reachable(mut listen: SocketAddr) -> SocketAddr {
     listen
 }
 
-/// The thread that serves. Dropping it ends the waits and streams of its callers, and closes no session.
+/// The threads that serve. Dropping it ends the waits and streams of its callers, and closes no session.
 pub(crate) struct Serving(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Serving {
-    /// Call it before the calling thread is pinned.
-    pub(crate) fn start(proxy: Proxy) -> Result<Serving, ServeError> {
+    /// `cpus` has the CPU of each thread that is pinned.
+    pub(crate) fn start(proxy: Proxy, cpus: Vec<Option<usize>>) -> Result<Serving, ServeError> {
         let host = |error| ServeError::Host { what: "cannot start the HTTP thread", error };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(host)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .on_thread_start(affinity::unpin)
+            .build()
+            .map_err(host)?;
+        let pinned_to: Vec<_> = cpus.iter().flatten().collect();
+        if cpus.len() > 1 || !pinned_to.is_empty() {
+            tracing::info!(threads = cpus.len(), ?pinned_to, "starting the HTTP threads");
+        }
         for address in proxy.addresses() {
             tracing::info!(%address, "serving the HTTP API");
         }
         let (stop, stopped) = oneshot::channel();
         let serve = move || {
+            affinity::pin(cpus[0]);
+            let proxy = proxy.on_thread_start(move |number| affinity::pin(number.and_then(|at| cpus[at])));
             let served = runtime.block_on(proxy.serve_boxed(Box::pin(async { drop(stopped.await) })));
             // A name that is being looked up must not hold up the node's end.
             runtime.shutdown_background();

@@ -33,7 +33,7 @@ use crate::group::{Group, Parts, shard_config};
 use crate::history::{self, Keeper};
 use crate::node::{Context, Node};
 use crate::process::host::{self, Room};
-use crate::process::log;
+use crate::process::{affinity, log};
 use crate::settings::Settings;
 use crate::sockets::{Secure, SocketLimits, Sockets};
 use crate::startup::{Startup, listen};
@@ -75,6 +75,8 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     check_members(dir, config, &identity)?;
     let shards = shard_dirs(dir)?;
     let configs = all.of_shards(dir, &shards)?;
+    affinity::begin(&configs);
+    let http_cpus = configs.first().unwrap_or(&all).cores.http.clone();
     host::check(dir)?;
     let plan = host::plan(*io, shards.len())?;
     startup.secure(dir, security)?;
@@ -113,10 +115,11 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     }
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
-    let proxy =
-        (for_http > 0).then(|| http::bind(dir, &all, &guard, identity.cluster, for_http)).transpose()?;
+    let proxy = (for_http > 0)
+        .then(|| http::bind(dir, &all, &guard, identity.cluster, for_http, http_cpus.len()))
+        .transpose()?;
     // The other nodes serve its callers while this one reads its log.
-    let http = proxy.map(http::Serving::start).transpose()?;
+    let http = proxy.map(|proxy| http::Serving::start(proxy, http_cpus)).transpose()?;
     let result = shard_threads::run(shares, startup.cores, startup.stops);
     drop((http, lock));
     result

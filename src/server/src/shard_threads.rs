@@ -19,7 +19,7 @@ use crate::error::{CoreError, ServeError};
 use crate::exit::{EXIT_FATAL, fatal};
 use crate::inbox::Event;
 use crate::node::Rejection;
-use crate::process::host;
+use crate::process::affinity;
 use crate::process::signals::Stops;
 use crate::serve::{Share, prepare};
 use crate::startup::rejected;
@@ -102,6 +102,7 @@ impl ShardThreads {
             begin_heaps_whole(false);
         }
         self.started.wait();
+        affinity::move_near(&cores);
         let mut node = prepare(share)?;
         if self.unprepared.fetch_sub(1, Ordering::AcqRel) == 1 {
             if view.shards > 1 {
@@ -123,7 +124,7 @@ impl ShardThreads {
                 "starting the cores"
             );
         }
-        host::pin(cores.consensus);
+        affinity::pin(cores.consensus);
         view.heartbeat.start();
         let rejection = node.run().unwrap_or_else(|error| fatal(&CoreError::Io(error).to_string()));
         if let Some(rejection) = rejection {

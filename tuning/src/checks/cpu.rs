@@ -169,7 +169,8 @@ pub(super) fn smt(topology: &Result<Topology, Unread>) -> Check {
     }
     Check::advice(NAME, found, why).remedy(
         format!(
-            "set this in palisade.toml (the first CPU runs consensus, and any others serve sockets): cores = {cores:?}"
+            "set cores = \"auto\" in palisade.toml, or list the CPUs (the first runs consensus, and any others \
+             serve sockets): cores = {cores:?}"
         ),
         "cores = [] in palisade.toml",
     )
@@ -190,7 +191,7 @@ pub(super) fn numa(root: &Root) -> Check {
             };
             let found = format!("{} nodes", nodes.len());
             let remedy = format!(
-                "in palisade.toml, set `cores` to CPUs of one NUMA node ({})",
+                "in palisade.toml, set `cores` to \"auto\", or to CPUs of one NUMA node ({})",
                 nodes.iter().map(of).collect::<Vec<_>>().join("; ")
             );
             Check::advice(NAME, found, why).remedy(remedy, "cores = [] in palisade.toml")

@@ -1,9 +1,9 @@
 //! What stands between this machine and the hardware.
 
 use crate::check::Check;
-use crate::parse;
 use crate::root::{Root, Unread};
 use crate::topology::Topology;
+use crate::{parse, quota};
 
 /// Per cent of stolen time since the start from which it is worth a word.
 const STEAL_NOTED: f64 = 1.0;
@@ -68,14 +68,14 @@ pub(super) fn steal(root: &Root) -> Check {
 pub(super) fn quota(root: &Root, topology: &Result<Topology, Unread>) -> Check {
     const NAME: &str = "cpu quota";
     let why = "when a control group has used its CPU quota, all of its threads stall until the next period";
-    let groups = match root.read("/proc/self/cgroup") {
+    let groups = match root.read(quota::GROUPS) {
         Ok(groups) => groups,
         Err(Unread::Absent(_)) if root.has("/proc/self") => {
             return Check::not_applicable(NAME, "no control groups", why);
         }
         Err(error) => return Check::unread(NAME, &error, why),
     };
-    let least = match least_quota(root, &groups) {
+    let least = match quota::least(root, &groups) {
         Ok(least) => least,
         Err(error) => return Check::unread(NAME, &error, why),
     };
@@ -91,39 +91,6 @@ pub(super) fn quota(root: &Root, topology: &Result<Topology, Unread>) -> Check {
             "set the quota again",
         ),
     }
-}
-
-/// The lowest quota of the process's group and those above it, with its file. A controller of version 1 goes before
-/// version 2, which on such a host has none.
-fn least_quota(root: &Root, groups: &str) -> Result<Option<(f64, String)>, Unread> {
-    let rows = || groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-    let first = rows().find(|(controllers, _)| controllers.split(',').any(|name| name == "cpu"));
-    let (controllers, group) = first
-        .or_else(|| rows().find(|(controllers, _)| controllers.is_empty()))
-        .ok_or_else(|| Unread::strange("/proc/self/cgroup", groups))?;
-    let (mount, always) = match controllers {
-        "" => ("/sys/fs/cgroup", "cgroup.controllers"),
-        _ => ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us"),
-    };
-    // Without this, a hierarchy that is not mounted would look like one without quotas.
-    root.read(&format!("{mount}/{always}"))?;
-    let mut least: Option<(f64, String)> = None;
-    for above in std::path::Path::new(group).ancestors() {
-        let dir = format!("{mount}{}", above.to_string_lossy().trim_end_matches('/'));
-        let path = format!("{dir}/{}", if controllers.is_empty() { "cpu.max" } else { always });
-        let quota = match controllers {
-            "" => root.parse(&path, parse::cpu_max),
-            _ => root.read(&format!("{dir}/cpu.cfs_period_us")).and_then(|period| {
-                root.parse(&path, |quota| parse::cpu_max(&format!("{} {period}", quota.replace("-1", "max"))))
-            }),
-        };
-        match quota {
-            Ok(Some(cpus)) if least.as_ref().is_none_or(|(l, _)| cpus < *l) => least = Some((cpus, path)),
-            Ok(_) | Err(Unread::Absent(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(least)
 }
 
 #[cfg(test)]

@@ -20,7 +20,8 @@ pub const INHERITED_FILE: &str = "inherited.toml";
 /// The command that makes a node sets these.
 const OF_THE_COMMAND: [&str; 3] = ["listen", "peers", "insecure"];
 /// These depend on a host, or are meant for a short time.
-const OF_THE_HOST: [&str; 6] = ["cores", "socket_cores", "spin_us", "io", "log", "hold_version"];
+const OF_THE_HOST: [&str; 7] =
+    ["cores", "socket_cores", "http_threads", "spin_us", "io", "log", "hold_version"];
 const SIGNING_KEY: &str = "fence_signing_key";
 /// These name files.
 const FILES: [&str; 6] =
@@ -131,7 +132,9 @@ impl Inherited {
 
 /// The known keys but the peers, as TOML.
 pub(super) fn text_of(table: &Table) -> String {
-    let keys = KEYS.iter().map(|(key, _)| *key).filter(|key| *key != "peers");
+    // Earlier releases cannot parse `cores = "auto"`, and no node inherits that key.
+    let is_auto = |key: &str| key == "cores" && table.get(key).is_some_and(Value::is_str);
+    let keys = KEYS.iter().map(|(key, _)| *key).filter(|key| *key != "peers" && !is_auto(key));
     keys.filter_map(|key| Some(format!("{key} = {}\n", spelled(table.get(key)?)?))).collect()
 }
 

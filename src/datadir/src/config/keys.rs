@@ -5,17 +5,19 @@ use std::collections::BTreeMap;
 use palisade_types::NodeId;
 use toml::Value;
 
+use super::cores::AUTO;
+
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
     Text,
     Number,
     Flag,
     Texts,
-    Numbers,
+    Cpus,
     Peers,
 }
 
-pub(super) const KEYS: [(&str, Kind); 46] = [
+pub(super) const KEYS: [(&str, Kind); 47] = [
     ("listen", Kind::Text),
     ("http", Kind::Text),
     ("http_endpoints", Kind::Texts),
@@ -24,8 +26,9 @@ pub(super) const KEYS: [(&str, Kind); 46] = [
     ("http_rate_max", Kind::Number),
     ("http_tokens_max", Kind::Number),
     ("peers", Kind::Peers),
-    ("cores", Kind::Numbers),
+    ("cores", Kind::Cpus),
     ("socket_cores", Kind::Number),
+    ("http_threads", Kind::Number),
     ("spin_us", Kind::Number),
     ("io", Kind::Text),
     ("insecure", Kind::Flag),
@@ -96,7 +99,10 @@ impl Kind {
             }
             Kind::Flag => flag(text).map(Value::from).ok_or_else(|| "expected yes or no".to_owned()),
             Kind::Texts => list(Kind::Text),
-            Kind::Numbers => list(Kind::Number),
+            Kind::Cpus if text.eq_ignore_ascii_case(AUTO) => Ok(AUTO.into()),
+            Kind::Cpus => {
+                list(Kind::Number).map_err(|_| "expected auto, or CPU numbers such as 1,2".to_owned())
+            }
             Kind::Peers => Ok(Value::Table(
                 peers(text)?.into_iter().map(|(node, at)| (node.to_string(), at.into())).collect(),
             )),

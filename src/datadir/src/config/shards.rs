@@ -6,7 +6,7 @@ use std::path::Path;
 use palisade_types::shards::shard_address;
 use palisade_types::{NodeId, ShardId};
 
-use super::{ADMIN_PORT_OFFSET, ConfigError, FILE, HttpAddress, NodeConfig};
+use super::{ADMIN_PORT_OFFSET, ConfigError, Cores, FILE, HttpAddress, NodeConfig};
 use crate::shards::ShardDir;
 
 impl NodeConfig {
@@ -16,8 +16,8 @@ impl NodeConfig {
     /// When ports collide, or do not exist.
     pub fn of_shards(&self, dir: &Path, shards: &[ShardDir]) -> Result<Vec<NodeConfig>, ConfigError> {
         let refuse = |key, why| ConfigError::Value { file: dir.join(FILE), key, why };
-        let one = |(place, of): (usize, &ShardDir)| {
-            let (mut own, count) = (self.clone(), of.identity.shards);
+        let one = |(of, cores): (&ShardDir, Cores)| {
+            let (mut own, count) = (NodeConfig { cores, ..self.clone() }, of.identity.shards);
             if count == 1 {
                 return Ok(own);
             }
@@ -31,10 +31,9 @@ impl NodeConfig {
             // Both were checked to have room behind them.
             peers.values_mut().for_each(|at| *at = shard_address(at, of.shard).unwrap_or_default());
             own.base.listen.set_port(self.base.listen.port() + of.shard.0 as u16);
-            own.cores = self.cores.share(place, shards.len());
             Ok(own)
         };
-        shards.iter().enumerate().map(one).collect()
+        shards.iter().zip(self.cores.of_shards(shards.len(), !self.http.is_empty())).map(one).collect()
     }
 
     fn check_http(&self, shards: u32) -> Result<(), String> {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 use super::inherit::INHERITED_FILE;
-use super::keys::{KEYS, variable_of};
+use super::keys::{KEYS, Kind, variable_of};
 use super::{ConfigError, FILE, Raw, cores, http, security};
 use crate::{directory, format};
 
@@ -76,8 +76,11 @@ impl Sources {
     }
 
     pub(super) fn and_variables(mut self, variables: Variables<'_>) -> Result<Sources, ConfigError> {
-        for (key, kind) in KEYS {
-            let name = variable_of(key);
+        let default = (!self.table.contains_key("cores"))
+            .then(|| ("cores", Kind::Cpus, cores::DEFAULT_VARIABLE.to_owned()));
+        for (key, kind, name) in
+            default.into_iter().chain(KEYS.map(|(key, kind)| (key, kind, variable_of(key))))
+        {
             let Some(text) = variables(&name) else { continue };
             let refuse = |why| ConfigError::Value {
                 file: name.clone().into(),

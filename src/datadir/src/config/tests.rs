@@ -71,6 +71,8 @@ fn nothing_listens_beyond_loopback_unless_the_configuration_says_insecure() {
 fn values_that_make_no_sense_are_refused_with_their_key() {
     for (extra, expected) in [
         ("cores = [1, 0, 1]", "cores"),
+        ("cores = \"1,2\"", "cores"),
+        ("http_threads = 65", "http_threads"),
         ("socket_cores = 64", "socket_cores"),
         ("spin_us = 10001", "spin_us"),
         ("segment_bytes = 1000", "segment_bytes"),
@@ -102,6 +104,33 @@ fn values_that_make_no_sense_are_refused_with_their_key() {
     ] {
         assert!(matches!(parse(bad).unwrap_err(), ConfigError::Value { .. }), "{bad}");
     }
+}
+
+#[test]
+fn auto_comes_from_the_file_or_a_variable_and_the_packages_default_overrides_nothing() {
+    let is_auto = |line: &str, set: &[(&str, &str)]| {
+        let variables = |name: &str| set.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        let all = NodeConfig::parse(Path::new(FILE), &format!("{line}\n{GOOD}"), &variables).unwrap();
+        assert!(!all.portable.contains("auto"), "a joining node of an earlier release must parse this");
+        all.cores.of_shards(1, true)[0].layout.is_some()
+    };
+    let default = (cores::DEFAULT_VARIABLE, "auto");
+    assert!(is_auto("cores = \"auto\"", &[]) && is_auto("cores = [1]", &[("PALISADE_CORES", "auto")]));
+    assert!(is_auto("", &[default]) && !is_auto("", &[]));
+    assert!(!is_auto("cores = []", &[default]) && !is_auto("", &[default, ("PALISADE_CORES", "1")]));
+    let error = parse(&format!("cores = 4\n{GOOD}")).unwrap_err().to_string();
+    assert!(error.contains("line 1") && error.contains("a list of CPU numbers"), "{error}");
+}
+
+#[test]
+fn the_keys_for_numbers_of_threads_also_apply_with_auto() {
+    let counts = |lines: &str| {
+        let all = NodeConfig::parse(Path::new(FILE), &format!("{lines}\n{GOOD}"), &|_| None).unwrap();
+        let cores = all.cores.of_shards(2, true).remove(1);
+        (cores.sockets.len(), cores.http.len())
+    };
+    assert_eq!([counts(""), counts("http_threads = 3")], [(0, 1), (0, 3)]);
+    assert_eq!(counts("cores = \"auto\"\nsocket_cores = 9\nhttp_threads = 3"), (9, 3));
 }
 
 const FILES: &str = "tls_certificate = \"c\"\ntls_key = \"k\"\ntls_authorities = \"a\"\n";

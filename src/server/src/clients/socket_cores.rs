@@ -17,7 +17,7 @@ use self::worker::{Mail, Worker};
 use crate::exit::{fatal, start_again};
 use crate::heartbeat::Heartbeat;
 use crate::mailbox::Mailbox;
-use crate::process::host::pin;
+use crate::process::affinity::pin;
 use crate::sockets::{Order, Sockets};
 use crate::views::CoreView;
 
@@ -44,7 +44,7 @@ pub(crate) struct SocketCores {
 }
 
 impl SocketCores {
-    /// Starts a thread for each entry, pinned if it names a CPU. The others inherit the CPUs of the calling thread.
+    /// Starts a thread for each entry, pinned if it names a CPU. The others run on the background CPUs.
     pub(crate) fn start(
         cpus: &[Option<usize>],
         spin: Duration,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use palisade_types::Time;
 
 use crate::inbox::{Event, Inbox};
+use crate::process::affinity;
 
 /// A look-up that has taken so long gets a second one beside it.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -42,6 +43,7 @@ impl Names {
         // The resolver blocks: it gets a thread of its own for each look-up, and they are rare.
         let (address, inbox) = (address.to_owned(), Arc::clone(&self.inbox));
         let look_up = move || {
+            affinity::unpin();
             let result = address.to_socket_addrs().map(Iterator::collect).map_err(|e| e.to_string());
             inbox.send(Event::Resolved { address, result });
         };

@@ -61,13 +61,6 @@ pub(crate) fn check(dir: &Path) -> Result<(), ServeError> {
     Ok(())
 }
 
-/// Pins the calling thread, if a CPU is named for it.
-pub(crate) fn pin(cpu: Option<usize>) {
-    if let Some(cpu) = cpu.filter(|cpu| !palisade_tuning::pin_current_thread(*cpu)) {
-        tracing::warn!(cpu, "cannot pin a core: `cores` lists a CPU that this process is not allowed to use");
-    }
-}
-
 fn host(error: io::Error) -> ServeError {
     ServeError::Host { what: "cannot query the host's limits or file system", error }
 }

@@ -103,7 +103,7 @@ impl Handshakes {
             })?;
             Ok(Queue { sender, bell, load })
         };
-        let threads = std::thread::available_parallelism().map_or(1, |cpus| cpus.get() / 2);
+        let threads = *crate::process::affinity::CPUS / 2;
         let clients = (0..threads.clamp(1, CLIENT_THREADS_MAX))
             .map(|n| start(format!("tls-clients-{n}"), lower_priority));
         let clients = clients.collect::<io::Result<_>>()?;

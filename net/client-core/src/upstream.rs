@@ -12,10 +12,11 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use palisade_types::time::millis;
 use palisade_types::{
-    ClusterId, ClusterIdentity, Mutant, Mutants, Refusal, SessionId, SessionToken, ShardId, Time,
+    ClusterId, ClusterIdentity, Key, Mutant, Mutants, Name, Refusal, SessionId, SessionToken, ShardId, Time,
 };
-use palisade_wire::{Errand, Request};
+use palisade_wire::{ClaimConflict, Errand, Push, Request};
 
+use crate::api::Conflict;
 use crate::channel::{
     ClusterEvent, ConnectionEvent, ConnectionId, Demand, Need, Owner, Scope, drive, driven,
 };
@@ -30,6 +31,8 @@ use types::{Channel, Subject};
 const LEFT: Duration = Duration::from_secs(4);
 /// For how long after its last call a connection keeps standbys.
 const LASTING: Duration = Duration::from_secs(60);
+/// So many conflicts wait to be taken. A further one is pushed again with the next acquire of its key.
+const CONFLICTS_MAX: usize = 4_096;
 const REPLACED: Failure = Failure::Refused(Refusal::ClusterReset);
 
 /// The work for one shard.
@@ -50,6 +53,7 @@ pub struct Upstream {
     greetings: BTreeMap<CallId, Time>,
     /// When each connection last had work.
     last_busy: BTreeMap<ConnectionId, Time>,
+    conflicts: Vec<(Key, Conflict)>,
 }
 
 driven!(Upstream => Action);
@@ -73,8 +77,8 @@ impl Upstream {
     }
 
     fn with(channel: Channel) -> Upstream {
-        let (shards, greetings, last_busy) = Default::default();
-        Upstream { channel, shards, routed_by: None, greetings, last_busy }
+        let (shards, greetings, last_busy, conflicts) = Default::default();
+        Upstream { channel, shards, routed_by: None, greetings, last_busy, conflicts }
     }
 
     /// For the simulator.
@@ -149,6 +153,24 @@ impl Upstream {
     /// Whether a call is a write that may have been applied. Whoever withdraws it must not report it as refused.
     pub fn may_have_written(&self, call: CallId) -> bool {
         self.shards.values().any(|shard| shard.calls.may_have_written(call))
+    }
+
+    /// The resource and the key of a request for this shard, if they need a [`Request::ClaimResource`].
+    pub fn unregistered<'a>(&self, shard: ShardId, request: &'a Request) -> Option<(&'a Name, &'a Key)> {
+        match request.inner() {
+            Request::Acquire { resource: Some(resource), key, .. } => {
+                let registers =
+                    self.channel.peer(ConnectionId::first(shard)).is_some_and(|peer| peer.registers);
+                (!registers || self.channel.cluster.shard_of(resource) != shard).then_some((resource, key))
+            }
+            Request::AcquirePlace { resource: Some(resource), key, .. } => Some((resource, key)),
+            _ => None,
+        }
+    }
+
+    /// Takes the conflicts that leaders have pushed, each with the acquired key. They repeat with every acquire.
+    pub fn take_conflicts(&mut self) -> Vec<(Key, Conflict)> {
+        ::core::mem::take(&mut self.conflicts)
     }
 
     /// Forgets a call. What it has asked of the cluster stands.
@@ -322,6 +344,10 @@ impl Owner for Upstream {
                 })
             }
             _ if id != calls.connection => {}
+            ConnectionEvent::Push(Push::Conflict(pushed), _) if self.conflicts.len() < CONFLICTS_MAX => {
+                let ClaimConflict { key, resource, keys, other, .. } = *pushed;
+                self.conflicts.push((key, Conflict { resource, other, keys }));
+            }
             ConnectionEvent::Push(push, signature) => calls.push(&mut self.channel, push, signature),
             ConnectionEvent::Deposed | ConnectionEvent::Down => calls.repeat_queued(&self.channel),
             ConnectionEvent::Ready(_) => {}

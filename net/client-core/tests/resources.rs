@@ -1,8 +1,8 @@
-//! Claims to resources: each pair is put on record once, beside the first acquire, and no acquire waits for it.
+//! Claims to resources: a pair that its acquire does not register is put on record once, and no acquire waits for it.
 
 use palisade_client_core::{AcquireSpec, ClaimId, Conflict, Event, SessionHandle};
-use palisade_types::{Class, Key, LogIndex, Outcome, Refusal, Reply, RequestId, SessionId, Ticket};
-use palisade_wire::Request;
+use palisade_types::{Class, Key, LogIndex, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, Ticket};
+use palisade_wire::{ClaimConflict, Push, Request, VERSION_REGISTERING};
 
 use crate::kit::{World, fence, key, refused};
 
@@ -182,4 +182,55 @@ fn a_program_with_many_keys_claims_each_once_and_still_hears_of_each_conflict() 
         grant(&mut w, session, claim);
         w.no_request();
     }
+}
+
+fn registering() -> (World, SessionHandle, SessionId) {
+    let mut w = World::new();
+    w.version = VERSION_REGISTERING;
+    let (handle, session) = w.open(TTL);
+    w.push(Push::Registering);
+    (w, handle, session)
+}
+
+fn pushed(session: SessionId, ticket: Ticket) -> Push {
+    let Conflict { resource, other, keys } = conflict();
+    Push::Conflict(Box::new(ClaimConflict { session, ticket, key: key("k"), resource, keys, other }))
+}
+
+#[test]
+fn a_leader_that_registers_is_sent_a_claim_only_for_a_pool() {
+    let (mut w, handle, session) = registering();
+    let claim = acquire(&mut w, handle, "k");
+    grant(&mut w, session, claim);
+    w.no_request();
+    let spec = AcquireSpec { resource: Some(key("db")), ..AcquireSpec::new(key("pool"), Class::Fenced) };
+    w.core.acquire_place(w.now, handle, spec, PoolSize::MAX);
+    assert!(matches!(w.request().1, Request::AcquirePlace { .. }));
+    posted(&mut w, "pool");
+}
+
+#[test]
+fn a_pushed_conflict_is_told_once_to_each_claim_and_logged_once() {
+    let (mut w, handle, session) = registering();
+    let mut logged = vec![Event::ResourceConflict { key: key("k"), conflict: conflict() }];
+    for ticket in [Ticket(1), Ticket(2)] {
+        let claim = acquire(&mut w, handle, "k");
+        w.push(pushed(session, ticket));
+        w.push(pushed(session, ticket));
+        logged.push(Event::ClaimConflict { claim, conflict: conflict() });
+        assert_eq!(w.take_events(), std::mem::take(&mut logged));
+        grant(&mut w, session, claim);
+    }
+    let fixed = acquire(&mut w, handle, "k");
+    grant(&mut w, session, fixed);
+}
+
+#[test]
+fn a_conflict_that_is_both_pushed_and_answered_is_told_once() {
+    let mut w = World::new();
+    let (_, session, claim, id) = asking(&mut w);
+    w.push(pushed(session, Ticket(1)));
+    w.reply(id, answer(Some(key("other"))));
+    let logged = Event::ResourceConflict { key: key("k"), conflict: conflict() };
+    assert_eq!(w.take_events(), [logged, Event::ClaimConflict { claim, conflict: conflict() }]);
 }

@@ -25,6 +25,7 @@ use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag, Wor
 use crate::config::ClientConfig;
 use crate::error::{CallError, ConnectError, LostReason};
 use crate::links::{Links, Notice};
+use crate::throttle::Throttle;
 use claims::ClaimEntry;
 use explain::Explanations;
 use notices::Notices;
@@ -63,6 +64,7 @@ pub(crate) struct Driver {
     work_tags: Map<Tag, u64>,
     replies: Map<u64, Waiter>,
     notices: Notices,
+    conflict_lines: Throttle,
     /// Nobody holds a handle any more.
     alone: bool,
 }
@@ -90,6 +92,7 @@ impl Driver {
             call_timeout: config.call_timeout,
             work_tags: Map::default(),
             replies: Map::default(),
+            conflict_lines: Throttle::default(),
             alone: false,
         })
     }
@@ -297,7 +300,9 @@ impl Driver {
             }
             Event::ResourceConflict { key, conflict } => {
                 let Conflict { resource, other, keys } = conflict;
-                tracing::warn!(%key, %resource, %other, keys, "another key protects the same resource");
+                if self.conflict_lines.allows(now) {
+                    tracing::warn!(%key, %resource, %other, keys, "another key protects the same resource");
+                }
             }
             Event::ClaimDowngraded { claim, fence } => self.claim_converted(claim, Ok(fence)),
             Event::ClaimKept { claim, refusal } => self.claim_converted(claim, Err(refusal)),

@@ -110,6 +110,7 @@ mod shards;
 mod shutdown;
 mod switch;
 pub mod testing;
+mod throttle;
 #[doc(hidden)]
 pub mod upstream;
 mod values;

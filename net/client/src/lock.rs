@@ -535,7 +535,8 @@ impl Guard {
     /// two locks do not exclude each other.
     ///
     /// Returns `None` if there is no conflict, if the lock names no resource, or if the resource registry has not
-    /// answered yet. The registry normally answers at about the time of the grant, or later if it is unreachable.
+    /// answered yet. The answer normally comes with the grant. It can come later for a place in a pool, for a resource in
+    /// another shard than the key, or from a cluster of an earlier release.
     pub fn conflict(&self) -> Option<Conflict> {
         self.claim.report.conflict_now()
     }

@@ -3,6 +3,7 @@
 
 mod failure;
 mod known;
+mod registry;
 mod task;
 mod watches;
 
@@ -26,6 +27,7 @@ pub use crate::pin::ClusterPin;
 pub use crate::waits::read_waits;
 pub use failure::{Failure, NEEDS_TLS};
 pub use known::KnownLayout;
+pub use registry::Registry;
 pub use task::Counters;
 use task::{Order, Task, Work, connect};
 pub use watches::{News, WatchFrom, WatchId, Watches};
@@ -41,8 +43,10 @@ struct Inner {
     config: ClientConfig,
     identity: Identity,
     known: KnownLayout,
+    registry: Registry,
     diagnosis: Diagnosis,
     orders: mpsc::UnboundedSender<Order>,
+    /// The next call's number, which is even. The odd number after it is for the registration of the call's resource.
     calls: AtomicU64,
     counters: Arc<Mutex<Counters>>,
 }
@@ -68,14 +72,25 @@ impl Upstream {
         config: &ClientConfig,
         identity: Identity,
         known: &KnownLayout,
+        registry: Registry,
     ) -> Result<Upstream, ConnectError> {
         let new = |config, seed| core::Upstream::for_cluster(config, seed, clock::now());
         let (upstream, links) = connect(config, identity.clone(), new)?;
         let ((orders, inbox), counters, diagnosis) =
             (mpsc::unbounded_channel(), Arc::default(), links.diagnosis.clone());
-        tokio::spawn(Task::new(upstream, links, known.clone()).run(inbox, Arc::clone(&counters)));
+        let task = Task::new(upstream, links, known.clone(), registry.clone());
+        tokio::spawn(task.run(inbox, Arc::clone(&counters)));
         let (config, known, calls) = (config.clone().settled(), known.clone(), AtomicU64::new(0));
-        Ok(Upstream(Arc::new(Inner { config, identity, known, diagnosis, orders, calls, counters })))
+        Ok(Upstream(Arc::new(Inner {
+            config,
+            identity,
+            known,
+            registry,
+            diagnosis,
+            orders,
+            calls,
+            counters,
+        })))
     }
 
     /// Returns the number of shards in the cluster. This call waits only until the proxy's first handshake with a node.
@@ -94,11 +109,11 @@ impl Upstream {
     /// # Errors
     /// Returns a [`Failure`] if the call gets no answer or is refused.
     pub async fn identify(&self) -> Result<(), Failure> {
-        let Inner { config, identity, known, .. } = &*self.0;
+        let Inner { config, identity, known, registry, .. } = &*self.0;
         self.greet().await?;
         if known.identity().is_none() {
             // The connection may be older than the cluster, and only a new one gets a new hello.
-            let new = Upstream::start(config, identity.clone(), known);
+            let new = Upstream::start(config, identity.clone(), known, registry.clone());
             new.map_err(|error| Failure::Unavailable(error.to_string()))?.greet().await?;
         }
         Ok(())
@@ -107,7 +122,8 @@ impl Upstream {
     /// Sends a request that needs no attached session to a shard, and retries it after a leader change.
     ///
     /// If the answer is `Queued`, the call waits up to `wait` for the claim to stop waiting. If the claim ends without
-    /// a grant or a finished slot, the call returns the refusal that a retry would get.
+    /// a grant or a finished slot, the call returns the refusal that a retry would get. The resource of an
+    /// acquire is registered, and a conflict goes to the [`Registry`].
     ///
     /// # Errors
     /// Returns a [`Failure`] if the call gets no answer or is refused.
@@ -173,7 +189,7 @@ impl Upstream {
     /// Returns the action that ends this kind of work.
     async fn ask(&self, shard: ShardId, work: Work) -> Result<Action, Failure> {
         let (call, (reply, answer)) =
-            (CallId(self.0.calls.fetch_add(1, Ordering::Relaxed)), oneshot::channel());
+            (CallId(self.0.calls.fetch_add(2, Ordering::Relaxed)), oneshot::channel());
         // If the task is gone, so is the reply's sender.
         let _ = self.0.orders.send(Order::Begin(
             call,

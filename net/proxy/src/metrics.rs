@@ -69,7 +69,6 @@ impl<L: Copy + Ord> Labeled<L> {
 pub(crate) struct Metrics {
     answers: Labeled<(&'static str, u16)>,
     refusals: Labeled<&'static str>,
-    pub(crate) conflicts: Counter,
     pub(crate) ties: Gauge,
     pub(crate) ties_broken: Counter,
     pub(crate) watchers: Gauge,
@@ -81,6 +80,7 @@ pub(crate) struct Levels {
     pub(crate) connections: Counts,
     pub(crate) upstreams: usize,
     pub(crate) totals: Counters,
+    pub(crate) conflicts: u64,
 }
 
 impl Metrics {
@@ -88,7 +88,6 @@ impl Metrics {
         Metrics {
             answers: Labeled(threads.each(Mutex::default)),
             refusals: Labeled(threads.each(Mutex::default)),
-            conflicts: Counter::default(),
             ties: Gauge::default(),
             ties_broken: Counter::default(),
             watchers: Gauge::default(),
@@ -105,7 +104,7 @@ impl Metrics {
     }
 
     /// The text format of Prometheus.
-    pub(crate) fn render(&self, Levels { connections, upstreams, totals }: Levels) -> String {
+    pub(crate) fn render(&self, Levels { connections, upstreams, totals, conflicts }: Levels) -> String {
         let mut out = String::new();
         let answers = self.answers.sums().into_iter();
         let answers =
@@ -152,7 +151,7 @@ impl Metrics {
         one(
             "palisade_proxy_resource_conflicts_total",
             "Times that a key was found to protect the same resource as another key.",
-            self.conflicts.get(),
+            conflicts,
         );
         one("palisade_proxy_ties", "Sessions tied to a connection.", self.ties.get());
         one(

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, RwLock};
 use std::time::Duration;
 
 use palisade_client::ClientConfig;
-use palisade_client::upstream::{Answer, Counters, Failure, Identity, KnownLayout, Upstream};
+use palisade_client::upstream::{Answer, Counters, Failure, Identity, KnownLayout, Registry, Upstream};
 use palisade_listener::{Peer, PerThread, Threads};
 use palisade_tls::TokenHash;
 use palisade_types::ShardId;
@@ -135,6 +135,7 @@ pub(crate) struct Pool {
     cluster: ClientConfig,
     plain: Option<ClientConfig>,
     pub(crate) layout: KnownLayout,
+    pub(crate) registry: Registry,
     tokens_max: usize,
     threads: Threads,
     /// A request of a known identity only reads it.
@@ -160,6 +161,7 @@ impl Pool {
             cluster,
             plain,
             layout: KnownLayout::default(),
+            registry: Registry::new(crate::resources::warn),
             tokens_max,
             threads: threads.clone(),
             state: RwLock::default(),
@@ -215,13 +217,14 @@ impl Pool {
     }
 
     fn start(&self, key: Key, identity: Identity) -> Arc<Entry> {
-        let (cluster, layout) = (self.cluster(key).clone(), self.layout.clone());
+        let (cluster, layout, registry) =
+            (self.cluster(key).clone(), self.layout.clone(), self.registry.clone());
         Arc::new(Entry {
             key,
             identity: identity.clone(),
             upstreams: Upstreams::new(
                 &self.threads,
-                Box::new(move || Upstream::start(&cluster, identity.clone(), &layout)),
+                Box::new(move || Upstream::start(&cluster, identity.clone(), &layout, registry.clone())),
             ),
             sees_status: AtomicBool::new(false),
             watches: self.threads.each(LazySource::default),

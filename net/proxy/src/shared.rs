@@ -12,7 +12,6 @@ use crate::config::Config;
 use crate::metrics::{Levels, Metrics};
 use crate::pool::Pool;
 use crate::quota::Quotas;
-use crate::resources::Resources;
 use crate::watch::WatchDriver;
 
 /// How long a connection may be idle.
@@ -34,7 +33,6 @@ pub(crate) struct Shared {
     credentials: Option<Credentials>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) pool: Arc<Pool>,
-    pub(crate) resources: Resources,
     pub(crate) watches: PerThread<WatchDriver>,
     pub(crate) metrics: Metrics,
 }
@@ -58,7 +56,6 @@ impl Shared {
             credentials: config.cluster.credentials.clone(),
             quotas: Quotas::new(config.limits),
             pool: Pool::new(config, threads),
-            resources: Resources::new(),
             watches: WatchDriver::for_each(threads, &metrics.upstream_watches),
             metrics,
         })
@@ -84,6 +81,11 @@ impl Shared {
 
     pub(crate) fn levels(&self) -> Levels {
         let (upstreams, totals) = self.pool.totals();
-        Levels { connections: self.server.counts(), upstreams, totals }
+        Levels {
+            connections: self.server.counts(),
+            upstreams,
+            totals,
+            conflicts: self.pool.registry.conflicts(),
+        }
     }
 }

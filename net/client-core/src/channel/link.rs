@@ -41,7 +41,7 @@ pub(crate) enum Arrival<T> {
         term: Option<Term>,
         leader: Option<NodeId>,
     },
-    /// An answer that nobody waits for.
+    /// An answer that nobody waits for, or news that concerns only the link.
     Unwanted,
 }
 
@@ -63,6 +63,8 @@ pub(crate) struct Peer {
     pub(crate) leader: Option<NodeId>,
     /// Its term then. Of a released node, the newest that the client knew of.
     pub(crate) term: Term,
+    /// It has said that an acquire registers its resource, if that belongs to the same shard.
+    pub(crate) registers: bool,
     inflight_max: usize,
 }
 
@@ -248,7 +250,8 @@ impl<T> Link<T> {
         }
         check_identity(hello, config)?;
         let term = if version >= VERSION_STANDBYS { hello.term } else { newest };
-        let peer = Peer { node, version, leader, term, inflight_max: (hello.inflight_max as usize).max(1) };
+        let inflight_max = (hello.inflight_max as usize).max(1);
+        let peer = Peer { node, version, leader, term, registers: false, inflight_max };
         (self.stage, self.due) = (Stage::Up(peer), Time::FAR);
         Ok(peer)
     }
@@ -392,6 +395,12 @@ impl<T> Link<T> {
                 Push::LeaderChanged { leader, term } => {
                     let has_terms = self.peer().is_some_and(Peer::has_standbys);
                     Arrival::Leader { term: has_terms.then_some(term), leader }
+                }
+                Push::Registering => {
+                    if let Stage::Up(peer) = &mut self.stage {
+                        peer.registers = true;
+                    }
+                    Arrival::Unwanted
                 }
                 push => Arrival::Push(push, signature_of(frame).map_err(bad)?),
             }),

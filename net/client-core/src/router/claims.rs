@@ -9,13 +9,13 @@ use palisade_types::{
     Class, Fence, Mode, Name, Note, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, ShardId,
     Signature, SlotRun, Ticket, Time,
 };
-use palisade_wire::{Push, Request, Wait};
+use palisade_wire::{ClaimConflict, Push, Request, Wait};
 
 use super::outbox::{Item, Outbox, PartId, RegistrationId, Subject, Table};
 use super::part::Part;
 use super::parts::Parts;
 use super::registry::Registry;
-use crate::api::{AcquireSpec, ClaimId, ClaimResult, Event, LostReason, SessionHandle};
+use crate::api::{AcquireSpec, ClaimId, ClaimResult, Conflict, Event, LostReason, SessionHandle};
 use crate::channel::{ConnectionId, Peer};
 use crate::io::LinkError;
 use crate::retry::{Attempts, cluster_is_full, is_hopeless};
@@ -66,6 +66,8 @@ pub(super) struct Claim {
     attempts: Attempts,
     /// Of its key for its resource, once that has been asked for.
     registration: Option<RegistrationId>,
+    /// The leader has pushed a conflict, and the caller has been told.
+    is_warned: bool,
     /// When its time to wait runs out.
     deadline: Time,
     timer: Time,
@@ -89,6 +91,7 @@ impl Claim {
             is_offered: false,
             attempts: Attempts::default(),
             registration: None,
+            is_warned: false,
             deadline,
             timer: Time::FAR,
         }
@@ -107,6 +110,11 @@ impl Claim {
 
     fn waits(&self) -> bool {
         matches!(self.phase, Phase::Asking | Phase::Queued)
+    }
+
+    /// Whether the caller has heard of a conflict, or gets its answer from a registration. It is told only once.
+    fn is_checked(&self) -> bool {
+        self.is_warned || self.registration.is_some()
     }
 
     fn is_reported(&self) -> bool {
@@ -285,7 +293,7 @@ impl Claims {
         }
     }
 
-    /// Sends the leader what the claim needs. The first acquire that names a resource also registers its key for it.
+    /// Sends the leader what the claim needs. A resource that the acquire does not register gets a request of its own.
     pub(super) fn send(
         &mut self,
         out: &mut Outbox,
@@ -309,9 +317,11 @@ impl Claims {
                 claim.attempts.in_flight = Some(out.send(claim.part.shard, Subject::Claim(id), &request));
                 if let Request::Acquire { resource: Some(resource), key, .. }
                 | Request::AcquirePlace { resource: Some(resource), key, .. } = request
-                    && claim.registration.is_none()
+                    && !claim.is_checked()
                 {
-                    claim.registration = Some(self.registry.join(out, id, resource, key));
+                    let registers = leader.registers && matches!(claim.kind, Kind::Lock);
+                    let registering = registers.then_some(claim.part.shard);
+                    claim.registration = self.registry.join(out, id, resource, key, registering);
                 }
             }
         }
@@ -388,6 +398,7 @@ impl Claims {
             | Push::Offered { session, ticket }
             | Push::SlotOver { session, ticket, .. }
             | Push::Finished { session, ticket, .. } => (session, ticket),
+            Push::Conflict(conflict) => return self.conflict(out, parts, shard, *conflict),
             _ => return None,
         };
         let id = *parts.by_id(shard, session)?.tickets.get(&ticket)?;
@@ -405,6 +416,22 @@ impl Claims {
             _ if claim.phase == Phase::Queued => claim.turn_to(out, id, Phase::Asking),
             _ => claim.is_offered = claim.phase == Phase::Asking,
         }
+        Some(())
+    }
+
+    fn conflict(
+        &mut self,
+        out: &mut Outbox,
+        parts: &Parts,
+        shard: ShardId,
+        pushed: ClaimConflict,
+    ) -> Option<()> {
+        let ClaimConflict { session, ticket, key, resource, keys, other } = pushed;
+        let conflict = Conflict { resource, other, keys };
+        self.registry.report(out, key, &conflict);
+        let id = *parts.by_id(shard, session)?.tickets.get(&ticket)?;
+        self.all.get_mut(&id).filter(|claim| claim.is_reported() && !claim.is_checked())?.is_warned = true;
+        out.emit(Event::ClaimConflict { claim: id, conflict });
         Some(())
     }
 

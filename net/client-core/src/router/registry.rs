@@ -1,10 +1,13 @@
-//! Registrations of keys for resources. Beside the first acquire of a key that names its resource, the client puts the pair
-//! on record in the resource's shard, and hears whether another key is there. No acquire waits for that.
+//! Registrations of keys for resources. Mostly an acquire registers its own resource, and nothing is kept here. That does
+//! not hold for a place in a pool, for a resource in another shard, or in an older cluster. Beside the first such acquire,
+//! the client puts the pair on record in the resource's shard, and hears whether another key is there. No acquire waits
+//! for that.
 //!
 //! A registration is retried as long as a claim wants to know the answer. Answers are remembered for the whole client, up to
 //! a bound, and not asked for again. So a conflict that is fixed stays a warning to a client that has met it.
 
 mod answers;
+mod pairs;
 
 use ::core::time::Duration;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -60,16 +63,21 @@ impl Registry {
         self.unanswered.range((shard, 0)..=(shard, u64::MAX)).any(|(_, it)| it.is_wanted())
     }
 
-    /// Tells a claim what is known of its resource, or lets it wait for the answer.
+    /// Tells a claim what is known of its resource, or lets it wait for the answer. Does nothing if the resource belongs
+    /// to `registering`, the shard in which the acquire registers it.
     pub(super) fn join(
         &mut self,
         out: &mut Outbox,
         claim: ClaimId,
         resource: Name,
         key: Key,
-    ) -> RegistrationId {
+        registering: Option<ShardId>,
+    ) -> Option<RegistrationId> {
         let is_misled = out.channel.mutants.has(Mutant::ResourceClaimedInKeysShard);
         let shard = out.channel.cluster.shard_of(if is_misled { &key } else { &resource });
+        if registering == Some(shard) {
+            return None;
+        }
         let id @ (_, pair) = (shard, self.answers.pair(&resource, &key));
         if !self.answers.contains(pair) {
             let new = || {
@@ -81,7 +89,14 @@ impl Registry {
         } else if let Some(conflict) = self.answers.conflict(pair, &resource) {
             out.emit(Event::ClaimConflict { claim, conflict });
         }
-        id
+        Some(id)
+    }
+
+    /// Reports a conflict for the log, once for each pair.
+    pub(super) fn report(&mut self, out: &mut Outbox, key: Key, conflict: &Conflict) {
+        if self.answers.note_report(&conflict.resource, &key) {
+            out.emit(Event::ResourceConflict { key, conflict: conflict.clone() });
+        }
     }
 
     /// A claim in this shard no longer wants to know.
@@ -159,7 +174,7 @@ impl Registry {
                 let conflict = other.map(|other| Conflict { resource, other, keys });
                 self.answers.insert(id.1, conflict.as_ref());
                 if let Some(conflict) = conflict {
-                    out.emit(Event::ResourceConflict { key, conflict: conflict.clone() });
+                    self.report(out, key, &conflict);
                     for claim in waiting {
                         out.emit(Event::ClaimConflict { claim, conflict: conflict.clone() });
                     }

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use palisade_client_core::upstream::{Action, CallId, Route, Upstream};
 use palisade_client_core::{CoreConfig, Driven, NoEndpoints};
-use palisade_types::{ClusterId, SessionId, SessionToken, ShardId, Time};
+use palisade_types::{ClusterId, SessionId, SessionToken, ShardId, Time, shard_of};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
 use super::failure::Failure;
 use super::known::KnownLayout;
+use super::registry::{Registrations, Registry};
 use crate::clock;
 use crate::config::ClientConfig;
 use crate::credentials::Identity;
@@ -86,6 +87,7 @@ pub(super) struct Task {
     upstream: Upstream,
     links: Links,
     replies: HashMap<CallId, (ShardId, Reply)>,
+    registrations: Registrations,
     known: KnownLayout,
     /// The cluster in `known` when this task last read or wrote it. One that it has found replaced must not come back.
     seen: Option<ClusterId>,
@@ -93,8 +95,9 @@ pub(super) struct Task {
 }
 
 impl Task {
-    pub(super) fn new(upstream: Upstream, links: Links, known: KnownLayout) -> Task {
-        Task { upstream, links, replies: HashMap::new(), known, seen: None, counters: Counters::default() }
+    pub(super) fn new(upstream: Upstream, links: Links, known: KnownLayout, registry: Registry) -> Task {
+        let (replies, registrations) = (HashMap::new(), Registrations::new(registry));
+        Task { upstream, links, replies, registrations, known, seen: None, counters: Counters::default() }
     }
 
     pub(super) async fn run(
@@ -116,6 +119,9 @@ impl Task {
             let now = clock::now();
             self.share_layout(now, false);
             orders.drain(..).for_each(|order| self.take(now, order));
+            for (key, conflict) in self.upstream.take_conflicts() {
+                self.registrations.registry.report(now, &key, &conflict);
+            }
             while let Some(notice) = self.links.poll(&mut self.upstream, now) {
                 self.notice(now, notice);
             }
@@ -155,6 +161,7 @@ impl Task {
         match work {
             Work::Call(request, wait) => {
                 self.counters.requests += 1;
+                self.register(now, CallId(call.0 + 1), route, &request);
                 self.upstream.call_at(now, call, route, request, wait);
             }
             Work::Renew(sessions) => {
@@ -162,6 +169,17 @@ impl Task {
                 self.upstream.renew_at(now, call, route, sessions);
             }
             Work::Greet => self.upstream.greet(now, call),
+        }
+    }
+
+    /// Registers the resource of an acquire, unless the acquire does that itself.
+    fn register(&mut self, now: Time, call: CallId, route: Route, request: &Request) {
+        if let Some((resource, key)) = self.upstream.unregistered(route.shard, request)
+            && let Some(claim) = self.registrations.begin(now, call, resource, key)
+        {
+            self.counters.requests += 1;
+            let route = Route { shard: shard_of(resource, route.shards.unwrap_or(1)), ..route };
+            self.upstream.call_at(now, call, route, claim, Duration::ZERO);
         }
     }
 
@@ -176,6 +194,8 @@ impl Task {
                     && let Some((_, reply)) = self.replies.remove(&call)
                 {
                     let _ = reply.send(Ok(action));
+                } else if let Action::Answered { call, result } = action {
+                    self.registrations.end(now, call, result);
                 }
             }
             Notice::Up(shard, endpoint) => {

@@ -143,16 +143,9 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
     // No quarantine: the close of a tie would lift it.
     let on_death = OnDeath::Release;
     let pool = size.map(|size| (key.clone(), size));
-    let asked = claim.send(&call, |session, ticket, wait| {
-        if let Some(resource) = &resource {
-            call.shared.resources.claim(&call, resource, &key);
-        }
-        match size {
-            None => Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death },
-            Some(size) => {
-                Request::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death }
-            }
-        }
+    let asked = claim.send(&call, |session, ticket, wait| match size {
+        None => Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death },
+        Some(size) => Request::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death },
     });
     let Some((pool, size)) = pool else { return asked.await };
     let mut has = None;

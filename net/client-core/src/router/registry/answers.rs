@@ -2,39 +2,44 @@
 //! hash and not by its names. Two pairs with one hash would cost a warning, and never a lock.
 
 use ::core::hash::BuildHasher;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use foldhash::quality::FixedState;
 use palisade_types::{Key, Name};
 
+use super::pairs::{EMPTY, Pair, Pairs};
 use crate::api::Conflict;
 
-/// How many pairs are remembered.
-const PAIRS_MAX: usize = 1 << 20;
-
-/// The hash of a resource and a key.
-type Pair = u64;
+/// How many pairs are remembered. Nearly all of a million fit.
+const PAIRS_MAX: usize = 1 << 21;
+/// The same for pairs in conflict, each of which keeps a name.
+const CONFLICTS_MAX: usize = 1 << 16;
 
 #[derive(Debug)]
 pub(super) struct Answers {
     hasher: FixedState,
-    pairs: BTreeSet<Pair>,
-    /// Of those in conflict: the other key, and how many keys there are.
+    without_conflict: Pairs,
+    /// The other key, and how many keys there are.
     conflicts: BTreeMap<Pair, (Key, u32)>,
-    pairs_max: usize,
+    /// The pairs whose conflict has been reported for the log.
+    reported: Pairs,
 }
 
 impl Answers {
     pub(super) fn new(seed: u64) -> Answers {
-        let (pairs, conflicts) = (BTreeSet::new(), BTreeMap::new());
-        Answers { hasher: FixedState::with_seed(seed), pairs, conflicts, pairs_max: PAIRS_MAX }
+        Answers {
+            hasher: FixedState::with_seed(seed),
+            without_conflict: Pairs::new(PAIRS_MAX),
+            conflicts: BTreeMap::new(),
+            reported: Pairs::new(PAIRS_MAX),
+        }
     }
 
     pub(super) fn pair(&self, resource: &str, key: &str) -> Pair {
-        self.hasher.hash_one((resource, key))
+        self.hasher.hash_one((resource, key)).max(EMPTY + 1)
     }
 
     pub(super) fn contains(&self, pair: Pair) -> bool {
-        self.pairs.contains(&pair)
+        self.without_conflict.contains(pair) || self.conflicts.contains_key(&pair)
     }
 
     pub(super) fn conflict(&self, pair: Pair, resource: &Name) -> Option<Conflict> {
@@ -42,60 +47,45 @@ impl Answers {
         Some(Conflict { resource: resource.clone(), other, keys })
     }
 
-    /// Remembers a new pair. At the bound it replaces its neighbour, which is as good as a random one. If the oldest
-    /// went, a program that goes round a few keys too many would find none of them.
+    /// Remembers a new pair. At the bound a conflict replaces its neighbour, which is as good as a random one.
     pub(super) fn insert(&mut self, pair: Pair, conflict: Option<&Conflict>) {
-        if self.pairs.len() >= self.pairs_max
-            && let Some(&neighbour) = self.pairs.range(pair..).next().or(self.pairs.first())
+        let Some(Conflict { other, keys, .. }) = conflict else {
+            self.without_conflict.insert(pair);
+            return;
+        };
+        if self.conflicts.len() >= CONFLICTS_MAX
+            && let Some((&neighbour, _)) = self.conflicts.range(pair..).chain(&self.conflicts).next()
         {
-            self.pairs.remove(&neighbour);
             self.conflicts.remove(&neighbour);
         }
-        self.pairs.insert(pair);
-        if let Some(Conflict { other, keys, .. }) = conflict {
-            self.conflicts.insert(pair, (other.clone(), *keys));
-        }
+        self.conflicts.insert(pair, (other.clone(), *keys));
+    }
+
+    /// Returns whether this is the first report of the pair's conflict.
+    pub(super) fn note_report(&mut self, resource: &str, key: &str) -> bool {
+        self.reported.insert(self.pair(resource, key))
     }
 
     pub(super) fn clear(&mut self) {
-        self.pairs.clear();
+        self.without_conflict.clear();
         self.conflicts.clear();
+        self.reported.clear();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use alloc::string::ToString;
+    use alloc::collections::BTreeSet;
 
     use super::*;
 
-    /// Goes round so many keys, and counts those that must be asked for.
-    fn round(answers: &mut Answers, keys: u32, conflict: Option<&Conflict>) -> usize {
-        let is_new = |key: &u32| {
-            let pair = answers.pair("db", &key.to_string());
-            let is_new = !answers.contains(pair);
-            if is_new {
-                answers.insert(pair, conflict);
-            }
-            is_new
-        };
-        (0..keys).filter(is_new).count()
-    }
-
     #[test]
-    fn each_of_a_million_keys_is_asked_for_once() {
-        let mut answers = Answers::new(1);
-        assert_eq!([(); 2].map(|()| round(&mut answers, 1_000_000, None)), [1_000_000, 0]);
-    }
-
-    #[test]
-    fn past_the_bound_memory_stays_and_most_keys_are_still_found() {
-        let mut answers = Answers { pairs_max: 1_000, ..Answers::new(1) };
-        let name = Name::new("db").unwrap();
+    fn conflicts_are_bounded_and_a_forgotten_one_is_asked_for_again() {
+        let (mut answers, name) = (Answers::new(1), Name::new("db").unwrap());
         let conflict = Conflict { resource: name.clone(), other: name, keys: 2 };
-        let asked = [(); 5].map(|()| round(&mut answers, 1_100, Some(&conflict)));
-        assert!(asked[1..].iter().all(|asked| (100..400).contains(asked)), "{asked:?}");
-        assert_eq!((answers.pairs.len(), answers.conflicts.len()), (1_000, 1_000));
+        let pairs = 1..=CONFLICTS_MAX as Pair + 10;
+        pairs.clone().for_each(|pair| answers.insert(pair, Some(&conflict)));
+        assert_eq!(pairs.filter(|pair| !answers.contains(*pair)).count(), 10);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! This build beside the released ones: as nodes of one cluster, as clients of each other's nodes, and on their data.
 //! `PALISADE_TEST_RELEASED` names a folder with `COMMIT/palisade` for each.
 
+mod new_keys;
 mod paths;
 
 use std::path::{Path, PathBuf};

@@ -1,8 +1,12 @@
 //! One lock per resource: a second key for the same thing is noticed, listed, and can be withdrawn.
 
-use serde_json::Value;
+use palisade_client::ClusterVersion;
+use serde_json::{Value, json};
 
-use crate::support::{Cluster, Process, finish, one_cluster, until};
+use crate::proxy::kit::Proxy;
+use crate::snapshots::{client, run};
+use crate::support::{CALM, Cluster, PATIENCE, Process, finish, one_cluster, until};
+use crate::upgrade::all_at;
 
 fn listed(cluster: &Cluster, flags: &[&str]) -> Vec<Value> {
     let end = finish(cluster.command(["--json", "resources"]).args(flags));
@@ -27,7 +31,7 @@ fn a_second_key_of_a_resource_is_warned_of_the_first_listed_and_withdrawn() {
     let mut second = hold("invoices");
     until("the second is warned", || second.stderr().contains("the key orders").then_some(()));
     assert_eq!(first.stderr(), "", "the first was alone when it asked");
-    let expected = serde_json::json!({
+    let expected = json!({
         "resource": "billing db", "count": 2, "conflict": true, "keys": ["invoices", "orders"],
     });
     assert_eq!(listed(&cluster, &["--conflicts"]), [expected]);
@@ -50,8 +54,58 @@ fn a_second_key_of_a_resource_is_warned_of_the_first_listed_and_withdrawn() {
         assert_eq!(retired.code, Some(0), "{}", retired.stderr);
     }
     assert_eq!(listed(&cluster, &["--conflicts"]), Vec::<Value>::new());
-    assert_eq!(listed(&cluster, &[])[0]["keys"], serde_json::json!(["orders"]));
+    assert_eq!(listed(&cluster, &[])[0]["keys"], json!(["orders"]));
     first.signal(rustix::process::Signal::INT);
     assert_eq!(first.wait().code(), Some(0));
     assert_eq!(first.stderr(), "");
+}
+
+fn registering() -> Cluster {
+    let mut cluster = Cluster::format_sharded(1, CALM);
+    cluster.start_all();
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    cluster
+}
+
+#[test]
+fn a_guard_has_its_conflict_with_the_grant_until_the_other_key_is_retired() {
+    let _one = one_cluster();
+    let cluster = registering();
+    run(async {
+        let client = client(cluster.endpoints());
+        let session = client.session().ttl(10 * PATIENCE).open().await.expect("a session");
+        let other_of = async |key| {
+            let guard = session.fenced(key, "db").acquire().await.expect("a grant");
+            let other = guard.conflict().map(|conflict| conflict.other.to_string());
+            guard.release().await.expect("a release");
+            other
+        };
+        assert_eq!(other_of("one").await, None);
+        assert_eq!(other_of("two").await.as_deref(), Some("one"));
+        assert_eq!(other_of("one").await.as_deref(), Some("two"));
+        cluster.prints("palisade retire two");
+        assert_eq!(other_of("one").await, None);
+    });
+}
+
+#[test]
+fn a_proxy_sends_one_request_for_a_new_key_and_counts_each_conflict_once() {
+    const KEYS: u64 = 60;
+    let _one = one_cluster();
+    let cluster = registering();
+    let proxy = Proxy::start(&cluster, "a", "");
+    let session = proxy.post("/v1/sessions/open", &json!({"ttl_ms": 600_000})).ok()["session"].clone();
+    let before = proxy.tcp().metric("upstream_requests_total");
+    for ticket in (1..=KEYS).chain([KEYS]) {
+        let acquire =
+            json!({"session": session, "ticket": ticket, "key": format!("k{ticket}"), "resource": "db"});
+        proxy.post("/v1/locks/acquire", &acquire).ok();
+    }
+    assert_eq!(proxy.tcp().metric("resource_conflicts_total"), KEYS - 1);
+    assert!(proxy.tcp().metric("upstream_requests_total") - before < KEYS * 3 / 2);
+    assert!(proxy.process.stderr().matches("protects the same resource").count() < KEYS as usize - 1);
+
+    // A pool still needs a request of its own.
+    proxy.post("/v1/locks/acquire", &json!({"key": "pool", "of": 2, "resource": "db"})).ok();
+    until("the pool's conflict", || (proxy.tcp().metric("resource_conflicts_total") == KEYS).then_some(()));
 }

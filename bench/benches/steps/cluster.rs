@@ -210,6 +210,7 @@ impl Cluster {
             }
         }
         out.reports.clear();
+        out.notices.clear();
         out.pushes.clear();
         self.replies.extend(out.replies.drain(..).map(|(_, _, reply)| reply));
     }

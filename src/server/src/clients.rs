@@ -110,6 +110,9 @@ impl Clients {
         sockets: &mut Sockets,
         group: &Group,
     ) {
+        for (conn, push) in actions.notices.drain(..) {
+            self.push(conn, push, now, sockets, group);
+        }
         self.metrics.replies.add(actions.replies.len() as u64);
         for (conn, id, reply) in actions.replies.drain(..) {
             self.answer(conn, id, reply, now, sockets, group);

@@ -17,9 +17,11 @@ use crate::input::DrainId;
 use crate::replica::agreement::StateReport;
 use crate::replica::fitness::Unfit;
 
-/// What is to be done, in any order but for `disk`, whose operations are started in order.
+/// What is to be done, in any order but for `notices`, and for `disk`, whose operations are started in order.
 #[derive(Debug, Default)]
 pub struct Actions {
+    /// Pushes that are sent before `replies`.
+    pub notices: Vec<(ConnId, Push)>,
     /// Answers to requests.
     pub replies: Vec<(ConnId, RequestId, Reply)>,
     /// Messages to clients that answer no request.
@@ -50,6 +52,7 @@ impl Actions {
     /// Whether nothing is to be done; what was measured asks for nothing.
     pub fn is_empty(&self) -> bool {
         self.replies.is_empty()
+            && self.notices.is_empty()
             && self.pushes.is_empty()
             && self.shed.is_empty()
             && self.peers.is_empty()

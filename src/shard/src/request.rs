@@ -40,6 +40,7 @@ impl Shard {
         }
         if let Some(lead) = &mut self.lead {
             lead.succession.hear(now, conn);
+            lead.announce_registering(&self.replica, conn, &request, out);
         }
         if let Request::Watch { .. } | Request::Unwatch { .. } = request {
             let reply = self.take_watch(now, conn, request);

@@ -397,6 +397,7 @@ impl World {
     pub(crate) fn answer(
         &mut self,
         node: usize,
+        notices: Vec<(ConnId, Push)>,
         replies: Vec<(ConnId, RequestId, Reply)>,
         pushes: Vec<(ConnId, Push)>,
     ) -> Checked {
@@ -404,6 +405,21 @@ impl World {
         let leads = self.nodes[node].shard.as_deref().is_some_and(palisade_shard::Shard::is_serving);
         self.look_at_askers(node, &replies, &pushes)?;
         let mut gathered: BTreeMap<ConnId, Vec<u8>> = BTreeMap::new();
+        for (conn, push) in notices {
+            let c = self.links.get(conn);
+            if c.server_closed || c.node_life != Some(life) {
+                continue;
+            }
+            self.trace.line(|| format!("n{} -> c{} {conn} {push:?}", node + 1, c.client));
+            self.witness.on_push(&push)?;
+            if let Some(viewer) = self.viewer(conn) {
+                self.witness.on_push_to(&viewer, &push)?;
+            }
+            // The other clients go on claiming their resources, as released clients do.
+            if push.is_for(c.version) && c.client.is_multiple_of(2) {
+                push.encode(gathered.entry(conn).or_default());
+            }
+        }
         for (conn, id, reply) in replies {
             let c = self.links.get_mut(conn);
             if c.server_closed || c.node_life != Some(life) {

@@ -451,7 +451,7 @@ impl World {
         }
         self.send_peers(node, &out.peers)?;
         self.send_reports(node, &out.reports);
-        self.answer(node, out.replies, out.pushes)?;
+        self.answer(node, out.notices, out.replies, out.pushes)?;
         for op in out.disk {
             self.begin_op(node, op);
         }
@@ -478,7 +478,7 @@ impl World {
         let peers: Vec<_> = out.peers.into_iter().filter(|m| some(&m.0)).collect();
         self.send_peers(node, &peers)?;
         if self.rng.per_mille(500) {
-            self.answer(node, out.replies, out.pushes)?;
+            self.answer(node, out.notices, out.replies, out.pushes)?;
         }
         let begun = self.rng.below(out.disk.len() as u64 + 1) as usize;
         for op in out.disk.into_iter().take(begun) {

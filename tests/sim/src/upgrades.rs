@@ -4,7 +4,9 @@
 use core::time::Duration;
 
 use palisade_types::{ClusterVersion, Rng, Time};
-use palisade_wire::{VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, VERSION_SHARDS};
+use palisade_wire::{
+    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, VERSION_RELAYS, VERSION_SHARDS,
+};
 
 use crate::check::{Checked, demand};
 use crate::world::{Event, NodeInput, World};
@@ -28,6 +30,7 @@ pub(crate) fn draw(seed: u64, nodes: usize, storm: Duration) -> Vec<Duration> {
 pub(crate) fn speaks(supports: ClusterVersion) -> u16 {
     match supports {
         ClusterVersion::NEWEST => VERSION,
+        ClusterVersion::REPEATS => VERSION_RELAYS,
         ClusterVersion::LIMITS => VERSION_SHARDS,
         ClusterVersion::ACCESS => VERSION_ACCESS,
         ClusterVersion::NOTES => VERSION_NOTES,

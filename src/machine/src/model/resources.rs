@@ -103,7 +103,8 @@ impl Model {
         self.keys_of(resource).contains(key)
     }
 
-    pub(super) fn keys_of(&self, resource: &Name) -> Vec<Key> {
+    /// The keys that claim a resource, in order.
+    pub fn keys_of(&self, resource: &Name) -> Vec<Key> {
         let of = |(r, key): (Name, Key)| (r == *resource).then_some(key);
         let mut keys: Vec<Key> = self.all_claims().filter_map(of).collect();
         keys.sort();

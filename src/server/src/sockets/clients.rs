@@ -185,7 +185,7 @@ impl Sockets {
 
     /// The same for a push.
     fn push(&mut self, id: ConnId, push: &Push, is_signed: bool) {
-        let Some(conn) = self.get_mut(id) else { return };
+        let Some(conn) = self.get_mut(id).filter(|conn| push.is_for(conn.version)) else { return };
         conn.watched |= matches!(push, Push::Events { .. } | Push::Progress { .. } | Push::WatchEnded { .. });
         let version = conn.version;
         let signature = if is_signed { self.sign(version, fence_of_push(push)) } else { None };

@@ -14,6 +14,7 @@ use crate::action::Actions;
 use crate::lead::Lead;
 use crate::lead::pending::{Origin, Proof};
 use crate::lead::precheck::hide_other_key;
+use crate::lead::resources::push_conflict;
 use crate::lead::session_clocks::{bound, span};
 use crate::lead::upkeep::DATE_EVERY;
 use crate::replica::Replica;
@@ -139,6 +140,10 @@ impl Lead {
     ) {
         match origin {
             Some(Origin::Client { conn, id, wait_until, proof }) => {
+                if let Reply::Granted { session, ticket, .. } | Reply::Queued { session, ticket, .. } = reply
+                {
+                    push_conflict(replica, conn, session, ticket, out);
+                }
                 complete(replica, &mut reply);
                 match &reply {
                     Reply::Opened { session, .. } | Reply::Attached { session, .. }

@@ -34,6 +34,7 @@ mod wait_timers;
 mod waiter_conns;
 mod window;
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -86,6 +87,8 @@ pub(crate) struct Lead {
     pub(crate) attachments: Attachments,
     waiter_conns: WaiterConns,
     tokens: Tokens,
+    /// The connections that know that acquires register their resources.
+    told_of_registering: BTreeSet<ConnId>,
     pub(crate) rounds: Rounds,
     /// Reads by lease that arrived in this turn.
     pub(crate) lease_reads: Vec<Read>,
@@ -130,6 +133,7 @@ impl Lead {
             attachments: Attachments::new(replica.config.hash_seed),
             waiter_conns: WaiterConns::default(),
             tokens: Tokens::default(),
+            told_of_registering: BTreeSet::new(),
             rounds: Rounds::default(),
             lease_reads: Vec::new(),
             roll: Roll::default(),
@@ -191,6 +195,7 @@ impl Lead {
         self.deferred.close(conn);
         self.attachments.close(conn);
         self.waiter_conns.close(conn);
+        self.told_of_registering.remove(&conn);
         self.tokens.close(conn);
     }
 

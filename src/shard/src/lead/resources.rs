@@ -1,6 +1,7 @@
-//! Claims of keys to resources.
+//! Claims of keys to resources. Mostly an acquire registers its own resource, and the leader pushes a conflict. Pools,
+//! resources of other shards and earlier clients need a claim as a request of its own.
 //!
-//! A claim is admitted as an open is, from any connection that may lock the key, and needs no session: it gives
+//! Such a claim is admitted as an open is, from any connection that may lock the key, and needs no session: it gives
 //! nothing to whoever makes it, making it again is harmless, and how many there are is bounded by limits that
 //! are replicated. Where there are several shards, the one that keeps a resource does not know the sessions
 //! of the others.
@@ -13,10 +14,13 @@
 //! comes from apply. What is looked at on arrival only chooses between the two: the answer does not rest on
 //! it.
 
+use alloc::boxed::Box;
+
 use palisade_machine::{CommandRef, Deed};
 use palisade_types::access::{Need, Verb};
 use palisade_types::pool::place_of;
-use palisade_types::{ConnId, Key, Name, Refusal, Reply, RequestId};
+use palisade_types::{ClusterVersion, ConnId, Key, Name, Refusal, Reply, RequestId, SessionId, Ticket};
+use palisade_wire::{ClaimConflict, Push, Request};
 
 use crate::action::Actions;
 use crate::lead::Lead;
@@ -26,7 +30,50 @@ use crate::lead::priority::Priority;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
+/// Warns the connection that has asked for a claim, if it may read another key that protects the same resource.
+#[inline]
+pub(super) fn push_conflict(
+    replica: &mut Replica,
+    conn: ConnId,
+    session: SessionId,
+    ticket: Ticket,
+    out: &mut Actions,
+) {
+    let Replica { machine, clients, .. } = replica;
+    let mut conflict = machine.conflict_of(session, ticket, None);
+    // Most claims have no conflict, and need no lookup of rights.
+    if let (Some(_), Some(in_force)) = (&conflict, machine.access()) {
+        conflict = machine.conflict_of(session, ticket, Some(clients.rights(conn, in_force)));
+    }
+    if let Some((key, resource, keys, other)) = conflict {
+        let conflict = ClaimConflict { session, ticket, key, resource, keys, other };
+        out.notices.push((conn, Push::Conflict(Box::new(conflict))));
+    }
+}
+
 impl Lead {
+    /// Tells a connection once that acquires register their resources. Mostly it learns that with its first session. A
+    /// connection that is older than the cluster's version, or that uses only tokens, learns it with its next claim.
+    #[inline]
+    pub(crate) fn announce_registering(
+        &mut self,
+        replica: &Replica,
+        conn: ConnId,
+        request: &Request,
+        out: &mut Actions,
+    ) {
+        if let Request::OpenSession { .. }
+        | Request::OpenSessionFor { .. }
+        | Request::Attach { .. }
+        | Request::AttachMany { .. }
+        | Request::ClaimResource { .. } = request.inner()
+            && replica.machine.version() >= ClusterVersion::REGISTERING
+            && self.told_of_registering.insert(conn)
+        {
+            out.notices.push((conn, Push::Registering));
+        }
+    }
+
     pub(crate) fn take_claim(
         &mut self,
         replica: &Replica,

@@ -145,7 +145,7 @@ pub const LOG_FULL: &str = "the log is full";
 pub const SERVED: &[Row] = &[
     ("open", &["not leader", "interrupted", "busy", LOG_FULL, "bad request"]),
     ("close", COMMANDED),
-    ("acquire", &["not leader", "interrupted", "busy", "not attached", LOG_FULL, "bad request"]),
+    ("acquire", &["not leader", "interrupted", "busy", "not attached", LOG_FULL, "bad request", "conflict"]),
     ("campaign", CARRYING),
     ("release", COMMANDED),
     ("cancel", COMMANDED),

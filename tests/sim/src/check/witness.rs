@@ -4,6 +4,7 @@
 //! must tell of something that happened; every read must show the naive machine's state at its
 //! revision (R11; that the revision is new enough is the business of `reads.rs`).
 
+mod conflicts;
 mod kept;
 mod rights;
 mod shown;
@@ -18,8 +19,8 @@ use palisade_machine::{Applied, Command, Deed, Effect, Named};
 use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
-    Block, Cause, Class, ClusterLimits, Epoch, Fence, Key, LimitKind, LogIndex, Name, Outcome, Refusal,
-    Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
+    Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind, LogIndex, Name,
+    Outcome, Refusal, Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
 };
 use palisade_wire::{Push, Query, Request};
 
@@ -82,6 +83,7 @@ pub struct Witness {
     slots: SlotsCheck,
     pub(crate) pools: Option<PoolsCheck>,
     rights: rights::Rights,
+    conflicts: conflicts::Conflicts,
     /// Waiters that the end of a run has answered.
     slots_over: BTreeMap<(SessionId, Ticket), Box<SlotRun>>,
     limits: ClusterLimits,
@@ -118,6 +120,7 @@ impl Witness {
             slots: SlotsCheck::default(),
             pools: None,
             rights: rights::Rights::default(),
+            conflicts: conflicts::Conflicts::default(),
             slots_over: BTreeMap::new(),
             limits,
             answers: 0,
@@ -217,6 +220,11 @@ impl Witness {
         decoded.iter().for_each(|command| self.values.on_command(command));
         sessions.on_committed(self.index, decoded.as_ref());
         let kind = decoded.as_ref().map_or("nothing", kind_of_command);
+        for effect in &effects {
+            if let (Some(command), Effect::Reply(reply)) = (&decoded, effect) {
+                self.conflicts.on_applied(&self.model, self.index, command, reply);
+            }
+        }
         let subject = decoded.and_then(subject_of_command);
         for effect in effects {
             match effect {
@@ -296,6 +304,7 @@ impl Witness {
         }
         self.answers += 1;
         self.kept_reply(asked, reply)?;
+        self.conflicts.on_reply(asked, reply)?;
         let of_the_state = |refusal: &Refusal| matches!(refusal, Refusal::QuotaExceeded { what, .. } if what == "the state in bytes");
         self.over_quota += u64::from(matches!(reply, Reply::Refused(refusal) if of_the_state(refusal)));
         self.count_service(&asked.request, reply);
@@ -517,12 +526,17 @@ impl Witness {
                 demand(fits, "S8", || format!("{push:?} is in no committed log"))
             }
             Push::SessionEnded { session, cause } => self.is_ended(*session, *cause),
+            Push::Registering => demand(self.model.version() >= ClusterVersion::REGISTERING, "S8", || {
+                "acquires are said to register before the cluster has that version".to_owned()
+            }),
+            Push::Conflict(conflict) => {
+                *self.served.entry(("acquire", "conflict")).or_default() += 1;
+                self.conflicts.on_push(conflict)
+            }
             // What watches are told is held against the log by its own check.
             Push::LeaderChanged { .. }
             | Push::Dismissed { .. }
             | Push::AwaitedElsewhere { .. }
-            | Push::Registering
-            | Push::Conflict(_)
             | Push::MembersChanged { .. }
             | Push::Events { .. }
             | Push::Progress { .. }

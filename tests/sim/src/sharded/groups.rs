@@ -204,7 +204,8 @@ impl Sharded {
         let replies =
             out.replies.iter().map(|(conn, id, reply)| (conn, encoded(|to| encode_reply(reply, *id, to))));
         let pushes = out.pushes.iter().map(|(conn, push)| (conn, encoded(|to| push.encode(to))));
-        for (conn, bytes) in replies.chain(pushes) {
+        let notices = out.notices.iter().map(|(conn, push)| (conn, encoded(|to| push.encode(to))));
+        for (conn, bytes) in notices.chain(replies).chain(pushes) {
             self.trace.event(now, 1, &[conn.0]);
             self.trace.bytes(&bytes);
             self.ways.answer(now, *conn, Parcel::Bytes(bytes));

@@ -275,6 +275,10 @@ impl Witness {
 
     /// A node pushes something to a caller. Watches are fed at the end of a turn.
     pub(crate) fn on_push_to(&mut self, viewer: &Viewer, push: &Push) -> Checked {
+        if let Push::Conflict(conflict) = push {
+            let may = self.rights.ever(viewer, Need::Key(Verb::Read, &conflict.other), true);
+            return demand(may, "P2", || format!("{} is shown {conflict:?}", viewer.caller));
+        }
         let (Push::Events { events, .. }, at) = (push, *viewer.applied.end()) else { return Ok(()) };
         if !allows(self.rights.at(at), &viewer.caller, Need::All(Verb::Read)) {
             self.count("events", "in part");

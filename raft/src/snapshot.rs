@@ -68,7 +68,18 @@ impl Raft {
             return;
         }
         self.compacted = upto;
-        if !self.log.compact(upto, self.config.log_keep_bytes) {
+        self.cut_log(self.config.log_keep_bytes);
+    }
+
+    /// Another snapshot is being taken, so the log in memory is near its peak. The blocks after the last snapshot now
+    /// count toward [`crate::Config::log_keep_bytes`].
+    pub fn on_snapshot_begun(&mut self) {
+        let newer: u64 = self.log.after(self.compacted).map(|block| block.bytes().len() as u64).sum();
+        self.cut_log(self.config.log_keep_bytes.saturating_sub(newer));
+    }
+
+    fn cut_log(&mut self, keep_bytes: u64) {
+        if !self.log.compact(self.compacted, keep_bytes) {
             return;
         }
         let start = self.log.start().index;

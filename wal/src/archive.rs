@@ -32,9 +32,13 @@ const CHUNK_LENGTH_AT: usize = CHUNK_HEADER - 8;
 /// Bytes from one chunk to the next: the largest chunk with its header, in whole pages.
 pub(crate) const SLOT: usize = (CHUNK_HEADER + SNAPSHOT_CHUNK_MAX).div_ceil(PAGE) * PAGE;
 
-/// Bytes that are read of a slot at first: most chunks are far smaller than the largest, see the state machine's
-/// SNAPSHOT.md, and what lies behind one in its slot is a hole.
-pub(crate) const SLOT_START: usize = 8 * PAGE;
+/// The least that is read of a slot. What lies after a chunk in its slot is a hole, or left from an earlier snapshot.
+const SLOT_START: usize = 8 * PAGE;
+/// A source is told of so many chunks before they are read.
+const READ_AHEAD: u32 = 32;
+
+/// Takes the chunks of a snapshot with their numbers, in order. Number 0 begins another snapshot.
+pub type ChunkSink<'a> = &'a mut dyn FnMut(u32, &[u8]);
 
 /// The file of the snapshot that ends at an index.
 pub fn snapshot_file(shard: ShardId, last: LogIndex) -> String {
@@ -99,6 +103,12 @@ pub(crate) struct SnapshotHeader {
 }
 
 impl SnapshotHeader {
+    /// Bytes that are read of a slot at first, which are enough for most chunks.
+    pub(crate) fn first_read(&self) -> usize {
+        let mean = (self.id.bytes / u64::from(self.id.chunks.max(1))).min(SLOT as u64);
+        (padded(mean + mean / 4) as usize).clamp(SLOT_START, SLOT)
+    }
+
     pub(crate) fn encode(&self, owner: &Owner) -> Vec<u8> {
         page::seal(MAGIC, KIND_WHOLE, owner, |w| {
             self.id.encode(w);
@@ -244,20 +254,23 @@ pub(crate) fn read_chunks(
     owner: &Owner,
     file: &str,
     header: &SnapshotHeader,
-    each: &mut dyn FnMut(&[u8]),
+    each: ChunkSink<'_>,
 ) -> Result<(), RecoverError> {
     let damaged = |offset, what: String| RecoverError::Damaged { file: file.to_string(), offset, what };
     let mut sum = Sum::default();
     for number in 0..header.id.chunks {
         let offset = chunk_offset(number);
-        let mut slot = source.read_part(file, offset, SLOT_START)?;
+        if let Some(later) = number.checked_add(READ_AHEAD).filter(|later| *later < header.id.chunks) {
+            source.will_read(file, chunk_offset(later), header.first_read());
+        }
+        let mut slot = source.read_part(file, offset, header.first_read())?;
         if is_longer(&slot) {
             slot = source.read_part(file, offset, SLOT)?;
         }
         let chunk = open_chunk(&slot, owner, header.salt, number)
             .ok_or_else(|| damaged(offset, format!("chunk {number} of the snapshot is unreadable")))?;
         sum.add(chunk);
-        each(chunk);
+        each(number, chunk);
     }
     if sum.id(header.id.edge()) != header.id {
         return Err(damaged(0, "the snapshot's chunks do not match its header".to_string()));
@@ -286,5 +299,5 @@ pub fn read_snapshot(
         let what = "the header is unreadable or belongs to another snapshot".to_string();
         RecoverError::Damaged { file: file.clone(), offset: 0, what }
     })?;
-    read_chunks(source, &owner, &file, &header, &mut each)
+    read_chunks(source, &owner, &file, &header, &mut |_, chunk| each(chunk))
 }

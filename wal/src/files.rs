@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use palisade_types::{LogIndex, Mutant, Mutants};
 
 use crate::archive::{
-    LogStart, SnapshotHeader, chunk_offset, is_our_leftover, read_chunks, read_header, snapshot_file,
-    snapshot_name,
+    ChunkSink, LogStart, SnapshotHeader, chunk_offset, is_our_leftover, read_chunks, read_header,
+    snapshot_file, snapshot_name,
 };
 use crate::batch;
 use crate::error::RecoverError;
@@ -67,6 +67,7 @@ impl Files {
         owner: Owner,
         marker: Option<&Repair>,
         mutants: Mutants,
+        chunks: ChunkSink<'_>,
         notes: &mut Vec<Note>,
     ) -> Result<Files, RecoverError> {
         let dir = shard_dir(owner.shard);
@@ -112,7 +113,7 @@ impl Files {
             indexes.retain(|last| *last == marker.keep);
         }
         for last in indexes.into_iter().rev() {
-            files.take_snapshot(source, last, mutants, notes)?;
+            files.take_snapshot(source, last, mutants, chunks, notes)?;
         }
         files.snapshots.reverse();
         if let Some(renewal) = files.renewal {
@@ -153,6 +154,7 @@ impl Files {
         source: &dyn Source,
         last: LogIndex,
         mutants: Mutants,
+        chunks: ChunkSink<'_>,
         notes: &mut Vec<Note>,
     ) -> Result<(), RecoverError> {
         let file = snapshot_file(self.owner.shard, last);
@@ -182,7 +184,7 @@ impl Files {
         let checked = if mutants.has(Mutant::TrustSnapshotHeader) {
             check_length(source, &file, &header)
         } else {
-            read_chunks(source, &self.owner, &file, &header, &mut |_| ())
+            read_chunks(source, &self.owner, &file, &header, chunks)
         };
         match checked {
             Ok(()) => self.best = Some(header),
@@ -304,8 +306,7 @@ impl Files {
     }
 
     fn leave(&mut self, removal: Removal, notes: &mut Vec<Note>) {
-        let (Removal::Snapshot(file) | Removal::Segment(_, file)) = &removal;
-        notes.push(Note::Leftover { file: file.clone() });
+        notes.push(Note::Leftover { file: removal.file().to_string() });
         self.removals.push_back(removal);
     }
 }

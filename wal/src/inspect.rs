@@ -132,7 +132,7 @@ fn snapshot_view(source: &dyn Source, owner: Owner, last: LogIndex) -> SnapshotV
     let file = snapshot_file(owner.shard, last);
     let header = header_of(source, owner, last, &file);
     let known = header.as_ref().ok().copied();
-    let whole = header.and_then(|h| read_chunks(source, &owner, &file, &h, &mut |_| ()));
+    let whole = header.and_then(|h| read_chunks(source, &owner, &file, &h, &mut |_, _| ()));
     SnapshotView { file, id: known.map(|h| h.id), segment: known.map(|h| h.log_start.segment), whole }
 }
 

@@ -50,6 +50,7 @@ mod archive;
 pub mod backup;
 mod batch;
 pub mod boot;
+mod chunk_reads;
 mod config;
 mod diagnosis;
 #[cfg(any(test, feature = "sim"))]
@@ -75,7 +76,7 @@ mod snapshots;
 pub mod source;
 pub mod writer;
 
-pub use archive::{read_snapshot, snapshot_file};
+pub use archive::{ChunkSink, read_snapshot, snapshot_file};
 pub use backup::{BackupError, BackupHeader, BackupPart, BackupReader, BackupWriter};
 pub use batch::batch_span;
 pub use boot::{BOOT_FILE, BootRecord, boot_file, is_alone, read_boot};
@@ -93,7 +94,9 @@ pub use note::Note;
 pub use op::{DiskFault, DiskOp, DiskResult, OpId, Part};
 pub use page::{FORMAT, Owner, PAGE};
 pub use recover::{Recovered, Tail, recover_shard, recover_with};
-pub use repair::{Preparation, Repair, RepairKind, prepare_shard, repair_file, reseed_steps};
+pub use repair::{
+    Preparation, Repair, RepairKind, prepare_shard, prepare_shard_into, repair_file, reseed_steps,
+};
 pub use scrub::{Scrub, ScrubFile, scrub_files};
 pub use segment::{DATA_START, segment_file};
 pub use slots::{SLOTS_BYTES, SlotValue, Slots, Staged};

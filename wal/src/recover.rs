@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use palisade_types::{Block, Edge, HardState, LogIndex, Mutant, Mutants, ShardId, SnapshotId, Term};
 
-use crate::archive::{LogStart, SnapshotHeader, snapshot_file};
+use crate::archive::{ChunkSink, LogStart, SnapshotHeader, snapshot_file};
 use crate::boot::is_alone;
 use crate::diagnosis::{Diagnosis, Evidence, judge};
 use crate::error::{RecoverError, check_owner};
@@ -107,11 +107,22 @@ pub fn recover_with(
     shard: ShardId,
     mutants: Mutants,
 ) -> Result<Recovered, RecoverError> {
+    recover_into(source, identity, shard, mutants, &mut |_, _| ())
+}
+
+/// The same, and shows the chunks of each snapshot that is checked.
+pub(crate) fn recover_into(
+    source: &dyn Source,
+    identity: &Identity,
+    shard: ShardId,
+    mutants: Mutants,
+    chunks: ChunkSink<'_>,
+) -> Result<Recovered, RecoverError> {
     let owner = identity.owner(shard);
     let mut notes = Vec::new();
     let hard = read_hard(source, owner, &mut notes)?;
     let marker = repair::read(source, owner)?;
-    let mut files = Files::list(source, owner, marker.as_ref(), mutants, &mut notes)?;
+    let mut files = Files::list(source, owner, marker.as_ref(), mutants, chunks, &mut notes)?;
     // What was committed is on record in the hard state; what a repair has taken out of the log is not there.
     let mut witness = *hard.value();
     if marker.as_ref().is_some_and(Repair::is_anew) {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use core::fmt;
 use palisade_types::{DecodeError, LogIndex, Mutants, Reader, ShardId, Term, Writer};
 
-use crate::archive::{SnapshotHeader, snapshot_name};
+use crate::archive::{ChunkSink, SnapshotHeader, snapshot_name};
 use crate::boot::is_alone;
 use crate::error::RecoverError;
 use crate::files::Files;
@@ -228,6 +228,21 @@ pub fn prepare_shard(
     shard: ShardId,
     mutants: Mutants,
 ) -> Result<Preparation, RecoverError> {
+    prepare_shard_into(source, identity, shard, mutants, &mut |_, _| ())
+}
+
+/// As [`prepare_shard`], and shows the chunks of each snapshot that is checked, so that a start reads its snapshot only
+/// once. If the result is ready and names a snapshot, that snapshot was shown last, and is whole.
+///
+/// # Errors
+/// As [`prepare_shard`].
+pub fn prepare_shard_into(
+    source: &dyn Source,
+    identity: &Identity,
+    shard: ShardId,
+    mutants: Mutants,
+    chunks: ChunkSink<'_>,
+) -> Result<Preparation, RecoverError> {
     let owner = identity.owner(shard);
     let marker = match read(source, owner) {
         Err(fault @ RecoverError::Damaged { .. }) => return begin(source, identity, shard, &fault, mutants),
@@ -242,7 +257,7 @@ pub fn prepare_shard(
             return Ok(Preparation::Steps { why, ops });
         }
     }
-    match recover::recover_with(source, identity, shard, mutants) {
+    match recover::recover_into(source, identity, shard, mutants, chunks) {
         Ok(recovered) if recovered.suspicion_is_new => {
             let Some(marker) = &recovered.repair else { return Ok(Preparation::Ready(Box::new(recovered))) };
             Ok(Preparation::Steps { why: marker.to_string(), ops: write(owner, marker) })
@@ -320,7 +335,7 @@ fn plan(source: &dyn Source, owner: Owner, mutants: Mutants) -> Result<Repair, R
         Err(RecoverError::Damaged { .. }) => None,
         old => old?,
     };
-    let files = Files::list(source, owner, None, mutants, &mut Vec::new())?;
+    let files = Files::list(source, owner, None, mutants, &mut |_, _| (), &mut Vec::new())?;
     let mut segment = files.segments.iter().copied().max().unwrap_or(0);
     for number in &files.segments {
         let file = segment_file(owner.shard, *number);

@@ -173,6 +173,6 @@ impl Scrub {
             let what = "the header of the snapshot is unreadable".to_string();
             return Err(RecoverError::Damaged { file, offset: 0, what });
         };
-        read_chunks(source, &self.owner, &file, &header, &mut |_| ())
+        read_chunks(source, &self.owner, &file, &header, &mut |_, _| ())
     }
 }

@@ -1,8 +1,8 @@
 //! The snapshots of one shard while its log runs: one that is being written, those that are kept, and
 //! reads of their chunks for peers.
 //!
-//! Everything here is background work: one operation at a time for the snapshot being written and one
-//! for reads. The order is what makes it safe: chunks written, the header synced with all of them under the
+//! Everything here is background work: one operation at a time writes a snapshot, and several
+//! read chunks. The order is what makes it safe: chunks written, the header synced with all of them under the
 //! temporary name, renamed, read again and checked; only then is the snapshot one, and only then may what
 //! it replaces be removed.
 
@@ -15,9 +15,11 @@ use palisade_types::snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
 use palisade_types::{Mutant, Mutants};
 
 use crate::archive::{
-    LogStart, SLOT, SLOT_START, SnapshotHeader, Sum, chunk_buffers, chunk_offset, is_longer, open_chunk,
-    read_header, snapshot_file, temporary_file, unfinished,
+    LogStart, SnapshotHeader, Sum, chunk_buffers, chunk_offset, read_header, snapshot_file, temporary_file,
+    unfinished,
 };
+use crate::chunk_reads::ChunkReads;
+use crate::free::OldSnapshot;
 use crate::op::{DiskFault, DiskOp, DiskResult, OpId, Part};
 use crate::page::{Owner, PAGE};
 
@@ -27,11 +29,19 @@ const WRITE_MAX: usize = 256 << 10;
 const SYNC_EVERY: usize = 4 << 20;
 /// Chunks taken ahead of the disk.
 const QUEUE_MAX: usize = 4;
+/// Chunks that are read for peers and backups at a time.
+const READS_MAX: usize = 8;
+/// A snapshot is late unless it has written or checked so many bytes for each byte by which the log has grown. So the
+/// log grows by about half of the snapshot's size until the snapshot is finished.
+const MOVED_PER_LOGGED: u64 = 4;
+/// So much growth of the log makes no snapshot late.
+const LOGGED_FREELY: u64 = 2 << 20;
+/// The bytes of a late snapshot that wait for the disk, and that are written or checked at a time.
+const LATE_BYTES: usize = 4 << 20;
 /// How many snapshots are kept: the newest, and one in case that rots. The log reaches back to the older.
 pub(crate) const KEPT: usize = 2;
-/// Linux's numbers for a file that does not exist and for one that cannot be read.
-const ENOENT: i32 = 2;
-const EIO: i32 = 5;
+/// Linux's number for a file that does not exist.
+pub(crate) const ENOENT: i32 = 2;
 
 /// Why a snapshot that was begun came to nothing. What was written of it is removed; the log goes on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +61,17 @@ pub(crate) enum Removal {
     Snapshot(String),
     /// A segment below all that is needed.
     Segment(u64, String),
+    /// A whole snapshot that two newer ones have replaced.
+    Outdated(OldSnapshot),
+}
+
+impl Removal {
+    pub(crate) fn file(&self) -> &str {
+        let (Removal::Snapshot(file)
+        | Removal::Segment(_, file)
+        | Removal::Outdated(OldSnapshot { file, .. })) = self;
+        file
+    }
 }
 
 /// What a snapshot is named after and where the log stands, for its header.
@@ -65,6 +86,8 @@ pub(crate) struct LogEnd {
 enum Step {
     Create,
     Chunks,
+    /// Cuts off what remains of a longer snapshot that was in the file before.
+    Cut,
     Header,
     Rename,
     CheckHeader,
@@ -85,17 +108,15 @@ struct Writing {
     finish: Option<(SnapshotId, u64)>,
     header: Option<SnapshotHeader>,
     checked: Sum,
-    /// Bytes of a slot that are read to check it.
-    check_bytes: usize,
-}
-
-/// A wanted chunk: for whom, and where it is.
-struct Wanted {
-    tag: u64,
-    header: SnapshotHeader,
-    chunk: u32,
-    /// Bytes of its slot that are read.
-    bytes: usize,
+    /// Why the check has failed. The snapshot is given up once no read is under way.
+    flaw: Option<String>,
+    checks: ChunkReads,
+    /// The chunks that the file held before.
+    old_chunks: u32,
+    /// Bytes of the chunks in `queue`.
+    queued: usize,
+    /// Bytes by which the log has grown since the snapshot began.
+    logged: u64,
 }
 
 pub(crate) struct Snapshots {
@@ -115,8 +136,9 @@ pub(crate) struct Snapshots {
     scrap: Option<(String, bool)>,
     pub(crate) removals: VecDeque<Removal>,
     ended: Option<Result<SnapshotId, SnapshotLost>>,
-    wanted: VecDeque<Wanted>,
-    reading: Option<(OpId, Wanted)>,
+    /// The free file that the operation under way takes over.
+    reusing: Option<String>,
+    reads: ChunkReads,
     read: VecDeque<(u64, DiskResult)>,
 }
 
@@ -140,8 +162,8 @@ impl Snapshots {
             scrap: None,
             removals,
             ended: None,
-            wanted: VecDeque::new(),
-            reading: None,
+            reusing: None,
+            reads: ChunkReads::new(owner),
             read: VecDeque::new(),
         }
     }
@@ -188,7 +210,11 @@ impl Snapshots {
             finish: None,
             header: None,
             checked: Sum::default(),
-            check_bytes: SLOT_START,
+            flaw: None,
+            checks: ChunkReads::new(self.owner),
+            old_chunks: 0,
+            queued: 0,
+            logged: 0,
         });
     }
 
@@ -205,7 +231,18 @@ impl Snapshots {
     }
 
     pub(crate) fn wants_chunk(&self) -> bool {
-        self.writing.as_ref().is_some_and(|w| w.finish.is_none() && w.queue.len() < QUEUE_MAX)
+        let has_room = |w: &Writing| w.queue.len() < QUEUE_MAX || (w.lag() > 0 && w.queued < LATE_BYTES);
+        self.writing.as_ref().is_some_and(|w| w.finish.is_none() && has_room(w))
+    }
+
+    pub(crate) fn logged(&mut self, bytes: usize) {
+        if let Some(writing) = &mut self.writing {
+            writing.logged += bytes as u64;
+        }
+    }
+
+    pub(crate) fn is_late(&self) -> bool {
+        self.writing.as_ref().is_some_and(|w| w.lag() > 0)
     }
 
     pub(crate) fn push(&mut self, chunk: Bytes) {
@@ -214,6 +251,7 @@ impl Snapshots {
         assert!(writing.finish.is_none(), "chunks come before the end");
         assert!(!chunk.is_empty() && chunk.len() <= SNAPSHOT_CHUNK_MAX, "a chunk has a size");
         writing.queue.push_back((writing.pushed.chunks, chunk.clone()));
+        writing.queued += chunk.len();
         writing.pushed.add(&chunk);
     }
 
@@ -280,6 +318,7 @@ impl Snapshots {
     pub(crate) fn poll(
         &mut self,
         end: LogEnd,
+        free: &mut Option<OldSnapshot>,
         log_start: impl FnOnce(Edge) -> LogStart,
         op_id: impl FnOnce() -> OpId,
     ) -> Option<DiskOp> {
@@ -288,6 +327,9 @@ impl Snapshots {
         }
         let owner = self.owner;
         let w = self.writing.as_mut()?;
+        if w.step == Step::CheckChunk {
+            return w.next_check(op_id);
+        }
         let to = snapshot_file(owner.shard, w.edge.index);
         if w.step == Step::Chunks && w.queue.is_empty() {
             let (id, after) = w.finish?;
@@ -301,14 +343,24 @@ impl Snapshots {
                 durable_upto: end.seq,
                 behind_mark: w.behind_mark,
             });
-            w.step = Step::Header;
+            w.step = if w.old_chunks > id.chunks { Step::Cut } else { Step::Header };
         }
         let id = op_id();
         self.op = Some(id);
         Some(match w.step {
             Step::Create => {
                 let header = Bytes::from(unfinished(&owner, w.edge.index));
-                DiskOp::Create { id, file: w.temporary.clone(), size: PAGE as u64, header, ahead: false }
+                let (to, size) = (w.temporary.clone(), PAGE as u64);
+                match free.take() {
+                    Some(OldSnapshot { file, chunks }) => {
+                        (w.old_chunks, self.reusing) = (chunks, Some(file.clone()));
+                        DiskOp::Reuse { id, file, to, size, header }
+                    }
+                    None => DiskOp::Create { id, file: to, size, header, ahead: false },
+                }
+            }
+            Step::Cut => {
+                DiskOp::Truncate { id, file: w.temporary.clone(), len: chunk_offset(w.pushed.chunks) }
             }
             Step::Chunks => w.next_write(id, &owner),
             Step::Header => {
@@ -323,9 +375,7 @@ impl Snapshots {
             }
             Step::Rename => DiskOp::Rename { id, file: w.temporary.clone(), to },
             Step::CheckHeader => DiskOp::Read { id, file: to, offset: 0, len: PAGE },
-            Step::CheckChunk => {
-                DiskOp::Read { id, file: to, offset: chunk_offset(w.checked.chunks), len: w.check_bytes }
-            }
+            Step::CheckChunk => unreachable!("chunks are checked by reads of their own"),
         })
     }
 
@@ -334,14 +384,20 @@ impl Snapshots {
     /// # Errors
     /// The fault of a write that leaves it unknown what the disk holds.
     pub(crate) fn on_done(&mut self, id: OpId, result: &DiskResult) -> Result<bool, DiskFault> {
-        if let Some((_, wanted)) = self.reading.take_if(|(op, _)| *op == id) {
-            self.chunk_read(wanted, result.clone());
+        if self.reads.on_done(id, result) {
+            self.read.extend(core::iter::from_fn(|| self.reads.take()));
+            return Ok(true);
+        }
+        if self.writing.as_mut().is_some_and(|w| w.checks.on_done(id, result)) {
+            self.chunk_checked();
             return Ok(true);
         }
         if self.op != Some(id) {
             return Ok(false);
         }
         self.op = None;
+        // After a failure the file may still have its old name.
+        self.removals.extend(self.reusing.take().filter(|_| result.is_err()).map(Removal::Snapshot));
         if core::mem::take(&mut self.op_is_orphan) {
             // Its file is removed next.
             return Ok(true);
@@ -372,7 +428,8 @@ impl Snapshots {
         let Some(w) = &mut self.writing else { return };
         match w.step {
             Step::Create => w.step = Step::Chunks,
-            Step::Chunks => {}
+            Step::Chunks | Step::CheckChunk => {}
+            Step::Cut => w.step = Step::Header,
             Step::Header => {
                 w.step = Step::Rename;
                 if early {
@@ -389,33 +446,33 @@ impl Snapshots {
                     self.unverified("the header does not match".into());
                 }
             }
-            Step::CheckChunk => {
-                let number = w.checked.chunks;
-                if w.check_bytes < SLOT && is_longer(bytes) {
-                    w.check_bytes = SLOT;
-                    return;
-                }
-                w.check_bytes = SLOT_START;
-                let Some(chunk) = open_chunk(bytes, &owner, w.salt, number) else {
-                    self.unverified(alloc::format!("chunk {number} does not match"));
-                    return;
-                };
-                w.checked.add(chunk);
-                if w.checked.chunks < w.pushed.chunks {
-                    return;
-                }
-                let id = w.checked.id(w.edge);
-                if w.header.is_none_or(|h| h.id != id) {
-                    self.unverified("the digest does not match".into());
-                    return;
-                }
-                if !early {
-                    self.keep();
-                }
-                self.writing = None;
-                self.ended = Some(Ok(id));
+        }
+    }
+
+    fn chunk_checked(&mut self) {
+        let Some(w) = &mut self.writing else { return };
+        while let Some((number, result)) = w.checks.take() {
+            match result {
+                Ok(chunk) => w.checked.add(&chunk),
+                Err(fault) if w.flaw.is_none() => w.flaw = Some(alloc::format!("chunk {number}: {fault}")),
+                Err(_) => {}
             }
         }
+        if let Some(flaw) = w.flaw.take_if(|_| w.checks.len() == 0) {
+            return self.unverified(flaw);
+        }
+        if w.checked.chunks < w.pushed.chunks {
+            return;
+        }
+        let id = w.checked.id(w.edge);
+        if w.header.is_none_or(|h| h.id != id) {
+            return self.unverified("the digest does not match".into());
+        }
+        if !self.mutants.has(Mutant::DeleteBeforeRenameDurable) {
+            self.keep();
+        }
+        self.writing = None;
+        self.ended = Some(Ok(id));
     }
 
     fn unverified(&mut self, what: String) {
@@ -434,7 +491,8 @@ impl Snapshots {
             .len()
             .saturating_sub(if self.mutants.has(Mutant::DeleteBeforeRenameDurable) { 1 } else { KEPT });
         for old in self.kept.drain(..surplus) {
-            self.removals.push_back(Removal::Snapshot(snapshot_file(shard, old.id.last)));
+            let old = OldSnapshot { file: snapshot_file(shard, old.id.last), chunks: old.id.chunks };
+            self.removals.push_back(Removal::Outdated(old));
         }
         let stale = core::mem::take(&mut self.stale);
         self.removals.extend(stale.into_iter().filter(|s| *s != file).map(Removal::Snapshot));
@@ -444,7 +502,7 @@ impl Snapshots {
     pub(crate) fn read_chunk(&mut self, tag: u64, id: SnapshotId, chunk: u32) {
         let header = self.kept.iter().find(|h| h.id == id && chunk < id.chunks);
         match header {
-            Some(header) => self.wanted.push_back(Wanted { tag, header: *header, chunk, bytes: SLOT_START }),
+            Some(header) => self.reads.ask(tag, *header, chunk),
             None => {
                 let file = snapshot_file(self.owner.shard, id.last);
                 let fault = DiskFault::Io { file, op: "opening the snapshot", errno: ENOENT };
@@ -458,34 +516,31 @@ impl Snapshots {
     }
 
     pub(crate) fn poll_read(&mut self, op_id: impl FnOnce() -> OpId) -> Option<DiskOp> {
-        if self.reading.is_some() {
-            return None;
-        }
-        let wanted = self.wanted.pop_front()?;
-        let file = snapshot_file(self.owner.shard, wanted.header.id.last);
-        let (id, offset, len) = (op_id(), chunk_offset(wanted.chunk), wanted.bytes);
-        self.reading = Some((id, wanted));
-        Some(DiskOp::Read { id, file, offset, len })
-    }
-
-    fn chunk_read(&mut self, wanted: Wanted, result: DiskResult) {
-        if wanted.bytes < SLOT && result.as_ref().is_ok_and(|slot| is_longer(slot)) {
-            self.wanted.push_front(Wanted { bytes: SLOT, ..wanted });
-            return;
-        }
-        let Wanted { tag, header, chunk, .. } = wanted;
-        let result = result.and_then(|slot| match open_chunk(&slot, &self.owner, header.salt, chunk) {
-            Some(bytes) => Ok(slot.slice_ref(bytes)),
-            None => {
-                let file = snapshot_file(self.owner.shard, header.id.last);
-                Err(DiskFault::Io { file, op: "verifying a snapshot chunk", errno: EIO })
-            }
-        });
-        self.read.push_back((tag, result));
+        self.reads.poll(READS_MAX, op_id)
     }
 }
 
 impl Writing {
+    /// The bytes that the snapshot must have moved by now.
+    fn due(&self) -> u64 {
+        self.logged.saturating_sub(LOGGED_FREELY) * MOVED_PER_LOGGED
+    }
+
+    /// The bytes by which the snapshot is late.
+    fn lag(&self) -> usize {
+        self.due().saturating_sub(self.pushed.bytes + self.checked.bytes) as usize
+    }
+
+    fn next_check(&mut self, op_id: impl FnOnce() -> OpId) -> Option<DiskOp> {
+        let header = self.header?;
+        let window = QUEUE_MAX + self.lag().min(LATE_BYTES) / header.first_read();
+        let next = self.checked.chunks + self.checks.len() as u32;
+        if self.flaw.is_none() && next < self.pushed.chunks && self.checks.len() < window {
+            self.checks.ask(next.into(), header, next);
+        }
+        self.checks.poll(usize::MAX, op_id)
+    }
+
     /// The next write of chunks. What it does not sync, the header's write does.
     fn next_write(&mut self, id: OpId, owner: &Owner) -> DiskOp {
         let (file, parts) = (self.temporary.clone(), self.next_parts(owner));
@@ -501,12 +556,15 @@ impl Writing {
     fn next_parts(&mut self, owner: &Owner) -> Vec<Part> {
         let mut parts = Vec::new();
         let mut bytes = 0;
+        let is_late = self.due() > self.pushed.bytes - self.queued as u64;
+        let most = if is_late { LATE_BYTES } else { WRITE_MAX - 2 * PAGE };
         while let Some((number, chunk)) =
-            self.queue.pop_front_if(|(_, c)| bytes == 0 || bytes + c.len() <= WRITE_MAX - 2 * PAGE)
+            self.queue.pop_front_if(|(_, c)| bytes == 0 || bytes + c.len() <= most)
         {
             bytes += chunk.len();
             parts.push((chunk_offset(number), chunk_buffers(owner, self.salt, number, chunk)));
         }
+        self.queued -= bytes;
         parts
     }
 }

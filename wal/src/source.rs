@@ -60,4 +60,7 @@ pub trait Source {
         let from = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
         Ok(bytes[from..bytes.len().min(from.saturating_add(len))].to_vec())
     }
+
+    /// Announces a later [`Source::read_part`], so that the disk can work in the meantime.
+    fn will_read(&self, _file: &str, _offset: u64, _len: usize) {}
 }

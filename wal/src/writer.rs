@@ -220,6 +220,7 @@ impl Wal {
             assert!(block.first() == end.last.next() && block.term() >= end.term, "blocks continue the log");
             assert!(end.chain.is_none_or(|c| c == block.prev_chain()), "blocks continue the chain");
             (end.last, end.chain, end.term) = (block.last(), Some(block.chain()), block.term());
+            self.snapshots.logged(block.bytes().len());
         }
         self.committed = self.committed.max(commit_hint);
         let blocks = blocks.into();

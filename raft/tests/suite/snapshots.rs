@@ -515,6 +515,25 @@ fn a_log_is_cut_behind_a_snapshot_and_keeps_what_it_is_told_to_keep() {
 }
 
 #[test]
+fn the_blocks_before_a_snapshot_give_way_to_newer_blocks_when_the_next_snapshot_begins() {
+    let mut cluster = Cluster::with_logs(&[&[]], 1, |config| config.log_keep_bytes = 300);
+    cluster.elect(1, &[1]);
+    let base_after = |cluster: &mut Cluster, blocks| {
+        for _ in 0..blocks {
+            cluster.propose(1, "a block").expect("it leads");
+            cluster.settle(&[1]);
+        }
+        cluster.node(1).raft.on_snapshot_begun();
+        cluster.status(1).base
+    };
+    assert_eq!(base_after(&mut cluster, 10), LogIndex(0));
+    cluster.snapshot(1);
+    let base = cluster.status(1).base;
+    assert_eq!(base_after(&mut cluster, 1), base.next());
+    assert_eq!(base_after(&mut cluster, 10), LogIndex(11));
+}
+
+#[test]
 fn a_log_that_does_not_reach_its_snapshot_is_refused() {
     let log = log_of_terms(&[1, 1, 1]);
     let config = palisade_raft::Config::new(NodeId(1), palisade_types::ShardId(0), vec![NodeId(1)]);

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,7 @@ use palisade_wal::{
     BOOT_FILE, BootRecord, IDENTITY_FILE, Identity, IdentityRead, RecoverError, Slots, Source, SourceError,
     identity_file_of, read_boot, read_identity, shard_dir,
 };
+use rustix::fs::{Advice, fadvise};
 
 /// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
 pub const LOCK_FILE: &str = "LOCK";
@@ -447,7 +449,7 @@ impl DirectorySource<'_> {
         handle.sync_all().map_err(Self::explain(file))?;
         // Without O_DIRECT, a sync that failed in the last process leaves pages that look written and are not. A file
         // system that refuses this advice has no pages to drop.
-        let _ = rustix::fs::fadvise(&handle, 0, None, rustix::fs::Advice::DontNeed);
+        let _ = fadvise(&handle, 0, None, Advice::DontNeed);
         Ok(handle)
     }
 }
@@ -474,11 +476,22 @@ impl Source for DirectorySource<'_> {
         self.read_part(file, 0, len)
     }
 
+    fn will_read(&self, file: &str, offset: u64, len: usize) {
+        if let Some((_, handle)) = self.opened.borrow().as_ref().filter(|(name, _)| name == file) {
+            let _ = fadvise(handle, offset, NonZeroU64::new(len as u64), Advice::WillNeed);
+        }
+    }
+
     fn read_part(&self, file: &str, offset: u64, len: usize) -> Result<Vec<u8>, SourceError> {
         let mut opened = self.opened.borrow_mut();
         let handle = match opened.take() {
             Some((name, handle)) if name == file => handle,
-            _ => self.open(file)?,
+            _ => {
+                let handle = self.open(file)?;
+                // The kernel's own read-ahead would fill the page cache with the holes of a snapshot.
+                let _ = fadvise(&handle, 0, None, Advice::Random);
+                handle
+            }
         };
         let (_, handle) = opened.insert((file.to_owned(), handle));
         let mut bytes = vec![0; len];

@@ -11,7 +11,8 @@ use palisade_datadir::directory::{DirectoryError, DirectorySource, create_privat
 use palisade_os::clock;
 use palisade_types::{Block, Holding, LogIndex, Mutants, ShardId};
 use palisade_wal::{
-    DiskOp, Identity, Note, Preparation, RecoverError, Recovered, RepairKind, prepare_shard, reseed_steps,
+    ChunkSink, DiskOp, Identity, Note, Preparation, RecoverError, Recovered, RepairKind, prepare_shard_into,
+    reseed_steps,
 };
 
 use crate::metrics::Metrics;
@@ -34,10 +35,15 @@ pub(super) fn holding(recovered: &Recovered) -> Holding {
 ///
 /// # Errors
 /// When nobody can help, or the system refuses; see [`DirectoryError`].
-pub(super) fn recover(dir: &Path, identity: &Identity, shard: ShardId) -> Result<Recovered, DirectoryError> {
+pub(super) fn recover(
+    dir: &Path,
+    identity: &Identity,
+    shard: ShardId,
+    chunks: ChunkSink<'_>,
+) -> Result<Recovered, DirectoryError> {
     let refuse = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
     for _ in 0..ROUNDS_MAX {
-        let prepared = prepare_shard(&DirectorySource::new(dir), identity, shard, Mutants::NONE);
+        let prepared = prepare_shard_into(&DirectorySource::new(dir), identity, shard, Mutants::NONE, chunks);
         match prepared.map_err(refuse)? {
             Preparation::Ready(recovered) => {
                 say(&recovered);

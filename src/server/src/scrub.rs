@@ -3,13 +3,14 @@
 //! start finds as well: so it ends the process, and the start that follows begins the repair.
 
 use std::fs::File;
-use std::io::ErrorKind;
-use std::os::unix::fs::FileExt;
+use std::io::{ErrorKind, Seek, SeekFrom};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
 use palisade_datadir::directory::DirectorySource;
+use palisade_os::bulk::{LogTraffic, Pace};
 use palisade_wal::{Identity, Scrub, ScrubFile, Source, SourceError, is_alone, scrub_files};
 use rustix::fs::{Advice, fadvise};
 
@@ -28,6 +29,7 @@ pub(super) struct Scrubbed {
     /// From the end of a pass to the beginning of the next.
     pub(super) interval: Duration,
     pub(super) view: CoreView,
+    pub(super) log: Arc<LogTraffic>,
 }
 
 /// Starts the thread; it ends with its shard.
@@ -111,24 +113,12 @@ impl Source for Slowly<'_> {
             ErrorKind::NotFound => SourceError::NotFound { file: file.to_owned() },
             _ => SourceError::Io { file: file.to_owned(), reason: error.to_string() },
         };
-        let handle = File::open(self.0.dir.join(file)).map_err(explain)?;
+        let mut handle = File::open(self.0.dir.join(file)).map_err(explain)?;
         // What of it is cached and clean is dropped; that this works is not needed for anything.
         let _ = fadvise(&handle, 0, None, Advice::DontNeed);
-        let mut bytes = Vec::new();
-        while bytes.len() < len {
-            let begin = bytes.len();
-            bytes.resize(begin + READ.min(len - begin), 0);
-            let read = handle.read_at(&mut bytes[begin..], offset + begin as u64);
-            let read = match read {
-                Err(error) if error.kind() == ErrorKind::Interrupted => 0,
-                Err(error) => return Err(explain(error)),
-                Ok(0) => {
-                    bytes.truncate(begin);
-                    break;
-                }
-                Ok(read) => read,
-            };
-            bytes.truncate(begin + read);
+        handle.seek(SeekFrom::Start(offset)).map_err(explain)?;
+        let (mut bytes, mut pace) = (Vec::new(), Pace::beside(&self.0.log));
+        while let read @ 1.. = pace.read(&handle, READ.min(len - bytes.len()), &mut bytes).map_err(explain)? {
             self.0.view.metrics.scrub_bytes.add(read as u64);
             sleep(PAUSE);
         }

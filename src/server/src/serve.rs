@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use palisade_datadir::config::{Config, NodeConfig};
 use palisade_datadir::damage;
-use palisade_datadir::directory::{self, DirectoryError, DirectorySource};
+use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::format::read_random;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
-use palisade_shard::{Machine, ShardConfig, read_state, version_needed};
-use palisade_types::{Block, NodeId, ShardId, Term};
+use palisade_shard::{Machine, StateLoader, version_needed};
+use palisade_types::{Block, NodeId, ShardId, Term, Time};
 use palisade_wal::{Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
@@ -157,14 +157,15 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     let NodeConfig { base: config, cores, portable, .. } = all;
     let settings = Settings::new(all, signing_key.as_ref());
     let boot = directory::boot(dir, &identity)?;
-    let recovered = repair::recover(dir, &identity, id)?;
+    let mut shard = shard_config(id, config, &identity, random_u64()?, random_u64()?);
+    let (mut loader, began) = (StateLoader::new(&shard), clock::now());
+    let recovered = repair::recover(dir, &identity, id, &mut |number, chunk| loader.push(number, chunk))?;
     if let Some(what) = repair::damage_in(&recovered) {
         repair::report_damage(dir, &view.metrics, &what);
     }
-    let mut shard = shard_config(id, config, &identity, random_u64()?, random_u64()?);
     shard.authenticates = view.guard().has_files();
     shard.client_cores += cores.sockets.len() as u16;
-    let state = restore(dir, &identity, &shard, &recovered)?;
+    let state = restore(dir, loader, began, &recovered)?;
     let (version, supports) = (version_needed(state.as_ref(), &recovered.blocks), shard.supports);
     if version > supports {
         return Err(DirectoryError::Ahead { dir: dir.to_owned(), version, supports }.into());
@@ -182,12 +183,12 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         snapshot = recovered.snapshot.map_or(0, |id| id.last.0),
         "starting"
     );
-    start_scrub(dir, config, &identity, view)?;
     let members = Members::new(id, identity.clone(), boot, repair::holding(&recovered), supports, founders);
     // Whatever names it, in the log too, means the same from everywhere.
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;
-    let history = start_history(&dir, all, view)?;
+    start_scrub(&dir, config, &identity, &disk, view)?;
+    let history = start_history(&dir, all, &disk, view)?;
     shard.keeps_history = history.is_some();
     let secure = secure(config, view)?;
     let sockets = open_sockets(listener, config, room, &disk, view).map_err(CoreError::Io)?.secured(secure);
@@ -286,14 +287,25 @@ fn open_disk(dir: &Path, plan: Plan, view: &CoreView) -> Result<Disk, ServeError
     Ok(disk)
 }
 
-fn start_history(dir: &Path, config: &NodeConfig, view: &CoreView) -> Result<Option<Keeper>, ServeError> {
-    let settings = history::Settings::new(dir.to_owned(), view.shard, config);
+fn start_history(
+    dir: &Path,
+    config: &NodeConfig,
+    disk: &Disk,
+    view: &CoreView,
+) -> Result<Option<Keeper>, ServeError> {
+    let settings = history::Settings::new(dir.to_owned(), view.shard, config, disk.traffic());
     let start = || Keeper::start(view.thread_name("history"), settings, Arc::clone(&view.inbox));
     let keeper = config.history.is_on().then(start).transpose();
     keeper.map_err(|error| ServeError::Host { what: "cannot start the history thread", error })
 }
 
-fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView) -> Result<(), ServeError> {
+fn start_scrub(
+    dir: &Path,
+    config: &Config,
+    identity: &Identity,
+    disk: &Disk,
+    view: &CoreView,
+) -> Result<(), ServeError> {
     if config.scrub_interval.is_zero() {
         return Ok(());
     }
@@ -302,6 +314,7 @@ fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView
         identity: identity.clone(),
         interval: config.scrub_interval,
         view: view.clone(),
+        log: disk.traffic(),
     };
     scrub::start(scrubbed).map_err(|error| ServeError::Host { what: "cannot start the scrub thread", error })
 }
@@ -309,14 +322,12 @@ fn start_scrub(dir: &Path, config: &Config, identity: &Identity, view: &CoreView
 /// The state that the newest snapshot holds, if there is one.
 fn restore(
     dir: &Path,
-    identity: &Identity,
-    shard: &ShardConfig,
+    loader: StateLoader,
+    began: Time,
     recovered: &Recovered,
 ) -> Result<Option<Machine>, ServeError> {
     let Some(id) = recovered.snapshot else { return Ok(None) };
-    let began = clock::now();
-    let state = read_state(&DirectorySource::new(dir), identity, shard, id)
-        .map_err(|error| DirectoryError::State { dir: dir.to_owned(), error })?;
+    let state = loader.finish(id).map_err(|error| DirectoryError::State { dir: dir.to_owned(), error })?;
     let took_ms = clock::now().since(began).as_millis() as u64;
     tracing::info!(snapshot = id.last.0, bytes = id.bytes, took_ms, "loaded the state from a snapshot");
     Ok(Some(state))

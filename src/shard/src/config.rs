@@ -71,7 +71,8 @@ pub struct ShardConfig {
     /// While a snapshot is on its way to another node none is taken, lest the transfer begin anew, until the log has so many
     /// bytes, or four times what lies between two snapshots; and half of `log_bytes_max` at most. Default 512 MiB.
     pub snapshot_hold_bytes: u64,
-    /// Chunks of snapshots that are made, or taken in, in one turn. Default 2.
+    /// Chunks of snapshots that are made, or taken in, in one turn. A large chunk counts as several, and a snapshot that
+    /// falls behind the log gets more. Default 2.
     pub snapshot_slices: u32,
     /// Replicas compare what the log has come to whenever so many of its entries were applied. Must be equal on
     /// all nodes. Default 4,096.

@@ -63,7 +63,7 @@ pub use replica::access::REVOKED_WITHIN;
 pub use replica::agreement::{Compared, StateReport};
 pub use replica::fitness::{Fact, Profile, Unfit};
 pub use replica::lag::LAG_MAX;
-pub use replica::snapshot::{StateError, read_state};
+pub use replica::snapshot::load::{StateError, StateLoader, read_state};
 pub use replica::versions::version_needed;
 pub use restored::{FirstState, FirstStates, Restoration, RestoreError, check_growth, first_state};
 pub use shard::Shard;

@@ -7,6 +7,7 @@ mod crash;
 mod damage;
 mod format;
 mod keep;
+mod large_snapshots;
 mod ordering;
 mod repair;
 mod reuse;

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use palisade_types::Time;
 
 use super::{Wal, draw_salt};
-use crate::free::free_file;
+use crate::free::{FIRST_OF_SNAPSHOTS, OldSnapshot, free_file};
 use crate::op::{DiskFault, DiskOp, DiskResult};
 use crate::repair::repair_file;
 use crate::segment::{DATA_START, SegmentHeader, segment_file};
-use crate::snapshots::Removal;
+use crate::snapshots::{ENOENT, Removal};
 
 /// The next segment is made once this part of the active one is full: early, so that it can be made
 /// slowly. Nodes make theirs at the same time, and on a shared disk the zeros of all would hold up
@@ -24,6 +24,8 @@ pub(super) enum Job {
     Reuse(SegmentHeader, String),
     /// This segment becomes a free one.
     Free(u64),
+    /// The snapshot of this name becomes a free file.
+    FreeSnapshot(String, OldSnapshot),
     /// A free segment is removed.
     Surplus,
     Remove(Removal),
@@ -91,11 +93,16 @@ impl Wal {
 
     fn removal_job(&mut self, removal: Removal) -> (DiskOp, Job) {
         let id = self.op_id();
-        let (Removal::Snapshot(file) | Removal::Segment(_, file)) = removal.clone();
+        let file = String::from(removal.file());
         self.trims.retain(|(trim, _)| *trim != file);
         match removal {
             Removal::Segment(number, _) if self.free.takes(number) && !self.no_space => {
                 (DiskOp::Rename { id, file, to: free_file(self.config.shard, number) }, Job::Free(number))
+            }
+            Removal::Outdated(old) if self.free.takes_snapshot(&old) && !self.no_space => {
+                let to = free_file(self.config.shard, FIRST_OF_SNAPSHOTS + id.0);
+                let free = OldSnapshot { file: to.clone(), chunks: old.chunks };
+                (DiskOp::Rename { id, file, to }, Job::FreeSnapshot(old.file, free))
             }
             _ => (DiskOp::Remove { id, file }, Job::Remove(removal)),
         }
@@ -107,6 +114,9 @@ impl Wal {
             (Job::Spare(header) | Job::Reuse(header, _), Ok(_)) => {
                 self.spare = Some(header);
                 self.no_space = false;
+            }
+            (Job::Spare(_), Err(DiskFault::NoSpace { .. })) if self.free.snapshot.is_some() => {
+                self.free.give_up()
             }
             (Job::Spare(_), Err(DiskFault::NoSpace { .. })) => self.lacks_space(now),
             // Whether the disk is full shows when the free segments are gone, and a new file is tried.
@@ -126,6 +136,14 @@ impl Wal {
                 self.free.kept.push(free_file(shard, number));
                 self.free.give_up();
                 self.snapshots.removals.push_front(Removal::Segment(number, segment_file(shard, number)));
+            }
+            (Job::FreeSnapshot(_, free), Ok(_)) if self.free.is_wanted => self.free.snapshot = Some(free),
+            // An operator may have deleted the old snapshot, which is harmless.
+            (
+                Job::FreeSnapshot(file, free),
+                Ok(_) | Err(DiskFault::NoSpace { .. } | DiskFault::Io { errno: ENOENT, .. }),
+            ) => {
+                self.free.surplus.extend([file, free.file]);
             }
             (Job::Marker, Ok(_)) => self.marker_removed(),
             (Job::Remove(removal), Ok(_)) => self.removed(&removal),

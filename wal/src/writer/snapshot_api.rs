@@ -34,9 +34,15 @@ impl Wal {
         self.snapshots.behind_mark()
     }
 
-    /// Whether there is room for another chunk. Never more than a few wait for the disk.
+    /// Whether there is room for another chunk. Only a few wait for the disk, unless the snapshot is late.
     pub fn snapshot_wants_chunk(&self) -> bool {
         self.snapshots.wants_chunk()
+    }
+
+    /// Whether the log has grown faster than the snapshot that is being written. All of that log stays in memory until
+    /// the snapshot is finished.
+    pub fn snapshot_is_late(&self) -> bool {
+        self.snapshots.is_late()
     }
 
     /// Takes the next chunk. Those of a snapshot that was given up are dropped: see
@@ -165,19 +171,22 @@ impl Wal {
         if !self.is_open() {
             return None;
         }
-        let Wal { snapshots, next_op, begins, committed, durable, seq, .. } = self;
+        let Wal { snapshots, next_op, begins, committed, durable, seq, free, .. } = self;
         let mut op_id = || {
             *next_op += 1;
             OpId(*next_op)
         };
         let log_start = |edge: Edge| log_start_before(begins, edge.index.min(*committed));
         let end = LogEnd { durable: *durable, seq: *seq };
-        snapshots.poll(end, log_start, &mut op_id).or_else(|| snapshots.poll_read(&mut op_id))
+        snapshots
+            .poll(end, &mut free.snapshot, log_start, &mut op_id)
+            .or_else(|| snapshots.poll_read(&mut op_id))
     }
 
     pub(super) fn removed(&mut self, removal: &Removal) {
         match removal {
             Removal::Snapshot(file) => self.snapshots.removed(file),
+            Removal::Outdated(_) => {}
             Removal::Segment(number, _) => self.begins.retain(|b| b.segment != *number),
         }
     }

@@ -7,6 +7,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use palisade_datadir::directory::{self, PRIVATE, failed, is_named};
+use palisade_os::bulk::{PIECE, Pace};
 use palisade_os::stdio::Stdout;
 use palisade_wal::{BackupError, BackupHeader, BackupReader};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -14,6 +15,8 @@ use rustix::io::Errno;
 
 use super::{TakeError, pull_from};
 
+/// The bytes of one write. Smaller pieces would make a backup to a network file system slow.
+const WRITE_BYTES: usize = 4 * PIECE;
 /// As many symbolic links as the kernel follows.
 const LINKS_MAX: u32 = 40;
 /// Where this process finds its own descriptors by number.
@@ -86,11 +89,22 @@ pub(super) struct Draft<'a> {
     beside: Option<PathBuf>,
     out: BufWriter<Out>,
     bytes: u64,
+    /// The disk may also hold the log of a node.
+    pace: Pace,
 }
 
 enum Out {
     File(File),
     Stdout(Stdout),
+}
+
+impl Out {
+    fn write_out(&self, pace: &mut Pace, bytes: usize) -> io::Result<()> {
+        match self {
+            Out::File(file) => pace.write_out(file, bytes),
+            Out::Stdout(_) => pace.write_out(io::stdout(), bytes),
+        }
+    }
 }
 
 impl Write for Out {
@@ -122,7 +136,14 @@ impl<'a> Draft<'a> {
                 (Out::File(claim(&beside, path)?), Some(beside))
             }
         };
-        Ok(Draft { target, beside, out: BufWriter::with_capacity(1 << 20, out), bytes: 0 })
+        Ok(Draft {
+            target,
+            beside,
+            out: BufWriter::with_capacity(WRITE_BYTES, out),
+            bytes: 0,
+
+            pace: Pace::beside_unknown_log(),
+        })
     }
 
     /// Writes the next piece.
@@ -130,7 +151,12 @@ impl<'a> Draft<'a> {
         let name = self.beside.as_deref().unwrap_or(self.target.name());
         self.bytes += bytes.len() as u64;
         crate::tally::WRITTEN.add(bytes.len());
-        Ok(self.out.write_all(bytes).map_err(failed(name, "write"))?)
+        self.out.write_all(bytes).map_err(failed(name, "write"))?;
+        let dirty = self.bytes - self.out.buffer().len() as u64 - self.pace.moved();
+        if dirty > 0 {
+            self.out.get_ref().write_out(&mut self.pace, dirty as usize).map_err(failed(name, "write"))?;
+        }
+        Ok(())
     }
 
     /// Makes it durable; a file is read again, and only then gets its name. Returns how many bytes it has.
@@ -277,6 +303,18 @@ mod tests {
         assert_eq!(std::fs::read(dir.path().join("file.tmp")).unwrap(), b"new");
         drop(first);
         assert!(!dir.path().join("file.tmp").exists() && Draft::begin(&target).is_ok());
+    }
+
+    #[test]
+    fn a_backup_goes_to_a_file_or_a_device_piece_by_piece() {
+        let dir = tempfile::tempdir().unwrap();
+        for target in [&dir.path().join("file"), Path::new("/dev/null")].map(Target::of) {
+            let mut draft = Draft::begin(&target).unwrap();
+            for _ in 0..20 {
+                draft.write(&vec![7; 100_000]).unwrap();
+                assert!(draft.bytes - draft.pace.moved() <= WRITE_BYTES as u64);
+            }
+        }
     }
 
     #[test]

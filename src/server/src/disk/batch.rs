@@ -8,9 +8,10 @@ use bytes::Bytes;
 use palisade_os::clock;
 use palisade_types::Time;
 use palisade_types::time::nanos;
-use palisade_wal::{DiskFault, OpId};
+use palisade_wal::{DiskFault, OpId, Part};
 
-use super::files::Files;
+use super::files::{Files, fault, write_pages};
+use super::sys::Pages;
 use super::{failed, is_segment, is_snapshot};
 use crate::inbox::{Done, Event, Owner};
 use crate::metrics::Metrics;
@@ -28,6 +29,17 @@ pub(super) struct Batch {
 }
 
 impl Batch {
+    /// Writes one part with a call that blocks.
+    pub(super) fn write(&self, (at, buffers): &Part, pages: &mut Pages) -> Result<(), DiskFault> {
+        pages.fill(buffers);
+        write_pages(&self.name, &self.file, *at, pages.as_bytes())
+    }
+
+    /// Follows the last [`Batch::write`].
+    pub(super) fn sync_if_wanted(&self) -> Result<(), DiskFault> {
+        if self.sync { self.file.sync_data().map_err(fault(&self.name, "fdatasync")) } else { Ok(()) }
+    }
+
     /// Counts the write and makes its report. A failure ends the process, unless a snapshot found no room.
     pub(super) fn end(self, result: Result<(), DiskFault>, metrics: &Metrics) -> Event {
         match &result {

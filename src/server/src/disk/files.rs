@@ -7,29 +7,23 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use palisade_datadir::directory::sync_opened;
+use palisade_os::bulk::{FREED_PIECE, LogTraffic, PIECE, Pace};
 use palisade_wal::{BOOT_FILE, DiskFault, DiskOp, DiskResult, PAGE};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{Errno, retry_on_intr};
 
+use super::background::Lane;
 use super::progress::{Next, Progress};
 use super::room::{Refused, Shortage, has_room, has_room_beside};
 use super::sys::Pages;
 use super::{io_fault, is_segment};
 use crate::metrics::Metrics;
 
-/// Zeros are written in pieces of this size: the longest a batch waits behind one.
-const ZERO_PIECE: usize = 128 << 10;
-/// The pause after each piece of a file that nobody waits for: at most 40 MiB a second, a fraction of
-/// what any disk for it can write.
-const ZERO_PAUSE: Duration = Duration::from_millis(3);
-/// No pause while the file made ahead has less than so many times what the log took in meanwhile. A
-/// spare is begun with half a segment to go, so it is there with a quarter left.
-const ZEROS_PER_LOGGED: u64 = 4;
+/// A deleted file is freed gradually only if the disk has room for so many more files of its size.
+const AMPLE_FILES: u64 = 16;
 /// A file that shows whether the directory can be written.
 const PROBE_FILE: &str = "probe.tmp";
 
@@ -39,8 +33,8 @@ pub(super) struct Files {
     /// Files are opened with O_DIRECT.
     is_direct: bool,
     metrics: Arc<Metrics>,
-    /// Bytes of batches handed to the disk so far.
-    logged: AtomicU64,
+    pub(super) traffic: Arc<LogTraffic>,
+    deleted: Lane,
     refused: Refused,
 }
 
@@ -49,9 +43,14 @@ impl Files {
     ///
     /// # Errors
     /// It cannot be written.
-    pub(super) fn open(dir: &Path, metrics: Arc<Metrics>) -> Result<Files, DiskFault> {
-        let (logged, refused) = (AtomicU64::new(0), Refused::default());
-        let mut files = Files { dir: dir.to_owned(), is_direct: true, metrics, logged, refused };
+    pub(super) fn open(
+        dir: &Path,
+        metrics: Arc<Metrics>,
+        traffic: Arc<LogTraffic>,
+        deleted: Lane,
+    ) -> Result<Files, DiskFault> {
+        let refused = Refused::default();
+        let mut files = Files { dir: dir.to_owned(), is_direct: true, metrics, traffic, deleted, refused };
         match files.probe() {
             // open(2) and write(2) both say so of a file system that lacks O_DIRECT, or wants larger blocks.
             Err(DiskFault::Io { errno: libc::EINVAL, .. }) => {
@@ -80,19 +79,14 @@ impl Files {
         self.is_direct
     }
 
-    /// So many bytes went to a log: a segment made ahead must keep ahead.
-    pub(super) fn logged(&self, bytes: u64) {
-        self.logged.fetch_add(bytes, Ordering::Relaxed);
-    }
-
     /// What is lacking, if the log has found no room.
     pub(super) fn shortage(&self) -> Shortage {
         self.refused.shortage(&self.dir)
     }
 
-    /// Carries out an operation that is no write.
+    /// Carries out an operation that is neither a write nor a read.
     pub(super) fn perform(&self, op: &DiskOp) -> DiskResult {
-        let (file, path) = (op.file(), self.dir.join(op.file()));
+        let file = op.file();
         match op {
             DiskOp::Create { size, header, ahead, .. } => {
                 self.create(file, *size, header, *ahead)?;
@@ -100,26 +94,41 @@ impl Files {
             }
             DiskOp::Reuse { to, size, header, .. } => {
                 self.reuse(file, to, *size, header)?;
-                self.metrics.segments.one();
+                self.metrics.segments.add(u64::from(is_segment(to)));
             }
             DiskOp::Rename { to, .. } => self.rename(file, to)?,
-            DiskOp::Remove { .. } => {
-                self.remove(file)?;
-                self.sync_directory(file)?;
-            }
-            DiskOp::Read { offset, len, .. } => {
-                let open = self.options().read(true).open(path).map_err(fault(file, "open"))?;
-                return read(&open, *offset, *len).map_err(fault(file, "read"));
-            }
+            DiskOp::Remove { .. } => self.delete(file)?,
             DiskOp::Truncate { len, .. } => {
                 let open = self.open_to_write(file)?;
+                Pace::beside(&self.traffic).shrink(&open, *len).map_err(fault(file, "ftruncate"))?;
                 open.set_len(*len).map_err(fault(file, "ftruncate"))?;
                 self.sync(file, &open)?;
             }
-            DiskOp::Write { .. } | DiskOp::Fill { .. } => unreachable!("writes are batches"),
+            DiskOp::Write { .. } | DiskOp::Fill { .. } | DiskOp::Read { .. } => {
+                unreachable!("writes and reads have their own threads")
+            }
         }
         self.metrics.synced_bytes.add(op.bytes());
         Ok(Bytes::new())
+    }
+
+    pub(super) fn read(&self, file: &str, offset: u64, len: usize, pages: &mut Pages) -> DiskResult {
+        let open = self.options().read(true).open(self.dir.join(file)).map_err(fault(file, "open"))?;
+        read(&open, offset, len, pages).map_err(fault(file, "read"))
+    }
+
+    /// Removes a file's name durably. Freeing a large file can take a second, and the log makes no segment until this
+    /// returns, so the space is freed afterwards.
+    fn delete(&self, file: &str) -> Result<(), DiskFault> {
+        let can_wait = |len: u64| len > FREED_PIECE && has_room(&self.dir, len * AMPLE_FILES);
+        let is_gradual = self.dir.join(file).metadata().is_ok_and(|seen| can_wait(seen.len()));
+        let open = is_gradual.then(|| self.open_to_write(file));
+        self.remove(file)?;
+        self.sync_directory(file)?;
+        if let Some(Ok(open)) = open {
+            self.deleted.free(open);
+        }
+        Ok(())
     }
 
     fn options(&self) -> OpenOptions {
@@ -173,16 +182,11 @@ impl Files {
     fn fill(&self, file: &str, open: &File, size: u64, header: &Bytes, ahead: bool) -> Result<(), DiskFault> {
         // The allocation first: a full disk is met before a byte is written.
         allocate(open, size).map_err(fault(file, "fallocate"))?;
-        let logged_before = self.logged.load(Ordering::Relaxed);
-        let pages = Pages::zeros(ZERO_PIECE / PAGE);
-        let mut at = 0;
-        while at < size {
-            let piece = usize::try_from(size - at).unwrap_or(ZERO_PIECE).min(ZERO_PIECE);
-            write_pages(file, open, at, &pages.as_bytes()[..piece])?;
-            at += piece as u64;
-            if ahead && at >= (self.logged.load(Ordering::Relaxed) - logged_before) * ZEROS_PER_LOGGED {
-                std::thread::sleep(ZERO_PAUSE);
-            }
+        let (zeros, mut pace) = (Pages::zeros(PIECE / PAGE), Pace::beside(&self.traffic));
+        for at in (0..size).step_by(PIECE) {
+            let piece = (size - at).min(PIECE as u64) as usize;
+            let write = || write_pages(file, open, at, &zeros.as_bytes()[..piece]);
+            if ahead { pace.step(piece, write) } else { write() }?;
         }
         self.write_header(file, open, header)?;
         self.sync_directory(file)
@@ -228,8 +232,8 @@ pub(super) fn write_pages(file: &str, open: &File, at: u64, bytes: &[u8]) -> Res
 }
 
 /// Reads whole pages, as far as the file goes.
-fn read(open: &File, offset: u64, len: usize) -> io::Result<Bytes> {
-    let mut pages = Pages::zeros(len.div_ceil(PAGE));
+fn read(open: &File, offset: u64, len: usize, pages: &mut Pages) -> io::Result<Bytes> {
+    pages.resize(len.div_ceil(PAGE));
     let mut done = 0;
     while done < len {
         let n = uninterrupted(|| open.read_at(&mut pages.bytes()[done..], offset + done as u64))?;

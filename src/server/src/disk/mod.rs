@@ -1,14 +1,17 @@
 //! Performs the log's operations, in one of two forms:
 //!
-//! | | Writes of the log and of snapshots | Making, cutting, renaming, removing and reading [`files`] |
+//! | | Writes of the log | Making, cutting, renaming and removing [`files`] |
 //! |---|---|---|
 //! | `io_uring` | [`ring`], from the core's own thread | glommio's [`executor`], or the pool if glommio cannot start |
-//! | `threads` | [`threads`]: one for the log, one for snapshots | a pool of [`threads`] |
+//! | `threads` | one of the [`threads`] | a pool of [`threads`] |
+//!
+//! In both forms, snapshots are written and read in the [`background`].
 //!
 //! Whoever makes the operations decides which may run side by side. A failed write or sync ends the process: what the
 //! disk holds is then unknown, and a second sync would only claim success. A lack of space for a snapshot and a failed
 //! read are told to the log, which goes on.
 
+mod background;
 mod batch;
 mod executor;
 mod files;
@@ -24,13 +27,16 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use palisade_os::bulk::LogTraffic;
 use palisade_os::clock;
 use palisade_types::reply::HostStatus;
-use palisade_wal::{DiskFault, DiskOp};
+use palisade_wal::{DiskFault, DiskOp, Part};
 
 pub(crate) use self::room::free as free_bytes;
 use crate::inbox::{Done, Event, Inbox, Owner};
 use crate::metrics::Metrics;
+use background::Lane;
 use batch::{Batch, OpenFiles};
 use executor::Executor;
 use files::Files;
@@ -55,7 +61,7 @@ pub(crate) enum Plan {
     Threads(String),
 }
 
-/// Writes the log and snapshots.
+/// Writes the log.
 enum Writer {
     Ring(Box<RingWriter>),
     Threads(ThreadWriter),
@@ -85,6 +91,8 @@ impl Workers {
 pub(crate) struct Disk {
     writer: Writer,
     workers: Workers,
+    snapshot_writes: Lane,
+    snapshot_reads: Lane,
     /// Why this kind of writer was chosen.
     why: String,
     open: OpenFiles,
@@ -113,7 +121,11 @@ impl Disk {
         inbox: Arc<Inbox>,
         metrics: Arc<Metrics>,
     ) -> Result<Disk, OpenError> {
-        let files = Arc::new(Files::open(dir, Arc::clone(&metrics)).map_err(OpenError::Disk)?);
+        let traffic = Arc::default();
+        let lane = |name| Lane::start(name, &traffic).map_err(OpenError::Threads);
+        let (snapshot_writes, snapshot_reads) = (lane("disk-snapshot")?, lane("disk-read")?);
+        let files = Files::open(dir, Arc::clone(&metrics), Arc::clone(&traffic), lane("disk-free")?);
+        let files = Arc::new(files.map_err(OpenError::Disk)?);
         let ring = || match files.is_direct() {
             true => Ok(Writer::Ring(Box::new(RingWriter::new(crate::sys::honours_dsync(dir)?)?))),
             false => Err(io::Error::other("the file system does not support O_DIRECT")),
@@ -133,7 +145,23 @@ impl Disk {
         let prefers_glommio =
             matches!((&writer, plan), (Writer::Ring(_), Plan::Ring { glommio_fits: true, .. }));
         let workers = Workers::start(prefers_glommio).map_err(OpenError::Threads)?;
-        Ok(Disk { writer, workers, why, open: OpenFiles::default(), files, inbox, metrics, in_flight: 0 })
+        Ok(Disk {
+            writer,
+            workers,
+            snapshot_writes,
+            snapshot_reads,
+            why,
+            open: OpenFiles::default(),
+            files,
+            inbox,
+            metrics,
+            in_flight: 0,
+        })
+    }
+
+    /// What the log writes, for other bulk jobs on this disk.
+    pub(crate) fn traffic(&self) -> Arc<LogTraffic> {
+        Arc::clone(&self.files.traffic)
     }
 
     /// Which form this is, and why.
@@ -154,18 +182,29 @@ impl Disk {
     pub(crate) fn start(&mut self, owner: Owner, op: DiskOp) {
         self.in_flight += 1;
         let (bytes, sync) = (op.bytes(), matches!(op, DiskOp::Write { .. }));
-        if is_segment(op.file()) {
-            self.files.logged(bytes);
-        }
         let (DiskOp::Write { id, file: name, parts } | DiskOp::Fill { id, file: name, parts }) = op else {
             return self.start_on_file(owner, op);
         };
         let file = self.open.get(&self.files, &name).unwrap_or_else(|fault| failed(&fault));
         let batch = Batch { owner, id, name, file, bytes, sync, since: clock::now() };
+        if is_snapshot(&batch.name) {
+            return self.write_snapshot(batch, parts);
+        }
+        self.files.traffic.add(batch.since, bytes);
         match &mut self.writer {
             Writer::Ring(ring) => ring.write(batch, &parts).unwrap_or_else(|fault| failed(&fault)),
             Writer::Threads(writer) => writer.write(batch, parts),
         }
+    }
+
+    fn write_snapshot(&self, batch: Batch, parts: Vec<Part>) {
+        let (inbox, metrics) = (Arc::clone(&self.inbox), Arc::clone(&self.metrics));
+        self.snapshot_writes.run(move |pace, pages| {
+            let write =
+                |part: &Part| pace.step(part.1.iter().map(Bytes::len).sum(), || batch.write(part, pages));
+            let result = parts.iter().try_for_each(write).and_then(|()| batch.sync_if_wanted());
+            inbox.send(batch.end(result, &metrics));
+        });
     }
 
     fn start_on_file(&mut self, owner: Owner, op: DiskOp) {
@@ -173,6 +212,12 @@ impl Disk {
             self.open.forget(file);
         }
         let (files, inbox) = (Arc::clone(&self.files), Arc::clone(&self.inbox));
+        if let DiskOp::Read { id, file, offset, len } = op {
+            return self.snapshot_reads.run(move |pace, pages| {
+                let result = pace.step(len, || files.read(&file, offset, len, pages));
+                inbox.send(Event::Disk(Done { owner, id, result }));
+            });
+        }
         let job = Box::new(move || {
             inbox.send(Event::Disk(Done { owner, id: op.id(), result: files.perform(&op) }))
         });

@@ -1,4 +1,4 @@
-//! Writes of the log and of snapshots on a ring of their own: all parts of a batch at once, and when the last has
+//! Writes of the log on a ring of their own: all parts of a batch at once, and when the last has
 //! arrived, one fdatasync. A ring apart because its descriptor can be waited for beside the sockets,
 //! and a step costs one system call; through the executor's rings the same took two to three times
 //! the CPU.
@@ -116,7 +116,7 @@ impl AsRawFd for RingWriter {
     }
 }
 
-/// Whether each part syncs itself. That covers only its own pages, and a snapshot's sync must cover earlier writes too.
+/// Whether each part syncs itself. That covers only its own pages, which is enough for a segment.
 fn parts_sync(has_dsync: bool, batch: &Batch) -> bool {
     has_dsync && batch.sync && is_segment(&batch.name)
 }

@@ -36,12 +36,17 @@ impl Pages {
         self.0.len()
     }
 
+    /// Pages that are added are zero.
+    pub(super) fn resize(&mut self, pages: usize) {
+        self.0.resize(pages, Page([0; PAGE]));
+    }
+
     /// Takes the buffers in, one behind the other, in place of what was there. Together they must be
     /// whole pages.
     pub(super) fn fill(&mut self, buffers: &[Bytes]) {
         let total: usize = buffers.iter().map(Bytes::len).sum();
         assert!(total.is_multiple_of(PAGE), "parts are whole pages");
-        self.0.resize(total / PAGE, Page([0; PAGE]));
+        self.resize(total / PAGE);
         let mut filled = 0;
         for buffer in buffers {
             self.bytes()[filled..filled + buffer.len()].copy_from_slice(buffer);

@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use palisade_os::bulk::{FREED_PIECE, Pace};
 use palisade_wal::{DiskResult, OpId};
 
 use super::*;
@@ -168,4 +169,18 @@ fn a_failure_names_the_file() {
         let expected = DiskFault::Io { file: "wal-9".into(), op: "open", errno: libc::ENOENT };
         assert_eq!(done(&mut disk, &inbox, op), Err(expected));
     });
+}
+
+#[test]
+fn a_large_file_is_freed_in_pieces_unless_it_has_another_name() {
+    let (dir, mut pace) = (scratch(), Pace::beside(&Arc::default()));
+    let (path, link) = (dir.path().join("wal-1"), dir.path().join("link"));
+    let file = std::fs::File::create(&path).unwrap();
+    file.set_len(3 * FREED_PIECE).unwrap();
+    std::fs::hard_link(&path, &link).unwrap();
+    for (name, left) in [(path, 3 * FREED_PIECE), (link, FREED_PIECE)] {
+        std::fs::remove_file(name).unwrap();
+        pace.free(file.try_clone().unwrap());
+        assert_eq!(file.metadata().unwrap().len(), left);
+    }
 }

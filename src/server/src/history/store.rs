@@ -2,12 +2,14 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use palisade_datadir::config::NodeConfig;
 use palisade_datadir::directory::{HISTORY_DIR, PRIVATE};
+use palisade_os::bulk::{LogTraffic, Pace};
 use palisade_shard::history::file::{HEADER_BYTES, Header, Span, rows_after};
 use palisade_shard::history::{Search, Slice};
 use palisade_types::{ClusterIdentity, LogIndex, Reply, ShardId};
@@ -17,6 +19,8 @@ const DAY_MS: u64 = 86_400_000;
 const FILE_BYTES: u64 = 4 << 20;
 /// Each gap begins a new file, so small files are limited by their number.
 const FILES_MAX: usize = 20_000;
+/// Smaller chunks are left to the kernel's writeback. They come about once a second, and never add up to a burst.
+const WRITE_OUT_BYTES: usize = 16 << 10;
 const SUFFIX: &str = ".grants";
 
 /// Where a history is kept, and how much of it.
@@ -28,16 +32,23 @@ pub(crate) struct Settings {
     pub(super) age_max_ms: u64,
     /// The history gives way to the log until so many bytes of the disk are free.
     pub(super) free_min: u64,
+    pub(super) log: Arc<LogTraffic>,
 }
 
 impl Settings {
-    pub(crate) fn new(shard_dir: PathBuf, shard: ShardId, config: &NodeConfig) -> Settings {
+    pub(crate) fn new(
+        shard_dir: PathBuf,
+        shard: ShardId,
+        config: &NodeConfig,
+        log: Arc<LogTraffic>,
+    ) -> Settings {
         Settings {
             shard_dir,
             shard,
             bytes_max: config.history.bytes,
             age_max_ms: config.history.days * DAY_MS,
             free_min: 4 * (config.base.segment_bytes + config.base.snapshot_bytes),
+            log,
         }
     }
 
@@ -52,8 +63,8 @@ impl Settings {
     /// The bytes of a file, or as many as can be read. The checksums say how far they are good.
     fn load(&self, file: &Header) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(size(file).min(2 * FILE_BYTES) as usize);
-        let _ =
-            File::open(self.path(file)).and_then(|handle| handle.take(size(file)).read_to_end(&mut bytes));
+        let read = |handle| Pace::beside(&self.log).read(&handle, size(file) as usize, &mut bytes);
+        let _ = File::open(self.path(file)).and_then(read);
         bytes
     }
 }
@@ -64,6 +75,7 @@ fn size(file: &Header) -> u64 {
 
 pub(super) struct Store {
     settings: Settings,
+    pace: Pace,
     cluster: ClusterIdentity,
     /// Oldest first. Their stretches do not overlap.
     files: VecDeque<Header>,
@@ -121,6 +133,7 @@ impl Store {
             *newest = newest.read(&settings.load(newest), |_| ());
         }
         Store {
+            pace: Pace::beside(&settings.log),
             settings,
             cluster,
             bytes: found.iter().map(size).sum(),
@@ -152,7 +165,8 @@ impl Store {
         }
         self.is_failing = written.is_err();
         while self.bytes > self.settings.bytes_max || self.files.len() > FILES_MAX {
-            self.delete_oldest();
+            // After the limit was lowered, a gradual deletion would keep the next slices waiting for minutes.
+            self.delete_oldest(self.bytes > self.settings.bytes_max + 16 * FILE_BYTES);
         }
     }
 
@@ -167,7 +181,7 @@ impl Store {
             before.unwrap_or(Header { cluster: self.cluster, shard: self.settings.shard, span, len: 0 });
         let (offset, path) = (size(&header), self.settings.path(&header));
         let chunk = header.extend(span, rows);
-        let write = || {
+        let mut write = || {
             if before.is_none() {
                 match DirBuilder::new().mode(0o700).create(self.settings.dir()) {
                     Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
@@ -178,7 +192,8 @@ impl Store {
             let file =
                 OpenOptions::new().write(true).create(is_new).truncate(is_new).mode(PRIVATE).open(&path)?;
             file.write_all_at(&chunk, offset)?;
-            file.write_all_at(&header.encode(), 0)
+            file.write_all_at(&header.encode(), 0)?;
+            if chunk.len() < WRITE_OUT_BYTES { Ok(()) } else { self.pace.write_out(&file, chunk.len()) }
         };
         if let Err(error) = write() {
             if before.is_none() {
@@ -199,11 +214,11 @@ impl Store {
     pub(super) fn tidy(&mut self, now_ms: u64, free: Option<u64>) {
         let oldest_ms = now_ms.saturating_sub(self.settings.age_max_ms);
         while self.files.front().is_some_and(|file| file.span.upto_ms < oldest_ms) {
-            self.delete_oldest();
+            self.delete_oldest(false);
         }
         let mut lacking = free.map_or(0, |free| self.settings.free_min.saturating_sub(free));
         while lacking > 0 && !self.files.is_empty() {
-            lacking = lacking.saturating_sub(self.delete_oldest());
+            lacking = lacking.saturating_sub(self.delete_oldest(true));
         }
         if lacking > 0 && self.has_room {
             let needed = self.settings.free_min;
@@ -217,10 +232,16 @@ impl Store {
     }
 
     /// Returns the size of the file.
-    fn delete_oldest(&mut self) -> u64 {
+    fn delete_oldest(&mut self, is_urgent: bool) -> u64 {
         let Some(file) = self.files.pop_front() else { return 0 };
+        let path = self.settings.path(&file);
+        let open = OpenOptions::new().write(true).open(&path);
         // A file that stays is found again by the next start.
-        let _ = fs::remove_file(self.settings.path(&file));
+        if let (Ok(()), Ok(open)) = (fs::remove_file(&path), open)
+            && !is_urgent
+        {
+            self.pace.free(open);
+        }
         self.bytes -= size(&file);
         size(&file)
     }

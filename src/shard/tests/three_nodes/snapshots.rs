@@ -1,7 +1,9 @@
 //! Snapshots of three nodes: taken at the same places, sent to one that was away, and started from.
 
 use super::*;
-use palisade_shard::read_state;
+use palisade_shard::StateLoader;
+use palisade_types::Mutants;
+use palisade_wal::prepare_shard_into;
 
 /// Small ones, and nothing of the log kept behind them.
 pub(super) fn small(config: &mut ShardConfig) {
@@ -30,7 +32,11 @@ fn restart(c: &mut Cluster, at: usize) {
     );
     small(&mut config);
     let id = recovered.snapshot.expect("it has taken one");
-    let state = read_state(disk, identity, &config, id).expect("a state");
+    let mut loader = StateLoader::new(&config);
+    loader.push(0, b"the beginning of a newer snapshot that is damaged");
+    prepare_shard_into(disk, identity, SHARD, Mutants::NONE, &mut |number, chunk| loader.push(number, chunk))
+        .expect("a whole directory");
+    let state = loader.finish(id).expect("a state");
     c.nodes[at].shard = Shard::new(config, recovered, Some(state), 88 + at as u64, c.now).expect("a shard");
 }
 

@@ -10,7 +10,14 @@ const CLUSTER: ClusterIdentity = ClusterIdentity(7);
 fn open(dir: &TempDir, cluster: ClusterIdentity) -> Store {
     let (shard_dir, shard) = (dir.path().to_owned(), ShardId(0));
     Store::open(
-        Settings { shard_dir, shard, bytes_max: 32_000, age_max_ms: 2 * DAY_MS, free_min: 5_000 },
+        Settings {
+            shard_dir,
+            shard,
+            bytes_max: 32_000,
+            age_max_ms: 2 * DAY_MS,
+            free_min: 5_000,
+            log: Arc::default(),
+        },
         cluster,
     )
 }
@@ -134,4 +141,17 @@ fn files_of_another_cluster_are_deleted_and_other_files_are_left_alone() {
     open(&dir, CLUSTER).append(&slice(0, 5, 1));
     fs::write(dir.path().join(HISTORY_DIR).join("notes.txt"), "abc").unwrap();
     assert_eq!((kept(&open(&dir, ClusterIdentity(8))), bytes_on_disk(&dir)), (vec![], 3));
+}
+
+#[test]
+fn a_large_slice_goes_to_the_disk_immediately_and_is_read_in_pieces() {
+    let dir = TempDir::new().unwrap();
+    let mut store = open(&dir, CLUSTER);
+    store.settings.bytes_max = 64 << 20;
+    store.append(&slice(0, 5, 1));
+    assert_eq!(store.pace.moved(), 0);
+    let large = slice(5, 6_000, 1);
+    store.append(&large);
+    assert!(store.pace.moved() >= large.rows.len() as u64);
+    assert_eq!(kept(&store), Vec::from_iter(1..=6_000));
 }

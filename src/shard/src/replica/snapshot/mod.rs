@@ -5,7 +5,7 @@
 //! the log and when which chunk is sent. Here is what joins them:
 //!
 //! - Own snapshots are taken at *marks*: the ends of blocks at which what the log takes on a disk since the
-//!   last mark reaches [`ShardConfig::snapshot_every`]. All nodes count alike, from the blocks and the state
+//!   last mark reaches [`crate::ShardConfig::snapshot_every`]. All nodes count alike, from the blocks and the state
 //!   alone, and go on counting after a start, so they take theirs at the same places; who cannot take one at a
 //!   mark takes the next.
 //! - One is taken between marks where the log must be let go at once ([`crate::replica::disk_full`]), and after the newest
@@ -13,71 +13,25 @@
 //! - A leader's snapshot goes before an own one.
 
 mod backup;
+pub(crate) mod load;
 mod receive;
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 
-use palisade_machine::{Machine, Restore, SnapshotFault};
 use palisade_raft::ChunkWanted;
 use palisade_types::{Block, ClusterVersion, Edge, LogIndex, Mutant, SnapshotId, Time};
-use palisade_wal::{DiskFault, Identity, RecoverError, Source, batch_span, read_snapshot};
+use palisade_wal::{DiskFault, batch_span};
 
 use crate::action::{Actions, Note};
-use crate::config::ShardConfig;
 use crate::replica::Replica;
 use crate::replica::snapshot::backup::Lent;
 use crate::replica::snapshot::receive::{Ready, Receiving};
 
-/// Why no state could be made of a snapshot on the own disk.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StateError {
-    /// Its file cannot be read.
-    #[error(transparent)]
-    Disk(#[from] RecoverError),
-    /// What is in it makes no state, or this build does not know its format.
-    #[error("cannot use the snapshot at index {last}: {fault}")]
-    State {
-        /// Of the state after this index.
-        last: LogIndex,
-        /// What is wrong with it.
-        fault: SnapshotFault,
-    },
-    /// It holds the state of another index.
-    #[error("the snapshot for index {last} contains the state at index {found}")]
-    Other {
-        /// The index it is named after.
-        last: LogIndex,
-        /// That of its state.
-        found: LogIndex,
-    },
-}
-
-/// The state that a snapshot holds which recovery has named: what [`crate::Shard::new`] starts from.
-///
-/// # Errors
-/// [`StateError`]; the node must not start.
-pub fn read_state(
-    source: &dyn Source,
-    identity: &Identity,
-    config: &ShardConfig,
-    id: SnapshotId,
-) -> Result<Machine, StateError> {
-    let mut restore = Restore::new(config.limits, config.shard, config.hash_seed, config.mutants);
-    let last = id.last;
-    let mut read = Ok(());
-    read_snapshot(source, identity, config.shard, id, |chunk| {
-        if read.is_ok() {
-            read = restore.push(chunk);
-        }
-    })?;
-    let machine = read.and_then(|()| restore.finish()).map_err(|fault| StateError::State { last, fault })?;
-    match machine.applied() == last {
-        true => Ok(machine),
-        false => Err(StateError::Other { last, found: machine.applied() }),
-    }
-}
-
+/// A slice counts as at least so many bytes of a turn's share.
+const SLICE_BYTES: usize = 24 << 10;
+/// A turn may give a late snapshot so many more bytes for each byte of the log that the turn has applied.
+const LATE_PER_APPLIED: usize = 8;
 /// A snapshot may be put off for the sake of others until the log has so many times what lies between two marks.
 const MARKS_HELD: u64 = 4;
 
@@ -85,6 +39,8 @@ const MARKS_HELD: u64 = 4;
 pub(crate) struct Snapshots {
     /// What the log has taken on a disk since the last mark, as far as it was applied.
     pub(crate) since: u64,
+    /// Bytes of the blocks that this turn has applied.
+    applied_in_turn: usize,
     /// One is to be taken at the next edge, mark or not.
     overdue: bool,
     /// The index of an own snapshot whose chunks are not all made.
@@ -130,6 +86,7 @@ impl Replica {
     /// The block counts as a batch of its own, which it is at light load: whole pages, however little is in them.
     pub(crate) fn mark_block(&mut self, now: Time, block: &Block, before: Edge) {
         self.snapshots.since += batch_span(block.bytes().len());
+        self.snapshots.applied_in_turn += block.bytes().len();
         let is_mark = self.snapshots.since >= self.mark_every();
         if is_mark {
             self.snapshots.since = 0;
@@ -155,6 +112,7 @@ impl Replica {
             return;
         }
         self.snapshots.overdue = false;
+        self.raft.on_snapshot_begun();
         self.machine.freeze();
         self.wal.snapshot_begin(edge.index, edge.term, edge.chain, edge.clock_ms);
         self.wal.snapshot_is_behind_mark(self.snapshots.since);
@@ -180,14 +138,15 @@ impl Replica {
 
     /// Moves a snapshot on by as many chunks as a turn may.
     pub(crate) fn take_slices(&mut self, now: Time, out: &mut Actions) {
-        for _ in 0..self.config.snapshot_slices {
-            if !self.has_slices() {
-                break;
-            }
+        let usual = self.config.snapshot_slices as usize * SLICE_BYTES;
+        let late = usual + core::mem::take(&mut self.snapshots.applied_in_turn) * LATE_PER_APPLIED;
+        let mut spent = 0;
+        while self.has_slices() && spent < if self.wal.snapshot_is_late() { late } else { usual } {
+            spent += SLICE_BYTES;
             match self.snapshots.taking {
                 // What is not needed any more makes room for what comes.
                 _ if self.machine.has_garbage() => self.machine.drop_garbage(),
-                Some(last) => self.take_slice(last),
+                Some(last) => spent += self.take_slice(last).saturating_sub(SLICE_BYTES),
                 None => self.receive_slice(now, out),
             }
         }
@@ -196,17 +155,19 @@ impl Replica {
         }
     }
 
-    fn take_slice(&mut self, last: LogIndex) {
+    /// Returns the bytes of the chunk that was made.
+    fn take_slice(&mut self, last: LogIndex) -> usize {
         self.counters.snapshot_slices += 1;
-        match self.machine.next_chunk() {
-            Some(chunk) => self.wal.snapshot_push(chunk.into()),
-            None => {
-                self.snapshots.taking = None;
-                let name = self.wal.snapshot_finish();
-                assert!(name.is_none_or(|id| id.last == last), "the snapshot that was begun is finished");
-                self.snapshots.own = name;
-            }
-        }
+        let Some(chunk) = self.machine.next_chunk() else {
+            self.snapshots.taking = None;
+            let name = self.wal.snapshot_finish();
+            assert!(name.is_none_or(|id| id.last == last), "the snapshot that was begun is finished");
+            self.snapshots.own = name;
+            return 0;
+        };
+        let bytes = chunk.len();
+        self.wal.snapshot_push(chunk.into());
+        bytes
     }
 
     /// What disk and Raft have to say about snapshots. Whether anything moved.

@@ -7,10 +7,13 @@ use palisade_wal::{Identity, WalConfig};
 
 /// The most bytes of blocks in one message to a peer: with the largest block it still fits a frame.
 const APPEND_BYTES_MAX: usize = 256 << 10;
-/// Room for an event, on average: names may have 512 bytes, but hardly all of them.
-const WATCH_EVENT_BYTES: usize = 640;
 /// Deferred requests leave one in so many of a connection's unanswered requests free, for releases.
 const RELEASES_SHARE: usize = 64;
+/// Room for an event with a key of the greatest length, and for an event with usual names.
+const LARGE_EVENT_BYTES: usize = 640;
+const USUAL_EVENT_BYTES: usize = 200;
+/// At most so many of the events that are kept for watches get the larger room.
+const LARGE_EVENTS_MAX: usize = 10_000;
 
 /// `salt` and `hash_seed` are random.
 pub(crate) fn shard_config(
@@ -48,6 +51,8 @@ pub(crate) fn shard_config(
     shard.watch.per_node = config.watches_max;
     shard.watch.per_connection = config.watches_per_connection;
     shard.watch.history_events = config.watch_history;
-    shard.watch.history_bytes = config.watch_history.saturating_mul(WATCH_EVENT_BYTES);
+    let large = config.watch_history.min(LARGE_EVENTS_MAX);
+    shard.watch.history_bytes =
+        large * LARGE_EVENT_BYTES + (config.watch_history - large) * USUAL_EVENT_BYTES;
     shard
 }

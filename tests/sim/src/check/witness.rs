@@ -350,11 +350,11 @@ impl Witness {
                 self.values.on_put(key, *session, *revision)?;
                 self.said_since(asked, reply)
             }
-            // Said by apply, or read from the applied state: either way it shows the state of its revision.
+            // Apply answers before old claims give way. Any other answer shows the state of its revision.
             (Request::ClaimResource { .. }, Reply::ResourceClaimed { revision, .. }) => {
-                self.read.entry(*revision).or_default().push((asked.request.clone(), reply.clone()));
                 self.claims += 1;
-                if !self.is_said(asked, *revision) {
+                if !self.is_said(asked, reply) {
+                    self.read.entry(*revision).or_default().push((asked.request.clone(), reply.clone()));
                     self.claims_read += 1;
                     let kind = kind_of_request(&asked.request);
                     *self.served.entry((kind, kind_of_service(reply))).or_default() += 1;
@@ -463,10 +463,10 @@ impl Witness {
         }
     }
 
-    /// Whether the log holds this claim to a resource at that revision.
-    fn is_said(&self, asked: &Asked, revision: LogIndex) -> bool {
+    /// Whether the naive machine gave this answer to a claim to a resource. The answer includes its revision.
+    fn is_said(&self, asked: &Asked, reply: &Reply) -> bool {
         let said = subject_of_request(&asked.request).and_then(|subject| self.said.get(&subject));
-        said.is_some_and(|said| said.iter().any(|(index, _)| *index == revision))
+        said.is_some_and(|said| said.iter().any(|(_, said)| said == reply))
     }
 
     /// The answer of apply: the same command, the same answer, after the request arrived.

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -15,9 +16,11 @@ use crate::report::{Report, report};
 
 /// Bytes of log between two snapshots while the state grows.
 const SNAPSHOT_BYTES: u64 = 2 << 20;
+/// A large state has fewer snapshots, but one for each eighth of this limit at least.
+const LOG_BYTES_MAX: u64 = 256 << 20;
 /// Cycles between two checks whether one was taken; they make less log than that.
 const SNAPSHOT_CYCLES: u64 = 10_000;
-/// How long one may take when nothing else is to be done.
+/// A snapshot whose file changed within this time is taken to be in progress.
 const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
 /// Cycles between two checks of the log's length.
 const TAIL_CYCLES: u64 = 20_000;
@@ -70,7 +73,8 @@ fn measure(options: &Options, launch: &Launch) -> Result<Option<f64>> {
     make_snapshot(&mut cluster, scenario.clone())?;
     let workers_alone = Scenario { holders: Cohort::new(0, 0..1), locks: 0, ..scenario };
     let last_index = make_tail(&mut cluster, workers_alone, options.tail_mib << 20)?;
-    let [snapshots, segments] = ["snap-", "wal-"].map(|prefix| megabytes(&cluster, prefix));
+    let [snapshots, segments] = ["snap-", "wal-"]
+        .map(|prefix| files(&cluster, prefix).map(|file| file.len() as f64 / 1e6).sum::<f64>());
     println!("snapshots {snapshots:.1} MB, segments of the log {segments:.1} MB");
     let mut rounds = Vec::new();
     for _ in 0..options.rounds {
@@ -86,12 +90,21 @@ fn measure(options: &Options, launch: &Launch) -> Result<Option<f64>> {
 /// Sessions and locks, and cycles until all of that is in the older of the node's snapshots too, so that the log is
 /// cut behind it. The cycles end as soon as a snapshot is there, so little of the log lies behind it.
 fn make_snapshot(cluster: &mut Cluster, scenario: Scenario) -> Result<()> {
-    cluster.configure(&format!("snapshot_bytes = {SNAPSHOT_BYTES}\nsegment_bytes = 1048576"))?;
+    cluster.configure(&format!(
+        "snapshot_bytes = {SNAPSHOT_BYTES}\nlog_bytes_max = {LOG_BYTES_MAX}\nsegment_bytes = 1048576"
+    ))?;
     cluster.start_all()?;
     let mut driver = Driver::start(scenario, &cluster.endpoints())?;
     for _ in 0..2 {
         let all = cluster.metric(0, "palisade_last_index")?;
-        while cluster.wait_for(0, "palisade_snapshot_index", all, SNAPSHOT_TIME).is_err() {
+        while cluster.metric(0, "palisade_snapshot_index")? < all {
+            if files(cluster, "snap-")
+                .filter_map(|file| file.modified().ok()?.elapsed().ok())
+                .any(|age| age < SNAPSHOT_TIME)
+            {
+                thread::sleep(SNAPSHOT_TIME / 10);
+                continue;
+            }
             driver.run_operations(SNAPSHOT_CYCLES)?;
             driver.drain()?;
         }
@@ -110,14 +123,15 @@ fn make_tail(cluster: &mut Cluster, scenario: Scenario, bytes: u64) -> Result<u6
     }
     driver.drain()?;
     let last_index = cluster.metric(0, "palisade_last_index")?;
+    println!("{} entries follow the snapshot", last_index - cluster.metric(0, "palisade_snapshot_index")?);
     cluster.stop(0).map(|()| last_index)
 }
 
-/// Of the node's files whose names begin so.
-fn megabytes(cluster: &Cluster, prefix: &str) -> f64 {
+/// The node's files whose names begin so.
+fn files(cluster: &Cluster, prefix: &str) -> impl Iterator<Item = fs::Metadata> {
     let files = fs::read_dir(cluster.node_dir(0).join("shard-0000")).into_iter().flatten().flatten();
-    let named = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
-    named.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() as f64 / 1e6
+    let named = files.filter(move |file| file.file_name().to_string_lossy().starts_with(prefix));
+    named.filter_map(|file| file.metadata().ok())
 }
 
 fn start(cluster: &mut Cluster, last_index: u64) -> Result<Report> {

@@ -38,6 +38,8 @@ const OPENING_TIME: u64 = 120 * SECOND;
 const CLOSING_TIME: u64 = 5 * SECOND;
 /// How long a leader that was lost is looked for.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
+/// The period of an idle watch's progress marks. Clients start their watches spread over it, as independent programs do.
+const WATCH_SPREAD: u64 = 5 * SECOND;
 /// A condition is checked at least so often, also while nothing is sent or received.
 const CHECK_EVERY: u64 = 50 * MILLISECOND;
 
@@ -113,7 +115,11 @@ impl Driver {
 
     /// Watches so many of the kept locks, on the connections in turn, and waits until all watches are confirmed.
     pub(crate) fn watch_locks(&mut self, watches: u32) -> Result<()> {
-        self.sessions.watch_locks(watches, &mut self.poller.out)?;
+        let (start, connections) = (self.clock.now(), self.sessions.scenario.connections().min(watches));
+        for connection in 0..connections {
+            self.run_until(start + WATCH_SPREAD / u64::from(connections) * u64::from(connection), |_| false)?;
+            self.sessions.watch_locks(connection, watches, &mut self.poller.out)?;
+        }
         self.run_until(self.clock.now() + OPENING_TIME, |totals| totals.watches == watches)?;
         match watches - self.totals().watches {
             0 => Ok(()),

@@ -46,8 +46,6 @@ impl Sessions {
             Kind::Denied => {
                 return Err(BenchError::Protocol("a key of this run is held by another".to_owned()));
             }
-            // `Push::Registering`
-            kind if kind.number() == 0x030b => self.sends_claims = false,
             kind if kind.group() == Group::Push => self.pushed(&Push::decode(frame)?, now, out)?,
             _ => match decode_reply(frame)? {
                 Reply::Opened { session, .. } => self.opened(n, session, now, out)?,
@@ -236,6 +234,7 @@ impl Sessions {
         match push {
             _ if self.is_closing => {}
             Push::WatchEnded { .. } => return Err(BenchError::Protocol(format!("{push:?}"))),
+            Push::Registering => self.sends_claims = false,
             Push::LeaderChanged { .. } => return Err(leader_changed()),
             Push::SessionEnded { session, cause } => match self.by_id.get(session).copied() {
                 Some(n) if self.may_end(n) => self.session_ended(n, now, out),

@@ -22,6 +22,8 @@ use crate::wire::template::{self, KeyNames};
 
 /// The most sessions being opened at once for each connection; a server takes 1,024 requests on one.
 const OPEN_AT_ONCE: u32 = 256;
+/// The same for all connections together, so that the opening does not overload the leader.
+const OPEN_AT_ONCE_IN_ALL: u32 = 2_048;
 
 /// Counts since the start of a run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -125,7 +127,7 @@ impl Sessions {
             sessions.next_to_open = sessions.scenario.workers.sessions;
             sessions.workers().for_each(|n| sessions.all[n as usize].state = State::Idle);
         }
-        for _ in 0..sessions.scenario.connections().saturating_mul(OPEN_AT_ONCE) {
+        for _ in 0..sessions.scenario.connections().saturating_mul(OPEN_AT_ONCE).min(OPEN_AT_ONCE_IN_ALL) {
             sessions.open_next(now, out);
         }
         sessions
@@ -216,11 +218,12 @@ impl Sessions {
         Ok(timer.min(self.pacer.wake_at()).min(self.renewals.wake_at()).min(self.check_silence(now)?))
     }
 
-    pub(super) fn watch_locks(&self, watches: u32, out: &mut Outbox) -> Result<()> {
-        for lock in 0..watches {
+    /// Sends one connection's share of so many watches.
+    pub(super) fn watch_locks(&self, connection: u32, watches: u32, out: &mut Outbox) -> Result<()> {
+        for lock in (connection..watches).step_by(self.scenario.connections() as usize) {
             let selector = Selector::Key(self.names.name(self.kept_key(lock))?);
             Request::Watch { watch: lock.into(), selector, present: false, cursor: None }
-                .encode(Tag::Watch.id(0), out.to((lock % self.scenario.connections()) as usize));
+                .encode(Tag::Watch.id(0), out.to(connection as usize));
         }
         Ok(())
     }

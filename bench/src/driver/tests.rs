@@ -200,7 +200,9 @@ fn a_resource_is_claimed_beside_the_first_acquire_and_again_only_if_that_was_put
 fn every_new_key_has_its_own_epochs_and_a_claim_only_if_the_leader_needs_one() {
     for sends_claims in [true, false] {
         let mut world = world(|s| (s.workers.sessions, s.keys, s.fenced, s.new_keys) = (1, 1, true, true));
-        world.sessions.sends_claims = sends_claims;
+        if !sends_claims {
+            world.push(&Push::Registering).unwrap();
+        }
         let (mut world, mut seen) = (world.begun(), Vec::new());
         for _ in 0..3 {
             let asked = world.acquire();
@@ -219,7 +221,7 @@ fn without_holders_the_workers_keep_the_locks_and_watches_name_those() {
     let mut world = world(|s| (s.locks, s.new_keys) = (4, true));
     let locks = world.open();
     assert_eq!((locks.len(), locks.iter().filter(|lock| lock.0 == locks[0].0).count()), (4, 2));
-    world.sessions.watch_locks(4, &mut world.out).unwrap();
+    world.sessions.watch_locks(0, 4, &mut world.out).unwrap();
     for (_, key) in locks {
         let Some((id, Request::Watch { selector, .. })) = world.next() else { panic!("no watch") };
         assert_eq!(selector, palisade_types::Selector::Key(key));

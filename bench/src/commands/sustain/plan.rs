@@ -59,8 +59,11 @@ const RATE: Plan = Plan {
 };
 
 /// What [`Work::Background`] is compared with.
-pub(super) const NO_BACKGROUND: Plan =
-    Plan { settings: "history_bytes = 0\nsnapshot_bytes = 1099511627776", seconds: 60, ..RATE };
+pub(super) const NO_BACKGROUND: Plan = Plan {
+    settings: "history_bytes = 0\nsnapshot_bytes = 1099511627776\nlog_bytes_max = 1099511627776",
+    seconds: 60,
+    ..RATE
+};
 
 impl Plan {
     pub(super) fn of(work: Work) -> Plan {

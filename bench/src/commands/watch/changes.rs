@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use palisade_types::limits::TTL_MAX;
-use palisade_types::{Happened, Key, Reply, RequestId, Selector, SessionId, SessionToken, Ticket};
+use palisade_types::{Happened, Key, Refusal, Reply, RequestId, Selector, SessionId, SessionToken, Ticket};
 use palisade_wire::{Frame, Group, Request, Wait, decode_reply};
 
 use super::{Options, Watchers};
-use crate::clock::{Clock, SECOND, Schedule, nanos};
+use crate::clock::{Clock, MILLISECOND, SECOND, Schedule, nanos};
 use crate::commands::load::{self, Workload};
 use crate::driver::Mix;
 use crate::error::{BenchError, Result};
@@ -108,8 +108,9 @@ struct Writer {
     key: Key,
     session: SessionId,
     ticket: Ticket,
-    /// Its last request is unanswered.
-    is_waiting: bool,
+    unanswered: Option<Request>,
+    /// When to send that request again, after `Busy`.
+    retry_at: Option<u64>,
     /// The epoch of the first change.
     first_epoch: u64,
     schedule: Schedule,
@@ -146,7 +147,8 @@ impl Writer {
             key,
             session: SessionId::default(),
             ticket: Ticket(0),
-            is_waiting: false,
+            unanswered: None,
+            retry_at: None,
             first_epoch: u64::MAX,
             schedule: Schedule { start: 0, per_second: load.changes_per_second },
             deliveries: Deliveries::new(load.watchers, 0),
@@ -182,7 +184,7 @@ impl Writer {
     }
 
     fn call(&mut self, poller: &mut Poller, request: Request) -> Result<()> {
-        self.send(&request, &mut poller.out);
+        self.send(request, &mut poller.out);
         self.drive(poller, Goal::Answer, self.clock.now())
     }
 
@@ -191,9 +193,9 @@ impl Writer {
         poller.drive(self)
     }
 
-    fn send(&mut self, request: &Request, out: &mut Outbox) {
-        self.is_waiting = true;
+    fn send(&mut self, request: Request, out: &mut Outbox) {
         request.encode(RequestId(self.ticket.0), out.to(WRITER));
+        (self.unanswered, self.retry_at) = (Some(request), None);
     }
 
     /// Even changes take the key, odd ones leave it.
@@ -216,7 +218,7 @@ fn number_of(what: &Happened, first_epoch: u64) -> Option<u64> {
 }
 
 impl Handler for Writer {
-    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, _: u64, _: &mut Outbox) -> Result<()> {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, now: u64, _: &mut Outbox) -> Result<()> {
         if connection != WRITER {
             let events = self.watchers.receive(frame)?;
             // An event has arrived when it is decoded: a peer's client says no earlier.
@@ -229,16 +231,23 @@ impl Handler for Writer {
                 Reply::Opened { session, .. } => self.session = session,
                 Reply::Granted { fence, .. } => self.first_epoch = self.first_epoch.min(fence.epoch().0 + 1),
                 Reply::Finished { .. } | Reply::SessionClosed { .. } => {}
+                Reply::Refused(Refusal::Busy { retry_after_ms }) => {
+                    self.retry_at = Some(now + u64::from(retry_after_ms) * MILLISECOND);
+                    return Ok(());
+                }
                 other => return Err(BenchError::unexpected(other)),
             }
-            self.is_waiting = false;
+            self.unanswered = None;
         }
         Ok(())
     }
 
     fn on_turn(&mut self, now: u64, out: &mut Outbox) -> Result<Turn> {
+        if let Some(request) = self.unanswered.take_if(|_| self.retry_at.is_some_and(|at| at <= now)) {
+            self.send(request, out);
+        }
         let is_late = now >= self.deadline;
-        let (made, is_waiting) = (self.deliveries.changes(), self.is_waiting);
+        let (made, is_waiting) = (self.deliveries.changes(), self.unanswered.is_some());
         Ok(match self.goal {
             // The figures say what has not arrived.
             Goal::Delivered { .. } if is_late => Turn::Done,
@@ -248,7 +257,7 @@ impl Handler for Writer {
                     "no answer for a minute, with {standing} watches standing"
                 )));
             }
-            _ if is_waiting => Turn::Until(self.deadline),
+            _ if is_waiting => Turn::Until(self.retry_at.unwrap_or(self.deadline)),
             Goal::Answer => Turn::Done,
             Goal::WatchesStand(all) if self.watchers.standing == all => Turn::Done,
             Goal::Delivered { changes, .. } if made < changes => {
@@ -259,7 +268,7 @@ impl Handler for Writer {
                 // One that comes late because the last was slow is late from the time it was due.
                 self.deliveries.add(due);
                 let change = self.change(made);
-                self.send(&change, out);
+                self.send(change, out);
                 Turn::Until(self.deadline)
             }
             Goal::Delivered { end, .. } if now < end => Turn::Until(end),

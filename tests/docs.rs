@@ -227,7 +227,7 @@ fn every_key_of_the_configuration_has_its_row_with_its_default() {
         assert!(page.contains(&format!("\n| `{key}` | {default} |")), "`{key}` with its default {default}");
         keys += 1;
     }
-    assert_eq!(keys, 45);
+    assert_eq!(keys, 46);
     assert!(page.contains("\n| `[peers]` | required |"));
 }
 

@@ -280,9 +280,10 @@ fn read_log(
     }
     set_limits(&mut segments)?;
     let mut log = Log::new(owner, &files.log_start);
+    let mut bytes = Vec::new();
     for at in 0..segments.len() {
         check_opening(&segments, at, &log, &files.log_start)?;
-        let bytes = source.read(&segments[at].file)?;
+        bytes = source.read_over(&segments[at].file, bytes)?;
         log.read_segment(&mut segments[at], &bytes)?;
     }
     let suspect = check_tail(&segments, &log, witness, files.durable_upto, notes)?;

@@ -40,6 +40,14 @@ pub trait Source {
     /// [`SourceError`].
     fn read(&self, file: &str) -> Result<Vec<u8>, SourceError>;
 
+    /// As [`Source::read`], and may use the memory of `spent`, which saves the system from clearing new pages.
+    ///
+    /// # Errors
+    /// [`SourceError`].
+    fn read_over(&self, file: &str, _spent: Vec<u8>) -> Result<Vec<u8>, SourceError> {
+        self.read(file)
+    }
+
     /// The first `len` bytes of a file, or all if it has fewer. Worth overriding where files are large.
     ///
     /// # Errors

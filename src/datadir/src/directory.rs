@@ -467,7 +467,11 @@ impl Source for DirectorySource<'_> {
     }
 
     fn read(&self, file: &str) -> Result<Vec<u8>, SourceError> {
-        let mut bytes = Vec::new();
+        self.read_over(file, Vec::new())
+    }
+
+    fn read_over(&self, file: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, SourceError> {
+        bytes.clear();
         self.open(file)?.read_to_end(&mut bytes).map_err(Self::explain(file))?;
         Ok(bytes)
     }

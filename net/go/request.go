@@ -58,7 +58,7 @@ type request struct {
 
 	lease   func() time.Duration // If a lease depends on the request: how much of the lease is left.
 	due     func() time.Duration // If set: no attempt is sent before this time.
-	failing func()               // If set: replaces the warning that all routes have failed.
+	failing func() bool          // If set: replaces the warning that all routes have failed. Repeats until true.
 	// If set: takes each success, with the time when its attempt was sent, and the request goes on.
 	repeat func(answer reply, sent time.Duration)
 }

@@ -116,8 +116,8 @@ func (s *session) end(cause error) {
 	s.cancel(cause)
 }
 
-// warnLocked logs trouble with the keys that it affects. It is quiet if the session holds nothing.
-func (s *session) warnLocked(message string, why any) {
+// warnLocked logs trouble with the keys that it affects. It is quiet, and returns false, if the session holds nothing.
+func (s *session) warnLocked(message string, why any) bool {
 	const keysShown = 10
 	var keys []string
 	add := func(h *Hold) {
@@ -134,6 +134,7 @@ func (s *session) warnLocked(message string, why any) {
 	if slices.Sort(keys); len(keys) > 0 {
 		s.client.proxies.log(slog.LevelWarn, message, "keys", slices.Compact(keys), "error", why)
 	}
+	return len(keys) > 0
 }
 
 // run is the life of the session.
@@ -204,11 +205,11 @@ func (s *session) renew() error {
 		defer s.mu.Unlock()
 		return s.renewed + s.ttl/3
 	}
-	r.failing = func() {
+	r.failing = func() bool {
 		why := s.client.proxies.failures()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.warnLocked("cannot renew the session, retrying", why)
+		return s.warnLocked("cannot renew the session, retrying", why)
 	}
 	r.repeat = func(answer reply, sent time.Duration) {
 		for _, ticket := range answer.result.(renewal).Lost {
@@ -230,7 +231,7 @@ func (s *session) close() error {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), patience, errNoAnswer)
 	defer cancel()
 	r := s.newCall(request{path: "/v1/sessions/close", lease: s.leaseLeft})
-	r.failing = func() {} // The caller gets the error.
+	r.failing = func() bool { return true } // The caller gets the error.
 	if _, err := s.client.proxies.ask(ctx, context.Background(), nil, r); !errors.Is(err, ErrLost) {
 		return err
 	}

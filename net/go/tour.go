@@ -107,7 +107,8 @@ func (t *tour) warn() {
 	switch {
 	case t.hasWarned:
 	case t.request.failing != nil:
-		t.request.failing()
+		t.hasWarned = t.request.failing()
+		return
 	case !t.ps.inOutage.Swap(true):
 		level := slog.LevelInfo
 		if t.ps.candidates.Load() > 0 {

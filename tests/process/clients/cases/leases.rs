@@ -31,6 +31,7 @@ for_each_client!(
 for_each_client!(
     uncrowded;
     status_410_for_a_tie_ends_the_session,
+    renewals_that_began_to_fail_before_a_grant_are_logged,
 );
 
 /// By this much a client that counts from an answer believes too long.
@@ -101,6 +102,18 @@ fn a_client_without_renewals_gives_up_before_the_next_holder_begins(scene: &Scen
     rival.release(ticket);
     let next = client.lock(&key);
     assert!(next.epoch() > lock.epoch() && next.is_valid() && !lock.is_valid());
+}
+
+fn renewals_that_began_to_fail_before_a_grant_are_logged(scene: &Scene) {
+    let _refusal =
+        scene.meddler.rule(RENEW, |call: Call| call.answer_itself(Answer::problem(503, "unavailable")));
+    let (client, key) = (scene.client(SHORT * 3), scene.key("k"));
+    client.lock(&key).release();
+    until("both routes have failed, and the client has tried again", || {
+        scene.meddler.exchanges().into_iter().filter(|seen| seen.request.path == RENEW).nth(2)
+    });
+    client.lock(&key);
+    client.until_logged("retr");
 }
 
 fn an_answer_after_the_end_of_the_lease_revives_nothing(scene: &Scene) {

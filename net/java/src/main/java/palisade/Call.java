@@ -1,5 +1,6 @@
 package palisade;
 
+import java.util.function.BooleanSupplier;
 import java.util.function.LongSupplier;
 import java.util.function.ObjLongConsumer;
 
@@ -9,8 +10,8 @@ final class Call extends Request {
     Reply reply;
     /** If set: no attempt is sent before this time. */
     LongSupplier due;
-    /** If set: replaces the log record that all routes have failed. */
-    Runnable failing;
+    /** If set: replaces the log record that all routes have failed. It runs after each round until it is true. */
+    BooleanSupplier failing;
     /** If set: takes each success, with the time when its attempt was sent, and the call goes on. */
     ObjLongConsumer<Reply> repeat;
     /** The latest flight that has carried it. */

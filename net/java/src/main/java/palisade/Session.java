@@ -86,13 +86,14 @@ final class Session {
         }
     }
 
-    /** Logs trouble with the keys that it affects. It is quiet if the session holds nothing. */
-    private void warn(String what, String why) {
+    /** Logs trouble with the keys that it affects. It is quiet, and returns false, if the session holds nothing. */
+    private boolean warn(String what, String why) {
         var keys = Stream.<Tenure>concat(claims.values().stream(), entries.values().stream())
                 .filter(held -> held.isGiven && !held.over.isSet()).map(held -> held.key).distinct().limit(10).toList();
         if (!keys.isEmpty()) {
             proxies.hub.log(Level.WARNING, what + " " + String.join(", ", keys) + why);
         }
+        return !keys.isEmpty();
     }
 
     private void watchLease() {
@@ -179,7 +180,7 @@ final class Session {
 
     /** Limits the time of a call that the closing client waits for. */
     private Signal whileClosing(Call call) {
-        call.failing = () -> { }; // The caller gets the error.
+        call.failing = () -> true; // The caller gets the error.
         proxies.hub.after(Math.min(leaseLeft(), proxies.patience()), () -> call.abandon(new Failure(
                 Failure.Kind.UNAVAILABLE, "cannot close the session, so it will expire" + proxies.failures())));
         return call.done;

@@ -96,8 +96,10 @@ final class Tour {
     /** Logs an outage once, however many requests meet it. */
     private void warn() {
         if (!hasWarned && call.failing != null) {
-            call.failing.run();
-        } else if (!hasWarned && !proxies.isInOutage) {
+            hasWarned = call.failing.getAsBoolean();
+            return;
+        }
+        if (!hasWarned && !proxies.isInOutage) {
             proxies.isInOutage = true;
             proxies.outageListeners.forEach(Runnable::run);
             proxies.hub.log(System.Logger.Level.DEBUG, "the cluster is unavailable, retrying" + proxies.failures());

@@ -17,11 +17,11 @@ use crate::report::{Report, report};
 /// Bytes of log between two snapshots while the state grows.
 const SNAPSHOT_BYTES: u64 = 2 << 20;
 /// A large state has fewer snapshots, but one for each eighth of this limit at least.
-const LOG_BYTES_MAX: u64 = 256 << 20;
+const LOG_BYTES_MAX: u64 = 1 << 30;
 /// Cycles between two checks whether one was taken; they make less log than that.
 const SNAPSHOT_CYCLES: u64 = 10_000;
-/// A snapshot whose file changed within this time is taken to be in progress.
-const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
+/// The pause between two checks whether a snapshot is finished.
+const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 /// Cycles between two checks of the log's length.
 const TAIL_CYCLES: u64 = 20_000;
 
@@ -73,8 +73,9 @@ fn measure(options: &Options, launch: &Launch) -> Result<Option<f64>> {
     make_snapshot(&mut cluster, scenario.clone())?;
     let workers_alone = Scenario { holders: Cohort::new(0, 0..1), locks: 0, ..scenario };
     let last_index = make_tail(&mut cluster, workers_alone, options.tail_mib << 20)?;
-    let [snapshots, segments] = ["snap-", "wal-"]
-        .map(|prefix| files(&cluster, prefix).map(|file| file.len() as f64 / 1e6).sum::<f64>());
+    let [snapshots, segments] = ["snap-", "wal-"].map(|prefix| {
+        files(&cluster, prefix).flat_map(|file| file.metadata()).map(|it| it.len() as f64 / 1e6).sum::<f64>()
+    });
     println!("snapshots {snapshots:.1} MB, segments of the log {segments:.1} MB");
     let mut rounds = Vec::new();
     for _ in 0..options.rounds {
@@ -97,12 +98,11 @@ fn make_snapshot(cluster: &mut Cluster, scenario: Scenario) -> Result<()> {
     let mut driver = Driver::start(scenario, &cluster.endpoints())?;
     for _ in 0..2 {
         let all = cluster.metric(0, "palisade_last_index")?;
-        while cluster.metric(0, "palisade_snapshot_index")? < all {
-            if files(cluster, "snap-")
-                .filter_map(|file| file.modified().ok()?.elapsed().ok())
-                .any(|age| age < SNAPSHOT_TIME)
-            {
-                thread::sleep(SNAPSHOT_TIME / 10);
+        while let finished = cluster.metric(0, "palisade_snapshot_index")?
+            && finished < all
+        {
+            if files(cluster, "snap-").filter_map(|file| index_of(&file)).any(|index| index > finished) {
+                thread::sleep(SNAPSHOT_POLL);
                 continue;
             }
             driver.run_operations(SNAPSHOT_CYCLES)?;
@@ -128,10 +128,14 @@ fn make_tail(cluster: &mut Cluster, scenario: Scenario, bytes: u64) -> Result<u6
 }
 
 /// The node's files whose names begin so.
-fn files(cluster: &Cluster, prefix: &str) -> impl Iterator<Item = fs::Metadata> {
+fn files(cluster: &Cluster, prefix: &str) -> impl Iterator<Item = fs::DirEntry> {
     let files = fs::read_dir(cluster.node_dir(0).join("shard-0000")).into_iter().flatten().flatten();
-    let named = files.filter(move |file| file.file_name().to_string_lossy().starts_with(prefix));
-    named.filter_map(|file| file.metadata().ok())
+    files.filter(move |file| file.file_name().to_string_lossy().starts_with(prefix))
+}
+
+/// The index in the name of a snapshot's file, finished or not.
+fn index_of(file: &fs::DirEntry) -> Option<u64> {
+    file.file_name().to_str()?.split(['-', '.']).nth(1)?.parse().ok()
 }
 
 fn start(cluster: &mut Cluster, last_index: u64) -> Result<Report> {

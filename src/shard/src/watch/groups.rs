@@ -8,6 +8,8 @@ use alloc::vec::Vec;
 
 use palisade_types::{Events, Key, Name, Selector};
 
+use crate::table::Table;
+
 /// A group remembers the numbers of so many of its last events; whoever is further behind looks
 /// through the history.
 const RECENT_MAX: usize = 64;
@@ -38,8 +40,8 @@ pub(crate) struct Groups {
     /// Boxed, so that they need not be moved when there is no room for more.
     all: Vec<Option<Box<Group>>>,
     free: Vec<usize>,
-    keys: BTreeMap<Key, usize>,
-    prefixes: BTreeMap<Name, usize>,
+    keys: Table<Key, usize>,
+    prefixes: Table<Name, usize>,
     /// How many prefixes have so many bytes.
     lengths: BTreeMap<usize, usize>,
     every_key: Option<usize>,
@@ -49,6 +51,10 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
+    pub(crate) fn new(hash_seed: u64) -> Groups {
+        Groups { keys: Table::new(hash_seed), prefixes: Table::new(hash_seed), ..Groups::default() }
+    }
+
     /// A group that exists.
     pub(crate) fn get(&self, at: usize) -> &Group {
         self.all[at].as_ref().expect("a group lives as long as it has members")
@@ -68,8 +74,8 @@ impl Groups {
 
     fn find(&self, selector: &Selector) -> Option<usize> {
         match selector {
-            Selector::Key(key) => self.keys.get(key).copied(),
-            Selector::Prefix(prefix) => self.prefixes.get(prefix).copied(),
+            Selector::Key(key) => self.keys.find(key).copied(),
+            Selector::Prefix(prefix) => self.prefixes.find(prefix).copied(),
             Selector::Keys => self.every_key,
             Selector::Sessions => self.sessions,
         }
@@ -92,7 +98,7 @@ impl Groups {
             None => self.all.push(Some(group)),
         }
         match selector {
-            Selector::Key(key) => drop(self.keys.insert(key.clone(), at)),
+            Selector::Key(key) => self.keys.insert(key.clone(), at),
             Selector::Prefix(prefix) => {
                 self.prefixes.insert(prefix.clone(), at);
                 *self.lengths.entry(prefix.len()).or_default() += 1;
@@ -127,9 +133,9 @@ impl Groups {
     fn remove(&mut self, at: usize) {
         let Some(group) = self.all[at].take() else { return };
         match &group.selector {
-            Selector::Key(key) => drop(self.keys.remove(key)),
+            Selector::Key(key) => drop(self.keys.remove(key.clone())),
             Selector::Prefix(prefix) => {
-                self.prefixes.remove(prefix);
+                self.prefixes.remove(prefix.clone());
                 if let Some(count) = self.lengths.get_mut(&prefix.len()) {
                     *count -= 1;
                     if *count == 0 {
@@ -166,7 +172,7 @@ impl Groups {
             }
             return;
         };
-        if let Some(&at) = self.keys.get(key) {
+        if let Some(&at) = self.keys.find(key) {
             self.has_news(at, number);
         }
         if let Some(at) = self.every_key {
@@ -174,7 +180,7 @@ impl Groups {
         }
         let mut from = 0;
         while let Some((&length, _)) = self.lengths.range(from..=key.len()).next() {
-            let group = key.get(..length).and_then(|beginning| self.prefixes.get(beginning));
+            let group = key.get(..length).and_then(|beginning| self.prefixes.find(beginning));
             if let Some(&at) = group {
                 self.has_news(at, number);
             }

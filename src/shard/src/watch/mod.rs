@@ -191,7 +191,7 @@ impl Watches {
             config,
             shard,
             mutants,
-            groups: Groups::default(),
+            groups: Groups::new(hash_seed),
             watchers: Table::new(hash_seed),
             last_number: 0,
             conns: BTreeMap::new(),

@@ -403,7 +403,7 @@ fn a_core_that_stops_closes_its_listener_and_leaves_a_log_that_recovers() {
     assert_eq!(link.frame().unwrap().0, Kind::Opened);
     let dir = node._dir.path().to_owned();
     // Recovery reads what is there while the core runs, as after a kill.
-    let recovered = repair::recover(&dir, &node.identity, ShardId(0)).unwrap();
+    let recovered = repair::recover(&dir, &node.identity, ShardId(0), &mut |_, _| ()).unwrap();
     assert!(recovered.blocks.iter().map(|b| b.count()).sum::<u32>() >= 2);
     let address = node.address;
     drop(node);
@@ -418,7 +418,7 @@ fn a_state_that_is_given_up_is_fetched_anew_from_the_next_start_on() {
     format(dir.path(), &FormatSpec::new(Name::new("three").unwrap(), NodeId(1), peers)).unwrap();
     let identity = directory::identity(dir.path()).unwrap();
     repair::give_up(dir.path(), &identity, ShardId(0), "its state differs").unwrap();
-    let repair = repair::recover(dir.path(), &identity, ShardId(0)).unwrap().repair.unwrap();
+    let repair = repair::recover(dir.path(), &identity, ShardId(0), &mut |_, _| ()).unwrap().repair.unwrap();
     assert!(repair.is_anew() && repair.to_string().contains("its state differs"), "{repair}");
 }
 

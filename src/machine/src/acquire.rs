@@ -11,11 +11,12 @@ use crate::account::cost_of_new;
 use crate::claims::{Claim, State, flag};
 use crate::idle::Rank;
 use crate::locks::Lock;
-use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
+use crate::machine::{Applied, Effect, Machine};
 use crate::once::key_is_a_job;
 use crate::pools::nobody;
 use crate::slab::{NONE, Slot};
 use crate::tickets::TICKET_MAX;
+use crate::wish::{Wanted, Wish};
 
 impl Machine {
     /// Answers an acquire. The order of the questions is part of the replicated behaviour.

@@ -8,11 +8,12 @@ use palisade_types::{Class, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, 
 use crate::claims::State;
 use crate::garbage::Garbage;
 use crate::locks::Lock;
-use crate::machine::{Machine, Wish};
+use crate::machine::Machine;
 use crate::repeats::Purpose;
 use crate::slab::{NONE, Slot};
 use crate::snapshot::frozen::FreezableMap;
 use crate::snapshot::v1;
+use crate::wish::Wish;
 
 /// What a candidate says.
 #[derive(Clone)]

@@ -139,6 +139,7 @@ mod tests;
 mod tickets;
 mod values;
 mod waits;
+mod wish;
 mod write;
 
 pub use access::{Ask, Deed, InForce, Named, Party, Tie};

@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 use foldhash::fast::FixedState;
 use palisade_types::limits::{LASTING_KEYS_DEFAULT, VALUE_COST};
 use palisade_types::{
-    Cause, Class, ClusterLimits, ClusterVersion, DecodeError, Epoch, Event, Fence, Key, LogIndex, Members,
-    Mode, Mutants, Name, NoteEvent, OnDeath, PoolSize, Refusal, Reply, SessionId, SessionToken, ShardId,
-    SlotRun, Ticket, Value,
+    Cause, Class, ClusterLimits, ClusterVersion, DecodeError, Epoch, Event, Fence, LogIndex, Members, Mode,
+    Mutants, Name, NoteEvent, OnDeath, Refusal, Reply, SessionId, SessionToken, ShardId, SlotRun, Ticket,
+    Value,
 };
 
 use crate::access::{Access, Deed, Named};
@@ -31,13 +31,13 @@ use crate::past::When;
 use crate::places::Pools;
 use crate::receipts::AllReceipts;
 use crate::registry::Registry;
-use crate::repeats::Purpose;
 use crate::roll::Roll;
 use crate::service::Service;
 use crate::session::{Session, Sessions};
 use crate::slab::Slot;
 use crate::snapshot::Freeze;
 use crate::values::Values;
+use crate::wish::{Wish, flags};
 
 /// Where in the log a command stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -190,68 +190,6 @@ pub struct LastingCounts {
 impl Applied {
     pub(crate) fn when(self) -> When {
         When { revision: self.index, clock_ms: self.clock_ms }
-    }
-}
-
-/// What an acquire asks for.
-pub(crate) struct Wish<'a> {
-    pub(crate) key: Wanted,
-    /// The key as the command has it, which saves a look into its record.
-    pub(crate) spelled: &'a [u8],
-    pub(crate) class: Class,
-    pub(crate) resource: Option<Name>,
-    /// See [`flag`].
-    pub(crate) flags: u8,
-    /// Of a campaign.
-    pub(crate) value: Option<Value>,
-    /// Of a job that runs once.
-    pub(crate) once: Option<Box<SlotWish>>,
-    /// Of a claim to a place: the size that the pool gets if it is new.
-    pub(crate) pool: Option<PoolSize>,
-    /// Whether to put the resource on record.
-    pub(crate) registers: bool,
-}
-
-impl<'a> Wish<'a> {
-    #[inline]
-    fn new(key: Wanted, spelled: &'a [u8], class: Class, flags: u8) -> Wish<'a> {
-        Wish {
-            key,
-            spelled,
-            class,
-            resource: None,
-            flags,
-            value: None,
-            once: None,
-            pool: None,
-            registers: false,
-        }
-    }
-
-    pub(crate) fn purpose(&self) -> Purpose<'_> {
-        self.once.as_ref().map_or(Purpose::Claim, |once| Purpose::Run { job: self.spelled, slot: &once.slot })
-    }
-
-    pub(crate) fn value_bytes(&self) -> u64 {
-        self.value.as_ref().map_or(0, |value| value.len() as u64)
-    }
-}
-
-/// The key that an acquire asks for.
-pub(crate) enum Wanted {
-    /// It has a record.
-    Known(Slot),
-    /// It has none.
-    New(Key),
-}
-
-impl Wanted {
-    #[inline]
-    pub(crate) fn name<'a>(&'a self, locks: &'a Locks) -> &'a Key {
-        match self {
-            Wanted::Known(lock) => &locks.records[*lock].key,
-            Wanted::New(key) => key,
-        }
     }
 }
 
@@ -415,7 +353,7 @@ impl Machine {
                 on_death,
                 registers,
             } => {
-                let (key, resource) = self.wanted(spelled, resource).map_err(refuse)?;
+                let (key, resource) = self.locks.wanted(spelled, resource).map_err(refuse)?;
                 let flags = flags(mode, wait, on_death);
                 let registers = registers && self.version >= ClusterVersion::REGISTERING;
                 let wish = Wish { resource, registers, ..Wish::new(key, spelled, class, flags) };
@@ -430,7 +368,7 @@ impl Machine {
                 self.downgrade(at, session, ticket, holds, effects);
             }
             CommandRef::Campaign { session, ticket, key: spelled, value, wait } => {
-                let (key, _) = self.wanted(spelled, None).map_err(refuse)?;
+                let (key, _) = self.locks.wanted(spelled, None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release);
                 let wish = Wish {
                     value: Some(Value::from(value)),
@@ -443,14 +381,14 @@ impl Machine {
             }
             CommandRef::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death } => {
                 let (wanted, resource) =
-                    self.wanted(key.as_bytes(), resource.map(str::as_bytes)).map_err(refuse)?;
+                    self.locks.wanted(key.as_bytes(), resource.map(str::as_bytes)).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, on_death) | flag::PLACE;
                 let wish =
                     Wish { resource, pool: Some(size), ..Wish::new(wanted, key.as_bytes(), class, flags) };
                 self.acquire(at, session, ticket, wish, effects);
             }
             CommandRef::Once { session, ticket, key, slot, tries, wait, on_offer } => {
-                let (wanted, _) = self.wanted(key.as_bytes(), None).map_err(refuse)?;
+                let (wanted, _) = self.locks.wanted(key.as_bytes(), None).map_err(refuse)?;
                 let flags = flags(Mode::Exclusive, wait, OnDeath::Release)
                     | if on_offer { flag::ON_OFFER } else { 0 };
                 let slot = Name::new(slot).map_err(|e| refuse(e.into()))?;
@@ -501,27 +439,6 @@ impl Machine {
     /// Where in the log their record stands; 0 before the first.
     pub fn members_at(&self) -> LogIndex {
         self.members.as_ref().map_or(LogIndex(0), |(at, _)| *at)
-    }
-
-    /// The names of an acquire: shared with the key's record as far as that has the same, as it mostly
-    /// has, and else checked.
-    pub(crate) fn wanted(
-        &self,
-        key: &[u8],
-        resource: Option<&[u8]>,
-    ) -> Result<(Wanted, Option<Name>), DecodeError> {
-        let Some(slot) = self.locks.find(key) else {
-            let name = Key::from_bytes(key)?;
-            let resource =
-                resource.map(|text| if text == key { Ok(name.clone()) } else { Name::from_bytes(text) });
-            return Ok((Wanted::New(name), resource.transpose()?));
-        };
-        let resource = match (resource, &self.locks.records[slot].resource) {
-            (None, _) => None,
-            (Some(text), Some(known)) if known.as_bytes() == text => Some(known.clone()),
-            (Some(text), _) => Some(Name::from_bytes(text)?),
-        };
-        Ok((Wanted::Known(slot), resource))
     }
 
     /// A live session.
@@ -690,13 +607,4 @@ impl Machine {
             values: session.values(),
         }
     }
-}
-
-/// What a claim remembers of the way it was asked for.
-#[inline]
-fn flags(mode: Mode, wait: bool, on_death: OnDeath) -> u8 {
-    let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-    flag(wait, flag::WAIT)
-        | flag(mode == Mode::Shared, flag::SHARED)
-        | flag(on_death == OnDeath::Quarantine, flag::QUARANTINE)
 }

@@ -22,11 +22,12 @@ use crate::access::Use;
 use crate::claims::{Claim, State, flag};
 use crate::jobs::{Bid, Run};
 use crate::locks::{Lock, Role};
-use crate::machine::{Applied, Effect, Machine, Wanted};
+use crate::machine::{Applied, Effect, Machine};
 use crate::notes::ByHolder;
 use crate::page::page;
 use crate::repeats::Purpose;
 use crate::slab::{NONE, Slot};
+use crate::wish::Wanted;
 
 /// The slot that a request wants to run.
 pub(crate) struct SlotWish {

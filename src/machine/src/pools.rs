@@ -20,9 +20,10 @@ use crate::access::Use;
 use crate::claims::{Claim, State, flag};
 use crate::idle::Rank;
 use crate::locks::{Lock, Role};
-use crate::machine::{Applied, Effect, Machine, Wanted, Wish};
+use crate::machine::{Applied, Effect, Machine};
 use crate::page::{page, with_prefix};
 use crate::slab::{NONE, Slot};
+use crate::wish::{Wanted, Wish};
 
 /// Why a claim and a key do not fit, where a pool is concerned.
 pub(crate) enum Misfit<'a> {

@@ -141,7 +141,7 @@ impl Machine {
 
     /// The names of a claim, which share their memory with each other and with the key's record where they can.
     fn share_names(&self, resource: &str, key: &str) -> Option<(Name, Key)> {
-        let (key, resource) = self.wanted(key.as_bytes(), Some(resource.as_bytes())).ok()?;
+        let (key, resource) = self.locks.wanted(key.as_bytes(), Some(resource.as_bytes())).ok()?;
         Some((resource?, key.name(&self.locks).clone()))
     }
 

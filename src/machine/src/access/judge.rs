@@ -8,9 +8,10 @@ use palisade_types::{Caller, Mutant, OperatorAct, Outcome, Refusal, Reply, Sessi
 
 use super::Access;
 use crate::command::CommandRef;
-use crate::machine::{Effect, Machine, Wanted};
+use crate::machine::{Effect, Machine};
 use crate::repeats::Purpose;
 use crate::slab::Slot;
+use crate::wish::Wanted;
 
 /// What a session asks for.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use rkyv::rancor;
 use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 
-use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3, v4, v5};
+use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3, v4, v5, v6};
 use crate::machine::Machine;
 use crate::operate;
 use crate::slab::Slot;
@@ -285,7 +285,7 @@ impl Machine {
             queues.for_each(|queue| core::mem::swap(&mut queue.head, &mut queue.tail));
         }
         Some(match format {
-            6.. => chunk(section::LOCKS, &locks),
+            6.. => chunk(section::LOCKS, &locks.into_iter().map(v6::Lock::without_repeated_name).collect()),
             _ => chunk(section::LOCKS, &locks.into_iter().map(|lock| lock.base).collect()),
         })
     }

@@ -70,7 +70,7 @@ impl Record for Lock {
             class: code::class(self.class),
             is_due: self.is_due(),
         };
-        v6::Lock { base, rank: self.rank as u8, is_registered: self.is_registered() }
+        v6::Lock { base, rank: self.rank as u8, is_registered: self.is_registered(), resource_is_key: false }
     }
 }
 

@@ -53,3 +53,19 @@ fn changed_limits_hold_and_outlive_snapshots_a_new_node_and_a_restore() {
     let limits = &cluster.object("limits")["limits"];
     assert_eq!([&limits["sessions"]["value"], &limits["state_bytes"]["value"]], [10_000_000_u64, 4 << 30]);
 }
+
+#[test]
+fn a_full_state_names_its_limit_and_is_left_by_deleting() {
+    let cluster = Cluster::start();
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    cluster.prints(&format!("palisade set report {}", "x".repeat(16_000)));
+    cluster.prints("palisade limits set state-bytes=16KiB");
+    for options in ["lock -n", "lock -w 3", "--timeout 5s lock"] {
+        cluster.ends(
+            &format!("palisade {options} --advisory k -- true"),
+            69,
+            "has reached its limit of 16384",
+        );
+    }
+    cluster.prints("palisade delete report && palisade lock -n --advisory k -- true");
+}

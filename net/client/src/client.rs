@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use palisade_client_core::{CallRequest, Query, ReadFrom, SideLinks};
 use palisade_types::reply::NodeStatus;
-use palisade_types::{LogIndex, Name, Reply, Selector, ShardId};
+use palisade_types::{LogIndex, Name, Refusal, Reply, Selector, ShardId};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::clock;
@@ -174,6 +174,12 @@ impl Client {
     /// lock that was lost with [`crate::LostReason::DeadlinePassed`].
     pub fn authentication_error(&self) -> Option<AuthenticationError> {
         self.shared.diagnosis.rejection()
+    }
+
+    /// Returns why an acquire of this client last had to wait for room in the cluster.
+    #[doc(hidden)]
+    pub fn last_delay(&self) -> Option<Refusal> {
+        self.shared.diagnosis.last_delay()
     }
 
     /// Returns the cluster that this client last connected to, or `None` before the first connection. Unlike

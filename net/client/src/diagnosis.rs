@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use palisade_client_core::{Layout, LinkError};
-use palisade_types::{ClusterId, ShardId, Time};
+use palisade_types::{ClusterId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 use tokio::sync::watch;
 
@@ -44,6 +44,8 @@ struct Notes {
     newest: Option<ShardId>,
     /// It says that a node has no room. Other nodes only say which one that is.
     is_full: bool,
+    /// Why an acquire last had to wait for room in the cluster.
+    delay: Option<Refusal>,
     /// Who has answered in HTTP.
     web: BTreeSet<String>,
     /// Endpoints that were reported as nodes of another cluster.
@@ -68,6 +70,15 @@ impl Diagnosis {
         let mut notes = self.lock();
         notes.problems.insert(shard, problem);
         (notes.newest, notes.is_full) = (shard, false);
+    }
+
+    pub(crate) fn note_delay(&self, refusal: &Refusal) {
+        self.note(None, refusal.to_string());
+        self.lock().delay = Some(refusal.clone());
+    }
+
+    pub(crate) fn last_delay(&self) -> Option<Refusal> {
+        self.lock().delay.clone()
     }
 
     /// A node has let the client in.

@@ -185,7 +185,7 @@ impl Driver {
 
     /// The cluster is full. A job does not wait for room: the end of its wait would say that it runs elsewhere.
     pub(super) fn claim_delayed(&mut self, claim: ClaimId, refusal: Refusal) {
-        self.links.diagnosis.note(None, refusal.to_string());
+        self.links.diagnosis.note_delay(&refusal);
         let Some(entry) = self.claims.get_mut(&claim) else { return };
         entry.was_answered = true;
         if entry.is_job && !entry.is_granted() {

@@ -122,7 +122,7 @@ pub(crate) async fn in_session<G: Granted>(
     let queued = LastHolder::default();
     let getting = async {
         tokio::select! {
-            got = patient(get(&session, queued.clone()), global.timeout, wanted.wait, began, &queued) => got,
+            got = patient(client, get(&session, queued.clone()), global.timeout, wanted.wait, began, &queued) => got,
             never = say_who_holds(&wanted, &queued) => match never {},
         }
     };
@@ -376,6 +376,7 @@ fn is_held_around_us(why: &AcquireError, queued: &LastHolder) -> bool {
 /// Awaits an acquire or a campaign: its first answer must come within `usable` of the beginning. The cluster
 /// ends a limited wait, and has `usable` more to say so.
 async fn patient<T>(
+    client: &Client,
     acquiring: impl Future<Output = Result<T, AcquireError>>,
     usable: Duration,
     wait: &WaitArgs,
@@ -384,7 +385,12 @@ async fn patient<T>(
 ) -> Result<T, NotHeld> {
     let mut acquiring = std::pin::pin!(acquiring);
     let left = |of: Duration| of.saturating_sub(clock::now().since(began));
-    let outage = |_| NotHeld::Failed(connect::outage(usable));
+    // The client retries while the cluster is full, so only the time limit ends such an acquire.
+    let no_room = || {
+        let refusal = client.last_delay().filter(|_| !queued.has_waited())?;
+        Some(NotHeld::OverLimit(connect::failure(&CallError::Refused(refusal))))
+    };
+    let outage = |_| no_room().unwrap_or_else(|| NotHeld::Failed(connect::outage(usable)));
     let asked = clock::now().since(began);
     let end = match (tokio::time::timeout(left(usable), &mut acquiring).await, wait.time()) {
         (Ok(end), _) => end,
@@ -400,6 +406,7 @@ async fn patient<T>(
             NotHeld::OverLimit(connect::failure(&e))
         }
         AcquireError::Call(e) => NotHeld::Failed(connect::failure(&e)),
+        AcquireError::TimedOut if let Some(no_room) = no_room() => no_room,
         conflict => NotHeld::Conflict(conflict),
     })
 }

@@ -4,7 +4,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -161,7 +161,13 @@ impl Files {
         if !has_room_beside(&self.dir, size) {
             return Err(DiskFault::NoSpace { file: to.to_owned() });
         }
-        self.write_header(file, &self.open_to_write(file)?, header)?;
+        // An operator may have deleted the file, or kept a hard link to it as a copy.
+        if self.dir.join(file).metadata().is_ok_and(|seen| seen.nlink() == 1) {
+            self.write_header(file, &self.open_to_write(file)?, header)?;
+        } else {
+            self.remove(file)?;
+            self.create(file, size, header, true)?;
+        }
         self.rename(file, to)
     }
 

@@ -163,6 +163,21 @@ fn a_file_that_is_reused_gets_another_name_and_header_and_keeps_the_rest() {
 }
 
 #[test]
+fn a_free_file_that_was_deleted_or_linked_is_made_anew() {
+    in_both_forms(|mut disk, inbox, path| {
+        done(&mut disk, &inbox, create(1, "free-2", 4096, 7, false)).unwrap();
+        std::fs::hard_link(path.join("free-2"), path.join("copy")).unwrap();
+        for n in [2, 3] {
+            let (file, to, header) = (format!("free-{n}"), format!("wal-{n}"), Bytes::from(vec![9; 4096]));
+            done(&mut disk, &inbox, DiskOp::Reuse { id: OpId(n), file, to: to.clone(), size: 8192, header })
+                .unwrap();
+            assert!(std::fs::read(path.join(to)).unwrap() == [[9; 4096], [0; 4096]].concat());
+        }
+        assert!(std::fs::read(path.join("copy")).unwrap() == [7; 4096]);
+    });
+}
+
+#[test]
 fn a_failure_names_the_file() {
     in_both_forms(|mut disk, inbox, _| {
         let op = DiskOp::Truncate { id: OpId(1), file: "wal-9".into(), len: 0 };

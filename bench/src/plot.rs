@@ -74,7 +74,7 @@ impl Axis {
 pub(crate) fn write(path: Option<&Path>, label: &str, scale: Scale, panels: &[Panel]) -> Result<()> {
     let Some(path) = path else { return Ok(()) };
     let across = Axis::new(scale, panels.iter().flat_map(Panel::points).map(|point| point.0));
-    let (height, title) = (PANEL_HEIGHT * panels.len() + 12, panels[0].title);
+    let (height, title) = (PANEL_HEIGHT * panels.len() + 12, panels.first().map_or("", |panel| panel.title));
     let mut svg = format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='760' height='{height}' viewBox='0 0 760 {height}' role='img' \
          font-family='sans-serif' font-size='11' fill='{TEXT}'>\n<title>{title}</title>\n"

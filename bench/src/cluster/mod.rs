@@ -62,7 +62,7 @@ pub(crate) struct Target {
 /// How a run starts a cluster of its own.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Launch {
-    /// The server's executable, with --nodes [default: palisade beside this one].
+    /// The executable of the nodes that are started [default: palisade beside this one].
     #[arg(long, value_name = "PATH")]
     pub(crate) palisade: Option<PathBuf>,
     /// Where that cluster keeps its data: on a disk [default: in the user's cache, removed at the end].

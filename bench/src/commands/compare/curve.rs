@@ -26,7 +26,7 @@ const KEPT_UP: f64 = 0.95;
 pub(crate) struct Options {
     #[command(flatten)]
     stage: Stage,
-    /// Cycles a second, in rising order. A system stops at the first rate that it cannot hold.
+    /// Cycles a second. A system stops at the lowest rate that it cannot hold.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     #[arg(default_value = "1000,2000,5000,10000,20000,50000,100000,200000")]
     rates: Vec<u64>,
@@ -42,6 +42,10 @@ pub(crate) struct Options {
 type Curve = Vec<(u64, Histogram)>;
 
 pub(crate) fn run(options: &Options) -> Result<()> {
+    // A file that cannot be written must not cost a whole run.
+    plot::write(options.plot.as_deref(), "", Scale::Linear, &[])?;
+    let mut options = options.clone();
+    options.rates.sort_unstable();
     let systems = options.stage.systems(false, &mut |_| Ok(()))?;
     let dir = DataDir::claim(options.stage.dir.as_deref())?;
     let floor = Floor::alone(dir.path(), None, options.duration)?;
@@ -49,7 +53,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut curves = Vec::new();
     for system in systems {
         println!("{} {}", system.name(), system.version());
-        let curve = measure(options, system.as_ref(), dir.below(&format!("curve-{}", std::process::id())));
+        let curve = measure(&options, system.as_ref(), dir.below(&format!("curve-{}", std::process::id())));
         curves.push((system.name(), curve?));
     }
     curves.push(("Floor", options.rates.iter().map(|rate| (*rate, floor.clone())).collect()));

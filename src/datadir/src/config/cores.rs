@@ -131,7 +131,7 @@ impl Raw {
         let refuse = |why| Err(ConfigError::Value { file: file.to_owned(), key: "cores", why });
         let is_auto = match &self.cores {
             Cpus::Listed(_) => false,
-            Cpus::Word(word) if word == AUTO => true,
+            Cpus::Word(word) if word.eq_ignore_ascii_case(AUTO) => true,
             Cpus::Word(word) => {
                 return refuse(format!(
                     "is {word:?}, but must be \"auto\" or a list of CPU numbers, such as [1, 2]"

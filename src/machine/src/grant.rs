@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use palisade_types::limits::SHARED_GRANTS_PER_ENTRY;
-use palisade_types::{Class, Epoch, Fence, Happened, Mutant, SessionId, TransitionKind};
+use palisade_types::{Class, Epoch, Fence, Happened, Mutant, SessionId, Ticket, TransitionKind};
 
 use crate::access::Use;
 use crate::claims::{Claim, State, flag};
@@ -110,7 +110,8 @@ impl Machine {
         let lock = &self.locks.records[ended.lock];
         let is_kept = lock.is_kept();
         let is_notable = lock.rank == Rank::Brief
-            && (how != TransitionKind::Released
+            && (ended.ticket == Ticket(1)
+                || how != TransitionKind::Released
                 || self.calendar.ago(at.clock_ms, ended.since.clock_ms) >= NOTABLE_MS);
         self.access.sign(self.news.len(), ended.session);
         let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);

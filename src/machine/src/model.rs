@@ -99,7 +99,7 @@ struct Lock {
     resource: Option<Name>,
     /// The key claims that resource for as long as this record exists.
     is_registered: bool,
-    /// 0: used once. 1: used once, and held for long or lost. 2: used again.
+    /// 0: used once. 1: used once, but with the first ticket, for long, or lost. 2: used again.
     rank: usize,
     epoch: u64,
     /// In the order of their epochs.

@@ -116,7 +116,10 @@ impl Model {
         let ended = (at.index, at.clock_ms);
         let tenure = Tenure { session: old.session, epoch, granted: old.since, ended, how };
         keep(lock, tenure.clone());
-        if how != TransitionKind::Released || at.clock_ms.saturating_sub(old.since.1) >= 1_000 {
+        if old.ticket.0 == 1
+            || how != TransitionKind::Released
+            || at.clock_ms.saturating_sub(old.since.1) >= 1_000
+        {
             lock.rank = lock.rank.max(1);
         }
         self.tell_release(key, &old, how);

@@ -39,10 +39,12 @@ impl Machine {
             self.resources.restore_last(seen.resources_last),
             "a resource claim is newer than the snapshot",
         )?;
-        self.link_claims(budget).await?;
-        self.link_holders(budget).await?;
-        self.link_places(budget).await;
-        self.link_queues(budget).await?;
+        let waiting = self.link_claims(budget).await?;
+        self.link_holders(waiting, budget).await?;
+        if !self.pools.sizes.is_empty() {
+            self.link_places(budget).await;
+        }
+        self.link_queues(waiting, budget).await?;
         self.link_backlog(budget).await?;
         self.link_due(budget).await?;
         require(
@@ -61,8 +63,9 @@ impl Machine {
         Ok(())
     }
 
-    /// Claims are of sessions and keys that are there, and each ticket is one claim.
-    async fn link_claims(&mut self, budget: &mut StepBudget) -> Checked {
+    /// Claims are of sessions and keys that are there, and each ticket is one claim. Returns how many wait.
+    async fn link_claims(&mut self, budget: &mut StepBudget) -> Result<usize, SnapshotFault> {
+        let mut waiting = 0;
         let Machine { claims, sessions, locks, .. } = self;
         for (slot, claim) in claims.records.iter() {
             budget.one().await;
@@ -73,6 +76,7 @@ impl Machine {
             require(!session.tickets.is_finished(claim.ticket), "a claim has a finished ticket")?;
             session.open.add(claim.ticket, slot);
             session.open.held += u32::from(claim.state != State::Queued);
+            waiting += usize::from(claim.state == State::Queued);
             let is_dead = matches!(claim.state, State::Ending | State::Quarantined);
             require(
                 session.is_live() != is_dead,
@@ -86,11 +90,11 @@ impl Machine {
             budget.one().await;
             require(session.is_live() || session.open.held > 0, "a session has ended and holds nothing")?;
         }
-        Ok(())
+        Ok(waiting)
     }
 
     /// Every claim that does not wait holds its key: alone, or in the group of the key's holders.
-    async fn link_holders(&self, budget: &mut StepBudget) -> Checked {
+    async fn link_holders(&self, waiting: usize, budget: &mut StepBudget) -> Checked {
         let (mut holders, mut held, mut groups, mut free) = (0, 0, 0, 0);
         for (slot, lock) in self.locks.records.iter() {
             budget.one().await;
@@ -118,7 +122,6 @@ impl Machine {
         )?;
         require(groups == self.holders.groups_slab().len(), "a group of holders belongs to no key")?;
         require(held == self.holders.holds().len(), "a shared holder is in no group")?;
-        let waiting = self.waiting(budget).await;
         require(holders + held + waiting == self.claims.records.len(), "a claim neither holds nor waits")
     }
 
@@ -130,16 +133,6 @@ impl Machine {
                 self.pools.take(pool, place, lock.holder);
             }
         }
-    }
-
-    /// How many claims stand in queues.
-    async fn waiting(&self, budget: &mut StepBudget) -> usize {
-        let mut waiting = 0;
-        for (_, claim) in self.claims.records.iter() {
-            budget.one().await;
-            waiting += usize::from(claim.state == State::Queued);
-        }
-        waiting
     }
 
     /// How many share a key.
@@ -172,8 +165,7 @@ impl Machine {
     }
 
     /// Queues are of waiters for their key; each stands in one.
-    async fn link_queues(&mut self, budget: &mut StepBudget) -> Checked {
-        let waiting = self.waiting(budget).await;
+    async fn link_queues(&mut self, waiting: usize, budget: &mut StepBudget) -> Checked {
         let Machine { locks, claims, .. } = self;
         let mut queued = 0;
         for (slot, lock) in locks.records.iter() {

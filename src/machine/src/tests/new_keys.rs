@@ -88,10 +88,11 @@ fn few_records() -> ClusterLimits {
 fn keys_that_were_used_once_are_forgotten_first_and_their_epochs_still_rise() {
     for limits in [few_bytes(), few_records()] {
         let mut app = App::new(limits);
+        app.hold("quick job", "cache", 5);
         let first = app.hold("order", "row", 5);
         app.hold("nightly", "reports", 60_000);
         app.stream(44, 5);
-        assert!(app.remembers("nightly") && !app.remembers("order"));
+        assert!(app.remembers("quick job") && app.remembers("nightly") && !app.remembers("order"));
         assert!(app.hold("order", "row", 5) > first);
 
         app.hold("nightly", "reports", 5);

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use palisade_raft::Role;
 use palisade_types::{Rng, Time};
 use palisade_wal::OpId;
 
@@ -68,6 +69,15 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     (options.raft.append_bytes_max, options.snapshots.keep_bytes) = (512 << 10, 1 << 20);
     options.raft.disk_stall = Duration::from_secs(2);
     options.upgrades.clear();
+}
+
+impl Node {
+    /// Whether it is a candidate that still waits for a slow or hanging disk.
+    pub(crate) fn stands_on_slow_disk(&self, now: Time) -> bool {
+        let is_candidate =
+            self.shard.as_ref().is_some_and(|shard| shard.raft().status().role == Role::Candidate);
+        is_candidate && (now < self.drag.late || self.drag.hangs(now))
+    }
 }
 
 impl World {

@@ -235,6 +235,8 @@ pub struct World {
     pub(crate) forgotten: bool,
     /// A node that was to make progress with a quorum may have had to wait for one that was away.
     doubted: bool,
+    /// See [`Exception::SlowCandidate`].
+    had_slow_candidate: bool,
     cuts: Vec<Option<Cut>>,
     ended: bool,
 }
@@ -306,6 +308,7 @@ impl World {
             repairs: 0,
             forgotten: false,
             doubted: false,
+            had_slow_candidate: false,
             cuts: Vec::new(),
             ended: false,
             http,
@@ -555,6 +558,7 @@ impl World {
     /// back: the others stay away until everything is healed.
     fn become_calm(&mut self) -> Checked {
         self.phase = Phase::Calm;
+        self.had_slow_candidate = self.nodes.iter().any(|node| node.stands_on_slow_disk(self.now));
         self.network.set_calm();
         for cut in 0..self.cuts.len() {
             self.heal(cut);
@@ -593,6 +597,7 @@ impl World {
             (Exception::OutOfWork, self.is_out_of_work()),
             (Exception::SnapshotInstalled, self.liveness.has_installed(self.raft.installs)),
             (Exception::SnapshotUnderWay, self.nodes.iter().any(receives)),
+            (Exception::SlowCandidate, self.had_slow_candidate && self.outside.contains(&true)),
         ];
         if self.tally.judges(Rule::L2, &exceptions) {
             self.liveness.on_core_judged(self.now, self.raft.committed())?;

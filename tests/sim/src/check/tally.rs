@@ -173,6 +173,9 @@ exceptions! {
         SnapshotInstalled <= 140,
         /// A node is receiving a snapshot.
         SnapshotUnderWay <= 45,
+        /// A candidate waited for a slow disk when the storm ended, and a node stayed away. A candidate gives its voters
+        /// half as much time again as its own vote took, so after a split vote the next election can come too late.
+        SlowCandidate <= 12,
     }
     /// A run. The other rules of the end share the exceptions.
     L3 >= 280 {

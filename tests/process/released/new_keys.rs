@@ -26,7 +26,7 @@ struct Load {
 }
 
 async fn acquire(session: &Session, key: &str) -> Guard {
-    session.fenced(key, &format!("db/{key}")).acquire().await.expect("a grant")
+    session.fenced(key, format!("db/{key}")).acquire().await.expect("a grant")
 }
 
 /// Locks new keys, and a few of them again. Returns the locks that it has kept.

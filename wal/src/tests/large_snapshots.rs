@@ -79,7 +79,7 @@ fn a_crash_while_a_file_is_reused_leaves_a_whole_snapshot_and_no_free_file() {
 fn the_free_file_gives_way_to_a_segment_and_to_a_snapshot_on_a_full_disk() {
     let mut run = with_free_file();
     run.disk.set_quota(Some(run.disk.used()));
-    (0..3).for_each(|_| _ = run.append(1, 200 << 10));
+    (0..3).for_each(|_| run.append(1, 200 << 10));
     run.settle();
     assert!(free(&run).is_empty() && !run.wal.is_out_of_space());
 

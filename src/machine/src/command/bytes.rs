@@ -128,23 +128,7 @@ impl<'a> CommandRef<'a> {
                 w.u32(release_now);
             }
             CommandRef::Sweep { releases } => put_number(&mut w, SWEEP, &releases.to_le_bytes()),
-            CommandRef::Acquire {
-                session,
-                ticket,
-                key,
-                class,
-                resource,
-                mode,
-                wait,
-                on_death,
-                registers,
-            } => {
-                put_claim(&mut w, ACQUIRE, session, ticket);
-                w.u8(flags_of_acquire(class, mode, wait, on_death)
-                    | if registers { FLAG_REGISTERS } else { 0 });
-                put_bytes(&mut w, key);
-                put_bytes(&mut w, resource.unwrap_or_default());
-            }
+            CommandRef::Acquire { .. } => put_acquire(&mut w, self),
             CommandRef::Release { session, ticket } => put_claim(&mut w, RELEASE, session, ticket),
             CommandRef::Cancel { session, ticket, timeout } => {
                 put_claim(&mut w, CANCEL, session, ticket);
@@ -341,6 +325,18 @@ pub(super) fn raises_to(bytes: &[u8]) -> Option<ClusterVersion> {
     match *bytes {
         [RAISE_VERSION, low, high] => Some(ClusterVersion(u16::from_le_bytes([low, high]))),
         _ => None,
+    }
+}
+
+#[inline]
+fn put_acquire(w: &mut Writer<'_>, command: &CommandRef<'_>) {
+    if let CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death, registers } =
+        *command
+    {
+        put_claim(w, ACQUIRE, session, ticket);
+        w.u8(flags_of_acquire(class, mode, wait, on_death) | if registers { FLAG_REGISTERS } else { 0 });
+        put_bytes(w, key);
+        put_bytes(w, resource.unwrap_or_default());
     }
 }
 

@@ -293,18 +293,14 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
     let (sessions, offers, reached) = Default::default();
     let mut run = Run { world, rng: Rng::new(seed), keys, sessions, offers, reached };
     let (mut leaders, mut explainer) = (Rng::new(seed ^ 0x1ead), Rng::new(seed ^ 0xe8));
-    if shape.kept > 0 {
-        let version = if shape.named { ClusterVersion::ACCESS } else { ClusterVersion::NOTES };
+    let raises = [
+        (shape.kept > 0, if shape.named { ClusterVersion::ACCESS } else { ClusterVersion::NOTES }),
+        (shape.pooled > 0, ClusterVersion::POOLS),
+        (shape.repeats > 0 || shape.writes > 0, ClusterVersion::REPEATS),
+        (shape.budgets, ClusterVersion::BUDGETS),
+    ];
+    for (_, version) in raises.into_iter().filter(|(is_needed, _)| *is_needed) {
         run.world.apply(&Command::RaiseVersion { version });
-    }
-    if shape.pooled > 0 {
-        run.world.apply(&Command::RaiseVersion { version: ClusterVersion::POOLS });
-    }
-    if shape.repeats > 0 || shape.writes > 0 {
-        run.world.apply(&Command::RaiseVersion { version: ClusterVersion::REPEATS });
-    }
-    if shape.budgets {
-        run.world.apply(&Command::RaiseVersion { version: ClusterVersion::BUDGETS });
     }
     let mut earlier: Vec<Command> = Vec::new();
     for n in 0..shape.commands {

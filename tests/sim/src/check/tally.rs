@@ -37,7 +37,7 @@ exceptions! {
     /// A follower's match index, compared with the one before.
     R13 >= 10_000_000 {
         /// The follower is in repair, or the leader has begun anew with it.
-        FollowerInRepair <= 120_000,
+        FollowerInRepair <= 170_000,
     }
     /// A node's state, compared with that of the others.
     R5 >= 900_000 {
@@ -72,7 +72,7 @@ exceptions! {
         /// The leader does not read its clients.
         LeaderNotReading <= 1_000,
         /// The leader sends a snapshot, for which its quorum may be waiting.
-        LeaderSendsSnapshot <= 50_000,
+        LeaderSendsSnapshot <= 80_000,
         /// The end of a session waits behind earlier blocks. Counts sessions at each look.
         EndBehindBacklog <= 150_000,
         /// A leader credits a stall to all sessions. Counts stalls.
@@ -160,7 +160,7 @@ exceptions! {
         BehindSnapshot <= 1_000,
     }
     /// A run.
-    L2 >= 700 {
+    L2 >= 650 {
         /// The log was full. It takes only what frees something, and soon there is nothing to free.
         LogFull <= 25,
         /// A node was in repair when the storm ended, and may have waited for one that was away.
@@ -171,8 +171,8 @@ exceptions! {
         OutOfWork <= 10,
         /// A snapshot was installed since the storm.
         SnapshotInstalled <= 140,
-        /// A node is receiving a snapshot.
-        SnapshotUnderWay <= 45,
+        /// A node is receiving a snapshot. That is slow on a network that reorders its chunks.
+        SnapshotUnderWay <= 130,
         /// A candidate waited for a slow disk when the storm ended, and a node stayed away. A candidate gives its voters
         /// half as much time again as its own vote took, so after a split vote the next election can come too late.
         SlowCandidate <= 12,

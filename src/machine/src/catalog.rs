@@ -7,24 +7,21 @@
 //! The names stay in the records, so most methods take a function that gives the name of a slot.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::hash::{BuildHasher, Hasher};
-use core::ops::Bound;
 
 use foldhash::fast::FixedState;
 
 use crate::few::Few;
 use crate::garbage::Garbage;
 use crate::index::Index;
+use crate::ranges::{Range, Ranges, TOP};
 use crate::slab::{NONE, Slot};
 
 /// A bucket that reaches this size is split in half.
 const BUCKET_MAX: usize = 512;
 /// Entries are allocated in segments of this size, so that no insertion copies all of them.
 const SEGMENT: usize = 512;
-/// The bound of the last range. It is above every name, because UTF-8 never has this byte.
-const TOP: &[u8] = &[0xff];
 
 /// What is needed to remove a slot without reading its name.
 #[derive(Clone, Copy, Default)]
@@ -58,7 +55,7 @@ impl Entries {
 
 #[derive(Default)]
 struct Bucket {
-    /// No name in the bucket is above this, and all are above the bound of the range before.
+    /// The bound of its range.
     bound: Box<[u8]>,
     slots: Vec<Slot>,
 }
@@ -68,8 +65,8 @@ pub(crate) struct Catalog {
     /// Each slot with its hash, so that neither a miss nor the growth of a table reads a record.
     by_hash: Index<(u32, Slot)>,
     entries: Entries,
-    /// The number of each bucket, by its bound. Only the last bucket can be empty.
-    ranges: BTreeMap<Box<[u8]>, u32>,
+    /// Only the bucket of the last range can be empty.
+    ranges: Ranges,
     buckets: Vec<Bucket>,
     unused_buckets: Vec<u32>,
 }
@@ -82,11 +79,13 @@ pub(crate) fn spread(hash: u32) -> u64 {
 
 impl Catalog {
     pub(crate) fn new(hasher: FixedState) -> Catalog {
+        let mut ranges = Ranges::default();
+        ranges.insert(TOP, 0);
         Catalog {
             hasher,
             by_hash: Index::default(),
             entries: Entries::default(),
-            ranges: BTreeMap::from([(TOP.into(), 0)]),
+            ranges,
             buckets: Vec::from([Bucket { bound: TOP.into(), slots: Vec::new() }]),
             unused_buckets: Vec::new(),
         }
@@ -130,7 +129,7 @@ impl Catalog {
     pub(crate) fn insert<'a>(&mut self, slot: Slot, name_of: impl Fn(Slot) -> &'a [u8]) {
         let name = name_of(slot);
         let hash = self.hash(name);
-        let (_, &bucket) = self.ranges_from(name).next().expect("the last range has no end");
+        let bucket = self.ranges.starting_at(name)[0].bucket;
         let slots = &mut self.buckets[bucket as usize].slots;
         *self.entries.get_mut(slot) = Entry { hash, bucket, position: slots.len() as u32 };
         slots.push(slot);
@@ -138,10 +137,6 @@ impl Catalog {
         if slots.len() == BUCKET_MAX {
             self.split(bucket, name_of);
         }
-    }
-
-    fn ranges_from(&self, name: &[u8]) -> alloc::collections::btree_map::Range<'_, Box<[u8]>, u32> {
-        self.ranges.range::<[u8], _>((Bound::Included(name), Bound::Unbounded))
     }
 
     /// Moves the lower half of a bucket into a new one.
@@ -156,7 +151,7 @@ impl Catalog {
             self.buckets.len() as u32 - 1
         });
         self.buckets[lower as usize] = Bucket { bound: bound.into(), slots: Vec::with_capacity(BUCKET_MAX) };
-        self.ranges.insert(bound.into(), lower);
+        self.ranges.insert(bound, lower);
         for (at, (_, slot)) in named.into_iter().enumerate() {
             let bucket = if at <= last { lower } else { upper };
             let (slots, entry) = (&mut self.buckets[bucket as usize].slots, self.entries.get_mut(slot));
@@ -193,11 +188,11 @@ impl Catalog {
         let (prefix, after) = (prefix.as_bytes(), after.unwrap_or_default().as_bytes());
         // The first range whose bound lacks the prefix is the last that can have it.
         let mut goes_on = true;
-        let ranges = self.ranges_from(prefix.max(after));
+        let ranges = self.ranges.starting_at(prefix.max(after)).iter();
         let ranges =
-            ranges.take_while(move |(bound, _)| core::mem::replace(&mut goes_on, bound.starts_with(prefix)));
-        ranges.flat_map(move |(_, &bucket)| {
-            let slots = self.buckets[bucket as usize].slots.iter();
+            ranges.take_while(move |range| core::mem::replace(&mut goes_on, range.bound.starts_with(prefix)));
+        ranges.flat_map(move |range| {
+            let slots = self.buckets[range.bucket as usize].slots.iter();
             let mut named: Vec<_> = slots.map(|&slot| (name_of(slot), slot)).collect();
             named.retain(|(name, _)| name.starts_with(prefix) && *name > after);
             named.sort_unstable_by_key(|&(name, _)| name);
@@ -208,13 +203,14 @@ impl Catalog {
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         garbage.add(self.by_hash.into_entries());
         garbage.add(self.entries.0);
-        garbage.add(self.ranges);
+        garbage.add(self.ranges.into_vec());
         garbage.add(self.buckets);
     }
 
     pub(crate) fn check<'a>(&self, name_of: impl Fn(Slot) -> &'a [u8]) {
         let (mut below, mut count): (&[u8], usize) = (&[], 0);
-        for (bound, &number) in &self.ranges {
+        let ranges = self.ranges.starting_at(&[]);
+        for &Range { ref bound, bucket: number, .. } in ranges {
             let bucket = &self.buckets[number as usize];
             assert!(bucket.bound == *bound && (!bucket.slots.is_empty() || **bound == *TOP));
             for (&slot, position) in bucket.slots.iter().zip(0..) {
@@ -224,12 +220,13 @@ impl Catalog {
             }
             (below, count) = (bound, count + bucket.slots.len());
         }
-        assert_eq!((count, self.ranges.len() + self.unused_buckets.len()), (self.len(), self.buckets.len()));
+        assert_eq!((count, ranges.len() + self.unused_buckets.len()), (self.len(), self.buckets.len()));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use alloc::collections::BTreeMap;
     use alloc::format;
     use alloc::string::String;
     use core::cell::Cell;
@@ -238,12 +235,13 @@ mod tests {
 
     use super::*;
 
-    /// Random, rising and falling names, and names that are prefixes of each other.
+    /// Random, rising and falling names, names that are prefixes of each other, and names that differ late.
     fn names(count: u64) -> Vec<String> {
-        let name = |n: u64| match n % 4 {
+        let name = |n: u64| match n % 5 {
             0 => format!("order/{:x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
             1 => format!("rising/{n:08}"),
             2 => format!("falling/{:08}", count - n),
+            3 => format!("tenants/{}/{n}", "t".repeat(20 + n as usize % 7)),
             _ => format!("é{n}"),
         };
         (0..count).map(name).collect()
@@ -274,7 +272,7 @@ mod tests {
         }
         catalog.check(name_of);
         plain.into_values().for_each(|slot| catalog.remove(slot));
-        assert_eq!((catalog.len(), catalog.ranges.len()), (0, 1));
+        assert_eq!((catalog.len(), catalog.ranges.starting_at(&[]).len()), (0, 1));
     }
 
     #[test]

@@ -120,6 +120,7 @@ mod pools;
 mod prefetch;
 mod put;
 mod queue;
+mod ranges;
 mod receipts;
 mod registry;
 mod release;

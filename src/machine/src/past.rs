@@ -12,9 +12,8 @@ pub(crate) struct When {
     pub(crate) clock_ms: u64,
 }
 
-/// One of a key's past holders, from the grant to the end: one cache line.
+/// One of a key's past holders, from the grant to the end.
 #[derive(Clone, Copy)]
-#[repr(align(64))]
 pub(crate) struct Tenure {
     /// The session's id within the shard.
     pub(crate) session: LogIndex,
@@ -32,9 +31,13 @@ pub(crate) const TENURES_KEPT: usize = TRANSITIONS_KEPT / 2;
 /// the same place the last to leave is kept.
 pub(crate) enum History {
     /// Most keys never have a second tenure.
-    First(Option<Tenure>),
+    First(CacheLine),
+    /// Not aligned: the scraps that aligned allocations leave slow down glibc's small allocations.
     Several(Box<[Option<Tenure>; TENURES_KEPT]>),
 }
+
+#[repr(align(64))]
+pub(crate) struct CacheLine(Option<Tenure>);
 
 const _: () = assert!(size_of::<Option<History>>() == 64);
 
@@ -43,28 +46,33 @@ fn place(epoch: Epoch) -> usize {
 }
 
 impl History {
-    pub(crate) const EMPTY: History = History::First(None);
+    pub(crate) const EMPTY: History = History::First(CacheLine(None));
 
     /// The tenure of an epoch, if it is still kept.
     #[inline]
     pub(crate) fn tenure(&self, epoch: Epoch) -> Option<&Tenure> {
-        let kept = match self {
-            History::First(first) => first,
+        self.place_of(epoch).as_ref().filter(|tenure| tenure.epoch == epoch)
+    }
+
+    /// Where the tenure of an epoch is kept.
+    #[inline]
+    pub(crate) fn place_of(&self, epoch: Epoch) -> &Option<Tenure> {
+        match self {
+            History::First(CacheLine(first)) => first,
             History::Several(places) => &places[place(epoch)],
-        };
-        kept.as_ref().filter(|tenure| tenure.epoch == epoch)
+        }
     }
 
     /// Keeps a tenure; says in which place.
     #[inline]
     pub(crate) fn record(&mut self, tenure: Tenure) -> usize {
-        if let History::First(Some(first)) = *self {
+        if let History::First(CacheLine(Some(first))) = *self {
             let mut places = Box::new([None; TENURES_KEPT]);
             places[place(first.epoch)] = Some(first);
             *self = History::Several(places);
         }
         match self {
-            History::First(first) => *first = Some(tenure),
+            History::First(CacheLine(first)) => *first = Some(tenure),
             History::Several(places) => places[place(tenure.epoch)] = Some(tenure),
         }
         place(tenure.epoch)
@@ -73,7 +81,7 @@ impl History {
     /// All that are kept, in the order of their places.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Tenure> {
         let places = match self {
-            History::First(first) => core::slice::from_ref(first),
+            History::First(CacheLine(first)) => core::slice::from_ref(first),
             History::Several(places) => &places[..],
         };
         places.iter().flatten()

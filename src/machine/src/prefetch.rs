@@ -87,9 +87,9 @@ impl Machine {
         let locks = claims.pass(|claim| Some(self.claims.records.get(claim?)?.lock));
         let locks = locks.pass(|slot| slot.zip(self.locks.records.get(slot?)));
         locks.touch(|found| found.map(|(_, lock)| names(lock)));
-        locks.touch(|found| {
-            found.and_then(|(slot, lock)| self.locks.history(slot).tenure(lock.epoch)).map(|t| t.session.0)
-        });
+        let places =
+            locks.pass(|found| found.map(|(slot, lock)| self.locks.history(slot).place_of(lock.epoch)));
+        places.touch(|place| place?.as_ref().map(|tenure| tenure.session.0 ^ tenure.ended.clock_ms));
         let brief = locks.items().iter().flatten().filter(|(_, lock)| lock.rank == Rank::Brief).count();
         if brief > 1 {
             self.warm_oldest(brief);

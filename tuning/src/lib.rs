@@ -27,7 +27,7 @@ pub use io::Io;
 pub use layout::{Layout, ShardLayout};
 pub use placement::{Placement, confine_all_threads, confine_current_thread, pin_current_thread, plan};
 pub use report::Report;
-pub use sys::{begin_heaps_whole, free_at_once, try_io_uring};
+pub use sys::{begin_heaps_whole, free_at_once, keep_freed_memory, try_io_uring};
 pub use topology::Topology;
 
 use root::Root;

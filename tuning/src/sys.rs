@@ -41,7 +41,18 @@ pub fn begin_heaps_whole(is_whole: bool) {
     #[cfg(target_env = "gnu")]
     unsafe {
         libc::mallopt(libc::M_TOP_PAD, if is_whole { 64 << 20 } else { 128 << 10 });
-        // That keeps these two from rising by themselves, which they would up to here.
+    }
+    // That setting keeps glibc's thresholds from rising by themselves.
+    keep_freed_memory();
+}
+
+/// Makes the allocator keep up to 64 MiB of freed memory. Otherwise glibc returns the top of the heap to the kernel
+/// whenever a few buffers are freed there, and a busy core waits again and again for the kernel to clear a huge page.
+pub fn keep_freed_memory() {
+    // SAFETY: no pointers are passed.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        // These are the highest values that glibc would choose by itself.
         libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
     }

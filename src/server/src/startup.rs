@@ -38,6 +38,7 @@ impl Startup {
     /// When the system refuses a thread or a descriptor.
     pub fn begin() -> Result<Startup, ServeError> {
         palisade_tuning::free_at_once();
+        palisade_tuning::keep_freed_memory();
         let host = |what| move |error| ServeError::Host { what, error };
         let cores = Cores::new().map_err(host("cannot create an eventfd"))?;
         let stops =

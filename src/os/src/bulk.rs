@@ -6,6 +6,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
+use std::num::NonZero;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use palisade_types::Time;
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, fadvise, fstat};
 
 use crate::{clock, sys};
 
@@ -100,11 +101,16 @@ impl Pace {
     }
 
     /// Sends the dirty pages of a file, which hold so many bytes, to the disk. This does not make them durable.
+    /// The file then leaves the page cache, so that a long job uses the same few pages again and again.
     ///
     /// # Errors
     /// When the pages cannot be written. A later sync would not report that error again.
     pub fn write_out(&mut self, file: impl AsFd, bytes: usize) -> io::Result<()> {
-        self.step(bytes, || sys::write_out(file.as_fd()))
+        self.step(bytes, || sys::write_out(file.as_fd()))?;
+        // A page that the range covers only in part stays. The next write would have to read the first and the last.
+        let inner = fstat(&file).ok().and_then(|seen| NonZero::new((seen.st_size as u64).saturating_sub(2)));
+        let _ = fadvise(file, 1, inner, Advice::DontNeed);
+        Ok(())
     }
 
     /// Appends the next `len` bytes of a file to `bytes`, or fewer if the file ends. Returns how many.

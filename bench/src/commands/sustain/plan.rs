@@ -14,7 +14,7 @@ pub(super) enum Work {
     /// Five nodes 1 ms apart, 10,000 clients with a connection each, 100,000 held locks, 50,000 watches, and 10,000
     /// cycles a second.
     Design,
-    /// Three nodes, and 50,000 cycles a second.
+    /// Three nodes, 10,000 sessions, and 50,000 cycles a second.
     Rate,
     /// That rate twice: without history and snapshots, and then with both and a backup.
     Background,
@@ -47,7 +47,8 @@ const RATE: Plan = Plan {
     nodes: 3,
     delay: None,
     settings: "",
-    sessions: 1_000,
+    // A session has one cycle under way at a time. With few of them, arrivals would queue inside the generator.
+    sessions: 10_000,
     connections: 4,
     locks: 0,
     watches: 0,
@@ -71,7 +72,6 @@ impl Plan {
             Work::Design => Plan {
                 nodes: 5,
                 delay: Some(Duration::from_millis(1)),
-                sessions: 10_000,
                 connections: 10_000,
                 locks: 100_000,
                 watches: 49_000,
@@ -81,7 +81,7 @@ impl Plan {
             },
             Work::Rate => RATE,
             Work::Background => Plan { settings: "", has_backup: true, ..NO_BACKGROUND },
-            Work::Memory => Plan { rate: None, seconds: 3_600, cycles: 10_000_000, ..RATE },
+            Work::Memory => Plan { sessions: 1_000, rate: None, seconds: 3_600, cycles: 10_000_000, ..RATE },
         }
     }
 

@@ -51,7 +51,7 @@ type wish struct {
 	until            time.Time // If set: when the wait for another holder ends. Requests can go on.
 	isShared, isPool bool
 	holder           *Holder  // Who was last heard to hold the key.
-	earlier          []*Grant // What LockAll holds before this key.
+	earlier          []*Grant // What LockAll has acquired before this key.
 }
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
@@ -127,8 +127,11 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 // explain tells the explainer that the caller waits: in the local queue, or under the ticket of the claim.
 func (w *wish) explain(ctx context.Context, s *session, c *claim, since time.Time) {
 	if w.path != campaignPath {
-		grants := slices.Concat(grantsOf(ctx), w.earlier)
-		s.client.explainer.add(&waiter{claim: c, session: s, key: w.key, ticket: c.ticket, since: since, grants: grants})
+		e := &s.client.explainer
+		e.add(&waiter{
+			claim: c, session: s, key: w.key, ticket: c.ticket, since: since,
+			certain: slices.Concat(e.entered(), w.earlier), possible: grantsOf(ctx),
+		})
 	}
 }
 

@@ -2,7 +2,7 @@
 // election, jobs that run once, lasting (persistent) and ephemeral keys, notes and watches. The client uses Palisade's
 // HTTP API.
 //
-// Create one [Client] for your program with [New]. Then start with [Client.Lock], [Client.Lead], [Client.Once] or
+// Create one [Client] for your program with [New]. Then start with [Client.WithLock], [Client.Lead], [Client.Once] or
 // [Client.Register]. All types are safe for concurrent use.
 //
 // # Sessions and fences
@@ -151,7 +151,7 @@ func New(config Config) (*Client, error) {
 		stopTime:    10 * time.Second,
 	}
 	c.stopping, c.beginStop = context.WithCancelCause(context.Background())
-	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}
+	c.explainer.client, c.explainer.waiters, c.explainer.callbacks = c, map[*claim]*waiter{}, map[string][]*Grant{}
 	c.explainer.inherited = inheritedFences(config.getenv("PALISADE_HOLDING"))
 	c.Reader = c.Read(Linearizable)
 	proxies.cluster.moved = c.startOver

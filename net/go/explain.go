@@ -28,6 +28,7 @@ type explainer struct {
 
 	mu        sync.Mutex
 	waiters   map[*claim]*waiter
+	callbacks map[string][]*Grant // For each goroutine: the grants whose callbacks it is in, the outermost first.
 	isRunning bool
 }
 
@@ -38,7 +39,10 @@ type waiter struct {
 	key     string
 	ticket  uint64 // 0 while the caller is in the local queue.
 	since   time.Time
-	grants  []*Grant // Of the caller, the oldest first.
+
+	// The caller's grants, the oldest first.
+	certain  []*Grant // These stay held until the wait ends.
+	possible []*Grant // The context names these, but another goroutine may release them.
 
 	holding, told []string
 	isTold        bool
@@ -58,6 +62,37 @@ func inheritedFences(lines string) (fences []string) {
 		}
 	}
 	return fences
+}
+
+// enter records that this goroutine is in the callback of a grant. A context cannot show that, because the callback
+// may pass its context to a goroutine that it does not wait for.
+func (e *explainer) enter(g *Grant) (leave func()) {
+	id := goroutineID()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	outer := e.callbacks[id]
+	e.callbacks[id] = append(slices.Clip(outer), g)
+	return func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if e.callbacks[id] = outer; outer == nil {
+			delete(e.callbacks, id)
+		}
+	}
+}
+
+// entered returns the grants whose callbacks this goroutine is in.
+func (e *explainer) entered() []*Grant {
+	e.mu.Lock()
+	isIdle := len(e.callbacks) == 0
+	e.mu.Unlock()
+	if isIdle {
+		return nil
+	}
+	id := goroutineID()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.callbacks[id]
 }
 
 func (e *explainer) add(w *waiter) {
@@ -109,18 +144,23 @@ func (e *explainer) changes(waiters []*waiter) (changes []*waiter) {
 	slices.SortFunc(waiters, func(a, b *waiter) int { return a.since.Compare(b.since) })
 	knowsAll := len(waiters) > 0 && e.client.knowsAllHolders()
 	// The cluster does not see the callers in the local queue, so the oldest claim of their key speaks for them.
-	behind := map[string][]string{}
+	behind := map[string][]*waiter{}
 	for _, w := range waiters {
 		if w.ticket == 0 {
-			behind[w.key] = addFences(behind[w.key], w.fences())
+			behind[w.key] = append(behind[w.key], w)
 		}
 	}
 	for _, w := range waiters {
 		if w.ticket != 0 {
-			w.holding = addFences(nil, slices.Concat(w.fences(), e.inherited, behind[w.key]))
+			var certain, possible []*Grant
+			for _, caller := range append([]*waiter{w}, behind[w.key]...) {
+				certain, possible = e.addHeld(certain, caller.certain), e.addHeld(possible, caller.possible)
+			}
 			delete(behind, w.key)
-			// Without an explanation, the cluster makes its own guess.
-			if (w.isTold && !slices.Equal(w.holding, w.told)) || (!w.isTold && (knowsAll || len(w.holding) > 0)) {
+			w.holding = e.fences(w.key, certain, possible)
+			// An empty list would deny the possible grants.
+			isKnown := len(w.holding) > 0 || (knowsAll && len(possible) == 0)
+			if (w.isTold && !slices.Equal(w.holding, w.told)) || (!w.isTold && isKnown) {
 				changes = append(changes, w)
 			}
 		}
@@ -147,20 +187,36 @@ func (c *Client) knowsAllHolders() bool {
 	return len(claims) > 0 && !slices.ContainsFunc(claims, func(c *claim) bool { return !c.hasCallback.Load() })
 }
 
-func addFences(to, fences []string) []string {
-	for _, fence := range fences {
-		if len(to) < explainFencesMax && !slices.Contains(to, fence) {
-			to = append(to, fence)
+// addHeld appends the grants that this client still holds, the newest first.
+func (e *explainer) addHeld(to, grants []*Grant) []*Grant {
+	for _, g := range slices.Backward(grants) {
+		if g.session.client == e.client && g.ctx.Err() == nil {
+			to = append(to, g)
 		}
 	}
 	return to
 }
 
-// fences returns those of the caller, the newest first.
-func (w *waiter) fences() (fences []string) {
-	for _, g := range slices.Backward(w.grants) {
-		if g.session.client == w.session.client && g.ended() == nil {
-			fences = append(fences, g.Fence)
+// fences builds an explanation. The cluster takes a grant of the awaited key as certain only if the list begins with
+// such a grant twice.
+func (e *explainer) fences(key string, certain, possible []*Grant) (fences []string) {
+	if own := slices.IndexFunc(certain, func(g *Grant) bool { return g.key == key }); own >= 0 {
+		fences, possible = []string{certain[own].Fence, certain[own].Fence}, nil
+	}
+	add := func(fence string) {
+		if len(fences) < explainFencesMax && !slices.Contains(fences, fence) {
+			fences = append(fences, fence)
+		}
+	}
+	for _, g := range certain {
+		add(g.Fence)
+	}
+	for _, fence := range e.inherited {
+		add(fence)
+	}
+	for _, g := range possible {
+		if g.key == key {
+			add(g.Fence)
 		}
 	}
 	return fences

@@ -35,8 +35,9 @@ func (h *Hold) Context() context.Context {
 	return leaseContext{cmp.Or(h.notice, h.ctx), func() { h.check() }, h.grants}
 }
 
-// under returns the context of a callback, which ends with ctx and with the hold.
-func (h *Hold) under(ctx context.Context) (_ context.Context, release func()) {
+// under returns the context of a callback that this goroutine runs. The context ends with ctx and with the hold.
+func (g *Grant) under(ctx context.Context) (_ context.Context, release func()) {
+	h, leave := g.Hold, g.session.client.explainer.enter(g)
 	h.hasCallback.Store(true)
 	ctx, cancel := context.WithCancelCause(ctx)
 	check := func() {
@@ -46,6 +47,7 @@ func (h *Hold) under(ctx context.Context) (_ context.Context, release func()) {
 	}
 	stop := context.AfterFunc(h.ctx, check)
 	return leaseContext{ctx, check, h.grants}, func() {
+		leave()
 		stop()
 		cancel(ErrReleased)
 	}

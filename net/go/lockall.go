@@ -153,13 +153,13 @@ func (ls *Locks) take(ctx context.Context, c *Client, set LockSet, keys []string
 		if ls.ByKey[key] != nil {
 			continue
 		}
-		w.key, w.earlier = key, ls.grants
+		w.key = key
 		lock, err := c.acquire(ctx, w, set.options(key))
 		if err != nil {
 			return err
 		}
 		ls.add(lock)
-		ls.grants = append(ls.grants, lock.Grant)
+		ls.grants, w.earlier = append(ls.grants, lock.Grant), append(w.earlier, lock.Grant)
 	}
 	return ls.Err()
 }

@@ -5,6 +5,35 @@ import (
 	"errors"
 )
 
+// WithLock acquires the lock on key as [Client.Lock] does, calls work, and releases the lock, even if work panics. If
+// work waits for another lock, the cluster knows that this lock is blocked too, and can report a deadlock as certain.
+//
+// The context that work receives ends when ctx ends or the lock is lost. To limit only the wait, use
+// [LockOptions.Wait]. If the lock was lost, the error matches [ErrLost], even if work returned nil.
+func (c *Client) WithLock(
+	ctx context.Context, key string, options LockOptions, work func(context.Context, *Lock) error,
+) error {
+	lock, err := c.lock(ctx, key, options, true)
+	if err != nil {
+		return err
+	}
+	return lock.during(ctx, work)
+}
+
+// during calls work, and then releases the lock.
+func (l *Lock) during(ctx context.Context, work func(context.Context, *Lock) error) (err error) {
+	locked, cancel := l.under(ctx)
+	defer func() {
+		cancel()
+		// If only ctx has ended, the work was done under the lock, and the release goes on in the background.
+		ended := l.Unlock(ctx)
+		if (errors.Is(ended, ErrLost) || errors.Is(ended, ErrClosed)) && !errors.Is(err, ended) {
+			err = errors.Join(err, ended)
+		}
+	}()
+	return work(locked, l)
+}
+
 // Locking tells [Locked] which lock to take for an argument of type A.
 type Locking[A any] struct {
 	// Key returns the key and the lock options for the argument of a call. Key is required.
@@ -34,15 +63,10 @@ func Locked[A, R any](
 		} else if err != nil {
 			return result, err
 		}
-		locked, cancel := lock.under(ctx)
-		defer func() {
-			cancel()
-			// If only ctx has ended, the work was done under the lock, and the release goes on in the background.
-			ended := lock.Unlock(ctx)
-			if (errors.Is(ended, ErrLost) || errors.Is(ended, ErrClosed)) && !errors.Is(err, ended) {
-				err = errors.Join(err, ended)
-			}
-		}()
-		return work(locked, lock, argument)
+		err = lock.during(ctx, func(ctx context.Context, lock *Lock) (err error) {
+			result, err = work(ctx, lock, argument)
+			return err
+		})
+		return result, err
 	}
 }

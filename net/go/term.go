@@ -50,8 +50,8 @@ func (c *Client) runningTerms() []*term {
 	return slices.Collect(maps.Keys(c.terms))
 }
 
-// goroutineID lets Close recognize a call from the work that it would wait for. Close takes no context, and Go names a
-// goroutine only in a stack trace, which begins like "goroutine 7 [running]".
+// goroutineID lets a call recognize that it comes from inside a callback. Go names a goroutine only in a stack trace,
+// which begins like "goroutine 7 [running]".
 func goroutineID() string {
 	var trace [32]byte
 	id, _, _ := strings.Cut(strings.TrimPrefix(string(trace[:runtime.Stack(trace[:], false)]), "goroutine "), " ")

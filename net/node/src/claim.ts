@@ -3,8 +3,7 @@
 import type { Answer } from "./answers.js";
 import { now } from "./clock.js";
 import { BusyError, LostError, problemOf, UnavailableError } from "./errors.js";
-import { Wait, type Explainer } from "./explain.js";
-import type { Grant } from "./grant.js";
+import { Wait, type Explainer, type HeldByCall } from "./explain.js";
 import type { Position } from "./local-queue.js";
 import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
@@ -55,8 +54,7 @@ interface Wish {
   closed: Trigger;
   /** A campaign has none. */
   explainer?: Explainer;
-  /** The grants of the call's holder or set, oldest first. */
-  earlier?: () => Iterable<Grant>;
+  held?: HeldByCall;
   /** The session in which the caller is known to be queued: at the cluster, or behind a claim that is. */
   queuedIn?: Session;
 }
@@ -68,13 +66,13 @@ export async function claim<F extends Fields>(
   fields: F,
   { timeoutMs = Infinity, signal: caller }: WaitOptions,
   closed: Trigger,
-  earlier?: () => Iterable<Grant>,
+  held?: HeldByCall,
 ): Promise<Claim> {
   const signals = [caller, closed];
   const deadline = deadlineOf(timeoutMs);
   const until = (): number => (deadline === Infinity ? Infinity : Math.max(deadline + GRACE_MS, now() + REQUEST_MS));
   const explainer = path === "/v1/elections/campaign" ? undefined : sessions.explainer;
-  const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed, explainer, earlier };
+  const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed, explainer, held };
   const end = until();
   for (let tries = 1, rounds = 0; ; ) {
     throwIfAborted(signals);
@@ -113,8 +111,9 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
   let ticket: number | undefined;
   try {
     if (wasBehind) {
-      wish.explainer?.add(wish, new Wait(session, key, undefined, now(), wish.earlier));
-      await turnOf(session, position, signals, deadline);
+      const inQueue = new Wait(session, key, undefined, now(), wish.held);
+      wish.explainer?.add(wish, inQueue);
+      await inQueue.until(turnOf(session, position, signals, deadline));
       until = Math.max(until, now() + GRACE_MS);
       if (position.state !== "aside") wish.deadline = Math.max(deadline, queue.grantedAt + HANDOVER_MS);
     }
@@ -199,16 +198,18 @@ async function wait(
   } finally {
     session.asking--;
   }
-  if (answer.state === "queued") wish.explainer?.add(wish, new Wait(session, fields.key, ticket, sentAt, wish.earlier));
+  if (answer.state !== "queued") return answer;
+  const inQueue = new Wait(session, fields.key, ticket, sentAt, wish.held);
+  wish.explainer?.add(wish, inQueue);
   while (answer.state === "queued") {
     [wish.queuedIn, queue.isBusy, queue.holder] = [session, true, answer.holder];
     if (deadline - now() < 1) throw new BusyError(fields.key, answer.holder);
     if (proxies.isPlain) {
-      answer = await poll(deadline + GRACE_MS);
+      answer = await inQueue.until(poll(deadline + GRACE_MS));
       continue;
     }
-    const grant = await waitFor<Answer>(signals, deadline, (resolve, reject) =>
-      session.waits.add(ticket, { request, resolve, reject }),
+    const grant = await inQueue.until(
+      waitFor<Answer>(signals, deadline, (resolve, reject) => session.waits.add(ticket, { request, resolve, reject })),
     );
     if (grant && fields.of) [grant.place, grant.of] = [Number(grant.key.split("#").at(-1)), answer.of];
     // At the deadline, too, the claim is repeated, so that the error names the present holder.

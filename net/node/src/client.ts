@@ -1,6 +1,7 @@
 import { types as is } from "node:util";
 
 import { OUTAGE_MS } from "./attempts.js";
+import { runBlock } from "./blocks.js";
 import { Callers } from "./callers.js";
 import { lead } from "./candidate.js";
 import { claim } from "./claim.js";
@@ -520,9 +521,10 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  #asHolder<T>(locks: Lock[], work: () => T, options?: types.LockAllOptions): T | Promise<Awaited<T>> {
+  #asHolder<T>(locks: Lock[], work: () => T, options?: types.LockAllOptions): Promise<Awaited<T>> {
     const holder = options?.holder;
-    const run: () => T | Promise<Awaited<T>> = holder ? () => holder.run(locks, work) : work;
+    const block = (): Promise<Awaited<T>> => runBlock(locks, work);
+    const run = holder ? () => holder.run(locks, block) : block;
     return options?.reentrant || this.#callers.tracksAll ? this.#callers.track(locks, run) : run();
   }
 

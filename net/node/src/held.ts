@@ -2,6 +2,7 @@
 
 import { types } from "node:util";
 
+import type { Block } from "./blocks.js";
 import { LostError, markUnknown, mayHaveBeenApplied, problemOf } from "./errors.js";
 import { Tenure, type Grant } from "./grant.js";
 import { encodeValue, serializable } from "./json.js";
@@ -219,6 +220,7 @@ export class Lock extends Held {
   readonly of?: number;
   readonly #grant: Grant;
   readonly #keys: Keys;
+  #block?: Block;
 
   /** @internal */
   constructor(grant: Grant, keys: Keys, caller?: AbortSignal) {
@@ -232,6 +234,16 @@ export class Lock extends Held {
   /** @internal */
   get grant(): Grant {
     return this.#grant;
+  }
+
+  /** @internal Set if this level ends when a callback does. */
+  get block(): Block | undefined {
+    return this.#block;
+  }
+
+  /** @internal */
+  set block(block: Block) {
+    this.#block = block;
   }
 
   /**

@@ -58,7 +58,7 @@ export class Locks {
       return new Lock(own, this.keys, signal);
     }
     const fields = { key, resource, advisory: advisory || undefined, shared, of };
-    const held = holder ? () => holder.grants() : earlier && (() => earlier.map(({ grant }) => grant));
+    const held = { holder, earlier };
     const grant = new Grant(await claim(this.sessions, "/v1/locks/acquire", fields, options, stop, held), fields);
     const size = grant.claim.answer.of;
     if (size) this.log.warn(`pool "${key}" has size ${size}, not the requested ${of}`);

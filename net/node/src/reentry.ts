@@ -68,19 +68,25 @@ export class LockHolder {
   }
 
   /** @internal Concurrent calls for one key take turns, so that the later call re-enters the grant of the earlier. */
-  inTurn<T>(key: string, signals: Signals, deadline: number, take: () => Promise<T>): Promise<T> {
+  async inTurn<T>(key: string, signals: Signals, deadline: number, take: () => Promise<T>): Promise<T> {
     const earlier = this.#calls.get(key);
     const afterEarlier = (resolve: () => void): (() => void) => {
       void earlier?.then(resolve);
       return ignore;
     };
     const until = Math.max(deadline, now() + EARLIER_CALL_MS);
-    const call = earlier && !this.holds(key) ? waitFor(signals, until, afterEarlier).then(take) : take();
-    const all: Promise<unknown> = Promise.allSettled([earlier, call]).then(
+    // A second consumer of the call's own promise would hide who awaits the call.
+    let end = ignore;
+    const all: Promise<unknown> = Promise.all([earlier, new Promise<void>((resolve) => (end = resolve))]).then(
       () => this.#calls.get(key) === all && this.#calls.delete(key),
     );
     this.#calls.set(key, all);
-    return call;
+    try {
+      if (earlier && !this.holds(key)) await waitFor(signals, until, afterEarlier);
+      return await take();
+    } finally {
+      end();
+    }
   }
 }
 

@@ -22,8 +22,8 @@ export interface ClientOptions {
    */
   tied?: boolean | undefined;
   /**
-   * Tracks the caller of every lock, election and job callback, for {@link Client.holds} and for deadlock detection. By
-   * default, only `reentrant` locks are tracked, because tracking can slow down every promise in the process.
+   * Tracks the caller of every lock, election and job callback, for {@link Client.holds}. By default, only `reentrant`
+   * locks are tracked, because tracking can slow down every promise in the process.
    */
   trackCallers?: boolean | undefined;
   /**

@@ -120,13 +120,16 @@ const operations = {
     held.set(name, await client.lockAll(resources, options));
     return { fences: held.get(name).fences };
   },
-  nest({ name, keys }) {
+  nest({ name, keys, of, detach }) {
     const signal = stoppable(name);
-    const enter = ([key, ...rest]) =>
-      key === undefined
-        ? once(new EventEmitter(), "never", { signal })
-        : client.lock(key, { resource: `test://${key}`, reentrant: true, signal }, () => enter(rest));
-    return enter(keys);
+    const stay = () => once(new EventEmitter(), "never", { signal });
+    const beside = (keys) => {
+      enter(keys).catch(() => {});
+      return stay();
+    };
+    const enter = ([key, ...rest], next = enter) =>
+      key === undefined ? stay() : client.lock(key, { resource: `test://${key}`, of, signal }, () => next(rest));
+    return enter(keys, detach ? beside : enter);
   },
   is_locked: async ({ key }) => ({ locked: await client.isLocked(key) }),
   lead({ name, key, value, work: manner, max_hold_ms: maxHoldMs, on_leader }) {

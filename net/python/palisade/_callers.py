@@ -18,6 +18,8 @@ from typing import Any, TypeVar, cast
 F = TypeVar("F", bound=Callable[..., object])
 
 ANCESTORS_MAX = 8
+# Stands for the code that has called `asyncio.run` or `run_until_complete`.
+LOOP_RUNNER = object()
 
 _caller: ContextVar[Caller | None] = ContextVar("palisade.caller", default=None)
 _probe: ContextVar[object] = ContextVar("palisade.probe")
@@ -56,17 +58,35 @@ def current_task() -> weakref.ref[Any] | None:
 
 
 def _awaiting(future: Any) -> Iterator[Any]:
-    """The futures that wait for this one by `await`, `gather` or a `TaskGroup`. asyncio has no public way to ask."""
+    """The futures that wait for this one by `await`, `gather`, `wait_for` or a `TaskGroup`, and `LOOP_RUNNER`.
+
+    asyncio has no public way to ask.
+    """
     for callback, _ in getattr(future, "_callbacks", None) or ():
         owner = getattr(callback, "__self__", None)
         if getattr(owner, "_fut_waiter", None) is future:
             yield owner
+        elif getattr(callback, "__name__", None) == "_run_until_complete_cb":
+            yield LOOP_RUNNER
+        elif isinstance(callback, functools.partial) and getattr(callback.func, "__name__", None) == "_release_waiter":
+            yield from callback.args
         elif getattr(callback, "__module__", None) == "asyncio.taskgroups":
             yield getattr(owner, "_on_completed_fut", None)
         elif getattr(callback, "__module__", None) == "asyncio.tasks":
             # The variable may be missing, or not yet set.
             with suppress(AttributeError, ValueError):
                 yield callback.__closure__[callback.__code__.co_freevars.index("outer")].cell_contents
+
+
+def awaiters(task: object) -> set[object]:
+    """The task, and all that wait for it, directly or through each other."""
+    found: set[object] = set()
+    pending = [task]
+    while pending:
+        if (future := pending.pop()) is not None and future not in found:
+            found.add(future)
+            pending += _awaiting(future)
+    return found
 
 
 class Caller:
@@ -82,23 +102,8 @@ class Caller:
         self.latest: weakref.WeakKeyDictionary[object, Any] = weakref.WeakKeyDictionary()
         self._work = weakref.ref(work) if work else None
         self._token = _probe.set(None)
-        self._task = current_task() if is_on_loop() else None
         # The names under which clients have filed its places in pools.
         self.places: dict[tuple[object, bool, str], None] = {}
-
-    @property
-    def task(self) -> object:
-        return self._task() if self._task else None
-
-    def awaiters(self) -> set[object]:
-        """The tasks and other futures that wait for this caller's task, directly or through each other."""
-        found: set[object] = set()
-        pending = [self.task]
-        while pending:
-            if (future := pending.pop()) is not None and future not in found:
-                found.add(future)
-                pending += _awaiting(future)
-        return found
 
     @staticmethod
     def current() -> Caller:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ._answers import CAMPAIGN, PUT, Request
+from ._answers import CAMPAIGN, ONCE, PUT, Request
 from ._callers import Block, Caller, current_task, is_on_loop
 from ._core import Core
 from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt
@@ -48,6 +48,8 @@ class Claim:
     task: Callable[[], Any] | None = None
     # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
     levels: list[Claim] | None = None
+    # A weak reference to the set of keys that it is a part of.
+    whole: Callable[[], Claim | None] | None = None
     _listeners: tuple[Callable[[], object], ...] = ()
     # Why another thread has ended its wait.
     _interruption = ""
@@ -85,6 +87,13 @@ class Claim:
     def is_over(self) -> bool:
         """Whether the application has given it up, or has begun to."""
         return self.ended_at != NEVER
+
+    @property
+    def is_confined(self) -> bool:
+        """Whether it lasts until its caller leaves a block. A handle or an `ExitStack` can be passed to others."""
+        if self.whole and (whole := self.whole()):
+            return not whole.grant or whole.is_confined
+        return self.path == ONCE or ((block := self.block) is not None and block.is_statement)
 
     @property
     def signal(self) -> Signal:

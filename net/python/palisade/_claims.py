@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 
@@ -84,7 +85,7 @@ class Claims(Claim):
         self.parts = parts
         for key, own_fields in fields.items():
             part = Claim(self.core, key, self.path, self.is_block, self._user)
-            part.is_reentrant = self.is_reentrant
+            part.is_reentrant, part.whole = self.is_reentrant, weakref.ref(self)
             parts.append(part)
             if why := _first_loss(parts):
                 return why

@@ -5,18 +5,20 @@ One thread reviews all waits once a second, while there are some. It sends each 
 
 from __future__ import annotations
 
-import threading
-from typing import Any, Protocol
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._answers import Request
 from ._attempt import Attempt
-from ._callers import Caller
+from ._callers import LOOP_RUNNER, Caller, awaiters
 from ._errors import Error, Failure, Refused, Unusable
 from ._io import BLOCKING, Signal, now, run
 from ._proxies import ANSWER_TIME, Proxies
-from ._records import Json
 from ._runtime import original, spawn
 from ._session import Ticket
+
+if TYPE_CHECKING:
+    from ._claim import Claim
 
 # How old a wait must be, and the pause between two reviews.
 DELAY = 1.0
@@ -24,21 +26,19 @@ FENCES_MAX = 8
 ATTEMPTS_MAX = 5
 
 
-class Claiming(Protocol):
-    key: str
-    caller: Caller
-    thread: threading.Thread
-    is_on_loop: bool
-    began_at: float
-    grant: Json
+class _Holds(NamedTuple):
+    """The grants of a waiting caller, newest first."""
 
-    def remaining(self) -> float: ...
+    # These stay held until the wait ends.
+    certain: list[Claim]
+    # Another thread or task may release these.
+    possible: list[Claim]
 
 
 class _Wait:
     __slots__ = ("claim", "failures", "since", "ticket", "told")
 
-    def __init__(self, claim: Claiming, ticket: Ticket | None, since: float) -> None:
+    def __init__(self, claim: Claim, ticket: Ticket | None, since: float) -> None:
         self.claim = claim
         # None while the caller is in the client's own queue.
         self.ticket = ticket
@@ -53,17 +53,17 @@ class Explainer:
         # The client's claims that were granted, under any names.
         self._grants = grants
         self._closed = closed
-        self._waits: dict[Claiming, _Wait] = {}
+        self._waits: dict[Claim, _Wait] = {}
         self._busy = original("_thread", "allocate_lock")()
 
-    def add(self, claim: Claiming, ticket: Ticket | None, since: float) -> None:
+    def add(self, claim: Claim, ticket: Ticket | None, since: float) -> None:
         if (known := self._waits.get(claim)) and known.ticket is ticket:
             return
         self._waits[claim] = _Wait(claim, ticket, since)
         if not self._busy.locked():
             spawn("explainer", self._work)
 
-    def forget(self, claim: Claiming) -> None:
+    def forget(self, claim: Claim) -> None:
         self._waits.pop(claim, None)
 
     def _work(self) -> None:
@@ -87,22 +87,24 @@ class Explainer:
         """The explanations to send, the most useful first."""
         due = now() - DELAY
         waits = sorted((wait for wait in self._waits.copy().values() if wait.since <= due), key=lambda wait: wait.since)
-        held: dict[Caller, list[Claiming]] = {}
+        held: dict[Caller, list[Claim]] = {}
         for grant in set(self._grants.copy().values()) if waits else ():
             if "fence" in grant.grant and grant.remaining():
-                held.setdefault(grant.caller, []).append(grant)
+                held.setdefault(grant.caller, []).extend(grant.levels or [grant])
         if not (inherited := self._proxies.settings.holding) and not held:
             return []
         # The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.
-        behind: dict[str, list[str]] = {}
+        behind: dict[str, list[Claim]] = {}
         for wait in waits:
             if not wait.ticket:
-                behind.setdefault(wait.claim.key, []).extend(_fences_of(wait.claim, held))
+                behind.setdefault(wait.claim.key, []).append(wait.claim)
         changes = []
         for wait in waits:
             if (ticket := wait.ticket) and ticket.remaining():
-                fences = [*_fences_of(wait.claim, held), *inherited, *behind.pop(wait.claim.key, ())]
-                if (holding := list(dict.fromkeys(fences))[:FENCES_MAX]) != wait.told:
+                holds = _holds_of([wait.claim, *behind.pop(wait.claim.key, ())], held)
+                holding = _fences(wait.claim.key, holds, inherited)
+                # An empty list would deny the possible grants.
+                if holding != wait.told and (holding or wait.told or not holds.possible):
                     changes.append((wait, ticket, holding))
         return sorted(changes, key=lambda change: (not change[2], change[0].failures))
 
@@ -138,15 +140,24 @@ def _is_final(error: Exception) -> bool:
     return isinstance(error, (Refused, Unusable)) or (isinstance(error, Failure) and error.refusal is not None)
 
 
-def _fences_of(claim: Claiming, held: dict[Caller, list[Claiming]]) -> list[str]:
-    """Those of its caller, and of the callers that have started that one and now wait for it. The newest come first."""
-    grants = held.get(claim.caller, [])
-    if outer := [grant for ancestor in claim.caller.ancestors for grant in held.get(ancestor, ())]:
-        awaiters = claim.caller.awaiters()
-        # A thread cannot release its grants while it runs an event loop.
-        grants = grants + [
-            grant
-            for grant in outer
-            if grant.caller.task in awaiters or (grant.thread is claim.thread and not grant.is_on_loop)
-        ]
-    return [grant.grant["fence"] for grant in sorted(grants, key=lambda grant: -grant.began_at)]
+def _holds_of(waiting: list[Claim], held: dict[Caller, list[Claim]]) -> _Holds:
+    """The grants of these claims' callers, and of the callers that have started them."""
+    holds = _Holds([], [])
+    for claim in waiting:
+        grants = [grant for caller in (claim.caller, *claim.caller.ancestors) for grant in held.get(caller, ())]
+        stopped = awaiters(claim.task()) if grants and claim.task else set()
+        for grant in sorted(grants, key=lambda grant: -grant.began_at):
+            if grant.task:
+                is_stopped = grant.task() in stopped
+            else:
+                is_stopped = grant.thread is claim.thread and (grant.caller is claim.caller or LOOP_RUNNER in stopped)
+            (holds.certain if is_stopped and grant.is_confined else holds.possible).append(grant)
+    return holds
+
+
+def _fences(key: str, holds: _Holds, inherited: Iterable[str]) -> list[str]:
+    """The cluster takes a grant of the awaited key as certain only if the list begins with such a grant twice."""
+    own = [grant.grant["fence"] for grant in holds.certain if grant.key == key][:1]
+    possible = [] if own else [grant.grant["fence"] for grant in holds.possible if grant.key == key]
+    fences = [*own, *(grant.grant["fence"] for grant in holds.certain), *inherited, *possible]
+    return [*own, *dict.fromkeys(fences)][:FENCES_MAX]

@@ -10,7 +10,7 @@ import sys
 import threading
 from collections import defaultdict
 from concurrent.futures import Future
-from contextlib import AsyncExitStack, ExitStack, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -130,9 +130,9 @@ class Driver:
         await asyncio.gather(*(self.call(self.contend, lock, calls, outcomes) for _ in range(callers)))
         return {outcome: outcomes.count(outcome) for outcome in ("granted", "busy", "unavailable")}
 
-    async def op_nest(self, name, keys):
-        locks = [self.client.lock(key, resource=f"test://{key}") for key in keys]
-        await self.cancellable(name, partial(self.nest, locks))
+    async def op_nest(self, name, keys, of=None, detach=False):
+        locks = [self.client.lock(key, resource=f"test://{key}", of=of) for key in keys]
+        await self.cancellable(name, partial(self.nest, locks, detach))
 
     async def op_is_locked(self, key):
         return {"locked": await self.call(self.client.is_locked, key)}
@@ -407,10 +407,12 @@ class Asyncio(Driver):
         finally:
             self.waits.pop(name, None)
 
-    async def nest(self, locks):
-        async with AsyncExitStack() as stack:
-            for lock in locks:
-                await stack.enter_async_context(lock)
+    async def nest(self, locks, detach=False):
+        async with locks[0] as lock:
+            if detach:
+                self.detached = asyncio.create_task(self.nest(locks[1:]))
+            elif locks[1:]:
+                await self.nest(locks[1:])
             await lock.lost.wait()
 
     async def next(self, views):
@@ -503,10 +505,12 @@ class Blocking(Driver):
             except (palisade.Busy, palisade.Unavailable) as error:
                 outcomes.append(KINDS[type(error)])
 
-    def nest(self, locks):
-        with ExitStack() as stack:
-            for lock in locks:
-                stack.enter_context(lock)
+    def nest(self, locks, detach=False):
+        with locks[0] as lock:
+            if detach:
+                threading.Thread(target=self.nest, args=[locks[1:]], daemon=True).start()
+            elif locks[1:]:
+                self.nest(locks[1:])
             lock.lost.wait()
 
     async def next(self, views):

@@ -1,25 +1,32 @@
 """Which grants count as those of a waiting task."""
 
 import asyncio
+import os
 import sys
 import unittest
+from contextlib import AsyncExitStack
+from unittest import mock
 
 import palisade
 
 from .support import HOUR, PATIENCE, Server, granting, response, until
 
+INHERITED = "command@1/1"
+
 
 class Callers(unittest.TestCase):
     def setUp(self):
         self.explained = {}
-        self.client = palisade.Client(Server(self, self.answer).url, ttl=HOUR)
+        # With an inherited fence, every wait is explained.
+        with mock.patch.dict(os.environ, PALISADE_HOLDING=INHERITED):
+            self.client = palisade.Client(Server(self, self.answer).url, ttl=HOUR)
         self.addCleanup(self.client.close)
         self.tasks = palisade.aio.Client()
         self.tasks._core = self.client._core
 
     def answer(self, path, body):
         if path == "/v1/waits/explain":
-            self.explained[body["key"]] = body["holding"]
+            self.explained[body["key"]] = [fence for fence in body["holding"] if fence != INHERITED]
         elif path == "/v1/wait":
             return b""
         elif "ticket" in body and body.get("key", "").startswith("busy"):
@@ -53,13 +60,32 @@ class Callers(unittest.TestCase):
                 await start(self.lock(f"busy/{key}").acquire())
 
         ways = {"task": asyncio.create_task, "nested": lambda work: asyncio.gather(asyncio.gather(work))}
+        ways["limited"] = lambda work: asyncio.wait_for(work, HOUR)
         if sys.version_info >= (3, 11):
             ways["group"] = in_group
         expected = {"busy/beside": [], **{f"busy/{key}": [f"{key}@1/1"] for key in ways}}
         callers = [holding(*way) for way in {**ways, "beside": beside}.items()]
         self.assertEqual(self.explanations(len(expected), *callers), expected)
 
-    def test_a_task_has_the_grants_of_the_code_that_runs_its_loop_and_a_campaign_is_not_explained(self):
-        with self.client.lock("outer", advisory=True):
-            waits = self.tasks.elect("busy/election").acquire(), self.lock("busy").acquire()
-            self.assertEqual(self.explanations(1, *waits), {"busy": ["outer@1/1"]})
+    def test_a_task_has_the_grants_of_the_code_that_runs_its_loop_only_if_the_loop_runs_until_it_ends(self):
+        async def main():
+            others = self.tasks.elect("busy/election").acquire(), self.lock("busy/beside").acquire()
+            self.others = [asyncio.create_task(other) for other in others]
+            awaited = asyncio.create_task(self.lock("busy").acquire())
+            enough = asyncio.create_task(asyncio.to_thread(until, lambda: len(self.explained) >= 2))
+            enough.add_done_callback(lambda _: awaited.cancel())
+            await awaited
+
+        with self.client.lock("outer", advisory=True), self.assertRaises(asyncio.CancelledError):
+            asyncio.run(main())
+        self.assertEqual(self.explained, {"busy": ["outer@1/1"], "busy/beside": []})
+
+    def test_only_grants_that_cannot_be_passed_on_are_named(self):
+        async def caller():
+            handles = await self.lock("handle").acquire(), await self.tasks.lock_all(["h"], advisory=True).acquire()
+            async with AsyncExitStack() as stack, self.tasks.lock_all(["set"], advisory=True):
+                await stack.enter_async_context(self.lock("stacked"))
+                await self.tasks.lock_all(["a", "busy"], advisory=True).acquire()
+            return handles
+
+        self.assertEqual(self.explanations(1, caller()), {"busy": ["a@1/1", "set@1/1"]})

@@ -49,6 +49,7 @@ type command struct {
 	IfFence    string            `json:"if_fence"`
 	Times      int               `json:"times"`
 	Keys       []string          `json:"keys"`
+	Detach     bool              `json:"detach"`
 	MaxHoldMs  int64             `json:"max_hold_ms"`
 
 	Caller    string `json:"caller"`
@@ -210,7 +211,7 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 		}
 		return r, err
 	case "nest":
-		return nest(t.ctx, client, c.Keys)
+		return nil, nest(t.ctx, client, c.Keys, c.Of, c.Detach)
 	case "cancel":
 		if t.cancel(); t.ended != nil {
 			<-t.ended
@@ -276,14 +277,19 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 	return nil, fmt.Errorf("there is no op %q", c.Op)
 }
 
-func nest(ctx context.Context, client *palisade.Client, keys []string) (result, error) {
+func nest(ctx context.Context, client *palisade.Client, keys []string, of int, detach bool) error {
 	if len(keys) == 0 {
 		<-ctx.Done()
-		return nil, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
-	return palisade.Locked(client, locking, func(ctx context.Context, _ *palisade.Lock, _ string) (result, error) {
-		return nest(ctx, client, keys[1:])
-	})(ctx, keys[0])
+	options, rest := palisade.LockOptions{Resource: "test://" + keys[0], Of: of}, keys[1:]
+	return client.WithLock(ctx, keys[0], options, func(ctx context.Context, _ *palisade.Lock) error {
+		if detach {
+			go nest(ctx, client, rest, of, false)
+			rest = nil
+		}
+		return nest(ctx, client, rest, of, false)
+	})
 }
 
 func value(text string, err error) (result, error) {

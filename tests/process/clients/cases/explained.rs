@@ -14,6 +14,9 @@ use crate::support::until;
 for_each_client!(
     uncrowded;
     a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one,
+    a_block_that_waits_for_a_place_that_it_holds_is_a_deadlock,
+    work_that_a_block_has_only_started_does_not_name_its_grant,
+    a_handle_is_never_named_as_certain,
     a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_it,
     a_claim_is_explained_with_the_grants_of_the_callers_that_queue_behind_it,
     a_wait_that_continues_in_a_new_session_is_explained_again,
@@ -23,6 +26,7 @@ for_each_client!(
 
 /// The pause between two reads of all waits.
 const PACE: Duration = Duration::from_millis(250);
+const INHERITED: &str = "outer@7/7";
 
 /// One caller takes the keys in this order, and keeps them.
 fn nest<'a>(client: &'a Driver, keys: &[&String]) -> Asked<'a> {
@@ -56,7 +60,7 @@ fn wait_of_holder(scene: &Scene, held: &str, awaited: &str) -> Value {
     waits.find(|wait| wait["key"] == awaited).cloned().unwrap_or_default()
 }
 
-/// The sorted keys of each deadlock among the keys of the scene.
+/// The sorted keys of each certain deadlock among the keys of the scene.
 fn deadlocks(scene: &Scene) -> Vec<Vec<String>> {
     let keys_of = |deadlock: &Value| {
         let links = deadlock["links"].as_array().expect("links").iter();
@@ -69,6 +73,18 @@ fn deadlocks(scene: &Scene) -> Vec<Vec<String>> {
     all.filter(|keys| keys[0].starts_with(&scene.key(""))).collect()
 }
 
+fn until_deadlocks(scene: &Scene) -> Vec<Vec<String>> {
+    until("a deadlock is reported", || {
+        std::thread::sleep(PACE);
+        Some(deadlocks(scene)).filter(|found| !found.is_empty())
+    })
+}
+
+/// A client that explains every wait, because it always has one fence to name.
+fn client_under_a_command(scene: &Scene) -> Driver {
+    scene.start(scene.driver().env("PALISADE_HOLDING", INHERITED), HOUR)
+}
+
 fn a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one(scene: &Scene) {
     let (one, two, rival) = (scene.client(HOUR), scene.client(HOUR), scene.rival());
     let [a, b, x, y] = ["a", "b", "x", "y"].map(|name| scene.key(name));
@@ -76,12 +92,7 @@ fn a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one(scene
     let _holders = [nest(&one, &[&x]), nest(&two, &[&y])];
     [&x, &y].into_iter().for_each(|key| scene.until_claims(key, 1, 0));
     let _waiters = [one.wait_for(&y), two.wait_for(&x)];
-    for (held, awaited) in [(&x, &y), (&y, &x)] {
-        until("the only wait of the session is known to block nothing", || {
-            std::thread::sleep(PACE);
-            (wait_of_holder(scene, held, awaited)["blocks"] == false).then_some(())
-        });
-    }
+    [&x, &y].into_iter().for_each(|key| scene.until_claims(key, 1, 1));
 
     // The rival keeps the second caller from taking both keys before the first has its own.
     let ticket = rival.claim(&b);
@@ -90,17 +101,41 @@ fn a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one(scene
     let _forwards = nest(&one, &[&a, &b]);
     scene.until_claims(&b, 1, 2);
     rival.release(ticket);
-    let found = until("a deadlock is reported", || {
-        std::thread::sleep(PACE);
-        Some(deadlocks(scene)).filter(|found| !found.is_empty())
-    });
-    assert_eq!(found, [[a.clone(), b.clone()]]);
+    assert_eq!(until_deadlocks(scene), [[a.clone(), b.clone()]]);
     assert_eq!(wait_of_holder(scene, &a, &b)["blocks"], true);
     assert_eq!(wait_of_holder(scene, &x, &y)["blocks"], false);
 
     backwards.cancel();
     scene.until_held_by(&b, &one.owner);
     until("the deadlock is over", || deadlocks(scene).is_empty().then_some(()));
+}
+
+fn a_block_that_waits_for_a_place_that_it_holds_is_a_deadlock(scene: &Scene) {
+    let (client, pool) = (scene.client(HOUR), scene.key("pool"));
+    let _greedy = client.ask("nest", json!({ "keys": [pool, pool, pool], "of": 2 }));
+    assert_eq!(until_deadlocks(scene).len(), 1);
+}
+
+fn work_that_a_block_has_only_started_does_not_name_its_grant(scene: &Scene) {
+    let (client, explanations) = (client_under_a_command(scene), scene.meddler.trap(EXPLAIN));
+    let [outer, own, busy] = ["outer", "own", "busy"].map(|name| scene.key(name));
+    scene.rival().claim(&busy);
+    let _starter = client.ask("nest", json!({ "keys": [outer, own, busy], "detach": true }));
+    let call = explanations.next();
+    assert_eq!(call.request.body["holding"], json!([fence(scene, &own), INHERITED]));
+}
+
+/// This caller could be a dispatcher that passes each grant to a worker.
+fn a_handle_is_never_named_as_certain(scene: &Scene) {
+    let (client, explanations) = (client_under_a_command(scene), scene.meddler.trap(EXPLAIN));
+    let place = json!({ "key": scene.key("pool"), "of": 1, "caller": "ann", "reentrant": false });
+    let _lock = client.ask("lock", json!({ "key": scene.key("k"), "caller": "ann" })).done();
+    let first = client.ask("lock", place.clone()).done();
+    let _second = client.ask("lock", place);
+    let holding = explanations.next().request.body["holding"].clone();
+    // Node does not know the caller of a call that is not re-entrant.
+    let allowed = [json!([INHERITED, first.answer["fence"]]), json!([INHERITED])];
+    assert!(allowed.contains(&holding), "{holding}");
 }
 
 fn a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_it(scene: &Scene) {
@@ -155,8 +190,8 @@ fn a_claim_is_explained_with_the_grants_of_the_callers_that_queue_behind_it(scen
 }
 
 fn a_wait_that_continues_in_a_new_session_is_explained_again(scene: &Scene) {
-    let (key, holding) = (scene.key("k"), ["outer@7/7".to_owned()]);
-    let client = scene.start(scene.driver().env("PALISADE_HOLDING", &holding[0]), HOUR);
+    let (key, holding) = (scene.key("k"), [INHERITED.to_owned()]);
+    let client = client_under_a_command(scene);
     let explanations = scene.meddler.trap(EXPLAIN);
     scene.rival().claim(&key);
     let _waiter = client.wait_for(&key);

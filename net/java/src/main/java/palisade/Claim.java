@@ -7,6 +7,8 @@ final class Claim extends Tenure {
     final long ticket;
     /** The caller, or null once the grant belongs to a future. */
     Thread thread = Thread.currentThread();
+    /** How many of its levels no other thread can end. */
+    int confinedLevels;
     final long began = Clock.now();
     ClaimAnswer answer;
     /** Null for no limit. */

@@ -23,9 +23,9 @@ import javax.net.ssl.SSLSocketFactory;
  * just as separate processes do.
  *
  * <pre>{@code
- * try (var client = Client.create();
- *         var lock = client.lock("report", LockOptions.resource("s3://reports/daily"))) {
- *     upload(report, lock.fence());
+ * try (var client = Client.create()) {
+ *     var options = LockOptions.resource("s3://reports/daily");
+ *     var receipt = client.withLock("report", options, lock -> upload(report, lock.fence()));
  * }
  * }</pre>
  *
@@ -61,6 +61,21 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
+     * Acquires a lock as {@link #lock} does, runs the block, releases the lock, and returns the block's result. If the
+     * block returns a future, the lock is held until that future has completed, as {@link Locked} describes.
+     *
+     * <p>If the block waits for another lock, the cluster knows that this lock is blocked too, and can report a
+     * deadlock as certain.
+     *
+     * @throws BusyException if the key is still held when the {@linkplain LockOptions#timeout timeout} expires
+     * @throws LostException if the lock was lost while the block ran
+     */
+    public <R, E extends Exception> R withLock(String key, LockOptions options, Block<R, E> block)
+            throws E, InterruptedException {
+        return Locked.during(lock(key, options.confined()), block);
+    }
+
+    /**
      * Acquires a lock, waiting in the key's queue if necessary. Once the cluster has responded to this client for the
      * first time, the wait continues through any outage, until the timeout if there is one.
      *
@@ -72,7 +87,7 @@ public final class Client extends Reads implements AutoCloseable {
      * @throws BusyException if the key is still held when the {@linkplain LockOptions#timeout timeout} expires
      * @throws UnavailableException if the cluster has not responded in time, or has never responded
      * @throws IllegalStateException if the wait could never end, because this thread holds the key through
-     *     {@link #locked} or {@link #lockView}
+     *     {@link #withLock}, {@link #locked}, {@link #lockView} or a {@linkplain LockOptions#confined confined} lock
      */
     public Lock lock(String key, LockOptions options) throws InterruptedException {
         return holdings.lock(key, options);

@@ -6,7 +6,9 @@ import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /**
@@ -32,14 +34,21 @@ final class Explainer {
         /** Null while the caller is in the client's own line. */
         final Claim claim;
         final long since;
+        final List<Lock> earlier;
         List<String> holding;
         List<String> told;
         int failures;
 
-        Waiter(LocalQueue.Turn turn, Claim claim, long since) {
+        Waiter(LocalQueue.Turn turn, Claim claim, long since, List<Lock> earlier) {
             this.turn = turn;
             this.claim = claim;
             this.since = since;
+            this.earlier = earlier;
+        }
+
+        /** Whether a grant of its thread stays held until the wait ends. Any other may have been passed to a worker. */
+        boolean blocks(Claim grant) {
+            return grant.confinedLevels > 0 || earlier.stream().anyMatch(lock -> lock.claim == grant);
         }
     }
 
@@ -59,8 +68,8 @@ final class Explainer {
     }
 
     /** Records that this thread waits. */
-    void add(LocalQueue.Turn turn, Claim claim, long since) {
-        waiters.put(turn, new Waiter(turn, claim, since));
+    void add(LocalQueue.Turn turn, Claim claim, long since, List<Lock> earlier) {
+        waiters.put(turn, new Waiter(turn, claim, since, earlier));
         if (!isRunning) {
             isRunning = true;
             sessions.proxies.hub.task(this::run);
@@ -96,34 +105,52 @@ final class Explainer {
         long latest = Clock.now() - DELAY;
         var due = waiters.values().stream().filter(waiter -> waiter.since <= latest)
                 .sorted(Comparator.comparingLong(waiter -> waiter.since)).toList();
-        var held = new HashMap<Thread, List<String>>();
+        var held = new HashMap<Thread, List<Claim>>();
         if (!due.isEmpty()) {
             sessions.grants().sorted(Comparator.comparingLong(grant -> -grant.began)).forEach(
-                    grant -> held.computeIfAbsent(grant.thread, unused -> new ArrayList<>()).add(grant.answer.fence));
+                    grant -> held.computeIfAbsent(grant.thread, unused -> new ArrayList<>()).add(grant));
         }
         if (held.isEmpty() && inherited.isEmpty()) {
             return List.of();
         }
         // The cluster does not see the callers in the client's line, so the oldest claim of their key speaks for them.
-        var behind = new HashMap<String, List<String>>();
-        for (var waiter : due) {
-            if (waiter.claim == null && held.containsKey(waiter.thread)) {
-                behind.computeIfAbsent(waiter.turn.key, unused -> new ArrayList<>()).addAll(held.get(waiter.thread));
-            }
-        }
+        var behind = due.stream().filter(waiter -> waiter.claim == null)
+                .collect(Collectors.groupingBy(waiter -> waiter.turn.key, HashMap::new, Collectors.toList()));
         var changes = new ArrayList<Waiter>();
         for (var waiter : due) {
-            if (waiter.claim != null) {
-                waiter.holding = Stream.of(held.get(waiter.thread), inherited, behind.remove(waiter.turn.key))
-                        .filter(fences -> fences != null).flatMap(List::stream).distinct().limit(FENCES_MAX).toList();
-                if (!waiter.holding.equals(waiter.told)) {
-                    changes.add(waiter);
-                }
+            if (waiter.claim == null) {
+                continue;
+            }
+            var certain = new ArrayList<Claim>();
+            var possible = new ArrayList<Claim>();
+            var callers = new ArrayList<>(List.of(waiter));
+            callers.addAll(Objects.requireNonNullElse(behind.remove(waiter.turn.key), List.of()));
+            for (var caller : callers) {
+                held.getOrDefault(caller.thread, List.of())
+                        .forEach(grant -> (caller.blocks(grant) ? certain : possible).add(grant));
+            }
+            waiter.holding = fences(waiter.turn.key, certain, possible);
+            // An empty list would deny the possible grants.
+            boolean isKnown = !waiter.holding.isEmpty() || possible.isEmpty() || waiter.told != null;
+            if (isKnown && !waiter.holding.equals(waiter.told)) {
+                changes.add(waiter);
             }
         }
         changes.sort(Comparator.<Waiter, Boolean>comparing(waiter -> waiter.holding.isEmpty())
                 .thenComparingInt(waiter -> waiter.failures));
         return changes;
+    }
+
+    /** The cluster takes a grant of the awaited key as certain only if the list begins with such a grant twice. */
+    private List<String> fences(String key, List<Claim> certain, List<Claim> possible) {
+        var own = fencesOf(certain.stream().filter(grant -> grant.key.equals(key)).limit(1));
+        var possiblyOwn = fencesOf(possible.stream().filter(grant -> own.isEmpty() && grant.key.equals(key)));
+        var named = Stream.of(own, fencesOf(certain.stream()), inherited, possiblyOwn).flatMap(List::stream).distinct();
+        return Stream.concat(own.stream(), named).limit(FENCES_MAX).toList();
+    }
+
+    private static List<String> fencesOf(Stream<Claim> grants) {
+        return grants.map(grant -> grant.answer.fence).toList();
     }
 
     /** Makes one attempt, and tells whether it has succeeded. Its failure does not count against the route. */

@@ -29,13 +29,14 @@ final class Holdings {
     Lock lock(String key, LockOptions options) throws InterruptedException {
         String resource = options.resourceFor(key);
         return client.hub.call(() -> {
-            var lock = take(key, resource, options, client.proxies.limit().until(options.deadline()));
+            var lock = take(key, resource, options, client.proxies.limit().until(options.deadline()), List.of());
             startMaxHold(lock, options);
             return lock;
         });
     }
 
-    private Lock take(String key, String resource, LockOptions options, Limit limit) throws InterruptedException {
+    private Lock take(String key, String resource, LockOptions options, Limit limit, List<Lock> earlier)
+            throws InterruptedException {
         var settings = options.settings;
         var mode = new Reentry.Mode(resource, settings.isShared, settings.poolSize != null);
         var inner = settings.isReentrant ? client.reentry.enter(key, mode, settings.isConfined) : null;
@@ -49,6 +50,7 @@ final class Holdings {
                 "of", settings.poolSize), options.waits(), limit);
         wish.isShared = mode.isShared();
         wish.isPool = mode.isPool();
+        wish.earlier = earlier;
         var claim = wish.obtain(client.sessions);
         if (claim.answer.poolSize != 0) {
             client.hub.log(System.Logger.Level.WARNING,
@@ -98,7 +100,7 @@ final class Holdings {
         boolean isComplete = false;
         try {
             for (var entry : resources.entrySet()) {
-                var lock = take(entry.getKey(), entry.getValue(), options, limit.or(broken));
+                var lock = take(entry.getKey(), entry.getValue(), options, limit.or(broken), taken);
                 taken.add(lock);
                 lock.level.over.listenUntil(broken, () -> broken.set(Failure.CANCELLED));
             }

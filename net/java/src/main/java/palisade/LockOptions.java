@@ -110,8 +110,12 @@ public final class LockOptions {
         return settings.timeout != null ? this : timeout(Duration.ZERO);
     }
 
-    /** The options of a lock that only the calling thread can release. */
-    LockOptions confined() {
+    /**
+     * Returns a copy with your promise that only the acquiring thread closes the lock, as in a try-with-resources
+     * statement. The cluster can then report a deadlock as certain, and a wait without a timeout for the thread's own
+     * lock throws {@link IllegalStateException}. {@link Client#withLock} needs no such promise.
+     */
+    public LockOptions confined() {
         return with(copy -> copy.isConfined = true);
     }
 

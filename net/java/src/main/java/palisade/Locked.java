@@ -77,11 +77,16 @@ public final class Locked<A, R, E extends Exception> {
         return key;
     }
 
-    @SuppressWarnings("unchecked")
     private R run(A argument, Lock lock) throws E, InterruptedException {
+        return during(lock, held -> body.apply(argument, held));
+    }
+
+    /** Releases the lock when the block, and any future that it returns, has finished. */
+    @SuppressWarnings("unchecked")
+    static <R, E extends Exception> R during(Lock lock, Block<R, E> block) throws E, InterruptedException {
         R result;
         try {
-            result = body.apply(argument, lock);
+            result = block.apply(lock);
         } catch (Throwable failure) {
             try (lock) {
                 throw failure;

@@ -48,8 +48,6 @@ final class Reentry {
         int levels;
         /** The levels that have not been handed off to a future. */
         int levelsOfThread;
-        /** The levels that no other thread can end. */
-        int confinedLevels;
 
         Held(Claim claim, Mode mode) {
             this.claim = claim;
@@ -60,7 +58,7 @@ final class Reentry {
         /** Letting a lock run out is a normal way to end it, except in a wrapper or a view. */
         boolean isInUse() {
             boolean hasRunOut = claim.over.isSet() && claim.maxHold != null && claim.maxHold.isExceeded();
-            return (hasRunOut ? confinedLevels : levelsOfThread) > 0;
+            return (hasRunOut ? claim.confinedLevels : levelsOfThread) > 0;
         }
 
         void ended() {
@@ -100,14 +98,14 @@ final class Reentry {
             claim = grant.claim;
             isFirst = grant.levels++ == 0;
             grant.levelsOfThread++;
-            grant.confinedLevels += isConfined ? 1 : 0;
+            claim.confinedLevels += isConfined ? 1 : 0;
         }
 
         /** Takes the level from its thread, whose next task must not re-enter. */
         void handOff() {
             if (isOfThread) {
                 isOfThread = false;
-                grant.confinedLevels -= isConfined ? 1 : 0;
+                claim.confinedLevels -= isConfined ? 1 : 0;
                 grant.levelsOfThread--;
                 if (!grant.isInUse()) {
                     grant.disown();
@@ -195,7 +193,7 @@ final class Reentry {
         }
         String problem = "this thread already holds `" + key + "`, ";
         String hint = "; hint: release the lock first, or use LockOptions.reentrant()";
-        if (grant.confinedLevels > 0) {
+        if (grant.claim.confinedLevels > 0) {
             throw new IllegalStateException(problem + "and would wait for itself" + hint);
         } else if (!hasWarned) {
             hasWarned = true;

@@ -13,7 +13,7 @@ public final class Run extends Grant {
     private final boolean mayStop;
 
     Run(Client client, Claim claim, String slot, boolean mayStop) {
-        super(client, client.reentry.add(claim, null, false));
+        super(client, client.reentry.add(claim, null, true));
         this.slot = slot;
         this.mayStop = mayStop;
     }

@@ -1,5 +1,7 @@
 package palisade;
 
+import java.util.List;
+
 /** What a caller asks for, in whichever session. */
 final class Wish {
     /** How long before its deadline a caller that waits asks who holds the key, at most. */
@@ -13,6 +15,8 @@ final class Wish {
 
     boolean isShared;
     boolean isPool;
+    /** What the same call of lockAll has acquired. */
+    List<Lock> earlier = List.of();
 
     private final String path;
     private final String key;
@@ -93,7 +97,7 @@ final class Wish {
 
     private void explain(Session session, LocalQueue.Turn turn, Claim claim, long since) {
         if (!path.equals(Request.CAMPAIGN)) {
-            session.all.explainer.add(turn, claim, since);
+            session.all.explainer.add(turn, claim, since, earlier);
         }
     }
 

@@ -202,7 +202,7 @@ public final class Driver {
         switch (command.text("op")) {
             case "client" -> client = Client.builder().ttl(command.millis("ttl_ms")).owner(command.text("owner"))
                     .tied(command.flag("tied")).clusterId(command.text("cluster_id")).build();
-            case "nest" -> nest(command.list("keys"), options(command));
+            case "nest" -> nest(command.list("keys"), options(command), command.flag("detach"));
             case "put" -> thing.made.complete(client.register(key, value));
             case "release" -> thing.as(AutoCloseable.class).close();
             case "set_note" -> thing.as(Grant.class).setNote(value);
@@ -235,14 +235,19 @@ public final class Driver {
         }
     }
 
-    private void nest(List<String> keys, LockOptions options) throws InterruptedException {
+    private Void nest(List<String> keys, LockOptions options, boolean detach) throws InterruptedException {
         if (keys.isEmpty()) {
             Thread.sleep(Long.MAX_VALUE);
         }
-        client.locked((String key) -> key, key -> options, (key, lock) -> {
-            nest(keys.subList(1, keys.size()), options);
-            return null;
-        }).call(keys.get(0));
+        var rest = keys.subList(1, keys.size());
+        return client.withLock(keys.get(0), options, lock -> {
+            if (detach) {
+                var beside = new Thread(new FutureTask<>(() -> nest(rest, options, false)));
+                beside.setDaemon(true);
+                beside.start();
+            }
+            return nest(detach ? List.of() : rest, options, false);
+        });
     }
 
     private static LockOptions options(Command command) {

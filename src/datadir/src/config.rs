@@ -26,7 +26,8 @@ pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
 use serde::Deserialize;
 
-use self::keys::KEYS;
+#[doc(hidden)]
+pub use self::keys::key_names;
 pub use self::keys::{environment, flag, peers};
 pub use self::security::{Security, TlsFiles, TlsMode};
 pub(crate) use self::shards::check_ports;
@@ -81,10 +82,9 @@ struct Suggest<'a>(&'a str);
 
 impl std::fmt::Display for Suggest<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "; hint: the known keys are {}", KEYS.map(|(key, _)| key).join(", "))?;
-        match KEYS.iter().map(|(key, _)| key).find(|k| k.eq_ignore_ascii_case(&self.0.replace('-', "_"))) {
-            Some(near) => write!(f, " (did you mean `{near}`?)"),
-            None => Ok(()),
+        match crate::spelling::nearest(self.0, key_names()) {
+            Some(near) => write!(f, "; hint: did you mean `{near}`?"),
+            None => write!(f, "; hint: the known keys are {}", key_names().collect::<Vec<_>>().join(", ")),
         }
     }
 }

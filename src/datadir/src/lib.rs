@@ -2,7 +2,7 @@
 //!
 //! [`format`] and [`join`] make one, [`config`] reads its settings, [`directory`] locks it and reads its identity,
 //! [`shards`] finds the shards in it, [`volume`] tells whether it has taken part in a cluster, and [`inspect`] looks at
-//! its log.
+//! its log. The command line shares [`duration`] and [`spelling`] with the settings.
 
 // Both panic when nobody reads, and wait when somebody should: see `palisade_os::stdio`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -10,9 +10,11 @@
 pub mod config;
 pub mod damage;
 pub mod directory;
+pub mod duration;
 pub mod format;
 pub mod inspect;
 pub mod join;
 pub mod passed;
 pub mod shards;
+pub mod spelling;
 pub mod volume;

@@ -6,6 +6,7 @@ use palisade_types::NodeId;
 use toml::Value;
 
 use super::cores::AUTO;
+use crate::duration::in_units;
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
@@ -67,6 +68,25 @@ pub(super) const KEYS: [(&str, Kind); 47] = [
     ("hold_version", Kind::Number),
 ];
 
+/// The names of all keys.
+pub fn key_names() -> impl Iterator<Item = &'static str> {
+    KEYS.iter().map(|(key, _)| *key)
+}
+
+/// Reads a number that is given as text. A key whose name ends with a unit of time also takes a duration.
+pub(super) fn number(key: &str, text: &str) -> Result<i64, String> {
+    if let Some((_, unit @ ("us" | "ms" | "s" | "days"))) = key.rsplit_once('_') {
+        return in_units(text, unit);
+    }
+    let why = match key {
+        "http_threads" | "socket_cores" if text.eq_ignore_ascii_case(AUTO) => {
+            "expected a number; hint: to let the node choose its threads, remove this setting and set `cores = \"auto\"`"
+        }
+        _ => "expected a number without a unit",
+    };
+    text.replace('_', "").parse().ok().filter(|number| *number >= 0).ok_or_else(|| why.to_owned())
+}
+
 /// The variable of a key.
 pub(super) fn variable_of(key: &str) -> String {
     format!("PALISADE_{}", key.to_ascii_uppercase())
@@ -81,22 +101,19 @@ pub fn environment(name: &str) -> Option<String> {
 
 impl Kind {
     /// The value that a variable's text stands for, or else what the text must be.
-    pub(super) fn read(self, text: &str) -> Result<Value, String> {
+    pub(super) fn read(self, key: &str, text: &str) -> Result<Value, String> {
         let list = |kind: Kind| {
             let items =
                 text.trim_matches(['[', ']']).split(',').map(|item| item.trim().trim_matches(['"', '\'']));
             items
                 .filter(|item| !item.is_empty())
-                .map(|item| kind.read(item))
+                .map(|item| kind.read(key, item))
                 .collect::<Result<_, _>>()
                 .map(Value::Array)
         };
         match self {
             Kind::Text => Ok(text.into()),
-            Kind::Number => {
-                let number = text.replace('_', "").parse::<i64>().ok().filter(|number| *number >= 0);
-                number.map(Value::from).ok_or_else(|| "expected a number without a unit".to_owned())
-            }
+            Kind::Number => number(key, text).map(Value::from),
             Kind::Flag => flag(text).map(Value::from).ok_or_else(|| "expected yes or no".to_owned()),
             Kind::Texts => list(Kind::Text),
             Kind::Cpus if text.eq_ignore_ascii_case(AUTO) => Ok(AUTO.into()),

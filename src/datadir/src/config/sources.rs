@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use toml::de::DeTable;
 use toml::{Table, Value};
 
 use super::inherit::INHERITED_FILE;
-use super::keys::{KEYS, Kind, variable_of};
+use super::keys::{KEYS, Kind, number, variable_of};
 use super::{ConfigError, FILE, Raw, cores, http, security};
 use crate::{directory, format};
 
@@ -52,6 +53,7 @@ impl Sources {
             file: file.to_owned(),
             message: e.to_string().trim_end().to_owned(),
         };
+        let text = &with_numbers(file, text, DeTable::parse(text).map_err(syntax)?.get_ref())?;
         let table: Table = toml::from_str(text).map_err(syntax)?;
         if let Some(key) = table.keys().find(|key| !KEYS.iter().any(|(known, _)| known == key)) {
             return Err(ConfigError::UnknownKey { file: file.to_owned(), key: key.clone() });
@@ -82,12 +84,8 @@ impl Sources {
             default.into_iter().chain(KEYS.map(|(key, kind)| (key, kind, variable_of(key))))
         {
             let Some(text) = variables(&name) else { continue };
-            let refuse = |why| ConfigError::Value {
-                file: name.clone().into(),
-                key,
-                why: format!("has the invalid value {text:?}: {why}"),
-            };
-            self.set(key.to_owned(), kind.read(&text).map_err(refuse)?, name.as_ref());
+            let value = kind.read(key, &text).map_err(|why| invalid(name.as_ref(), key, &text, &why))?;
+            self.set(key.to_owned(), value, name.as_ref());
         }
         Ok(self)
     }
@@ -156,4 +154,25 @@ impl Sources {
             other => other,
         }
     }
+}
+
+/// Replaces each string that stands for a number, such as `"2s"`, with that number. Nodes pass their settings on, and
+/// earlier releases read only numbers.
+fn with_numbers(file: &Path, text: &str, table: &DeTable<'_>) -> Result<String, ConfigError> {
+    let mut numbers = Vec::new();
+    for (key, kind) in KEYS {
+        if let (Kind::Number, Some(value)) = (kind, table.get(key))
+            && let Some(typed) = value.get_ref().as_str()
+        {
+            numbers.push((value.span(), number(key, typed).map_err(|why| invalid(file, key, typed, &why))?));
+        }
+    }
+    numbers.sort_by_key(|(span, _)| span.start);
+    let mut text = text.to_owned();
+    numbers.into_iter().rev().for_each(|(span, number)| text.replace_range(span, &number.to_string()));
+    Ok(text)
+}
+
+fn invalid(origin: &Path, key: &'static str, text: &str, why: &str) -> ConfigError {
+    ConfigError::Value { file: origin.to_owned(), key, why: format!("has the invalid value {text:?}: {why}") }
 }

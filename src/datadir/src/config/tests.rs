@@ -1,4 +1,4 @@
-use super::keys::variable_of;
+use super::keys::{KEYS, variable_of};
 use super::*;
 
 const GOOD: &str = "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"127.0.0.1:7401\"\n2 = \"db2.example:7401\"\n";
@@ -39,6 +39,63 @@ fn an_unknown_key_is_refused_by_name() {
     assert!(
         parse(&format!("segment-bytes = 1\n{GOOD}")).unwrap_err().to_string().contains("`segment_bytes`?")
     );
+}
+
+#[test]
+fn a_misspelled_key_gets_a_suggestion() {
+    for (typed, hint) in [
+        ("lisetn", "`listen`?"),
+        ("hartbeat_ms", "`heartbeat_ms`?"),
+        ("heartbeat-interval", "`heartbeat_ms`?"),
+        ("election_max", "`election_max_ms`?"),
+        ("max_connections", "`connections_max`?"),
+        ("tls_cert_file", "`tls_certificate`?"),
+        ("LOG_LEVEL", "`log`?"),
+        ("color", "the known keys are listen, "),
+    ] {
+        let error = parse(&format!("{typed} = 1\n{GOOD}")).unwrap_err().to_string();
+        assert!(error.contains(hint), "{error}");
+    }
+}
+
+/// The results of a setting in the file, and of the same setting in a variable.
+fn set_both_ways(key: &str, value: &str) -> [Result<NodeConfig, ConfigError>; 2] {
+    let rest = format!("hello_timeout_ms = '1 min'\n{GOOD}");
+    [
+        NodeConfig::parse(Path::new(FILE), &format!("{key} = '{value}'\n{rest}"), &|_| None),
+        NodeConfig::parse(Path::new(FILE), &rest, &|name| {
+            (name == variable_of(key)).then(|| value.to_owned())
+        }),
+    ]
+}
+
+#[test]
+fn a_setting_with_a_unit_of_time_takes_a_duration_and_is_passed_on_as_a_number() {
+    for (key, value, number) in [
+        ("batch_gap_us", "1.5ms", 1_500),
+        ("election_max_ms", "2.3 s", 2_300),
+        ("election_max_ms", "3_000", 3_000),
+        ("scrub_interval_s", "1h30m", 5_400),
+        ("history_days", "2 weeks", 14),
+    ] {
+        for all in set_both_ways(key, value) {
+            assert!(all.unwrap().portable.contains(&format!("{key} = {number}\n")), "{key}");
+        }
+    }
+}
+
+#[test]
+fn text_that_does_not_give_a_whole_number_is_refused_with_what_to_write() {
+    for (key, value, hint) in [
+        ("history_days", "12h", "a whole number of days"),
+        ("election_min_ms", "1.5", "a whole number of ms"),
+        ("connections_max", "1m", "without a unit"),
+        ("http_threads", "auto", "set `cores = \"auto\"`"),
+    ] {
+        for all in set_both_ways(key, value) {
+            assert!(all.unwrap_err().to_string().contains(hint), "{key}");
+        }
+    }
 }
 
 #[test]
@@ -222,7 +279,7 @@ fn every_key_has_a_variable_that_gives_what_its_line_gives() {
     let values = |config: NodeConfig| NodeConfig { portable: String::new(), ..config };
     assert_eq!(values(read("", &set).unwrap()), values(read(&text, &BTreeMap::new()).unwrap()));
     for (key, value) in [
-        ("election_min_ms", "1s"),
+        ("election_min_ms", "soon"),
         ("election_min_ms", "7"),
         ("lease_reads", "maybe"),
         ("cores", "1,x"),

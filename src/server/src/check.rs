@@ -11,6 +11,7 @@ use palisade_types::NodeId;
 use palisade_wal::Identity;
 
 use crate::error::ServeError;
+use crate::process::affinity;
 use crate::signing;
 use crate::tls::Guard;
 use crate::tls::trials::{MEMBER, Place, Trial, names_passed};
@@ -44,7 +45,13 @@ pub fn check_new(dir: &Path, all: &NodeConfig, node: NodeId) -> Result<Vec<Strin
     if let Some(why) = guard.unusable().or(flaw) {
         return Err(refusal(&guard, &why));
     }
-    Ok(all.warnings.iter().cloned().chain(guard.warnings()).collect())
+    Ok(all
+        .warnings
+        .iter()
+        .cloned()
+        .chain(guard.warnings())
+        .chain(affinity::warnings(&all.base.cores))
+        .collect())
 }
 
 pub(crate) fn place(config: &Config, node: NodeId) -> Place {

@@ -47,6 +47,22 @@ pub(crate) fn pin(cpu: Option<usize>) {
     unpin();
 }
 
+/// A warning for each CPU that [`pin`] would fail on. The kernel is asked in the same way, from a temporary thread.
+pub(crate) fn warnings(cpus: &[usize]) -> Vec<String> {
+    let cpus = cpus.to_vec();
+    let attempt = move || {
+        let unusable = cpus.into_iter().filter(|cpu| !pin_current_thread(*cpu));
+        let warning = |cpu| {
+            format!(
+                "`cores` lists CPU {cpu}, which does not exist or which this process may not use, so a thread will \
+                 not be pinned; hint: correct the list, or set `cores = \"auto\"`"
+            )
+        };
+        unusable.map(warning).collect()
+    };
+    std::thread::Builder::new().spawn(attempt).ok().and_then(|thread| thread.join().ok()).unwrap_or_default()
+}
+
 /// Moves the calling thread to the background CPUs.
 pub(crate) fn unpin() {
     if let Some(cpus) = BACKGROUND.get() {

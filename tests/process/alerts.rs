@@ -200,6 +200,24 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
         .until_there_is(r#"ALERTS{alertname="PalisadeCannotLock", alertstate="firing", job="palisade"}"#);
 }
 
+#[test]
+fn the_dashboard_says_that_no_lock_can_be_acquired_when_all_nodes_are_down() {
+    if !is_installed("promtool") {
+        return;
+    }
+    let dashboard: Value = serde_json::from_str(&read("dashboard.json")).expect("JSON");
+    let query = dashboard["panels"][0]["targets"][0]["expr"].as_str().expect("a query");
+    let case = serde_json::json!({ "tests": [{
+        "interval": "1m",
+        "input_series": [{ "series": r#"up{job="$cluster"}"#, "values": "0" }],
+        "promql_expr_test": [{ "expr": query, "exp_samples": [{ "labels": "{}", "value": 0 }] }],
+    }] });
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, case.to_string()).expect("a file");
+    let end = finish(program("promtool").args(["test", "rules"]).arg(file.path()));
+    assert_eq!(end.code, Some(0), "{}{}", end.stdout, end.stderr);
+}
+
 fn the_other_node_crashes_and_vanishes(cluster: &Cluster, prometheus: &Prometheus) {
     const OTHER: &str = r#"job="palisade-other""#;
     cluster.prints("sed -i '$d' tokens");

@@ -14,6 +14,7 @@ const EVERY_MS = 5000;
 /** Each request reads a bounded part of the record. A page ends after so many, even without rows. */
 const REQUESTS_MAX = 20;
 const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
 
 /** @type {Record<string, string>} */
 const GAPS = {
@@ -34,6 +35,19 @@ function fieldValue(ms) {
 }
 
 /**
+ * If the clocks went back and showed this time twice, a note that links to the other occurrence.
+ * @param {string} key
+ * @param {number} at
+ */
+function ambiguity(key, at) {
+  const shift = (new Date(at + DAY_MS).getTimezoneOffset() - new Date(at - DAY_MS).getTimezoneOffset()) * MINUTE_MS;
+  const other = [at - shift, at + shift].find((ms) => ms !== at && fieldValue(ms) === fieldValue(at));
+  if (other === undefined) return false;
+  const link = element("a", { href: `${address("key", key)}?at=${other}` }, `Show the ${other < at ? "first" : "second"} occurrence`);
+  return tag("p.problem", "This time is ambiguous, because the clocks went back and showed it twice. ", link);
+}
+
+/**
  * @param {string} key
  * @param {number | "latest" | undefined} at
  */
@@ -45,12 +59,21 @@ function question(key, at) {
     tag("label", "Who held this key at ", element("input", { type: "datetime-local", name: "at", required: "", value })),
     tag("button", "Show"),
     at !== "latest" && element("a", { href: `${address("key", key)}?at=latest` }, "All holders, newest first"),
+    typeof at === "number" && ambiguity(key, at),
   );
 }
 
 /** @param {HTMLFormElement} form The address that answers it. */
 export function answerTo(form) {
-  return `${address("key", form.dataset.key ?? "")}?at=${Math.max(new Date(String(new FormData(form).get("at"))).getTime(), 0)}`;
+  const field = /** @type {HTMLInputElement} */ (form.elements.namedItem("at"));
+  const at = Math.max(new Date(field.value).getTime(), 0);
+  if (at > 0 && fieldValue(at) !== field.value) {
+    field.setCustomValidity("This time does not exist, because the clocks skipped it.");
+    field.reportValidity();
+    for (const event of ["input", "reset"]) form.addEventListener(event, () => field.setCustomValidity(""), { once: true });
+    return location.hash;
+  }
+  return `${address("key", form.dataset.key ?? "")}?at=${at}`;
 }
 
 /**

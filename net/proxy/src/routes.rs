@@ -7,6 +7,7 @@ mod deadlocks;
 mod findings;
 mod guarded;
 mod health;
+mod hints;
 mod history;
 mod overview;
 mod parts;

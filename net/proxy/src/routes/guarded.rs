@@ -9,6 +9,7 @@ use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::hints::{Hint, Sought};
 use super::tickets::ask_for_key;
 use crate::answer::Json;
 use crate::call::Call;
@@ -144,6 +145,8 @@ fn refused(problem: Problem) -> Problem {
 struct Written {
     /// The revision of the write. Each key that the write set has this revision as `modified`.
     revision: Digits,
+    #[serde(flatten)]
+    hint: Hint,
 }
 
 async fn write(call: Call, request: GuardedWrite) -> Result<Json<Written>, Problem> {
@@ -152,10 +155,13 @@ async fn write(call: Call, request: GuardedWrite) -> Result<Json<Written>, Probl
         Write::new(&guards, &parse_all("changes", &request.changes, Change::parse)?).map_err(invalid)?;
     write.as_ref().check_shard(call.entry.shards().await?).map_err(invalid)?;
     let (ticket, key) = (palisade_types::Ticket(request.ticket.0), write.as_ref().first_key());
+    let deleted = request.changes.iter().filter(|change| change.0.delete == Some(true));
+    let deleted: Vec<_> = deleted.map(|change| &change.0.key.0).collect();
+    let hint = Hint::about(&call, Sought::Value, &deleted).await;
     let command = |session| Request::Write { session, ticket, write: write.clone() };
     let answer = ask_for_key(&call.entry, &request.session, ticket, key, command, Duration::ZERO).await;
     match answer.map_err(refused)?.reply {
-        Reply::Written { revision, .. } => Ok(Json(Written { revision: Digits(revision.0) })),
+        Reply::Written { revision, .. } => Ok(Json(Written { revision: Digits(revision.0), hint })),
         Reply::GuardFailed { failed, .. } => {
             let guard = guards.get(usize::from(failed.guard)).ok_or_else(Problem::unexpected)?;
             Err(Problem::guard_failed(*guard, failed))

@@ -10,6 +10,7 @@ use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::hints::{Hint, Sought};
 use super::history;
 use crate::answer::Json;
 use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, Shown, Whole};
@@ -152,6 +153,8 @@ struct Described {
     /// For an election, the leader's value.
     #[serde(flatten)]
     value: Option<Shown>,
+    #[serde(flatten)]
+    hint: Hint,
 }
 
 /// The start or end of a grant. `by` and `reason` are present if an operator ended the grant or its session.
@@ -220,6 +223,7 @@ async fn description(reader: &Reader, request: OfKey) -> Result<(ReadMark, Descr
 async fn describe(reader: Reader, request: OfKey) -> Found<Described> {
     let consistency = request.consistency;
     let (mark, key) = description(&reader, request).await?;
+    let hint = Hint::for_read(&reader, Sought::Lock, &key.key, key.class.is_some()).await;
     let holders = match key.transitions.is_empty() {
         true => Vec::new(),
         false => history::recent_holders(&reader, consistency, key.key).await,
@@ -234,6 +238,7 @@ async fn describe(reader: Reader, request: OfKey) -> Found<Described> {
         waiters: key.waiters.into_iter().map(Into::into).collect(),
         transitions: key.transitions.into_iter().map(|it| Transition::new(it, &holders)).collect(),
         value: key.value.map(Shown),
+        hint,
     };
     found(mark, described)
 }
@@ -342,11 +347,16 @@ struct GotItem {
     /// Absent if the key does not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     item: Option<Item>,
+    #[serde(flatten)]
+    hint: Hint,
 }
 
 async fn get_key(reader: Reader, request: OfKey) -> Found<GotItem> {
-    match reader.read(request.consistency, Query::Get { key: request.key.0 }).await? {
-        Reply::Value { read, row } => found(read, GotItem { item: row.map(|row| (*row).into()) }),
+    match reader.read(request.consistency, Query::Get { key: request.key.0.clone() }).await? {
+        Reply::Value { read, row } => {
+            let hint = Hint::for_read(&reader, Sought::Value, &request.key.0, row.is_some()).await;
+            found(read, GotItem { item: row.map(|row| (*row).into()), hint })
+        }
         _ => Err(Problem::unexpected()),
     }
 }

@@ -7,6 +7,7 @@ use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::hints::{Hint, Sought};
 use super::tickets::{ask_all, ask_for_key};
 use crate::answer::{Empty, Json};
 use crate::call::Call;
@@ -222,7 +223,9 @@ struct Delete {
     key: Name,
 }
 
-async fn delete(call: Call, Delete { session, ticket, key }: Delete) -> Written {
+async fn delete(call: Call, Delete { session, ticket, key }: Delete) -> Result<Json<Hint>, Problem> {
+    let hint = Hint::about(&call, Sought::Value, &[&key.0]).await;
     write_key(call, (session, ticket), key, |session, ticket, key| Request::Delete { session, ticket, key })
-        .await
+        .await?;
+    Ok(Json(hint))
 }

@@ -107,6 +107,10 @@ impl Browser {
         self.call("Input.insertText", json!({ "text": text }));
     }
 
+    pub(crate) fn set_zone(&mut self, zone: &str) {
+        self.call("Emulation.setTimezoneOverride", json!({ "timezoneId": zone }));
+    }
+
     pub(crate) fn set_width(&mut self, width: u32) {
         self.call(
             "Emulation.setDeviceMetricsOverride",

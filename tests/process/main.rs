@@ -27,6 +27,7 @@ mod features;
 mod forked;
 mod forming;
 mod gate;
+mod habits;
 mod help;
 mod history;
 mod hosts;

@@ -172,7 +172,8 @@ fn a_write_without_an_answer_is_canceled_at_a_timeout_and_at_a_signal() {
     let cluster = cluster(1);
     for (words, signal, status) in [
         ("set swallowed v", Some(Signal::TERM), 143),
-        ("delete swallowed", Some(Signal::HUP), 129),
+        // `delete` reads its keys first, so only the guard has the word.
+        ("delete --if-revision swallowed=0 k", Some(Signal::HUP), 129),
         ("put swallowed v", Some(Signal::TERM), 143),
         ("--timeout 3s set swallowed v", None, 69),
     ] {

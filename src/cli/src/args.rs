@@ -15,6 +15,7 @@ mod pool;
 mod reads;
 mod shards;
 mod short;
+mod slips;
 mod topics;
 mod usage_errors;
 mod when;
@@ -24,6 +25,7 @@ use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
 use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 use palisade_types::address;
 
@@ -39,6 +41,7 @@ pub(crate) use once::{JobArgs, JobVerb, NoteArgs, NoteVerb, OnceArgs};
 pub(crate) use operator::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, ReportDeadArgs, RetireArgs, TransferArgs, Why,
 };
+pub(crate) use palisade_datadir::duration::duration;
 pub(crate) use pool::{PlaceArgs, PoolArgs, PoolVerb, ResizeArgs};
 pub(crate) use reads::{
     CheckArgs, DescribeArgs, GetArgs, HistoryArgs, How, LocksArgs, LsArgs, ObserveArgs, Paging,
@@ -79,11 +82,22 @@ pub(crate) struct Global {
     #[arg(long, global = true, env = "PALISADE_JSON", value_parser = clap::builder::BoolishValueParser::new(), action = clap::ArgAction::SetTrue)]
     pub(crate) json: bool,
     /// Exit with 69 if the cluster is still unavailable after this time.
+    ///
+    /// This option does not limit the wait for a held lock. Use --wait for that.
     #[arg(long, global = true, env = "PALISADE_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = duration)]
     pub(crate) timeout: Duration,
     /// Whether `timeout` comes from the flag or the variable.
     #[arg(skip)]
     pub(crate) timeout_given: bool,
+    /// Whether the user typed `--timeout` without `--wait`. In flock and Consul, `--timeout` limits the wait for a lock.
+    #[arg(skip)]
+    pub(crate) timeout_without_wait: bool,
+    /// Whether the command has the option `--stale`, and the user did not give it.
+    #[arg(skip)]
+    pub(crate) could_read_stale: bool,
+    /// What looks like a mistake in the arguments and variables.
+    #[arg(skip)]
+    pub(crate) warnings: Vec<String>,
     /// Set the level of the log on stderr: error, warn, info or debug.
     ///
     /// You can also give a filter, such as palisade_client=debug. The default level is error, except that `proxy` and
@@ -181,6 +195,8 @@ pub(crate) enum Verb {
     /// Delete lasting keys and print the revision of the write.
     ///
     /// The write is atomic: either all keys are deleted, or none. Deleting a key that does not exist is not an error.
+    ///
+    /// `delete` does not affect locks. Use `force-release` to free a lock, or `retire` to delete an unused lock.
     Delete(DeleteArgs),
     /// Print the value of a lasting or ephemeral key.
     Get(GetArgs),
@@ -318,16 +334,27 @@ pub(crate) enum Verb {
 /// compose files and units pass unset variables on as empty ones.
 pub(crate) fn read() -> Result<Cli, clap::Error> {
     let words: Vec<OsString> = std::env::args_os().collect();
-    let parse = |tree| without_empty(tree, &|name| std::env::var_os(name)).try_get_matches_from(&words);
-    let matches = match parse(short::tree(&words)) {
+    let parse = |tree| {
+        let variables = slips::option_variables(&tree, &words);
+        let matches = without_empty(tree, &|name| std::env::var_os(name)).try_get_matches_from(&words);
+        matches.map(|matches| (matches, variables))
+    };
+    let (matches, variables) = match parse(short::tree(&words)) {
         Err(e) if e.kind() != ErrorKind::DisplayVersion => parse(tree()),
         parsed => parsed,
     }?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut tree()))?;
     let endpoints = cli.global.endpoints.iter().flat_map(|text| address::split(text));
     cli.global.endpoints = endpoints.map(str::to_owned).collect();
-    cli.global.timeout_given =
-        matches.value_source("timeout") != Some(clap::parser::ValueSource::DefaultValue);
+    cli.global.timeout_given = matches.value_source("timeout") != Some(ValueSource::DefaultValue);
+    let levels = std::iter::successors(Some(&matches), |level| Some(level.subcommand()?.1));
+    let verb = levels.last().unwrap_or(&matches);
+    let source = |name: &str| verb.ids().find(|id| *id == name).and_then(|_| verb.value_source(name));
+    let is_typed = |name| source(name) == Some(ValueSource::CommandLine);
+    cli.global.timeout_without_wait = is_typed("timeout") && !is_typed("wait");
+    cli.global.could_read_stale = source("stale") == Some(ValueSource::DefaultValue);
+    cli.global.warnings = slips::misspelled_variables(&cli.verb, variables);
+    cli.global.warnings.extend(slips::odd_prefix(&cli.verb));
     cli.global.credentials.prefer_options(&matches);
     Ok(cli)
 }
@@ -347,23 +374,6 @@ fn without_empty(command: clap::Command, variable: &dyn Fn(&OsStr) -> Option<OsS
         false => arg,
     });
     command.mut_subcommands(|verb| without_empty(verb, variable))
-}
-
-/// Reads `30s`, `500ms`, `2m`, `1h`, or plain seconds with an optional fraction.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let text = text.trim();
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let value: f64 =
-        number.parse().map_err(|_| "expected a duration such as 30s, 500ms, 2m, 1h or 1.5".to_owned())?;
-    let seconds = match unit {
-        "ms" => value / 1e3,
-        "" | "s" => value,
-        "m" => value * 60.0,
-        "h" => value * 3600.0,
-        _ => return Err(format!("unknown time unit {unit:?}; use ms, s, m or h")),
-    };
-    Duration::try_from_secs_f64(seconds).map_err(|_| "the duration is too long".to_owned())
 }
 
 #[cfg(test)]
@@ -406,18 +416,6 @@ mod tests {
         assert!(!is_read(&tree, "endpoints") && !is_read(&tree, "timeout") && is_read(&tree, "json"));
         assert!(!is_read(tree.find_subcommand("gate").expect("a verb"), "upstream"));
         assert!(is_read(Cli::command().find_subcommand("gate").expect("a verb"), "upstream"));
-    }
-
-    #[test]
-    fn times_read_with_and_without_a_unit() {
-        let ms = |text: &str| duration(text).map(|d| d.as_millis());
-        assert_eq!(ms("500ms"), Ok(500));
-        assert_eq!(ms("1.5"), Ok(1500));
-        assert_eq!(ms("2m"), Ok(120_000));
-        assert_eq!(ms("1h"), Ok(3_600_000));
-        for bad in ["", "s", "1 s", "-1", "1d", "1.2.3", "99999999999999999999h"] {
-            assert!(duration(bad).is_err(), "{bad}");
-        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ pub(crate) mod inherit;
 pub(crate) mod limits;
 pub(crate) mod lock;
 pub(crate) mod log;
+mod lookalikes;
 pub(crate) mod member;
 pub(crate) mod node;
 pub(crate) mod note;

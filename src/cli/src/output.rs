@@ -22,7 +22,8 @@ use serde_json::{Value, json};
 use self::names::Names;
 use self::stored::{Role, Stored, class_name};
 use self::time::TimeOfDay;
-use crate::args::Global;
+use crate::args::{Global, LogFormat};
+use crate::connect::credentials::quoted;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
 
@@ -94,6 +95,17 @@ fn write_failure(e: &io::Error) -> Failure {
 pub(crate) fn remark(text: &str) {
     stdio::say(format_args!("palisade: {text}"));
     stdio::flush();
+}
+
+/// Prints a warning before the log has started, in a format that the log's reader can parse.
+pub(crate) fn warn(global: &Global, text: &str) {
+    match global.log_format {
+        LogFormat::Text => remark(&format!("warning: {text}")),
+        LogFormat::Json => {
+            let line = json!({ "timestamp": TimeOfDay::ago(0).utc(), "level": "WARN", "message": text });
+            let _ = stdio::Stderr.write_all(format!("{line}\n").as_bytes());
+        }
+    }
 }
 
 /// Prints a line while others go on, also where its reader is late.
@@ -490,6 +502,15 @@ pub(crate) fn act_json(row: &OperatorRow) -> Value {
         "ago_ms": row.ago_ms,
         "time": TimeOfDay::ago(row.ago_ms).utc(),
     })
+}
+
+/// A key or a prefix as the end of a command that can be pasted into a shell.
+pub(crate) fn last_argument(key: &str) -> String {
+    match key.chars().next() {
+        None => "''".to_owned(),
+        Some('-') => format!("-- {}", quoted(key)),
+        Some(_) => quoted(key),
+    }
 }
 
 /// A name as it is, or in quotes where it could be mistaken for the words around it.

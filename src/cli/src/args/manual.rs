@@ -16,8 +16,8 @@ const INTRODUCTION: &str = "
 ## Commands and options
 
 This section lists every command and option. For examples and a description of the arguments, run
-`palisade help COMMAND`. If an option has several names, you can use any of them. Write a duration (`TIME`) as `500ms`,
-`30s`, `2m`, `1h`, or a number of seconds.
+`palisade help COMMAND`. If an option has several names, you can use any of them. For the values of `TIME`, see
+[Durations and times](#durations-and-times).
 ";
 
 /// A command and its visible subcommands, each with the words that call it.

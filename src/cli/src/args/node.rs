@@ -153,11 +153,11 @@ pub(crate) struct BackupArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// Set the new cluster's start time, in Unix seconds [default: now].
+    /// Set the new cluster's start time, in Unix seconds or as a date with a time zone [default: now].
     ///
     /// Use the same value on all nodes. The new cluster's first epoch is derived from this time, so the time must be
     /// later than the old cluster's last grant.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "TIME", value_parser = super::when::absolute_seconds)]
     pub(crate) as_of: Option<u64>,
     /// Grant only epochs above this value.
     ///

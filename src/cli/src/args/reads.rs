@@ -92,16 +92,16 @@ pub(crate) struct HistoryArgs {
     pub(crate) key: String,
     /// List the grants that were held at this time, such as 03:00.
     ///
-    /// Give a local time (`03:00`, `yesterday 03:00` or `2026-12-28 03:00`), an RFC 3339 timestamp, or an age (`8h`
+    /// Give a local time (`03:00`, `yesterday 3am` or `2026-12-28 03:00`), an RFC 3339 timestamp, or an age (`8h`
     /// means 8 hours ago). A time covers the whole day, minute or second that you give, so `03:00` means 03:00:00 to
-    /// 03:00:59.
-    #[arg(long, value_name = "TIME", value_parser = when, conflicts_with_all = ["since", "until"])]
+    /// 03:00:59. You can also paste a time from a log or from the web UI.
+    #[arg(long, value_name = "TIME", value_parser = when, allow_hyphen_values = true, conflicts_with_all = ["since", "until"])]
     pub(crate) at: Option<When>,
     /// List the grants that were held at this time or later.
-    #[arg(long, value_name = "TIME", value_parser = when)]
+    #[arg(long, value_name = "TIME", value_parser = when, allow_hyphen_values = true)]
     pub(crate) since: Option<When>,
     /// List the grants that were held at this time or earlier.
-    #[arg(long, value_name = "TIME", value_parser = when)]
+    #[arg(long, value_name = "TIME", value_parser = when, allow_hyphen_values = true)]
     pub(crate) until: Option<When>,
     /// Print at most this many grants.
     #[arg(long, value_name = "ROWS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]

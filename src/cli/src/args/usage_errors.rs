@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 use super::tree;
 
 /// What other tools call their verbs, and where that is here.
-const ELSEWHERE: [(&[&str], &str); 15] = [
+const ELSEWHERE: [(&[&str], &str); 21] = [
     (&["acquire", "flock"], "use `palisade lock` to run a command while holding a lock"),
     (
         &["release", "unlock"],
@@ -30,7 +30,7 @@ const ELSEWHERE: [(&[&str], &str); 15] = [
         "use `palisade set` to write a lasting (persistent) key, or `palisade put` for an ephemeral key",
     ),
     (
-        &["del", "rm", "remove"],
+        &["del", "rm", "remove", "forget", "purge"],
         "use `palisade delete` to delete lasting keys, or `palisade retire` to delete an unused lock",
     ),
     (&["lease", "leases", "session"], "use `palisade sessions` to list the open sessions"),
@@ -47,7 +47,63 @@ const ELSEWHERE: [(&[&str], &str); 15] = [
     (&["move-leader", "step-down"], "use `palisade transfer` to transfer leadership to another node"),
     (&["init", "bootstrap"], "use `palisade format` to create a node's data directory"),
     (&["show", "inspect", "who"], "use `palisade describe` to show the holders and waiters of a key"),
+    (
+        &["drain", "cordon"],
+        "use `palisade pool drain` to take a pool's place out of service, or `palisade transfer` to \
+         move leadership away from a node",
+    ),
+    (&["undrain", "uncordon"], "use `palisade pool undrain` to return a pool's place to service"),
+    (&["pause", "suspend", "resume", "unpause"], PAUSE),
+    (
+        &["deadlock", "deadlocks"],
+        "use `palisade status` to list the deadlocks, or `palisade why` to follow the waits of one key",
+    ),
+    (&["waiters", "waits", "queue"], "use `palisade locks --waiting` to list the locks that have waiters"),
+    (&["pools", "semaphore", "semaphores"], "use `palisade pool list` to list the pools"),
     (&["version"], "use `palisade --version`"),
+];
+
+const PAUSE: &str =
+    "use `palisade job pause` to prevent new runs of a job, and `palisade job resume` to allow them";
+const LIST: &[&str] = &["list", "ls"];
+const SHOW: &[&str] = &["show", "get", "status", "describe", "info"];
+const CREATE: &[&str] = &["create", "add", "new", "run", "start", "acquire"];
+const DELETE: &[&str] = &["delete", "del", "rm", "remove", "retire"];
+const RECURSIVE: &[&str] = &["--prefix", "--recursive", "--recurse", "--all", "-r", "-R"];
+
+/// Subcommands and options that people try after certain commands: those commands, the words, and the tip.
+const AFTER: &[(&[&str], &[&str], &str)] = &[
+    (&["job"], LIST, "use `palisade jobs` to list the jobs"),
+    (&["job"], CREATE, "use `palisade once` to run a job; the first run creates the job"),
+    (&["job"], &["stop", "disable", "suspend", "enable", "unpause"], PAUSE),
+    (&["job", "pool"], SHOW, "use `palisade describe KEY` to show a job or a pool"),
+    (&["job", "pool"], DELETE, "use `palisade retire KEY` to delete an unused job or pool"),
+    (
+        &["job", "pool"],
+        &["history", "runs", "log", "logs"],
+        "use `palisade history KEY` to list the past holders",
+    ),
+    (&["pool"], CREATE, "use `palisade lock --of N` to take a place; the first use creates the pool"),
+    (&["note"], LIST, "use `palisade locks --notes` to list the notes"),
+    (&["acts", "resources", "limits"], &["list", "ls", "show", "get"], "leave this word out to get the list"),
+    (
+        &["delete"],
+        RECURSIVE,
+        "keys cannot be deleted by prefix; list them with `palisade ls PREFIX`, and pass \
+         their full names to `delete`",
+    ),
+    (&["delete"], &["--force", "-f"], "use `palisade force-release` to take a lock away from its holder"),
+    (&["get"], RECURSIVE, "use `palisade ls PREFIX` to list the keys with a prefix and their values"),
+    (
+        &["ls", "locks", "jobs", "watch"],
+        RECURSIVE,
+        "leave this option out; the argument is always a key prefix",
+    ),
+    (
+        &["set"],
+        &["--ttl", "--lease", "--ex"],
+        "a lasting key does not expire; use `palisade put` for an ephemeral key",
+    ),
 ];
 
 /// The error as it is best understood: with the usage of its verb as `--help` shows it (as it comes, it lists what was
@@ -64,9 +120,10 @@ pub(crate) fn explained(
     let verb = verb_of(&tree, arguments.into_iter().skip(1));
     if let Some(tip) = tip(&error, verb.get_name()) {
         error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![StyledStr::from(tip)]));
-    } else if error.get(ContextKind::SuggestedArg).is_some() {
-        // That it may be given as a value leads away from what it is alike.
+    } else if error.get(ContextKind::SuggestedArg).is_some() || verb.get_name() == "delete" {
+        // clap's advice to pass the option as a value hides the similar option, and makes `delete` seem to succeed.
         error.remove(ContextKind::Suggested);
     }
     if error.get(ContextKind::Usage).is_some() {
@@ -106,19 +163,23 @@ fn tip(error: &clap::Error, verb: &str) -> Option<String> {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         _ => None,
     };
+    let word = named(ContextKind::InvalidSubcommand).or_else(|| named(ContextKind::InvalidArg))?;
+    if let Some((.., tip)) =
+        AFTER.iter().find(|(verbs, words, _)| verbs.contains(&verb) && words.contains(&word))
+    {
+        return Some((*tip).to_owned());
+    }
     match error.kind() {
-        ErrorKind::InvalidSubcommand => {
-            let word = named(ContextKind::InvalidSubcommand)?;
+        ErrorKind::InvalidSubcommand if verb == "palisade" => {
             let known = ELSEWHERE.iter().find(|(words, _)| words.contains(&word));
             known.map(|(_, tip)| (*tip).to_owned())
         }
         ErrorKind::UnknownArgument if matches!(verb, "lock" | "once" | "elect" | "put") => {
-            let word = named(ContextKind::InvalidArg)?;
             let is_alike = error.get(ContextKind::SuggestedArg).is_some();
             (!is_alike && word != "--version")
                 .then(|| format!("put the command and its arguments after --, as in `-- {word} …`"))
         }
-        ErrorKind::UnknownArgument if verb == "set" && !named(ContextKind::InvalidArg)?.starts_with('-') => {
+        ErrorKind::UnknownArgument if verb == "set" && !word.starts_with('-') => {
             let tip = "quote a value that contains spaces; to set more keys, use --set KEY VALUE; to pass a \
                        fencing token, write --if-held=FENCE";
             Some(tip.to_owned())
@@ -179,6 +240,10 @@ mod tests {
             ("members", "palisade member list"),
             ("endpoint", "palisade status"),
             ("version", "palisade --version"),
+            ("drain", "palisade pool drain"),
+            ("deadlocks", "palisade status"),
+            ("pause", "palisade job pause"),
+            ("forget", "palisade retire"),
             ("stauts", "'status'"),
             ("--verison", "'--version'"),
         ] {
@@ -189,11 +254,24 @@ mod tests {
     }
 
     #[test]
+    fn a_tip_depends_on_the_command_before_the_unknown_word() {
+        for (verbs, words, tip) in AFTER {
+            for verb in *verbs {
+                words.iter().for_each(|word| says(&format!("palisade {verb} {word} k"), &[tip]));
+            }
+        }
+        assert!(!said("palisade member create").contains("palisade set"));
+        assert!(!said("palisade delete --zzz k").contains("-- --zzz"));
+    }
+
+    #[test]
     fn every_verb_that_is_recommended_exists_and_none_is_explained_away() {
         let mut tree = tree();
         tree.build();
-        for (words, tip) in ELSEWHERE {
+        for (words, _) in ELSEWHERE {
             assert!(words.iter().all(|word| tree.find_subcommand(word).is_none()), "{words:?}");
+        }
+        for tip in ELSEWHERE.iter().map(|(_, tip)| tip).chain(AFTER.iter().map(|(.., tip)| tip)) {
             for named in tip.split("`palisade ").skip(1).filter(|named| !named.starts_with("--")) {
                 let verb = named.split(['`', ' ']).next().unwrap();
                 assert!(tree.find_subcommand(verb).is_some(), "{verb} in: {tip}");

@@ -1,13 +1,17 @@
-//! Times as people type them.
+//! Times as people type them, and as the command line, the logs and the web UI print them.
+
+mod words;
 
 use std::ops::RangeInclusive;
 
-use jiff::Timestamp;
 use jiff::civil::{Date, Time};
-use jiff::tz::TimeZone;
+use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::{Timestamp, ToSpan};
 use palisade_os::clock;
 
-const FORMS: &str = "expected a time such as 03:00, 'yesterday 03:00', '2026-12-28 03:00', \
+use self::words::{Clock, Words, unit_ms};
+
+const FORMS: &str = "expected a time such as 03:00, 'yesterday 3am', '2026-12-28 03:00', \
                      2026-12-28T03:00:00Z, or 8h for 8 hours ago";
 
 /// The milliseconds since 1970 that a text names: the whole day, minute or second, as far as it is given.
@@ -17,133 +21,169 @@ type Period = RangeInclusive<u64>;
 #[derive(Clone, Debug)]
 pub(crate) struct When {
     pub(crate) period: Period,
-    /// If only a time of day was given, that time today. It may be in the future.
-    pub(crate) today: Option<Period>,
+    /// Present if the user may have meant another time.
+    pub(crate) warning: Option<String>,
+    /// Whether the text means the same on every host and on every day.
+    is_absolute: bool,
+    /// Present if only a time of day was given.
+    daily: Option<(Clock, TimeZone)>,
 }
 
-/// Reads a time in this host's zone.
-pub(crate) fn when(text: &str) -> Result<When, String> {
-    let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
-    let read = |text: &str| read(text, clock::wall_ms(), &zone);
-    let period = read(text).ok_or_else(|| FORMS.to_owned())?;
-    Ok(When { period, today: read(&format!("today {}", text.trim())) })
-}
+impl When {
+    fn new(start: Timestamp, length_ms: u64, is_absolute: bool) -> Option<When> {
+        let start = u64::try_from(start.as_millisecond()).ok()?;
+        Some(When {
+            period: start..=start + length_ms.checked_sub(1)?,
+            warning: None,
+            is_absolute,
+            daily: None,
+        })
+    }
 
-fn read(text: &str, now_ms: u64, zone: &TimeZone) -> Option<Period> {
-    let text = text.trim();
-    if let Some(ms) = ago_ms(text).or(text.eq_ignore_ascii_case("now").then_some(0)) {
-        let then = now_ms.saturating_sub(ms);
-        return Some(then..=then);
-    }
-    // The command prints times with the name of their zone, and they may be pasted.
-    let named = text.rsplit_once(' ').and_then(|(rest, name)| Some((rest, zone_named(name, zone, now_ms)?)));
-    let (text, zone) = named.as_ref().map_or((text, zone), |(rest, zone)| (*rest, zone));
-    if let Ok(instant) = text.parse::<Timestamp>() {
-        let ms = u64::try_from(instant.as_millisecond()).ok()?;
-        let clock = text.split_once(['T', 't', ' '])?.1.split(['Z', 'z', '+', '-']).next()?;
-        return Some(ms..=ms + unit_ms(clock) - 1);
-    }
-    let today = zone.to_datetime(Timestamp::from_millisecond(now_ms.try_into().ok()?).ok()?).date();
-    let day = |word: &str| match word.to_ascii_lowercase().as_str() {
-        "today" => Some(today),
-        "yesterday" => today.yesterday().ok(),
-        _ => word.parse::<Date>().ok(),
-    };
-    let ms =
-        |day: Date, time| u64::try_from(zone.to_timestamp(day.to_datetime(time)).ok()?.as_millisecond()).ok();
-    let at = |day, clock: &str| {
-        let start = ms(day, time_of_day(clock)?)?;
-        Some(start..=start + unit_ms(clock) - 1)
-    };
-    match text.split_once([' ', 'T']) {
-        Some((date, clock)) => at(day(date)?, clock.trim()),
-        // The last time that the clock showed this.
-        None if text.contains(':') => at(today, text)
-            .filter(|when| *when.start() <= now_ms)
-            .or_else(|| at(today.yesterday().ok()?, text)),
-        None => {
-            Some(ms(day(text)?, Time::midnight())?..=ms(day(text)?.tomorrow().ok()?, Time::midnight())? - 1)
+    /// This time as the end of a period that begins at `since_ms`.
+    pub(crate) fn as_end(&self, since_ms: u64) -> When {
+        let Some((clock, zone)) = &self.daily else { return self.clone() };
+        let first = timestamp(since_ms)
+            .and_then(|since| around(since, *clock, zone).find(|when| *when.period.end() >= since_ms));
+        match first {
+            // `--since 22:00 --until 06:00` means this night, even if it is not over yet.
+            Some(first) if *self.period.end() < since_ms => first,
+            Some(first) if first.period != self.period && self.warning.is_none() => {
+                let [used, other] = [self, &first]
+                    .map(|when| spelled(timestamp(*when.period.start()).unwrap_or_default(), *clock, zone));
+                let warning = format!(
+                    "--until is ambiguous without a date, and was read as {used}; hint: for the first such time \
+                     after --since, write {other}"
+                );
+                When { warning: Some(warning), ..self.clone() }
+            }
+            _ => self.clone(),
         }
     }
 }
 
-/// The fixed offset that a name stands for: UTC, or the abbreviation of the local zone in summer or in winter.
-fn zone_named(name: &str, zone: &TimeZone, now_ms: u64) -> Option<TimeZone> {
-    const QUARTER_MS: u64 = 91 * 86_400_000;
-    let local = (0..4).find_map(|quarters| {
-        let then =
-            Timestamp::from_millisecond(now_ms.saturating_sub(quarters * QUARTER_MS).cast_signed()).ok()?;
-        let is_named = then.to_zoned_datetime(zone.clone()).strftime("%Z").to_string() == name;
-        is_named.then(|| TimeZone::fixed(zone.to_offset(then)))
-    });
-    local.or((name == "UTC").then_some(TimeZone::UTC))
+/// Reads a time. The default zone is this host's.
+pub(crate) fn when(text: &str) -> Result<When, String> {
+    let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
+    read(text.trim(), timestamp(clock::wall_ms()).unwrap_or_default(), &zone).ok_or_else(|| {
+        let date = text.split_whitespace().next().unwrap_or_default();
+        match date.split(['/', '.', '-']).map(|number| number.parse::<u16>().ok()).collect::<Vec<_>>()[..] {
+            [Some(..=31), Some(..=31), Some(_)] => {
+                "the order of day and month is ambiguous in this format; write 2026-12-28 or '28 Dec'"
+                    .to_owned()
+            }
+            [Some(_)] if date == text => format!("a number alone is ambiguous; {FORMS}"),
+            _ => FORMS.to_owned(),
+        }
+    })
 }
 
-/// Reads `90m`, `8h`, `2d` or `8h ago`. A number alone is refused, because `3` could mean 03:00.
-fn ago_ms(text: &str) -> Option<u64> {
-    let text = text.strip_suffix(" ago").unwrap_or(text);
-    let (time, times) = text.strip_suffix('d').map_or((text.to_owned(), 1), |days| (format!("{days}h"), 24));
-    let time = super::duration(&time).ok().filter(|_| text.ends_with(char::is_alphabetic))?;
-    u64::try_from(time.as_millis() * times).ok()
+/// Reads a time that several hosts must agree on, as seconds since 1970.
+pub(super) fn absolute_seconds(text: &str) -> Result<u64, &'static str> {
+    let written = || when(text).ok().filter(|when| when.is_absolute).map(|when| when.period.start() / 1_000);
+    let seconds = text.parse().ok().or_else(written);
+    seconds.ok_or("expected Unix seconds, or a full date with a time zone, such as 2026-12-28T03:00:00Z")
 }
 
-fn time_of_day(clock: &str) -> Option<Time> {
-    let hours = clock.find(':').filter(|_| clock.chars().all(|c| c.is_ascii_digit() || ":.".contains(c)))?;
-    format!("{}{clock}", if hours == 1 { "0" } else { "" }).parse().ok()
+fn timestamp(ms: u64) -> Option<Timestamp> {
+    Timestamp::from_millisecond(ms.try_into().ok()?).ok()
 }
 
-/// The length of the last unit that a time of day gives.
-fn unit_ms(clock: &str) -> u64 {
-    match clock.matches(':').count() {
-        _ if clock.contains('.') => 1,
-        1 => 60_000,
-        _ => 1_000,
+fn read(text: &str, now: Timestamp, local: &TimeZone) -> Option<When> {
+    let now_ms = u64::try_from(now.as_millisecond()).ok()?;
+    if let Some(age) = age_ms(text) {
+        return When::new(timestamp(now_ms.saturating_sub(age))?, 1, false);
     }
+    if let Some((instant, length_ms)) = instant(text) {
+        return When::new(instant, length_ms, true);
+    }
+    let words = Words::of(text, now, local)?;
+    let zone = words.zone.as_ref().unwrap_or(local);
+    if let Some(clock) = words.clock.filter(|_| !words.has_day()) {
+        let latest = around(now, clock, zone).rfind(|when| *when.period.start() <= now_ms)?;
+        return Some(When { daily: Some((clock, zone.clone())), ..latest });
+    }
+    let (day, days) = words.days(zone.to_datetime(now).date())?;
+    let is_absolute = words.zone.is_some() && words.full_date().is_some();
+    if let Some(clock) = words.clock {
+        return Some(When { is_absolute, ..on_day(day, clock, zone).next()? });
+    }
+    let midnight = |day: Date| zone.to_timestamp(day.to_datetime(Time::midnight())).ok();
+    let (start, end) = (midnight(day)?, midnight(day.checked_add(days.days()).ok()?)?);
+    When::new(start, end.as_millisecond().abs_diff(start.as_millisecond()), is_absolute)
+}
+
+/// Reads `now`, `8h`, `-8h` or `an hour ago`. An age needs a unit, because `3` could mean 03:00.
+fn age_ms(text: &str) -> Option<u64> {
+    if text.eq_ignore_ascii_case("now") {
+        return Some(0);
+    }
+    let text = text.strip_suffix(" ago").or(text.strip_prefix('-')).unwrap_or(text);
+    let one = text.strip_prefix("a ").or(text.strip_prefix("an ")).map(|unit| format!("1 {unit}"));
+    let age = super::duration(one.as_deref().unwrap_or(text)).ok()?;
+    age.as_millis().try_into().ok().filter(|_| text.ends_with(char::is_alphabetic) && !text.starts_with('+'))
+}
+
+/// Reads what programs print: RFC 3339, or the seconds or milliseconds since 1970. Also returns the precision.
+fn instant(text: &str) -> Option<(Timestamp, u64)> {
+    let digits = text.strip_prefix('@').unwrap_or(text);
+    match (digits.parse::<u64>(), digits.len()) {
+        (Ok(seconds), 10) => Some((timestamp(seconds * 1_000)?, 1_000)),
+        (Ok(ms), 13) => Some((timestamp(ms)?, 1)),
+        _ => {
+            let clock = text.split_once(['T', 't', ' '])?.1.split(['Z', 'z', '+', '-']).next()?;
+            Some((text.parse().ok()?, unit_ms(clock)))
+        }
+    }
+}
+
+/// Each occurrence of a time of day, from the day before `middle` to the day after.
+fn around(middle: Timestamp, clock: Clock, zone: &TimeZone) -> impl DoubleEndedIterator<Item = When> {
+    let day = zone.to_datetime(middle).date();
+    [day.yesterday(), Ok(day), day.tomorrow()]
+        .into_iter()
+        .flatten()
+        .flat_map(move |day| on_day(day, clock, zone))
+}
+
+/// Each occurrence of a time on one day. A change of the clocks repeats or skips some times.
+fn on_day(day: Date, clock: Clock, zone: &TimeZone) -> impl DoubleEndedIterator<Item = When> {
+    let civil = day.to_datetime(clock.time);
+    let (found, typed) = (zone.to_ambiguous_timestamp(civil), civil.strftime("%F %R"));
+    let repeated = |used, other| {
+        let warning = format!(
+            "{typed} is ambiguous, because the clocks go back and show that time twice. It was read as {}; hint: \
+             for the other time, write {}",
+            spelled(used, clock, zone),
+            spelled(other, clock, zone)
+        );
+        (used, Some(warning))
+    };
+    let starts = match (found.offset(), found.earlier(), found.later()) {
+        (AmbiguousOffset::Fold { .. }, Ok(first), Ok(second)) => {
+            vec![repeated(first, second), repeated(second, first)]
+        }
+        (AmbiguousOffset::Gap { .. }, _, Ok(later)) => {
+            let used = spelled(later, clock, zone);
+            vec![(
+                later,
+                Some(format!(
+                    "{typed} does not exist, because the clocks skip that time. It was read as {used}"
+                )),
+            )]
+        }
+        (_, only, _) => only.into_iter().map(|only| (only, None)).collect(),
+    };
+    starts
+        .into_iter()
+        .filter_map(move |(start, warning)| Some(When { warning, ..When::new(start, clock.unit_ms, false)? }))
+}
+
+/// An unambiguous time to paste into a shell, as precise as the time that was typed.
+fn spelled(time: Timestamp, clock: Clock, zone: &TimeZone) -> String {
+    let format = if clock.unit_ms > 1_000 { "'%F %R %:z'" } else { "'%F %T%.f %:z'" };
+    time.to_zoned_datetime(zone.clone()).strftime(format).to_string()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn utc(text: &str) -> u64 {
-        format!("{text}Z").parse::<Timestamp>().unwrap().as_millisecond().cast_unsigned()
-    }
-
-    fn in_berlin(text: &str) -> Option<Period> {
-        read(text, utc("2026-12-29T08:00:00"), &TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap())
-    }
-
-    #[test]
-    fn a_time_is_read_in_the_local_zone_and_lasts_for_its_last_unit() {
-        for (text, start, length) in [
-            ("03:00", "2026-12-29T02:00:00", 60_000),
-            ("3:00:05", "2026-12-29T02:00:05", 1_000),
-            ("23:30", "2026-12-28T22:30:00", 60_000),
-            ("yesterday 03:00", "2026-12-28T02:00:00", 60_000),
-            ("2026-07-01 03:00", "2026-07-01T01:00:00", 60_000),
-            ("2026-07-01 03:00:05 CEST", "2026-07-01T01:00:05", 1_000),
-            ("2026-12-28 03:00:05 CEST", "2026-12-28T01:00:05", 1_000),
-            ("Yesterday 3:00", "2026-12-28T02:00:00", 60_000),
-            ("now", "2026-12-29T08:00:00", 1),
-            ("2026-07-01 03:00:05 UTC", "2026-07-01T03:00:05", 1_000),
-            ("2026-12-28T03:00:00.250", "2026-12-28T02:00:00.250", 1),
-            ("2026-12-28T03:00:00-05:00", "2026-12-28T08:00:00", 1_000),
-            ("2026-12-28T03:00:00.5Z", "2026-12-28T03:00:00.5", 1),
-            ("today", "2026-12-28T23:00:00", 86_400_000),
-            ("2026-10-25", "2026-10-24T22:00:00", 90_000_000),
-            ("8h", "2026-12-29T00:00:00", 1),
-            ("2d ago", "2026-12-27T08:00:00", 1),
-        ] {
-            assert_eq!(in_berlin(text), Some(utc(start)..=utc(start) + length - 1), "{text}");
-        }
-    }
-
-    #[test]
-    fn what_could_mean_another_time_is_refused() {
-        for text in
-            ["", "3", "0300", "25:00", "03:00 PST", "03:00+02:00", "2026-02-30", "1969-01-01", "d", "8w"]
-        {
-            assert_eq!(in_berlin(text), None, "{text}");
-        }
-    }
-}
+mod tests;

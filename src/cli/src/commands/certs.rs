@@ -31,7 +31,7 @@ enum CertsVerb {
     /// An existing CA is never overwritten.
     Init {
         /// Make the CA expire after this many days.
-        #[arg(long, value_name = "N", default_value_t = AUTHORITY_DAYS, value_parser = days())]
+        #[arg(long, value_name = "N", default_value_t = AUTHORITY_DAYS, value_parser = days)]
         days: u32,
         /// The directory to write ca.crt and ca.key to.
         dir: PathBuf,
@@ -88,14 +88,15 @@ struct Order {
     #[arg(long, value_name = "DIR")]
     ca: PathBuf,
     /// Make the certificate expire after this many days.
-    #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS, value_parser = days())]
+    #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS, value_parser = days)]
     days: u32,
     /// The directory to write ca.crt, tls.crt and tls.key to.
     out: PathBuf,
 }
 
-fn days() -> clap::builder::RangedI64ValueParser<u32> {
-    clap::value_parser!(u32).range(1..=36_500)
+fn days(text: &str) -> Result<u32, String> {
+    let days = u32::try_from(palisade_datadir::duration::in_units(text, "days")?).ok();
+    days.filter(|days| (1..=36_500).contains(days)).ok_or_else(|| "expected 1 to 36500 days".to_owned())
 }
 
 impl From<IssueError> for Failure {

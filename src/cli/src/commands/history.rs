@@ -4,6 +4,7 @@ use palisade_client::{GapCause, History, HistoryGap, Mode, Tenure, TransitionKin
 use palisade_os::clock;
 use serde_json::{Value, json};
 
+use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
 use crate::args::{Global, HistoryArgs};
 use crate::connect;
@@ -12,11 +13,13 @@ use crate::output::time::TimeOfDay;
 use crate::output::{self, Output, names, remark, span, word};
 
 pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failure> {
-    let since_ms = args.at.as_ref().or(args.since.as_ref()).map_or(0, |when| *when.period.start());
-    // `--since 22:00 --until 06:00` means this night, even if it is not over yet.
-    let until_ms = args.at.as_ref().or(args.until.as_ref()).map_or(u64::MAX, |when| {
-        *when.today.as_ref().filter(|_| *when.period.end() < since_ms).unwrap_or(&when.period).end()
-    });
+    let since = args.at.as_ref().or(args.since.as_ref());
+    let since_ms = since.map_or(0, |when| *when.period.start());
+    let until = args.until.clone().map(|when| if since.is_some() { when.as_end(since_ms) } else { when });
+    let until_ms = args.at.as_ref().or(until.as_ref()).map_or(u64::MAX, |when| *when.period.end());
+    for warning in since.into_iter().chain(&until).filter_map(|when| when.warning.as_ref()) {
+        remark(&format!("warning: {warning}"));
+    }
     if since_ms > clock::wall_ms() {
         return Err(Failure::usage(format!("{} is in the future", local(since_ms))));
     }
@@ -65,6 +68,9 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
             "to search the whole history, leave out --at, --since and --until"
         };
         remark(&format!("the history has no holder of {}{period}; hint: {hint}", word(&args.key)));
+    }
+    if tenures.is_empty() {
+        Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
     }
     Ok(0)
 }

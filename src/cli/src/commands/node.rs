@@ -108,6 +108,7 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
     };
     let warnings = checked.map_err(serve_failure)?;
     warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    let warnings = [global.warnings.clone(), warnings].concat();
     let mut out = Output::new(global.json);
     out.line(
         || json!({ "dir": dir.display().to_string(), "warnings": warnings }),

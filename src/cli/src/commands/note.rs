@@ -1,6 +1,7 @@
 //! `palisade note`: reads a key's note, or writes that of the key which this command holds.
 
-use crate::args::{Global, NoteArgs, NoteVerb};
+use super::lookalikes::Lookalikes;
+use crate::args::{Global, How, NoteArgs, NoteVerb};
 use crate::connect;
 use crate::exec::note_socket::Wrapper;
 use crate::exit::Failure;
@@ -20,8 +21,12 @@ pub(crate) async fn run(global: &Global, args: NoteArgs) -> Result<u8, Failure> 
             (wrapper.key.clone(), wrapper.ask(None, global.timeout).await?)
         }
         NoteVerb::Get { key: Some(key) } => {
-            let answer = stored::if_supported(connect::client(global)?.note(&key).await)?;
-            (key, answer.and_then(|answer| answer.value))
+            let client = connect::client(global)?;
+            let note = stored::if_supported(client.note(&key).await)?.and_then(|answer| answer.value);
+            if note.is_none() {
+                Lookalikes::new(global, &client, How::default()).say_if_value(&key).await;
+            }
+            (key, note)
         }
     };
     let mut out = Output::new(global.json);

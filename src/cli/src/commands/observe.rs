@@ -3,8 +3,9 @@
 use palisade_client::{Client, Cursor, Leader, Listing, ObserveError, Observed, Observer};
 use serde_json::{Value, json};
 
+use super::lookalikes::Lookalikes;
 use super::watch;
-use crate::args::{Global, ObserveArgs};
+use crate::args::{Global, How, ObserveArgs};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::{self, Output, bytes_text, hex_unless_text};
@@ -31,6 +32,9 @@ async fn observe(global: &Global, args: &ObserveArgs) -> Result<u8, Failure> {
     .start();
     let mut out = Output::new(global.json);
     let mut next = first(&client, &mut observer).await?;
+    if next.as_ref().is_ok_and(|told| told.leader.is_none()) {
+        Lookalikes::new(global, &client, How::default()).say_if_value(&args.name).await;
+    }
     loop {
         let told = next.map_err(|e| failure(&e))?;
         out.line(|| as_json(&args.name, &told), || as_text(&args.name, &told))?;

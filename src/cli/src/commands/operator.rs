@@ -11,6 +11,7 @@ use palisade_client::{
 };
 use serde_json::{Value, json};
 
+use super::lookalikes::Lookalikes;
 use super::reads;
 use crate::args::{
     ActsArgs, By, EvictArgs, ForceReleaseArgs, Global, How, ReportDeadArgs, RetireArgs, Why, variable,
@@ -246,7 +247,7 @@ pub(crate) async fn force_release(global: &Global, args: &ForceReleaseArgs) -> R
     if let Err(CallError::Refused(Refusal::NotHeld { .. })) = &done
         && has_no_record(&client, key).await
     {
-        return Err(no_such_key(key));
+        return Err(no_such_key(global, &client, key).await);
     }
     let what = format!(
         "{key} is released from epoch {epoch}; the old holder is notified as soon as it can be reached, and \
@@ -260,9 +261,10 @@ async fn has_no_record(client: &Client, key: &str) -> bool {
     client.describe(key).await.is_ok_and(|answer| answer.value.class.is_none())
 }
 
-fn no_such_key(key: &str) -> Failure {
-    let message =
-        format!("there is no such key: {key} has no record; hint: run `palisade locks` to list the keys");
+async fn no_such_key(global: &Global, client: &Client, key: &str) -> Failure {
+    let message = Lookalikes::new(global, client, How::default()).of_lock(key).await.unwrap_or_else(|| {
+        format!("there is no such key: {key} has no record; hint: run `palisade locks` to list the keys")
+    });
     Failure::new(exit::REFUSED, message)
 }
 
@@ -276,7 +278,7 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
     let done = operator.retire(key, epoch, reason).await;
     match &done {
         Err(CallError::Refused(Refusal::NotAtEpoch { .. })) if has_no_record(&client, key).await => {
-            return Err(no_such_key(key));
+            return Err(no_such_key(global, &client, key).await);
         }
         // It may have been done.
         Err(error) if !error.is_final() => {

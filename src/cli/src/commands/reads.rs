@@ -7,6 +7,7 @@ use palisade_client::{
 use palisade_os::stdio;
 use serde_json::json;
 
+use super::lookalikes::Lookalikes;
 use crate::args::{
     DescribeArgs, GetArgs, Global, How, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs,
 };
@@ -62,6 +63,9 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
     let mut out = Output::new(global.json);
     out.line(|| object, || text)?;
     out.flush()?;
+    if description.class.is_none() {
+        Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
+    }
     Ok(0)
 }
 
@@ -120,6 +124,11 @@ impl Listing {
         Ok(0)
     }
 
+    /// Whether the list is empty, and the user probably expected some keys.
+    fn wants_hint(&self, global: &Global, prefix: &str) -> bool {
+        self.shown == 0 && !global.json && (!prefix.is_empty() || terminal::shows_stderr())
+    }
+
     /// All is shown: says so if that is nothing.
     async fn say_if_none(&self, global: &Global, client: &Client, why: &str) -> Result<u8, Failure> {
         let is_empty = self.shown == 0 && !global.json;
@@ -130,6 +139,14 @@ impl Listing {
             output::say_if_none(global, is_empty, why);
         }
         Ok(0)
+    }
+}
+
+/// Why a list is empty. The user may not know that the argument was read as a prefix.
+fn why_none(prefix: &str, why: &str) -> String {
+    match prefix {
+        "" => why.to_owned(),
+        _ => format!("{why}; hint: only keys that start with {} were searched", output::word(prefix)),
     }
 }
 
@@ -188,7 +205,14 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
                 (_, true) => "no lock is held",
                 _ => "a key is listed from the first time it is locked until it is retired or reclaimed",
             };
-            return listing.say_if_none(global, &client, why).await;
+            listing.say_if_none(global, &client, &why_none(&args.prefix, why)).await?;
+            let is_filtered = args.held || args.waiting || args.search.is_some() || args.after.is_some();
+            if !is_filtered && listing.wants_hint(global, &args.prefix) {
+                let values = Lookalikes::new(global, &client, args.how).values_under(&args.prefix).await;
+                values
+                    .inspect(|step| remark(&format!("`locks` does not list keys with values; hint: {step}")));
+            }
+            return Ok(0);
         }
     }
     listing.say_next(after)
@@ -246,7 +270,7 @@ impl<T> Kind<T> {
                     .await;
             };
             if !listing.show(&page, self.json, self.text, self.cells)? {
-                return listing.say_if_none(global, &client, self.origin).await;
+                return listing.say_if_none(global, &client, &why_none(prefix, self.origin)).await;
             }
             after = page.rows.last().map(|row| (self.key)(row).to_owned());
         }
@@ -306,7 +330,7 @@ pub(crate) async fn pools(global: &Global, args: &LsArgs) -> Result<u8, Failure>
 }
 
 /// A key such that all keys with this prefix are behind it, and few others; none where there is none.
-fn before(prefix: &str) -> Option<String> {
+pub(super) fn before(prefix: &str) -> Option<String> {
     let last = prefix.chars().next_back()?;
     let stem = &prefix[..prefix.len() - last.len_utf8()];
     let lower = char::from_u32(u32::from(last).saturating_sub(1)).map(|lower| format!("{stem}{lower}~"));
@@ -320,8 +344,11 @@ fn is_behind(key: &str, prefix: &str) -> bool {
 
 /// The live sessions.
 pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8, Failure> {
-    let parse =
-        |what, text: &String| text.parse::<SessionId>().map_err(|e| Failure::usage(format!("{what}: {e}")));
+    let parse = |what, text: &String| {
+        text.parse::<SessionId>().map_err(|e| {
+            Failure::usage(format!("{what}: {e}; hint: run `palisade sessions` to list the sessions"))
+        })
+    };
     if let Some(session) = &args.session {
         return session_keys(global, parse("SESSION", session)?, args.how).await;
     }
@@ -473,10 +500,9 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
         return out.flush().map(|()| 0);
     }
     let Some(row) = answer.value else {
-        return Err(Failure::new(
-            exit::REFUSED,
-            format!("{}: there is no such key; hint: {ORIGIN}", args.key),
-        ));
+        let other = Lookalikes::new(global, &client, args.how).of_value(&args.key).await;
+        let message = other.unwrap_or_else(|| format!("{}: there is no such key; hint: {ORIGIN}", args.key));
+        return Err(Failure::new(exit::REFUSED, message));
     };
     if row.ending {
         remark(&format!("the session that owns {} has ended, so the key is about to be deleted", row.key));
@@ -505,7 +531,11 @@ pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
         return listing.say_next(list.page.rows.last().map(|row| row.key.to_string()));
     }
     if terminal::shows_stderr() {
-        return listing.say_if_none(global, &client, ORIGIN).await;
+        listing.say_if_none(global, &client, ORIGIN).await?;
+    }
+    if args.after.is_none() && listing.wants_hint(global, &args.prefix) {
+        let locks = Lookalikes::new(global, &client, args.how).locks_under(&args.prefix).await;
+        locks.inspect(|step| remark(&format!("`ls` lists only keys with values; hint: {step}")));
     }
     Ok(0)
 }

@@ -7,6 +7,7 @@ use palisade_client::{
 };
 use serde_json::{Value, json};
 
+use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
 use crate::args::{DescribeArgs, Global, How};
 use crate::connect;
@@ -32,7 +33,11 @@ pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Fail
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
     out.line(|| why_json(&answer.value), || why_text(&answer.value, notes))?;
-    out.flush().map(|()| 0)
+    out.flush()?;
+    if answer.value.steps.iter().all(|step| step.holders.is_empty()) {
+        Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
+    }
+    Ok(0)
 }
 
 /// A line for an unknown key, for the pause of a job, and for each drained place of a pool.

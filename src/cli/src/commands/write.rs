@@ -5,14 +5,15 @@ use std::ffi::OsString;
 use palisade_client::{CallError, Fence, LogIndex, Refusal, Session, WriteError, WriteRequest};
 use serde_json::json;
 
+use super::lookalikes::Lookalikes;
 use super::{check, value};
-use crate::args::{DeleteArgs, Global, GuardArgs, SetArgs, variable};
+use crate::args::{DeleteArgs, Global, GuardArgs, How, SetArgs, variable};
 use crate::connect::credentials::quoted;
 use crate::connect::{self, advice};
 use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name, unless_ended};
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure, with_hint};
-use crate::output::Output;
+use crate::output::{Output, last_argument, remark};
 
 const FENCE: &str = "PALISADE_FENCE";
 
@@ -52,7 +53,11 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
         given => (given.flatten(), connect::client(global)?),
     };
     let opening = under_own_name(client.session().near(&changes[0].0))?;
-    let session = opening.open().await.map_err(|error| connect::failure(&error))?;
+    let lookalikes = Lookalikes::new(global, &client, How::default());
+    let deleted = changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str());
+    // The reads run while the session waits for the disks.
+    let (session, warnings) = tokio::join!(opening.open(), lookalikes.of_deleted(deleted));
+    let session = session.map_err(|error| connect::failure(&error))?;
     let mut write = session.write();
     if let Some(fence) = &fence {
         write = write.if_held(fence);
@@ -70,6 +75,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
     let mut out = Output::new(global.json);
     out.line(|| json!({ "revision": revision.0 }), || revision.to_string())?;
     out.flush()?;
+    warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
     Ok(0)
 }
 
@@ -158,11 +164,11 @@ fn next_step(error: &WriteError) -> Option<String> {
         }
         WriteError::Conflict { key, .. } => format!(
             "read the key again with `palisade get --json {}`, and retry with its `modified` revision",
-            quoted(key)
+            last_argument(key)
         ),
         WriteError::NotHeld(fence) => format!(
             "stop the work that depends on the lock. `palisade describe {}` shows the current holder",
-            quoted(fence.key().as_str())
+            last_argument(fence.key().as_str())
         ),
         WriteError::Call(CallError::Refused(Refusal::OwnedByOther { .. })) => {
             "to delete another session's ephemeral key, give its revision with --if-revision".to_owned()

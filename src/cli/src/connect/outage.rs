@@ -17,7 +17,13 @@ const LAST_LOOK: Duration = Duration::from_secs(1);
 /// What to do when too few answer: a cluster for trying out is started only by who has none of its own.
 pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
     if !survey.is_silent() {
-        return "";
+        return match global.could_read_stale && survey.answers().next().is_some() && !may_reject_stale(survey)
+        {
+            true => {
+                "; hint: to read from one node without a quorum, add --stale. The result can be out of date"
+            }
+            false => "",
+        };
     }
     if survey.shard != ShardId(0) || survey.shards.is_some() {
         "; hint: if a shard has moved to other hosts, add those hosts to --endpoints or PALISADE_ENDPOINTS"
@@ -27,6 +33,12 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> &'static str {
     } else {
         "; hint: check that the nodes are running, and that --endpoints or PALISADE_ENDPOINTS lists their addresses"
     }
+}
+
+/// Whether the cluster has an access policy and no leader.
+fn may_reject_stale(survey: &Survey) -> bool {
+    let has_policy = survey.seen.iter().any(|one| one.access.is_some_and(|revision| revision.0 > 0));
+    has_policy && survey.answers().all(|status| status.leader.is_none())
 }
 
 /// Whether nobody has said where the cluster is.
@@ -78,8 +90,7 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
     // The client may have been sent on to a leader that is none of the endpoints.
     let is_of_another = last.contains(": ") && !survey.seen.iter().any(|one| last.contains(&one.endpoint));
     let other = if is_of_another { format!("\n  {last}") } else { String::new() };
-    let has_rights = survey.seen.iter().any(|one| one.access.is_some_and(|revision| revision.0 > 0));
-    let stale = match has_rights && survey.answers().all(|status| status.leader.is_none()) {
+    let stale = match may_reject_stale(survey) {
         true => {
             "\nwith an access policy, a node that has no leader soon rejects --stale reads too, because \
              permissions may have changed"

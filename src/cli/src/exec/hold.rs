@@ -124,6 +124,7 @@ pub(crate) async fn in_session<G: Granted>(
         tokio::select! {
             got = patient(client, get(&session, queued.clone()), global.timeout, wanted.wait, began, &queued) => got,
             never = say_who_holds(&wanted, &queued) => match never {},
+            never = say_timeout_is_no_limit(global, &wanted, &queued) => match never {},
         }
     };
     let end = match unless_ended(getting, signals).await? {
@@ -332,6 +333,22 @@ async fn say_who_holds(wanted: &Wanted<'_>, queued: &LastHolder) -> Infallible {
             ));
         } else if wanted.tells_wait {
             stdio::say(format_args!("palisade: waiting for {key}, held by {who} (press Ctrl-C to cancel)"));
+        }
+    }
+    std::future::pending().await
+}
+
+/// Warns when the wait outlasts a `--timeout` that was probably meant to end it.
+async fn say_timeout_is_no_limit(global: &Global, wanted: &Wanted<'_>, queued: &LastHolder) -> Infallible {
+    if global.timeout_without_wait && !wanted.wait.quiet {
+        tokio::time::sleep(global.timeout).await;
+        if queued.get().is_some() {
+            stdio::say(format_args!(
+                "palisade: warning: still waiting for {}, because --timeout limits only the wait for an unavailable \
+                 cluster; hint: to limit the wait for the key, use --wait {:?}",
+                output::word(wanted.key),
+                global.timeout
+            ));
         }
     }
     std::future::pending().await

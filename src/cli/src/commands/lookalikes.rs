@@ -1,0 +1,163 @@
+//! Locks and values have separate namespaces. When a command finds nothing in one, these hints say what the other has.
+//!
+//! The hints come from ordinary reads with the user's permissions. A read that fails or is slow gives no hint.
+
+use std::time::Duration;
+
+use palisade_client::{Class, Client};
+use palisade_types::pool::place_of;
+
+use super::reads::{ask, before};
+use crate::args::{Global, How, variable};
+use crate::exec::terminal;
+use crate::output::stored::{Role, Stored};
+use crate::output::{last_argument, remark, word};
+
+const PATIENCE_MAX: Duration = Duration::from_secs(10);
+/// A list of locks can begin with a few keys that come before the prefix.
+const LOCKS_READ: u32 = 16;
+
+/// What the user tried to do with a value.
+#[derive(Clone, Copy, PartialEq)]
+enum Attempt {
+    Get,
+    Delete,
+}
+
+pub(super) struct Lookalikes<'a> {
+    client: &'a Client,
+    how: How,
+    patience: Duration,
+}
+
+impl<'a> Lookalikes<'a> {
+    pub(super) fn new(global: &Global, client: &'a Client, how: How) -> Lookalikes<'a> {
+        Lookalikes { client, how, patience: (global.timeout / 5).min(PATIENCE_MAX) }
+    }
+
+    async fn briefly<T>(&self, reading: impl Future<Output = Option<T>>) -> Option<T> {
+        tokio::time::timeout(self.patience, reading).await.ok().flatten()
+    }
+
+    /// What a key is, after `get` has found no value.
+    pub(super) async fn of_value(&self, key: &str) -> Option<String> {
+        self.briefly(self.lock_or_prefix(key, Attempt::Get)).await
+    }
+
+    /// Warnings for a write that is about to delete these keys. Its reply does not say which keys existed.
+    pub(super) async fn of_deleted(&self, keys: impl Iterator<Item = &str>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let reading = async {
+            for key in keys {
+                if self.client.get(key).await.ok()?.value.is_none() {
+                    // Scripts delete keys that may not exist, and cron mails whatever they print.
+                    let absent = || terminal::shows_stderr().then(|| format!("{} did not exist", word(key)));
+                    warnings.extend(self.lock_or_prefix(key, Attempt::Delete).await.or_else(absent));
+                }
+            }
+            Some(())
+        };
+        self.briefly(reading).await;
+        warnings
+    }
+
+    async fn lock_or_prefix(&self, key: &str, attempt: Attempt) -> Option<String> {
+        let (kind, step) = match self.as_lock(key, attempt).await {
+            Some(lock) => lock,
+            None => self.as_prefix(key, attempt).await?,
+        };
+        let result = if attempt == Attempt::Delete { ", and was not deleted" } else { "" };
+        Some(format!("{} is {kind}, not a key with a value{result}; hint: {step}", word(key)))
+    }
+
+    /// The kind of lock that has this key, and the command for it.
+    async fn as_lock(&self, key: &str, attempt: Attempt) -> Option<(&'static str, String)> {
+        // A command that runs under a lock may keep a value under the same name.
+        if variable("PALISADE_KEY").as_deref() == Some(key) {
+            return None;
+        }
+        let lock = ask!(self.how, self.client, describe(key)).ok()?.value;
+        let (class, role) = (lock.class?, Stored::read(self.client, self.how, &lock, 1).await.ok()?.role());
+        let kind = match role {
+            Role::Job => "a job",
+            Role::Pool => "a pool",
+            Role::Lock if class == Class::Election => "an election",
+            Role::Lock if lock.holding > 0 => "a held lock",
+            Role::Lock => "a free lock",
+        };
+        // The place of a pool cannot be retired alone.
+        let (can_retire, key) = (place_of(key).is_none(), last_argument(key));
+        let describe = format!("run `palisade describe {key}` to see its state and its holders");
+        let step = match (attempt, role, &lock.holders[..]) {
+            (Attempt::Delete, Role::Lock | Role::Job, [holder]) => format!(
+                "{describe}\nhint: to take the lock away, run `palisade force-release --epoch {} --reason TEXT {key}`. \
+                 The old holder may keep running",
+                holder.epoch
+            ),
+            (Attempt::Delete, Role::Job, []) => format!(
+                "to prevent new runs, run `palisade job pause --reason TEXT {key}`\n\
+                 hint: to delete its record, run `palisade retire {key}`. Completed slots can then run again"
+            ),
+            (Attempt::Delete, _, []) if can_retire => {
+                format!("to delete its record, run `palisade retire {key}`")
+            }
+            _ => describe,
+        };
+        Some((kind, step))
+    }
+
+    async fn as_prefix(&self, key: &str, attempt: Attempt) -> Option<(&'static str, String)> {
+        // A list asks every shard, so a script does not pay for one whenever an ordinary key is missing.
+        let prefix = match key.ends_with(['/', ':', '.', '*']) {
+            true => key.trim_end_matches('*').to_owned(),
+            false => terminal::shows_stderr().then(|| format!("{key}/"))?,
+        };
+        let step = match self.values_under(&prefix).await {
+            Some(list) if attempt == Attempt::Delete => {
+                format!("{list}, and pass their full names to `delete`")
+            }
+            Some(list) => list,
+            None => self.locks_under(&prefix).await?,
+        };
+        Some(("a key prefix", step))
+    }
+
+    /// How to list the values with a prefix, if there are any.
+    pub(super) async fn values_under(&self, prefix: &str) -> Option<String> {
+        self.briefly(async { ask!(self.how, self.client, values(prefix, None, 1)).ok()?.rows.pop() }).await?;
+        Some(format!("run `palisade ls {}` to list the keys with values", last_argument(prefix)))
+    }
+
+    /// How to list the locks with a prefix, if there are any.
+    pub(super) async fn locks_under(&self, prefix: &str) -> Option<String> {
+        let reading =
+            async { ask!(self.how, self.client, locks(before(prefix).as_deref(), LOCKS_READ)).ok() };
+        self.briefly(reading).await?.rows.iter().find(|row| row.key.starts_with(prefix))?;
+        Some(format!(
+            "run `palisade locks {}` to list the locks, elections, jobs and pools",
+            last_argument(prefix)
+        ))
+    }
+
+    /// What a key is, if it has a value and is not a lock.
+    pub(super) async fn of_lock(&self, key: &str) -> Option<String> {
+        let reading = async {
+            let row = ask!(self.how, self.client, get(key)).ok()?.value?;
+            ask!(self.how, self.client, describe(key)).ok()?.value.class.is_none().then_some(row)
+        };
+        let (row, name, key) = (self.briefly(reading).await?, word(key), last_argument(key));
+        let (kind, end) = match row.is_lasting() {
+            true => ("a lasting", format!(", or `palisade delete {key}` to delete the key")),
+            false => ("an ephemeral", format!(". The key is deleted when session {} ends", row.session)),
+        };
+        Some(format!(
+            "{name} is {kind} key with a value, not a lock; hint: run `palisade get {key}` to read the value{end}"
+        ))
+    }
+
+    pub(super) async fn say_if_value(&self, key: &str) {
+        if let Some(text) = self.of_lock(key).await {
+            remark(&text);
+        }
+    }
+}

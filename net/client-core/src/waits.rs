@@ -1,9 +1,11 @@
 //! Who waits for whom, across shards (`docs/internals/deadlocks.md`).
 
 mod deadlocks;
+mod stuck;
 mod why;
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_types::findings::SessionKeys;
@@ -11,11 +13,62 @@ use palisade_types::pool::place_key;
 use palisade_types::waits::{ClaimState, GrantId, HOLDING_MAX, Held, HeldGrants, SessionGroup, WaitRow};
 use palisade_types::{Epoch, Key, Mode, Name, SessionId, Standing};
 
-pub use deadlocks::{DEADLOCK_AFTER_MS, Deadlock, DeadlockLink};
+pub use deadlocks::{Deadlock, DeadlockLink};
 pub use why::{Why, WhyHolder, WhyStep};
 
-/// Shards are read at different moments, so the ages of their claims can differ by about this much.
-const SKEW_MS: u64 = 1_000;
+/// A wait can be part of a deadlock once it is this old. Shards are read one page at a time, so younger waits may never
+/// have existed together.
+pub const DEADLOCK_AFTER_MS: u64 = 5_000;
+
+/// What is known about whether a wait blocks a grant, strongest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    /// The waiting caller has said that it holds the grant.
+    Stated,
+    /// The wait may be the holder's own.
+    Unknown,
+    /// The wait belongs to another caller in the holder's session. The holder may still be waiting for that caller.
+    OtherCaller,
+}
+
+impl Evidence {
+    const ALL: [Evidence; 3] = [Evidence::Stated, Evidence::Unknown, Evidence::OtherCaller];
+
+    /// How long a cycle must last before it is reported on this evidence.
+    fn after_ms(self) -> u64 {
+        match self {
+            Evidence::Stated => DEADLOCK_AFTER_MS,
+            Evidence::Unknown => 10_000,
+            Evidence::OtherCaller => 60_000,
+        }
+    }
+}
+
+/// Builds the explanation of a wait.
+///
+/// `keeps_all` says that the caller cannot have passed any of the `grants` to a worker. `parents` are the owner names of
+/// the processes that started the caller's process.
+pub fn explanation(grants: &[GrantId], keeps_all: bool, parents: &[String]) -> HeldGrants {
+    let repeated = grants.first().filter(|_| keeps_all);
+    let mut all: Vec<GrantId> = repeated.into_iter().chain(grants).copied().collect();
+    // A full list would mean that grants may be missing.
+    let room = (HOLDING_MAX - 1).saturating_sub(all.len());
+    all.extend(parents.iter().take(room).map(|owner| parent_id(owner)));
+    HeldGrants::new(all)
+}
+
+/// No grant has the epoch 0.
+fn parent_id(owner: &str) -> GrantId {
+    GrantId::new(owner, Epoch(0))
+}
+
+/// The grants in a wait's explanation.
+fn named(wait: &WaitRow) -> Option<&[GrantId]> {
+    match &wait.state {
+        ClaimState::Waits { holding } => holding.as_ref().map(HeldGrants::ids),
+        ClaimState::Holds(_) => None,
+    }
+}
 
 /// A grant of a key that other sessions are waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +98,8 @@ pub struct Wait {
     pub owner: Option<Name>,
     /// How long the wait has lasted, in milliseconds.
     pub waited_ms: u64,
-    /// Whether the holder is blocked until this wait ends. If `false`, the wait may belong to another thread.
+    /// Whether the holder is known to be blocked until this wait ends. If `false`, the wait may belong to another
+    /// thread, or to a child process that the holder does not wait for.
     pub blocks: bool,
 }
 
@@ -90,6 +144,7 @@ pub struct WaitGraph {
     explained: BTreeMap<GrantId, Vec<usize>>,
     held: BTreeSet<(SessionGroup, Key)>,
     is_partial: bool,
+    read_ms: u64,
 }
 
 impl WaitGraph {
@@ -123,6 +178,13 @@ impl WaitGraph {
         graph
     }
 
+    /// Records how long it took to read the rows. Only claims that are at least that old are sure to have existed
+    /// together.
+    #[must_use]
+    pub fn read_within(self, read_ms: u64) -> WaitGraph {
+        WaitGraph { read_ms, ..self }
+    }
+
     /// Whether some waits may be missing. This happens if there are too many waits, if a shard was skipped, or if the
     /// caller lacks permission to read all keys.
     pub fn is_partial(&self) -> bool {
@@ -147,30 +209,46 @@ impl WaitGraph {
             .collect()
     }
 
-    /// The waits that keep a holder from going on.
-    fn blocking(&self, holder: &Holder) -> impl Iterator<Item = usize> + use<'_> {
-        let Grant { key, epoch, standing, .. } = &holder.grant;
-        let is_live = *standing == Standing::Live;
-        let explained = self.explained.get(&GrantId::new(key, *epoch)).into_iter().flatten().copied();
-        // A caller that asks for a key or pool that it holds is commonly handing its grants to other threads.
-        let (group, of) = (holder.group, holder.of.clone());
-        let is_for_itself = move |at: usize| self.waits[at].group == group && self.waits[at].key == of;
-        explained.chain(self.presumed(holder)).filter(move |at| is_live && !is_for_itself(*at))
+    /// The waits whose explanations name the holder's grant.
+    fn naming(&self, holder: &Holder) -> impl Iterator<Item = (usize, Evidence)> {
+        let Grant { key, epoch, owner, .. } = &holder.grant;
+        self.explained.get(&GrantId::new(key, *epoch)).into_iter().flatten().map(move |&at| {
+            let wait = &self.waits[at];
+            // A process that asks for a key or pool that it holds is commonly passing its grants to workers. A client
+            // that can rule this out repeats the first grant.
+            let asks_again = wait.key == holder.of && (wait.group == holder.group || wait.owner == *owner);
+            let keeps = matches!(named(wait), Some([first, second, ..]) if first == second);
+            (at, if asks_again && !keeps { Evidence::Unknown } else { Evidence::Stated })
+        })
     }
 
-    /// A wait without an explanation, or with a full one that may have left this grant out, counts as the holder's own.
-    /// That is, unless something shows that the session has several callers: it has another wait, it holds the key that it
-    /// awaits, or it got the grant while it was waiting.
-    fn presumed(&self, holder: &Holder) -> Option<usize> {
-        let &[at] = self.of_session.get(&holder.group)?.as_slice() else { return None };
+    /// The waits that are known to keep a holder from going on.
+    fn blocking(&self, holder: &Holder) -> impl Iterator<Item = usize> {
+        let is_live = holder.grant.standing == Standing::Live;
+        self.naming(holder)
+            .filter(move |(_, evidence)| is_live && *evidence == Evidence::Stated)
+            .map(|(at, _)| at)
+    }
+
+    /// The waits of the holder's session.
+    fn in_session(&self, holder: &Holder) -> impl Iterator<Item = usize> {
+        self.of_session.get(&holder.group).into_iter().flatten().copied()
+    }
+
+    /// The waits of the processes that the holder's process has started.
+    fn in_children(&self, holder: &Holder) -> impl Iterator<Item = usize> {
+        let waits = holder.grant.owner.as_ref().and_then(|owner| self.explained.get(&parent_id(owner)));
+        waits.into_iter().flatten().copied()
+    }
+
+    /// Whether a wait may block the grants of its session that it does not name.
+    fn guess(&self, at: usize) -> Option<Evidence> {
         let wait = &self.waits[at];
-        let grant = GrantId::new(&holder.grant.key, holder.grant.epoch);
-        let may_lack_it =
-            |named: &HeldGrants| named.ids().len() == HOLDING_MAX && !named.ids().contains(&grant);
-        let is_own = matches!(&wait.state, ClaimState::Waits { holding } if holding.as_ref().is_none_or(may_lack_it))
-            && holder.grant.held_ms.saturating_add(SKEW_MS) >= wait.for_ms
-            && !self.held.contains(&(holder.group, wait.key.clone()));
-        is_own.then_some(at)
+        if named(wait).is_none_or(|grants| grants.len() == HOLDING_MAX) {
+            return Some(Evidence::Unknown);
+        }
+        // Callers that are known to take turns at a key are ordinary, however long a turn lasts.
+        (!self.held.contains(&(wait.group, wait.key.clone()))).then_some(Evidence::OtherCaller)
     }
 }
 

@@ -19,8 +19,10 @@ const ITEMS_MAX: usize = 20;
 pub struct Why {
     /// The requested key, followed by each key that a holder in an earlier step is waiting for.
     pub steps: Vec<WhyStep>,
-    /// The deadlock that includes or blocks the key, if there is one.
+    /// The certain deadlock that includes or blocks the key, if there is one.
     pub deadlock: Option<Deadlock>,
+    /// The possible deadlock that includes or blocks the key, if there is no certain one.
+    pub possible_deadlock: Option<Deadlock>,
     /// Whether some keys, holders or waits may be missing.
     pub more: bool,
 }
@@ -40,7 +42,7 @@ pub struct WhyStep {
 #[non_exhaustive]
 pub struct WhyHolder {
     pub grant: Grant,
-    /// The waits that block the holder, followed by the other waits of the holder's session.
+    /// The waits that block the holder, followed by the other waits of the holder's session and child processes.
     pub waits: Vec<Wait>,
 }
 
@@ -51,7 +53,9 @@ impl WaitGraph {
         let pool = place_of(key).and_then(|(pool, _)| self.keys.get_key_value(pool));
         let pool = pool.filter(|(_, node)| node.places_held.is_some()).map(|(pool, _)| pool);
         let start = pool.unwrap_or(key);
-        let mut why = Why { steps: Vec::new(), deadlock: self.stuck().behind(start), more: self.is_partial };
+        let mut deadlock = self.deadlock_behind(start);
+        let possible_deadlock = deadlock.take_if(|deadlock| !deadlock.is_certain);
+        let mut why = Why { steps: Vec::new(), deadlock, possible_deadlock, more: self.is_partial };
         let (mut keys, mut seen) = (Vec::from([start.clone()]), BTreeSet::from([start.clone()]));
         while let Some(awaited) = keys.get(why.steps.len()).filter(|_| why.steps.len() < STEPS_MAX).cloned() {
             let node = self.keys.get(&awaited);
@@ -73,8 +77,10 @@ impl WaitGraph {
 
     fn show(&self, holder: &Holder, more: &mut bool) -> WhyHolder {
         let is_live = holder.grant.standing == Standing::Live;
-        let of_session = self.of_session.get(&holder.group).filter(|_| is_live).into_iter().flatten();
-        let all = self.blocking(holder).map(|at| (at, true)).chain(of_session.map(|at| (*at, false)));
+        let named = self.naming(holder).map(|(at, _)| at);
+        let others =
+            named.chain(self.in_children(holder)).chain(self.in_session(holder)).take_while(|_| is_live);
+        let all = self.blocking(holder).map(|at| (at, true)).chain(others.map(|at| (at, false)));
         // Many threads may wait for one key.
         let mut seen = BTreeSet::new();
         let mut distinct = all.filter(|(at, _)| seen.insert(&self.waits[*at].key));

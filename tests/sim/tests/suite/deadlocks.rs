@@ -201,7 +201,7 @@ fn an_hour_of_contention_has_no_deadlock_and_real_ones_are_then_found_within_ten
 
     for (first, size) in [(100, 2), (200, 5)] {
         for n in 0..size {
-            world.add_client(1, n % 2 == 0);
+            world.add_client(1, true);
             let thread = world.threads.len() - 1;
             world.ask(thread, first + n);
             (world.threads[thread].wants, world.threads[thread].busy_until) =

@@ -9,6 +9,7 @@ use palisade_types::{Fence, HolderInfo, Note, SessionId, Signature, SlotRun};
 use tokio::sync::Notify;
 use tokio::task::coop::cooperative;
 
+use crate::caller::Caller;
 use crate::error::{AcquireError, CallError, LostReason};
 
 /// What a grant gives its holder to show: a fence, and its signature if the cluster signs.
@@ -64,15 +65,8 @@ impl State {
     }
 }
 
-/// The task that has made a claim, or outside of tasks the thread.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum CallerId {
-    Task(tokio::task::Id),
-    Thread(std::thread::ThreadId),
-}
-
 pub(crate) struct Report {
-    pub(crate) caller: CallerId,
+    pub(crate) caller: Caller,
     /// Set when the driver has given the claim to the core.
     pub(crate) id: OnceLock<ClaimId>,
     /// The part of its session that it was granted to.
@@ -82,12 +76,17 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// A new report, for a claim of the task or thread that calls this.
-    pub(crate) fn of_caller() -> Report {
-        let caller = tokio::task::try_id()
-            .map_or_else(|| CallerId::Thread(std::thread::current().id()), CallerId::Task);
+    pub(crate) fn new(caller: Caller) -> Report {
         let (id, holder, state, changed) = Default::default();
         Report { caller, id, holder, state, changed }
+    }
+
+    /// Runs a `locked` closure, or one poll of its future, so that claims inside it know of this grant.
+    pub(crate) fn enclose<T>(&self, work: impl FnOnce() -> T) -> T {
+        match self.id.get() {
+            Some(claim) => self.caller.enclose(*claim, work),
+            None => work(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

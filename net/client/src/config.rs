@@ -71,6 +71,9 @@ pub struct ClientConfig {
     /// Whether the client also looks for a shard at the members of other shards. The default is `true`. Set it to
     /// `false` to ask each shard of a single node for its own status.
     pub seeks_shards: bool,
+    /// The owner names of the processes that started this one, nearest first. Deadlock detection assumes that their
+    /// locks may stay held while this client waits. The default is an empty list.
+    pub parent_owners: Vec<String>,
 }
 
 impl ClientConfig {
@@ -89,6 +92,7 @@ impl ClientConfig {
             credentials: None,
             standbys: true,
             seeks_shards: true,
+            parent_owners: Vec::new(),
             call_timeout: Duration::from_secs(10),
             dial_timeout: Duration::from_secs(1),
             silence_timeout: Duration::from_secs(2),

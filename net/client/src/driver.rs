@@ -88,7 +88,7 @@ impl Driver {
             drains: Map::default(),
             claims: Map::default(),
             limits: BTreeSet::new(),
-            explanations: Explanations::new(),
+            explanations: Explanations::new(config.parent_owners.clone()),
             call_timeout: config.call_timeout,
             work_tags: Map::default(),
             replies: Map::default(),

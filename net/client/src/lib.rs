@@ -70,6 +70,7 @@ mod access;
 mod audit;
 mod backup;
 pub mod blocking;
+mod caller;
 mod candidate;
 mod claim;
 mod client;

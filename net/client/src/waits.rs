@@ -10,6 +10,7 @@ use palisade_types::waits::WaitRow;
 use palisade_types::{Key, Reply, ShardId, shard_of};
 
 use crate::client::{Client, unexpected};
+use crate::clock;
 use crate::error::{CallError, name};
 use crate::reads::Answer;
 
@@ -30,7 +31,7 @@ pub async fn read_waits<E, F: Future<Output = Result<Reply, E>>>(
     ask: impl Fn(ShardId, Query) -> F,
     unexpected: impl Fn(&Reply) -> E,
 ) -> Result<Answer<WaitGraph>, E> {
-    let (ask, unexpected) = (&ask, &unexpected);
+    let (ask, unexpected, began) = (&ask, &unexpected, clock::now());
     let pages = |shard: ShardId| async move {
         let (mut all, mut from): (Vec<WaitRow>, u32) = (Vec::new(), 0);
         loop {
@@ -57,7 +58,8 @@ pub async fn read_waits<E, F: Future<Output = Result<Reply, E>>>(
     let is_partial = answers.len() < shards as usize || answers.iter().any(|(.., is_partial)| *is_partial);
     let read = joined(answers.iter().map(|(read, ..)| *read));
     let rows = answers.into_iter().flat_map(|(_, rows, _)| rows).collect();
-    Ok(Answer { value: WaitGraph::new(rows, is_partial), read })
+    let read_ms = clock::now().since(began).as_millis() as u64;
+    Ok(Answer { value: WaitGraph::new(rows, is_partial).read_within(read_ms), read })
 }
 
 impl Client {

@@ -42,7 +42,7 @@ impl Guard {
     }
 
     fn run<T, E>(self, work: impl FnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
-        let result = work(&self);
+        let result = self.inner.report().enclose(|| work(&self));
         drop(self.watchers);
         self.thread.block_on(self.inner.conclude(result))
     }

@@ -93,7 +93,8 @@ groups:
           runbook: docs/on-call.md#a-job-or-a-lock-is-stuck
 
       - alert: PalisadeDeadlock
-        expr: max by (job) (max_over_time(palisade_deadlocks[1m])) > 0
+        expr: max by (job) (palisade_deadlocks) > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Lock holders are deadlocked. Run `palisade status` to see the cycle and how to break it."

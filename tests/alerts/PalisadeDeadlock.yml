@@ -19,3 +19,11 @@ tests:
       - {series: 'palisade_deadlocks{job="palisade", instance="1"}', values: 1 1 0x8}
     alert_rule_test:
       - {alertname: PalisadeDeadlock, eval_time: 3m, exp_alerts: []}
+  - name: is silent for a deadlock that a timeout soon ends, and for a possible deadlock
+    interval: 30s
+    input_series:
+      - {series: 'palisade_deadlocks{job="palisade", instance="1"}', values: 0 0 1 1 0x6}
+      - {series: 'palisade_possible_deadlocks{job="palisade", instance="1"}', values: 1x10}
+    alert_rule_test:
+      - {alertname: PalisadeDeadlock, eval_time: 1m, exp_alerts: []}
+      - {alertname: PalisadeDeadlock, eval_time: 2m, exp_alerts: []}

@@ -122,6 +122,22 @@ fn a_limit_of_the_document_refuses_commands_that_would_wait_and_they_leave_no_se
     until("the twelve refusals are counted", || (counted() >= 12).then_some(()));
 }
 
+#[test]
+fn a_scraper_that_may_read_no_key_counts_deadlocks_and_learns_no_name() {
+    let _one = one_cluster();
+    let cluster = secured();
+    let document = r#"allow = [{ who = ["cn:lock"], may = ["lock"], keys = [""] },
+        { who = ["anonymous"], may = ["backup"] }]"#;
+    std::fs::write(cluster.path("access.toml"), document).unwrap();
+    cluster.prints("./as root access apply access.toml");
+    let _deadlock =
+        cluster.spawn("./as lock lock --advisory payroll -- ./as lock lock --advisory payroll -- true");
+    let metrics = until("the deadlock is counted", || {
+        Some(cluster.ask(1, "/metrics")).filter(|metrics| metrics.contains("\npalisade_deadlocks 1\n"))
+    });
+    assert!(!metrics.contains("payroll"));
+}
+
 fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
     for line in ["status", "access show", "access whoami", "access test --as anonymous backup"] {
         has(&cluster.prints(&format!("palisade {line}")), "no access document");

@@ -1,6 +1,10 @@
 //! `palisade why`, and deadlocks in `status`, the metrics and the HTTP API, on four shards.
 
-use palisade_client::{Client, ClientConfig, Session};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use palisade_client::{Client, ClientConfig, Session, blocking};
 use palisade_types::ClusterVersion;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -57,7 +61,9 @@ fn a_deadlock_of_nested_commands_is_shown_everywhere_and_ends_by_the_printed_com
     }
     // `status` gives the nodes only 3 s.
     until("the status", || {
-        cluster.prints("palisade status 2>&1 || true").contains("holds usd and waits for eur").then_some(())
+        let status = cluster.prints("palisade status 2>&1 || true");
+        (status.starts_with("palisade: deadlock for") && status.contains("holds usd and waits for eur"))
+            .then_some(())
     });
     has(&cluster.prints(&format!("palisade sessions {}", links[0]["session"])), " for usd");
     until("the metric", || (cluster.metric(1, "palisade_deadlocks") == 1).then_some(()));
@@ -95,7 +101,7 @@ async fn cycle(client: &Client, name: &str, size: usize, apart: bool, tasks: &mu
 }
 
 async fn open(client: &Client) -> Session {
-    client.session().ttl(std::time::Duration::from_secs(120)).open().await.expect("a session")
+    client.session().ttl(Duration::from_secs(120)).open().await.expect("a session")
 }
 
 fn deadlocks_are_found_among(waits: usize) {
@@ -116,7 +122,7 @@ fn deadlocks_are_found_among(waits: usize) {
         cycle(&client, "two", 2, false, &mut tasks).await;
         cycle(&client, "five", 5, false, &mut tasks).await;
         let found = async {
-            let mut looks = tokio::time::interval(std::time::Duration::from_millis(500));
+            let mut looks = tokio::time::interval(Duration::from_millis(500));
             loop {
                 looks.tick().await;
                 let deadlocks = client.waits().await.expect("the waits").value.deadlocks();
@@ -125,8 +131,7 @@ fn deadlocks_are_found_among(waits: usize) {
                 }
             }
         };
-        let found =
-            tokio::time::timeout(std::time::Duration::from_secs(60), found).await.expect("the deadlocks");
+        let found = tokio::time::timeout(Duration::from_secs(60), found).await.expect("the deadlocks");
         let mut keys: Vec<_> = found.iter().map(|deadlock| deadlock.links[0].grant.key.as_str()).collect();
         keys.sort_unstable();
         assert_eq!(keys, ["five-0", "two-0"]);
@@ -147,4 +152,133 @@ fn deadlocks_of_two_and_five_sessions_are_found_and_tasks_that_share_a_session_a
 fn they_are_found_among_ten_thousand_waits() {
     let _half = half_the_host();
     deadlocks_are_found_among(10_000);
+}
+
+/// Callers that wait for themselves, and callers that only look like it.
+async fn wait_for_own_keys(client: &Client) {
+    let session = open(client).await;
+    let twice = session.advisory("own").locked(async |_| session.advisory("own").acquire().await);
+    let upgrade =
+        session.advisory("upgrade").shared().locked(async |_| session.advisory("upgrade").acquire().await);
+    let both_hold = tokio::sync::Barrier::new(2);
+    let two_places = || {
+        session.advisory("gpus").of(2).locked(async |_| {
+            both_hold.wait().await;
+            session.advisory("gpus").of(2).acquire().await
+        })
+    };
+    let (polite, other) = (open(client).await, open(client).await);
+    let turn = || polite.advisory("turns").locked(async |_| std::future::pending::<Result<(), ()>>().await);
+    let dispatcher = tokio::spawn(async move {
+        while let Ok(guard) = other.advisory("workers").of(2).acquire().await {
+            tokio::spawn(async move {
+                let _guard = guard;
+                std::future::pending::<()>().await;
+            });
+        }
+    });
+    drop(tokio::join!(twice, upgrade, two_places(), two_places(), turn(), turn(), dispatcher));
+}
+
+/// Runs `work` in the background until the result is dropped.
+fn beside<F: Future<Output = ()> + Send + 'static>(
+    cluster: &Cluster,
+    work: impl FnOnce(Client) -> F + Send + 'static,
+) -> tokio::sync::oneshot::Sender<()> {
+    let (config, (stop, stopped)) = (ClientConfig::new(cluster.endpoints()), tokio::sync::oneshot::channel());
+    std::thread::spawn(|| {
+        run(async {
+            tokio::spawn(work(Client::connect(config).expect("a client")));
+            let _ = stopped.await;
+        })
+    });
+    stop
+}
+
+fn until_why(cluster: &Cluster, key: &str, words: &str) -> String {
+    until(&format!("`why {key}` says: {words}"), || {
+        Some(cluster.prints(&format!("palisade why {key}"))).filter(|why| why.contains(words))
+    })
+}
+
+#[test]
+fn callers_that_wait_for_themselves_are_deadlocked_and_a_dispatcher_only_possibly() {
+    if !is_installed("curl") {
+        return;
+    }
+    let _one = one_cluster();
+    let cluster = four_shards();
+    let _callers = beside(&cluster, async |client| wait_for_own_keys(&client).await);
+    for key in ["own", "upgrade", "gpus"] {
+        until_why(&cluster, key, "force-release");
+    }
+    let why = until_why(&cluster, "workers", "possible deadlock for");
+    assert!(!why.contains("force-release"), "{why}");
+    until_why(&cluster, "turns", "no lock is known to block");
+    until("the metrics", || {
+        (["palisade_deadlocks", "palisade_possible_deadlocks"].map(|name| cluster.metric(1, name)) == [3, 1])
+            .then_some(())
+    });
+    until("the status", || {
+        cluster.prints("palisade --json status || true").contains(r#""possible_deadlocks":1"#).then_some(())
+    });
+    for (answer, path) in [
+        (cluster.object("why workers"), "/possible_deadlock"),
+        (read(&cluster, "locks/why", json!({ "key": "workers" })), "/possible_deadlock"),
+        (read(&cluster, "deadlocks/list", json!({})), "/possible/0"),
+    ] {
+        let possible = answer.pointer(path).unwrap_or(&Value::Null);
+        assert_eq!(
+            json!([possible["links"][0]["key"], possible["command"], answer["deadlock"]]),
+            json!(["workers#0", null, null])
+        );
+    }
+}
+
+#[test]
+fn a_wait_blocks_no_guard_of_a_worker_or_of_another_future() {
+    let _one = one_cluster();
+    let cluster = four_shards();
+    let (pass, passed) = tokio::sync::oneshot::channel();
+    let _callers = beside(&cluster, async |client| {
+        let _busy = tokio::spawn(open(&client).await.advisory("busy").acquire()).await;
+        let session = open(&client).await;
+        let take = |key| session.advisory(key).acquire();
+        let _sibling = FuturesUnordered::from_iter([take("sibling")]).next().await;
+        let (_kept, guard) = (take("kept").await, take("passed").await.expect("a grant"));
+        tokio::spawn(async move {
+            let _ = passed.await;
+            guard.lost().await
+        });
+        drop(tokio::join!(take("busy"), take("later")));
+    });
+    until_why(&cluster, "passed", "the holder has waited");
+    pass.send(()).expect("the worker");
+    for key in ["passed", "sibling", "later"] {
+        until_why(&cluster, key, "perhaps in another thread");
+    }
+    until_why(&cluster, "kept", "the holder has waited");
+}
+
+#[test]
+fn blocking_callers_name_their_locks_and_the_chain_follows_a_child_process_to_the_last_holder() {
+    let _one = one_cluster();
+    let cluster = four_shards();
+    let client = blocking::Client::connect(ClientConfig::new(cluster.endpoints())).expect("a client");
+    let open =
+        |owner: &str| client.session().ttl(Duration::from_secs(120)).owner(owner).open().expect("a session");
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let [parent, middle, last] = [&format!("{host}:{}", std::process::id()), "middle", "last"].map(open);
+    let guards = [parent.advisory("first"), last.advisory("end")].map(|it| it.acquire().expect("a grant"));
+    let thread = std::thread::spawn(move || {
+        let _guard = middle.advisory("guard").acquire();
+        drop(middle.advisory("closure").locked(|_| middle.advisory("end").acquire()));
+    });
+    for key in ["guard", "closure"] {
+        until_why(&cluster, key, "the holder has waited");
+    }
+    let _child = cluster.spawn("palisade lock --advisory guard -- true");
+    has(&until_why(&cluster, "first", "a process that it started"), "no lock is known to block last");
+    drop(guards);
+    thread.join().expect("no panic");
 }

@@ -123,7 +123,12 @@ fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did()
     browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
     browser.sees(
         "main > :first-child",
-        &["Deadlock", "ledger holds eur and waits for usd", "payout holds usd and waits for eur"],
+        &[
+            "Deadlock",
+            "ledger holds eur and waits for usd",
+            "payout holds usd and waits for eur",
+            "may keep running",
+        ],
     );
     browser.value("location.hash = '#/key/eur'");
     browser.sees(&section("Who waits for whom"), &["held by ledger", "waits for usd", "held by payout"]);
@@ -143,6 +148,28 @@ fn a_deadlock_comes_first_and_its_command_ends_it_and_the_history_says_who_did()
     browser.sees(&section("History"), &["force-released", ": deadlock"]);
     browser.value("const form = document.querySelector('.question'); form.at.value = '2001-02-03T04:05'; form.requestSubmit()");
     browser.sees(&section("History"), &["No holders are recorded for that minute"]);
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
+}
+
+#[test]
+fn a_possible_deadlock_is_shown_without_a_command() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let cluster = newest_cluster();
+    // This process stands for a library: it is the owner of the lock, and its child is not told so.
+    let owner = format!("$(uname -n):{}", std::process::id());
+    let mut holder = cluster
+        .spawn(&format!("palisade lock --advisory --owner {owner} k -- sh -c 'echo held; exec sleep 600'"));
+    holder.line();
+    let _child = cluster.spawn("palisade lock --advisory k -- true");
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
+    let shown = browser.sees(&section("Possible deadlocks"), &["holds k and may be waiting for k"]);
+    assert!(!shown.contains("force-release"), "{shown}");
+    browser.value("location.hash = '#/key/k'");
+    browser.sees(&section("Possible deadlock"), &["may just be slow"]);
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
 

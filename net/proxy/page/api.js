@@ -29,7 +29,7 @@
  * @typedef {Owned & { key: string, waited_ms: number, blocks?: boolean }} Wait
  * @typedef {Holder & { key: string, waits: Wait[] }} Blocker
  * @typedef {{ key: string, waiting: number, holders: Blocker[] }} WhyStep
- * @typedef {{ for_ms: number, command: string, links: (Owned & { key: string, awaits: string, waited_ms: number })[] }} Deadlock
+ * @typedef {{ for_ms: number, command?: string, links: (Owned & { key: string, awaits: string, waited_ms: number })[] }} Deadlock
  * @typedef {{ value?: string, value_hex?: string }} Value
  * @typedef {Owned & Value & { key: string, modified: string, lasting?: boolean }} Item
  * @typedef {Value & {
@@ -62,7 +62,8 @@
  *   "jobs/runs": Page<Run>, "pools/list": Page<Pool>, "acts/list": Page<Act>, "sessions/describe": Session,
  *   "notes/get": { note?: Value }, "keys/get": { item?: Item }, "keys/list": Page<Item>, "keys/search": Step<Item>,
  *   "locks/search": Step<Lock>, "locks/list": Page<Lock>, "resources/list": Page<Resource>,
- *   "deadlocks/list": Page<Deadlock>, "locks/why": { steps: WhyStep[], deadlock?: Deadlock, more: boolean },
+ *   "deadlocks/list": Page<Deadlock> & { possible?: Deadlock[] },
+ *   "locks/why": { steps: WhyStep[], deadlock?: Deadlock, possible_deadlock?: Deadlock, more: boolean },
  *   "locks/history": Page<Tenure> & { next?: string, gaps: Gap[], unlisted: number, node: number },
  * }} Answers
  */

@@ -65,8 +65,10 @@ export async function home(cluster) {
   const isLong = !(jobs instanceof Problem) && (jobs.number > 0 || jobs.next !== undefined);
   const failed = isLong && (await jobPage(cluster, "Failed jobs", { failed: true }));
   const pools = await paged("Pools", ROWS, (range) => read("pools/list", { ...range, ...within(cluster) }), (it) => it.key);
+  const [certain = false, possible = false] = await deadlocks(cluster);
   return [
-    await deadlocks(cluster),
+    certain,
+    possible,
     members(cluster),
     charts(cluster),
     withClass("urgent", awaited),

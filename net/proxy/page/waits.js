@@ -20,26 +20,43 @@ const BRANCHES = 5;
  */
 function cycle(cluster, { links, for_ms, command: line }) {
   const link = (/** @type {Deadlock["links"][number]} */ it) =>
-    tag("li", sessionLink(it), " holds ", keyLink(it.key), " and waits for ", keyLink(it.awaits), " ", tag("span.aside", `for ${span(it.waited_ms)}`));
+    tag("li", sessionLink(it), " holds ", keyLink(it.key), line ? " and waits for " : " and may be waiting for ", keyLink(it.awaits), " ", tag("span.aside", `for ${span(it.waited_ms)}`));
+  if (!line) {
+    return tag(
+      "div.cycle",
+      tag("p", `Nothing in this cycle has moved for ${span(for_ms)}:`),
+      tag("ol.chain.warn", links.map(link)),
+      tag("p", "A holder may just be slow while another thread or process waits. Check whether the holders are making progress."),
+    );
+  }
   return tag(
     "div.cycle",
     tag("p", `${links.length === 1 ? "This holder has been waiting for itself" : `These ${count(links.length)} holders have been waiting for each other`} for ${span(for_ms)}:`),
     tag("ol.chain.bad", links.map(link)),
-    command(cluster, "This command ends the deadlock. One holder loses its lock:", line.replace(/^palisade /, "")),
+    tag("p", "The safest way out is to stop one of these processes."),
+    command(cluster, "This command ends the deadlock by taking a lock away. The old holder may keep running without the lock:", line.replace(/^palisade /, "")),
   );
 }
 
-/** @param {Overview} cluster */
+/**
+ * A section for the certain deadlocks, and one for the possible deadlocks.
+ * @param {Overview} cluster
+ */
 export async function deadlocks(cluster) {
-  if (cluster.waiters === 0) return false;
-  const [title, page] = ["Deadlocks", await seldom(DEADLOCKS_EVERY_MS, "deadlocks/list", within(cluster))];
-  if (page instanceof Problem) return !isAbsent(page) && section(title, trouble(page));
-  const note = page.more && tag("p.aside", "Some deadlocks may not be listed, because not all waits could be examined.");
-  if (page.items.length === 0) return note && section(title, note);
-  const sheet = sliced(title, DEADLOCKS_A_PAGE, page.items);
-  const all = section(title, sheet.items.map((it) => cycle(cluster, it)), note, pager(title, sheet));
-  all.firstElementChild?.replaceChildren(page.items.length === 1 ? "Deadlock" : `${count(page.items.length)} deadlocks`);
-  return withClass("alarm.bad.urgent", all);
+  if (cluster.waiters === 0) return [];
+  const page = await seldom(DEADLOCKS_EVERY_MS, "deadlocks/list", within(cluster));
+  if (page instanceof Problem) return [!isAbsent(page) && section("Deadlocks", trouble(page))];
+  const note = () => page.more && tag("p.aside", "Some deadlocks may not be listed, because not all waits could be examined.");
+  const box = (/** @type {string} */ noun, /** @type {string} */ tone, /** @type {Deadlock[]} */ items) => {
+    if (items.length === 0) return false;
+    const title = `${noun}s`;
+    const sheet = sliced(title, DEADLOCKS_A_PAGE, items);
+    const all = section(title, sheet.items.map((it) => cycle(cluster, it)), note(), pager(title, sheet));
+    all.firstElementChild?.replaceChildren(items.length === 1 ? noun : `${count(items.length)} ${title.toLowerCase()}`);
+    return withClass(`alarm.${tone}.urgent`, all);
+  };
+  const boxes = [box("Deadlock", "bad", page.items), box("Possible deadlock", "warn", page.possible ?? [])];
+  return boxes.some(Boolean) ? boxes : [page.more && section("Deadlocks", note())];
 }
 
 /**
@@ -54,7 +71,7 @@ function some(all, line, what) {
 
 /** @param {Wait} wait */
 function waitLine({ key, waited_ms, blocks }) {
-  const aside = `for ${span(waited_ms)}${blocks ? "" : ", possibly in another thread"}`;
+  const aside = `for ${span(waited_ms)}${blocks ? "" : ", possibly in another thread or process"}`;
   return tag("div.awaits", "waits for ", keyLink(key), " ", tag("span.aside", aside));
 }
 
@@ -85,7 +102,7 @@ export async function why(cluster, key) {
   if (cluster.waiters === 0) return false;
   const [title, answer] = ["Who waits for whom", await seldom(CHAINS_EVERY_MS, "locks/why", { key })];
   if (answer instanceof Problem) return !isAbsent(answer) && section(title, trouble(answer));
-  const { steps, deadlock, more } = answer;
+  const { steps, deadlock, possible_deadlock: possible, more } = answer;
   if (!steps.some((step) => step.waiting > 0)) return false;
   const sheet = sliced(title, ROWS, steps);
   const chain = section(
@@ -94,7 +111,12 @@ export async function why(cluster, key) {
     more && tag("p.aside", "The chain may be incomplete, because not all waits could be examined."),
     pager(title, sheet),
   );
-  return tag("div.stack", deadlock && withClass("alarm.bad", section("Deadlock", cycle(cluster, deadlock))), chain);
+  return tag(
+    "div.stack",
+    deadlock && withClass("alarm.bad", section("Deadlock", cycle(cluster, deadlock))),
+    possible && withClass("alarm.warn", section("Possible deadlock", cycle(cluster, possible))),
+    chain,
+  );
 }
 
 /**

@@ -16,7 +16,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::args::LogFormat;
 use crate::args::{Global, variable};
-use crate::exec::terminal;
+use crate::exec::{nesting, terminal};
 use crate::exit::{self, Failure};
 
 /// Holds the id of the only cluster that may be used. A command under a lock inherits it like any other variable.
@@ -56,6 +56,7 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
 pub(super) fn client_for(global: &Global, named_by: &str) -> Result<Client, Failure> {
     let mut config = config(global, named_by)?;
     config.call_timeout = global.timeout;
+    config.parent_owners = nesting::parent_owners(&host());
     let client = start(config)?;
     if terminal::shows_stderr() {
         tokio::spawn(say_what_is_tried(client.clone(), global.endpoints.join(", "), global.timeout));

@@ -183,7 +183,7 @@ async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) 
     Metrics::render(&running.iter().map(|core| (core.shard, &*core.metrics)).collect::<Vec<_>>(), &mut out);
     // The old state of a shard that is behind could show a deadlock that never was.
     let current = node.each.iter().filter(|shard| shard.report.is_some() && shard.health.node.is_none());
-    reads::render_deadlocks(&current.map(|shard| &shard.core).collect::<Vec<_>>(), &caller, &mut out).await;
+    reads::render_deadlocks(&current.map(|shard| &shard.core).collect::<Vec<_>>(), &mut out).await;
     let answering = node.each.iter().filter(|shard| shard.report.is_some());
     reads::render_jobs(answering.map(|shard| &shard.core).collect(), caller, &mut out).await;
     heartbeats(&running, &mut out);

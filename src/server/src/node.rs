@@ -263,6 +263,11 @@ impl Node {
                 let (caller, query) = *asked;
                 self.group.read(now, caller, query, reply);
             }
+            Event::Waits(from, reply) => {
+                if let Some(shard) = self.group.shard() {
+                    drop(reply.send(shard.all_waits(now, from)));
+                }
+            }
             Event::Searched(conn, id, reply) => self.group.reply(conn, id, *reply),
             Event::Resolved { address, result } => self.cluster.peers.on_resolved(&address, result, now),
             Event::Handshakes(all) => {

@@ -7,9 +7,9 @@ use core::time::Duration;
 use palisade_machine::Machine;
 use palisade_raft::{Raft, Role};
 use palisade_types::access::Document;
-use palisade_types::reply::{Difference, NodeStatus, REPAIR_ROLE};
+use palisade_types::reply::{Consistency, Difference, NodeStatus, REPAIR_ROLE, ReadMark};
 use palisade_types::{
-    ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, SessionId, SnapshotId,
+    ClusterVersion, ConnId, Holding, LogIndex, Members, NodeId, Refusal, Reply, SessionId, SnapshotId, Time,
 };
 use palisade_wal::{Repair, Wal};
 
@@ -87,6 +87,16 @@ impl Shard {
     /// The state machine, for checkers and reads of this node's own state.
     pub fn machine(&self) -> &Machine {
         &self.replica.machine
+    }
+
+    /// A page of the waits for all keys, from what this node has applied. No permission is checked, so the rows must
+    /// not leave the node.
+    pub fn all_waits(&self, now: Time, from: u32) -> Reply {
+        let machine = &self.replica.machine;
+        let (rows, next) =
+            machine.list_waits(None, |_| true, from, machine.stamp(self.replica.clock.now_ms(now)));
+        let read = ReadMark { consistency: Consistency::Stale, revision: machine.applied() };
+        Reply::Waits { read, rows, next, is_partial: false }
     }
 
     /// The consensus, for checkers.

@@ -8,7 +8,7 @@ use palisade_wire::Request;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::reads::{Found, Page, found, page};
+use super::reads::{Found, found};
 use crate::answer::Json;
 use crate::call::{Call, with_token};
 use crate::fields::{Consistency, Digits, Fence, Name, Session, SessionName, Shard, Ticket};
@@ -17,7 +17,7 @@ use crate::problem::{Code, Problem};
 use crate::reader::{Reader, named};
 use crate::rows::Standing;
 
-/// An answer lists at most this many deadlocks.
+/// An answer lists at most this many certain deadlocks, and as many possible ones.
 const DEADLOCKS_MAX: usize = 100;
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -28,7 +28,7 @@ pub(super) fn operations() -> Vec<Operation> {
     );
     vec![
         Operation::read("/v1/locks/why", "Trace the chain of holders and waits that blocks a key.", why),
-        Operation::read("/v1/deadlocks/list", "List deadlocks, oldest first.", list),
+        Operation::read("/v1/deadlocks/list", "List certain and possible deadlocks, oldest first.", list),
         explain.refuses(&[Code::OtherShard, Code::SessionEnded]).alone(),
     ]
 }
@@ -61,9 +61,12 @@ struct WhyRequest {
 struct Why {
     /// The requested key, followed by each key that a holder in an earlier step is waiting for.
     steps: Vec<Step>,
-    /// The deadlock that includes or blocks the key.
+    /// The certain deadlock that includes or blocks the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     deadlock: Option<Deadlock>,
+    /// The possible deadlock that includes or blocks the key, if there is no certain one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    possible_deadlock: Option<Cycle>,
     /// Whether some keys, holders or waits may be missing from the response.
     more: bool,
 }
@@ -121,8 +124,8 @@ pub(super) struct HoldersWait {
     owner: Option<Name>,
     /// How long the wait has lasted, in milliseconds.
     waited_ms: u64,
-    /// Whether the holder is blocked until this wait ends. If false, the wait may belong to another thread in the
-    /// holder's session.
+    /// Whether the holder is known to be blocked until this wait ends. If false, the wait may belong to another thread
+    /// in the holder's session, or to a child process.
     blocks: bool,
 }
 
@@ -141,10 +144,16 @@ impl From<palisade_client::Wait> for HoldersWait {
 
 #[derive(Serialize, JsonSchema)]
 struct Deadlock {
-    /// How long the deadlock has lasted, in milliseconds.
-    for_ms: u64,
-    /// A shell command that ends the deadlock.
+    #[serde(flatten)]
+    cycle: Cycle,
+    /// A shell command that ends the deadlock. The old holder may keep running without the lock.
     command: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Cycle {
+    /// How long the cycle has lasted, in milliseconds.
+    for_ms: u64,
     /// The holders in the cycle. Each holder waits for the key of the next holder, and the last holder waits for the
     /// key of the first.
     links: Vec<Link>,
@@ -162,13 +171,18 @@ struct Link {
 
 impl From<palisade_client::Deadlock> for Deadlock {
     fn from(deadlock: palisade_client::Deadlock) -> Deadlock {
-        let (for_ms, command) = (deadlock.for_ms(), deadlock.command());
+        Deadlock { command: deadlock.command(), cycle: deadlock.into() }
+    }
+}
+
+impl From<palisade_client::Deadlock> for Cycle {
+    fn from(deadlock: palisade_client::Deadlock) -> Cycle {
         let link = |DeadlockLink { grant, wait, .. }| Link {
             grant: grant.into(),
             awaits: Name(wait.key),
             waited_ms: wait.waited_ms,
         };
-        Deadlock { for_ms, command, links: deadlock.links.into_iter().map(link).collect() }
+        Cycle { for_ms: deadlock.for_ms(), links: deadlock.links.into_iter().map(link).collect() }
     }
 }
 
@@ -187,7 +201,8 @@ async fn why(reader: Reader, WhyRequest { key: Name(key), consistency }: WhyRequ
     };
     let why = graph.value.why(&key);
     let steps = why.steps.into_iter().map(step).collect();
-    found(graph.read, Why { steps, deadlock: why.deadlock.map(Into::into), more: why.more })
+    let (deadlock, possible_deadlock) = (why.deadlock.map(Into::into), why.possible_deadlock.map(Into::into));
+    found(graph.read, Why { steps, deadlock, possible_deadlock, more: why.more })
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -198,12 +213,23 @@ struct ListDeadlocks {
     consistency: Option<Consistency>,
 }
 
-async fn list(reader: Reader, request: ListDeadlocks) -> Found<Page<Deadlock>> {
+#[derive(Serialize, JsonSchema)]
+struct DeadlockPage {
+    /// The certain deadlocks: every waiting caller has said that it holds its lock.
+    items: Vec<Deadlock>,
+    /// The possible deadlocks. Their holders may just be slow.
+    possible: Vec<Cycle>,
+    /// Whether some deadlocks may be missing from the response.
+    more: bool,
+}
+
+async fn list(reader: Reader, request: ListDeadlocks) -> Found<DeadlockPage> {
     let graph = wait_graph(&reader, request.shards, request.consistency, None).await?;
-    let mut deadlocks = graph.value.deadlocks();
-    let more = deadlocks.len() > DEADLOCKS_MAX || graph.value.is_partial();
-    deadlocks.truncate(DEADLOCKS_MAX);
-    page(graph.read, deadlocks, more)
+    let (certain, possible) = graph.value.certain_and_possible_deadlocks();
+    let more = certain.len().max(possible.len()) > DEADLOCKS_MAX || graph.value.is_partial();
+    let items = certain.into_iter().take(DEADLOCKS_MAX).map(Into::into).collect();
+    let possible = possible.into_iter().take(DEADLOCKS_MAX).map(Into::into).collect();
+    found(graph.read, DeadlockPage { items, possible, more })
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -214,7 +240,8 @@ struct Explain {
     ticket: Ticket,
     /// The key that the claim is waiting for.
     key: Name,
-    /// The fences of the locks that the waiting thread or task holds.
+    /// The fences of the locks that the waiting thread or task holds. If the caller holds the awaited key or a place of
+    /// the awaited pool, and cannot have passed that grant to a worker, list the first fence twice.
     #[schemars(length(max = HOLDING_MAX))]
     holding: Vec<Fence>,
 }

@@ -52,16 +52,15 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
         .map(|it| it.shard)
         .collect();
     let deadlocks = why::deadlocks_in(&client, &led).await;
+    deadlocks.iter().flatten().flat_map(|of_kind| why::reports(of_kind)).for_each(|text| remark(&text));
+    let deadlocks = deadlocks.map(|kinds| kinds.map(|of_kind| of_kind.len()));
     if global.json || !terminal::shows_stdout() {
-        surveys
-            .iter()
-            .try_for_each(|survey| lines::print(global, shards, survey, deadlocks.as_ref().map(Vec::len)))?;
+        surveys.iter().try_for_each(|survey| lines::print(global, shards, survey, deadlocks))?;
         // Stdout has a line for each endpoint, and these may be few.
         told(shards, surveys.iter().filter_map(degradation)).iter().for_each(|text| remark(text));
     } else {
         table::show(shards, &surveys)?;
     }
-    why::reports(deadlocks.as_deref().unwrap_or_default()).for_each(|text| remark(&text));
     let warnings = surveys.iter().flat_map(|survey| warnings(survey).map(|text| (survey.shard, text)));
     told(shards, warnings).iter().for_each(|text| remark(text));
     if let Some(wrong) = surveys.iter().find_map(|survey| survey.wrong_cluster(connect::meant(global))) {

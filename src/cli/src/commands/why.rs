@@ -50,19 +50,23 @@ async fn notes_on(client: &Client, how: How, key: &str) -> Option<Vec<String>> {
     Some(stored.out_of_service().map(|(what, how)| format!("{}: {what} {how}", word(key))).collect())
 }
 
-/// The deadlocks in these shards. They are not known if a leader does not answer or is too old, or if the client may read no key.
-pub(crate) async fn deadlocks_in(client: &Client, shards: &[ShardId]) -> Option<Vec<Deadlock>> {
+/// The certain and the possible deadlocks in these shards. They are not known if a leader does not answer or is too old,
+/// or if the client may read no key.
+pub(crate) async fn deadlocks_in(client: &Client, shards: &[ShardId]) -> Option<[Vec<Deadlock>; 2]> {
     if shards.is_empty() {
         return None;
     }
-    client.waits_in(shards).await.ok().map(|graph| graph.value.deadlocks())
+    client.waits_in(shards).await.ok().map(|graph| graph.value.certain_and_possible_deadlocks().into())
 }
 
-/// What `status` says about deadlocks.
+/// What `status` says about deadlocks of one kind.
 pub(crate) fn reports(deadlocks: &[Deadlock]) -> impl Iterator<Item = String> {
-    let others = deadlocks.len().checked_sub(SHOWN_MAX).filter(|others| *others > 0);
-    let shown = deadlocks.iter().take(SHOWN_MAX).map(deadlock_text);
-    shown.chain(others.map(|others| format!("and {others} more deadlocks")))
+    let others = |next| format!("and {} more {}s", deadlocks.len() - SHOWN_MAX, kind(next));
+    deadlocks.iter().take(SHOWN_MAX).map(deadlock_text).chain(deadlocks.get(SHOWN_MAX).map(others))
+}
+
+fn kind(deadlock: &Deadlock) -> &'static str {
+    if deadlock.is_certain { "deadlock" } else { "possible deadlock" }
 }
 
 fn who(owner: Option<&str>, session: palisade_client::SessionId) -> String {
@@ -72,16 +76,28 @@ fn who(owner: Option<&str>, session: palisade_client::SessionId) -> String {
 fn deadlock_text(deadlock: &Deadlock) -> String {
     let link = |DeadlockLink { grant, wait, .. }: &DeadlockLink| {
         let holder = who(grant.owner.as_deref(), grant.session);
-        format!("\n  {holder} holds {} and waits for {}", word(&grant.key), word(&wait.key))
+        let waits = if wait.blocks { "waits" } else { "may be waiting" };
+        format!("\n  {holder} holds {} and {waits} for {}", word(&grant.key), word(&wait.key))
     };
     let links: String = deadlock.links.iter().map(link).collect();
-    format!(
-        "deadlock for {}:{links}\n\
-         hint: to end the deadlock, stop one of these processes, or take a lock away with the command below. \
-         The old holder may keep running without the lock:\n  {}",
-        span(deadlock.for_ms()),
-        deadlock.command()
-    )
+    let hint = if deadlock.is_certain {
+        format!(
+            "to end the deadlock, stop one of these processes, or take a lock away with the command below. \
+             The old holder may keep running without the lock:\n  {}",
+            deadlock.command()
+        )
+    } else {
+        "a holder may just be slow while another thread or process waits. Check whether the holders are making \
+         progress".to_owned()
+    };
+    format!("{} for {}:{links}\nhint: {hint}", kind(deadlock), span(deadlock.for_ms()))
+}
+
+/// The nearest holder from which the chain leads to no other key.
+fn end_of_chain(why: &Why) -> Option<&WhyHolder> {
+    why.steps.iter().find_map(|step| {
+        step.holders.iter().find(|holder| holder.waits.iter().all(|wait| wait.key == step.key))
+    })
 }
 
 /// The chain as a tree, and what follows from it.
@@ -99,18 +115,18 @@ fn why_text(why: &Why, notes: Vec<String>) -> String {
         );
     }
     let holders = || why.steps.iter().flat_map(|step| &step.holders);
-    let verdict = if let Some(deadlock) = &why.deadlock {
+    let verdict = if let Some(deadlock) = why.deadlock.as_ref().or(why.possible_deadlock.as_ref()) {
         deadlock_text(deadlock)
     } else if has_cycle {
-        "These waits form a cycle. This is a deadlock unless one of the holders can continue, for example in \
-         another thread."
+        "These waits form a cycle, but a holder may still continue, for example in another thread. If nothing \
+         moves, run this command again in a minute."
             .to_owned()
     } else if let Some(dead) = holders().find(|holder| holder.grant.standing == Standing::Quarantined) {
         let session = dead.grant.session;
         format!(
             "hint: once that process is dead, run: palisade report-dead --session {session} --evidence TEXT"
         )
-    } else if let Some(last) = holders().find(|holder| !holder.waits.iter().any(|wait| wait.blocks)) {
+    } else if let Some(last) = end_of_chain(why) {
         let holder = who(last.grant.owner.as_deref(), last.grant.session);
         format!("hint: no lock is known to block {holder}; if it takes too long, check that process")
     } else {
@@ -163,7 +179,10 @@ impl<'a> Tree<'a> {
 
     fn wait(&mut self, grant: &Grant, wait: &'a Wait) {
         let waiter = match (wait.blocks, wait.owner == grant.owner) {
-            (false, _) => "the same session, perhaps in another thread,".to_owned(),
+            (false, false) => {
+                format!("a process that it started, {},", who(wait.owner.as_deref(), wait.session))
+            }
+            (false, true) => "the same session, perhaps in another thread,".to_owned(),
             (true, true) => "the holder".to_owned(),
             (true, false) => format!("a command under it, {},", who(wait.owner.as_deref(), wait.session)),
         };
@@ -230,8 +249,13 @@ fn why_json(why: &Why) -> Value {
     let deadlock = |deadlock: &Deadlock| {
         let links: Value =
             deadlock.links.iter().map(|it| holder(&it.grant, std::slice::from_ref(&it.wait))).collect();
-        json!({ "for_ms": deadlock.for_ms(), "command": deadlock.command(), "links": links })
+        let mut object = json!({ "for_ms": deadlock.for_ms(), "links": links });
+        if deadlock.is_certain {
+            object["command"] = deadlock.command().into();
+        }
+        object
     };
     let steps: Value = why.steps.iter().map(step).collect();
-    json!({ "steps": steps, "deadlock": why.deadlock.as_ref().map(deadlock), "more": why.more })
+    let [certain, possible] = [&why.deadlock, &why.possible_deadlock].map(|it| it.as_ref().map(deadlock));
+    json!({ "steps": steps, "deadlock": certain, "possible_deadlock": possible, "more": why.more })
 }

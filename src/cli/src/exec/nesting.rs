@@ -26,6 +26,19 @@ pub(crate) fn holding(fence: &Fence) -> (&'static str, String) {
     (HOLDING_VARIABLE, format!("{around}\n{}", fence.to_ascii()).trim_start_matches('\n').to_owned())
 }
 
+/// The default owner names of the nearest processes above this one. A program that holds a lock through a library does
+/// not set [`HOLDING_VARIABLE`] for its children, so only these names connect our wait to its lock.
+pub(crate) fn parent_owners(host: &str) -> Vec<String> {
+    /// Leaves room for a shell and two wrappers, such as `timeout`, below the holder.
+    const PARENTS_MAX: usize = 4;
+    let parent_of = |pid: &u32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
+    };
+    let parents = std::iter::successors(Some(std::os::unix::process::parent_id()), parent_of);
+    parents.take_while(|pid| *pid != 0).take(PARENTS_MAX).map(|pid| format!("{host}:{pid}")).collect()
+}
+
 fn around() -> String {
     std::env::var(VARIABLE).unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! What the administration port reads of the state, always with the rights of its caller: the live page, the number
-//! of deadlocks, and the series of each job.
+//! What the administration port reads of the state: the live page and the series of each job, with the rights of its
+//! caller, and the number of deadlocks.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -59,23 +59,25 @@ pub(super) async fn page(
         .unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
 }
 
-/// Appends the number of deadlocks among the keys that the caller may read, in these shards.
-pub(super) async fn render_deadlocks(cores: &[&CoreView], caller: &Arc<Caller>, out: &mut String) {
+/// Appends the numbers of deadlocks in these shards. Like the number of waiters, they cover all keys and name none, so
+/// they need no permission to read.
+pub(super) async fn render_deadlocks(cores: &[&CoreView], out: &mut String) {
     let Some(first) = cores.first() else { return };
     let shards: Vec<ShardId> = cores.iter().map(|core| core.shard).collect();
     let ask = |shard, query| async move {
         let core = cores.iter().find(|core| core.shard == shard).ok_or(())?;
-        read(core, Arc::clone(caller), query).await.map_err(drop)
+        let Query::ListWaits { from, .. } = query else { return Err(()) };
+        request(core, |reply| Event::Waits(from, reply)).await.map_err(drop)
     };
-    if let Ok(graph) = read_waits((&shards, first.shards), None, ask, |_| ()).await {
-        metrics::header(
-            out,
-            "palisade_deadlocks",
-            "gauge",
-            "Deadlocks: cycles of holders that wait for each other.",
-        );
+    let Ok(graph) = read_waits((&shards, first.shards), None, ask, |_| ()).await else { return };
+    let (certain, possible) = graph.value.certain_and_possible_deadlocks();
+    for (name, help, found) in [
+        ("palisade_deadlocks", "Certain deadlocks: cycles of holders that wait for each other.", certain),
+        ("palisade_possible_deadlocks", "Stalled cycles of waits whose holders may just be slow.", possible),
+    ] {
+        metrics::header(out, name, "gauge", help);
         // Writing to a String cannot fail.
-        let _ = writeln!(out, "palisade_deadlocks {}", graph.value.deadlocks().len());
+        let _ = writeln!(out, "{name} {}", found.len());
     }
 }
 

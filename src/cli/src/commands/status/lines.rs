@@ -16,7 +16,7 @@ pub(super) fn print(
     global: &Global,
     shards: u32,
     survey: &Survey,
-    deadlocks: Option<usize>,
+    deadlocks: Option<[usize; 2]>,
 ) -> Result<(), Failure> {
     let mut out = Output::new(global.json);
     let mut line = |json: &dyn Fn() -> Value, text: &dyn Fn() -> String| {
@@ -39,7 +39,8 @@ pub(super) fn print(
                 &|| {
                     let mut all = as_json(endpoint, status);
                     all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
-                    all["deadlocks"] = deadlocks.into();
+                    all["deadlocks"] = deadlocks.map(|[certain, _]| certain).into();
+                    all["possible_deadlocks"] = deadlocks.map(|[_, possible]| possible).into();
                     all["access_revision"] = access.map(|revision| revision.0).into();
                     let verdict = health.iter().flat_map(status::health_fields);
                     for (name, value) in host.iter().flat_map(status::host_fields).chain(verdict) {

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use palisade_client::{Client, ClientConfig, Session, blocking};
 use palisade_types::ClusterVersion;
 use serde_json::{Value, json};
@@ -90,12 +88,14 @@ async fn cycle(client: &Client, name: &str, size: usize, apart: bool, tasks: &mu
         let (own, next, all_hold) =
             (format!("{name}-{n}"), format!("{name}-{}", (n + 1) % size), all_hold.clone());
         tasks.spawn(async move {
-            let _held = session.advisory(own).acquire().await.expect("a grant");
-            all_hold.wait().await;
-            // A second wait, so that only the client's explanation can show the deadlock.
-            let _other = (!apart).then(|| tokio::spawn(session.advisory("slow-0").acquire()));
-            let waiting = session.advisory(next).acquire();
-            if apart { drop(tokio::spawn(waiting).await) } else { drop(waiting.await) }
+            let held = session.advisory(own).locked(async |_| {
+                all_hold.wait().await;
+                // A second wait, so that only the client's explanation can show the deadlock.
+                let _other = (!apart).then(|| tokio::spawn(session.advisory("slow-0").acquire()));
+                let waiting = session.advisory(next).acquire();
+                if apart { tokio::spawn(waiting).await.expect("no panic") } else { waiting.await }
+            });
+            drop(held.await);
         });
     }
 }
@@ -236,28 +236,25 @@ fn callers_that_wait_for_themselves_are_deadlocked_and_a_dispatcher_only_possibl
 }
 
 #[test]
-fn a_wait_blocks_no_guard_of_a_worker_or_of_another_future() {
+fn a_wait_blocks_its_closures_and_its_set_but_a_guard_only_possibly() {
     let _one = one_cluster();
     let cluster = four_shards();
-    let (pass, passed) = tokio::sync::oneshot::channel();
     let _callers = beside(&cluster, async |client| {
-        let _busy = tokio::spawn(open(&client).await.advisory("busy").acquire()).await;
         let session = open(&client).await;
-        let take = |key| session.advisory(key).acquire();
-        let _sibling = FuturesUnordered::from_iter([take("sibling")]).next().await;
-        let (_kept, guard) = (take("kept").await, take("passed").await.expect("a grant"));
-        tokio::spawn(async move {
-            let _ = passed.await;
-            guard.lost().await
-        });
-        drop(tokio::join!(take("busy"), take("later")));
+        let _guard = session.advisory("z-guard").acquire().await;
+        let sibling =
+            session.advisory("sibling").locked(async |_| std::future::pending::<Result<(), ()>>().await);
+        let closure = session
+            .advisory("closure")
+            .locked(async |_| session.lock_all(["set", "z-guard"]).acquire().await);
+        let job = session.once("job", "slot", async |_| closure.await);
+        drop(tokio::join!(sibling, job));
     });
-    until_why(&cluster, "passed", "the holder has waited");
-    pass.send(()).expect("the worker");
-    for key in ["passed", "sibling", "later"] {
-        until_why(&cluster, key, "perhaps in another thread");
+    for key in ["job", "closure", "set"] {
+        until_why(&cluster, key, "the holder has waited");
     }
-    until_why(&cluster, "kept", "the holder has waited");
+    until_why(&cluster, "z-guard", "possible deadlock for");
+    assert!(!until_why(&cluster, "sibling", "perhaps in another thread").contains("the holder has waited"));
 }
 
 #[test]
@@ -274,9 +271,7 @@ fn blocking_callers_name_their_locks_and_the_chain_follows_a_child_process_to_th
         let _guard = middle.advisory("guard").acquire();
         drop(middle.advisory("closure").locked(|_| middle.advisory("end").acquire()));
     });
-    for key in ["guard", "closure"] {
-        until_why(&cluster, key, "the holder has waited");
-    }
+    until_why(&cluster, "closure", "the holder has waited");
     let _child = cluster.spawn("palisade lock --advisory guard -- true");
     has(&until_why(&cluster, "first", "a process that it started"), "no lock is known to block last");
     drop(guards);

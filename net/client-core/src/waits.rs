@@ -46,14 +46,16 @@ impl Evidence {
 
 /// Builds the explanation of a wait.
 ///
-/// `keeps_all` says that the caller cannot have passed any of the `grants` to a worker. `parents` are the owner names of
-/// the processes that started the caller's process.
-pub fn explanation(grants: &[GrantId], keeps_all: bool, parents: &[String]) -> HeldGrants {
-    let repeated = grants.first().filter(|_| keeps_all);
-    let mut all: Vec<GrantId> = repeated.into_iter().chain(grants).copied().collect();
-    // A full list would mean that grants may be missing.
+/// The `grants` must be sure to stay held until the wait ends. `is_complete` says that the caller has no others.
+/// `parents` are the owner names of the processes that started the caller's process.
+pub fn explanation(grants: &[GrantId], is_complete: bool, parents: &[String]) -> HeldGrants {
+    let mut all: Vec<GrantId> = grants.first().into_iter().chain(grants).copied().collect();
+    // A full list means that grants may be missing.
     let room = (HOLDING_MAX - 1).saturating_sub(all.len());
     all.extend(parents.iter().take(room).map(|owner| parent_id(owner)));
+    if !is_complete {
+        all.resize(HOLDING_MAX, GrantId(0));
+    }
     HeldGrants::new(all)
 }
 

@@ -12,10 +12,8 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::connect(ClientConfig::new(["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]))?;
 //! let session = client.session().owner("batch-2").open()?;
-//! let guard = session.fenced("reports/daily", "reports-bucket").acquire()?;
 //! // The resource rejects the write if it has seen a newer fence.
-//! write(guard.fence(), "totals")?;
-//! guard.release()?;
+//! session.fenced("reports/daily", "reports-bucket").locked(|guard| write(guard.fence(), "totals"))?;
 //! session.close()?;
 //! # Ok(())
 //! # }

@@ -81,14 +81,6 @@ impl Report {
         Report { caller, id, holder, state, changed }
     }
 
-    /// Runs a `locked` closure, or one poll of its future, so that claims inside it know of this grant.
-    pub(crate) fn enclose<T>(&self, work: impl FnOnce() -> T) -> T {
-        match self.id.get() {
-            Some(claim) => self.caller.enclose(*claim, work),
-            None => work(),
-        }
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -9,9 +9,10 @@
 //!
 //! let client = Client::connect(ClientConfig::new(["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]))?;
 //! let session = client.session().owner("worker-3").open().await?;
-//! let guard = session.fenced("reports/daily", "reports-bucket").acquire().await?;
-//! println!("send this with every write: {}", guard.fence());
-//! guard.release().await?;
+//! session.fenced("reports/daily", "reports-bucket").locked(async |guard| {
+//!     println!("send this with every write: {}", guard.fence());
+//!     Ok::<_, std::io::Error>(())
+//! }).await?;
 //! session.close().await?;
 //! # Ok(())
 //! # }

@@ -127,7 +127,7 @@ impl Request {
         let is_place = matches!(spec, ClaimSpec::Place(..));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
-        let report = Arc::new(Report::new(Caller::current().await));
+        let report = Arc::new(Report::new(Caller::current()));
         let reporter = Reporter::of(report.clone());
         handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;
         // Dropping the future from here on abandons the claim, also one that is granted meanwhile.
@@ -432,7 +432,6 @@ impl Guard {
     /// # }
     /// ```
     pub fn fence(&self) -> &Fence {
-        self.claim.report.caller.note_use();
         &self.shown.0
     }
 
@@ -447,7 +446,6 @@ impl Guard {
     /// Returns the fence and its [signature](Guard::signature) in the form that a verifier accepts, or `None` if the
     /// fence is not signed.
     pub fn signed_fence(&self) -> Option<SignedFence> {
-        self.claim.report.caller.note_use();
         let (fence, signature) = self.shown.clone();
         Some(SignedFence { fence, signature: signature? })
     }
@@ -489,7 +487,6 @@ impl Guard {
     /// Returns how long you can rely on the lock without another renewal, or zero if the lock is lost. Use it as the
     /// timeout of a call made under the lock.
     pub fn remaining(&self) -> Duration {
-        self.claim.report.caller.note_use();
         match self.lost_by_now() {
             Some(_) => Duration::ZERO,
             None => self.claim.handle.lease.remaining().min(self.hold_left()),
@@ -532,7 +529,6 @@ impl Guard {
     /// # }
     /// ```
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
-        self.claim.report.caller.note_use();
         self.report().lost()
     }
 

@@ -1,8 +1,8 @@
 //! Running a closure under a lock.
 
-use std::future::poll_fn;
 use std::pin::pin;
 
+use crate::caller::enclose_async;
 use crate::client::Client;
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::lock::{AdvisoryRequest, FencedRequest, Guard};
@@ -30,15 +30,14 @@ impl<E> From<CallError> for LockedError<E> {
 
 impl Guard {
     async fn run<T, E>(self, work: impl AsyncFnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
-        let enclosed = async {
-            let (report, mut work) = (self.report(), pin!(work(&self)));
-            poll_fn(|cx| report.enclose(|| work.as_mut().poll(cx))).await
-        };
-        let result = tokio::select! {
-            // Work must not go on, or begin, under a lock that is known to be lost.
-            biased;
-            reason = self.lost() => return Err(LockedError::Lost(reason)),
-            result = enclosed => result,
+        let result = {
+            let (claim, work) = (self.lend(), pin!(work(&self)));
+            tokio::select! {
+                // Work must not go on, or begin, under a lock that is known to be lost.
+                biased;
+                reason = self.lost() => return Err(LockedError::Lost(reason)),
+                result = enclose_async(claim.as_slice(), work) => result,
+            }
         };
         self.conclude(result).await
     }

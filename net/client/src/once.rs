@@ -2,12 +2,14 @@
 
 use std::num::NonZeroU16;
 use std::ops::Deref;
+use std::pin::pin;
 use std::time::Duration;
 
 use palisade_client_core::OnceSpec;
 use palisade_types::{Class, Refusal, RunState, SlotRun};
 use palisade_wire::Wait;
 
+use crate::caller::enclose_async;
 use crate::command::{ClaimSpec, HolderWrite};
 use crate::error::{AcquireError, CallError, LostReason, name};
 use crate::lock::{Claimed, Guard, Queued, Request, wait_of, waiting_methods};
@@ -127,11 +129,14 @@ impl JobRequest {
             Turn::Run(run) => run,
             Turn::Over(last) => return skipped(last),
         };
-        let result = tokio::select! {
-            // Work must not go on, or begin, under a lock that is known to be lost.
-            biased;
-            reason = run.lost() => return Err(OnceError::Lost(reason)),
-            result = work(&run) => result,
+        let result = {
+            let (claim, work) = (run.lend(), pin!(work(&run)));
+            tokio::select! {
+                // Work must not go on, or begin, under a lock that is known to be lost.
+                biased;
+                reason = run.lost() => return Err(OnceError::Lost(reason)),
+                result = enclose_async(claim.as_slice(), work) => result,
+            }
         };
         run.conclude(result).await
     }

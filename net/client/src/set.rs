@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Once};
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -11,9 +12,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use palisade_types::waits::HOLDING_MAX;
 use palisade_types::{Class, Fence, Mode, Time};
 use palisade_wire::Wait;
 
+use crate::caller::enclose_async;
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::lock::{Guard, Request, wait_of};
 use crate::reentry::{self, Grants, Holder, Level};
@@ -276,7 +279,7 @@ impl SetRequest {
     /// It borrows mutably, so that its future is `Send`.
     async fn attempt(&mut self, deadline: Option<Time>) -> Result<SetGuard, SetError> {
         let mut set = SetGuard { guards: Vec::with_capacity(self.requests.len()) };
-        let mut losses = FuturesUnordered::new();
+        let (mut losses, mut claims) = (FuturesUnordered::new(), Vec::new());
         for named in &mut self.requests {
             let mut request = Request::new(self.handle.clone(), named.key.clone(), named.class);
             (request.resource, request.mode) = (named.resource.clone(), self.mode);
@@ -286,15 +289,18 @@ impl SetRequest {
             };
             let key = request.key.clone();
             let late = deadline.is_some() && request.wait == Wait::No;
+            let newest = &claims[claims.len().saturating_sub(HOLDING_MAX)..];
             // Asked for all the same when the time is over: it may be free.
+            let acquire = pin!(request.acquire());
             let acquired = tokio::select! {
                 biased;
                 Some((key, reason)) = losses.next() => return Err(SetError::Lost { key, reason }),
-                acquired = request.acquire() => acquired,
+                acquired = enclose_async(newest, acquire) => acquired,
             };
             match acquired {
                 Ok(guard) => {
                     losses.push(loss_of(&guard));
+                    claims.extend(guard.report().id.get().copied());
                     set.guards.push(guard);
                 }
                 Err(AcquireError::Held { .. }) if late => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{AdvisoryRequest, FencedRequest, Guard, Watchers};
+use crate::caller::enclose;
 use crate::reentry::{self, Grants, Level};
 use crate::{AcquireError, CallError, LockedError};
 
@@ -42,7 +43,7 @@ impl Guard {
     }
 
     fn run<T, E>(self, work: impl FnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
-        let result = self.inner.report().enclose(|| work(&self));
+        let result = enclose(self.inner.lend().as_slice(), || work(&self));
         drop(self.watchers);
         self.thread.block_on(self.inner.conclude(result))
     }

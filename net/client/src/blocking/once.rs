@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use super::{Guard, JobRequest, Session, Thread, Watchers};
+use crate::caller::enclose;
 use crate::once::skipped;
 use crate::{AcquireError, CallError, Once, OnceError, SlotRun, Turn};
 
@@ -71,7 +72,7 @@ impl JobRequest {
         match self.begin()? {
             Turn::Over(last) => skipped(last),
             Turn::Run(run) => {
-                let result = work(&run);
+                let result = enclose(run.guard.inner.lend().as_slice(), || work(&run));
                 let (thread, run) = run.into_async();
                 thread.block_on(run.conclude(result))
             }

@@ -25,8 +25,6 @@ pub(super) struct ClaimEntry {
     pub(super) fence: Option<Fence>,
     /// The call that explains its wait.
     pub(super) explaining: Option<CallId>,
-    /// When it was asked for or, after the grant, granted, as a number that rises with each such event.
-    pub(super) sequence: u64,
     is_job: bool,
     is_campaign: bool,
     /// The cluster has said why the claim must wait.
@@ -79,7 +77,6 @@ impl Driver {
             reporter,
             fence,
             explaining,
-            sequence: self.explanations.next_sequence(),
             is_job,
             is_campaign,
             was_answered: false,
@@ -176,7 +173,6 @@ impl Driver {
     pub(super) fn claim_granted(&mut self, claim: ClaimId, fence: Fence) {
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.fence = Some(fence.clone());
-            entry.sequence = self.explanations.next_sequence();
             entry.explaining.take().inspect(|call| self.router.drop_call(*call));
             self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
             if let Some(part) = self.router.holder(claim) {

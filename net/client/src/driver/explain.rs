@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_client_core::waits::explanation;
 use palisade_client_core::{ClaimId, SessionHandle};
-use palisade_types::waits::{GrantId, HOLDING_MAX, HeldGrants};
+use palisade_types::waits::{GrantId, HeldGrants};
 use palisade_types::{Fence, Time};
 
 use super::claims::ClaimEntry;
@@ -17,7 +17,7 @@ use crate::caller::CallerId;
 const AFTER: Duration = Duration::from_secs(1);
 /// Waits are explained together at multiples of this time, because that needs a look at all grants.
 const STEP: Duration = Duration::from_millis(250);
-/// Long waits are reviewed this often, because a guard may have gone to another task.
+/// Long waits are reviewed this often, because the client's grants change.
 const REVIEW_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) struct Explanations {
@@ -26,7 +26,6 @@ pub(super) struct Explanations {
     /// The waits that have been due, and what the cluster was told about each.
     told: BTreeMap<ClaimId, Option<HeldGrants>>,
     review_at: Time,
-    sequence: u64,
     parents: Vec<String>,
     /// The grants of the `palisade` commands that run this process, innermost first.
     inherited: Vec<GrantId>,
@@ -43,7 +42,6 @@ impl Explanations {
             due: VecDeque::new(),
             told: BTreeMap::new(),
             review_at: Time::FAR,
-            sequence: 0,
             parents,
             is_first_nested: !inherited.is_empty(),
             inherited,
@@ -52,11 +50,6 @@ impl Explanations {
 
     pub(super) fn next(&self) -> Time {
         self.due.front().map_or(Time::FAR, |(at, _)| *at).min(self.review_at)
-    }
-
-    pub(super) fn next_sequence(&mut self) -> u64 {
-        self.sequence += 1;
-        self.sequence
     }
 
     pub(super) fn add(&mut self, now: Time, claim: ClaimId) {
@@ -87,64 +80,41 @@ impl Explanations {
     /// What to tell the cluster about a wait, if that has changed.
     fn revise(&mut self, claim: ClaimId, grants: &Grants<'_>) -> Option<HeldGrants> {
         let (wait, told) = (grants.claims.get(&claim)?, self.told.get_mut(&claim)?);
-        let guards = grants.guards_of(wait);
-        let own = grants.closures_around(wait).chain(guards.iter().rev().map(|(_, fence)| *fence));
-        let held: Vec<GrantId> =
-            own.map(GrantId::from).chain(self.inherited.iter().copied()).take(HOLDING_MAX).collect();
-        let holding = explanation(&held, guards.is_empty(), &self.parents);
-        // An empty list says that the caller holds nothing, which is in doubt if its task has any guard.
-        let is_useful = !holding.ids().is_empty()
-            || (grants.sessions.contains(&wait.session) && !grants.users.contains(&wait.reporter.caller.id));
+        let caller = &wait.reporter.caller;
+        // A blocking closure may drive a runtime, whose other tasks are not part of the closure.
+        let around = (caller.enclosing.iter().rev().filter_map(|claim| grants.claims.get(claim)))
+            .filter(|entry| entry.reporter.caller.id == caller.id);
+        let own = around.clone().filter_map(|entry| entry.fence.as_ref()).map(GrantId::from);
+        let held: Vec<GrantId> = own.chain(self.inherited.iter().copied()).collect();
+        // Other guards than those of an unfinished set may still be with the caller, or may have gone to a worker.
+        let in_set = around.filter(|entry| !entry.reporter.caller.has_closure()).count();
+        let is_complete = grants.guards.get(&caller.id).is_none_or(|guards| *guards <= in_set);
+        let holding = explanation(&held, is_complete, &self.parents);
+        let is_useful = !held.is_empty()
+            || !self.parents.is_empty()
+            || (is_complete && grants.sessions.contains(&wait.session));
         told.as_ref().map_or(is_useful, |told| *told != holding).then(|| told.insert(holding).clone())
     }
 }
 
-/// A guard's fence, after the sequence number of its grant.
-type Granted<'a> = (u64, &'a Fence);
-
-/// The client's grants, by who has them.
+/// A summary of the client's grants.
 struct Grants<'a> {
     claims: &'a Map<ClaimId, ClaimEntry>,
+    /// The sessions that have grants.
     sessions: HashSet<SessionHandle>,
-    /// The tasks and threads that have guards.
-    users: HashSet<CallerId>,
-    /// The guards that are not known to have left their caller and its branch, oldest first.
-    guards: Map<(CallerId, usize), Vec<Granted<'a>>>,
+    /// How many of the grants that each caller acquired are not tied to a closure.
+    guards: Map<CallerId, usize>,
 }
 
-impl<'a> Grants<'a> {
-    fn new(claims: &'a Map<ClaimId, ClaimEntry>) -> Grants<'a> {
-        let (sessions, users, guards) = Default::default();
-        let mut all = Grants { claims, sessions, users, guards };
-        for entry in claims.values() {
-            let Some(fence) = &entry.fence else { continue };
-            all.sessions.insert(entry.session);
+impl Grants<'_> {
+    fn new(claims: &Map<ClaimId, ClaimEntry>) -> Grants<'_> {
+        let mut all = Grants { claims, sessions: HashSet::new(), guards: Map::default() };
+        for entry in claims.values().filter(|entry| entry.is_granted()) {
             let caller = &entry.reporter.caller;
-            if caller.has_closure() {
-                continue;
-            }
-            let passed_to = caller.passed_to();
-            all.users.insert(passed_to.unwrap_or(caller.id));
-            if passed_to.is_none() {
-                all.guards.entry((caller.id, caller.branch)).or_default().push((entry.sequence, fence));
-            }
+            all.sessions.insert(entry.session);
+            *all.guards.entry(caller.id).or_default() += usize::from(!caller.has_closure());
         }
-        all.guards.values_mut().for_each(|guards| guards.sort_unstable_by_key(|(sequence, _)| *sequence));
         all
-    }
-
-    /// The guards that the caller had when it began to wait. A later grant went to another future of the same task.
-    fn guards_of(&self, wait: &ClaimEntry) -> &[Granted<'a>] {
-        let caller = &wait.reporter.caller;
-        let guards = self.guards.get(&(caller.id, caller.branch)).map_or(&[][..], Vec::as_slice);
-        &guards[..guards.partition_point(|(sequence, _)| *sequence < wait.sequence)]
-    }
-
-    /// Innermost first. A blocking closure may drive a runtime, whose other tasks are not part of the closure.
-    fn closures_around(&self, wait: &ClaimEntry) -> impl Iterator<Item = &'a Fence> {
-        let caller = &wait.reporter.caller;
-        let around = caller.enclosing.iter().rev().filter_map(|claim| self.claims.get(claim));
-        around.filter(|entry| entry.reporter.caller.id == caller.id).filter_map(|entry| entry.fence.as_ref())
     }
 }
 

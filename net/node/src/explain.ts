@@ -85,6 +85,8 @@ export class Explainer {
   /** A failure ends a review, so an outage or an old proxy gets one request a second. */
   async #run(closed: Trigger): Promise<void> {
     this.#isRunning = true;
+    // The wait that starts the reviews may be due already, and can be traced only once its caller is suspended.
+    await Promise.resolve();
     while (this.#waits.size > 0 && !closed.aborted) {
       const [changes, end] = [await this.#changes(), now() + DELAY_MS];
       for (const [call, wait, holding] of changes) {

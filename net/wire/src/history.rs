@@ -5,6 +5,9 @@ use palisade_types::{ClusterIdentity, DecodeError, Epoch, LogIndex, NodeId, Read
 
 use crate::rows::list;
 
+/// From this version on a tenure has its details.
+const VERSION_DETAILS: u16 = 9;
+
 fn put_position(w: &mut Writer<'_>, position: HistoryPosition) {
     w.u64(position.revision.0);
     w.u64(position.epoch.0);
@@ -32,11 +35,12 @@ pub(crate) fn history_query(r: &mut Reader<'_>) -> Result<HistoryQuery, DecodeEr
     })
 }
 
-pub(crate) fn put_history_page(w: &mut Writer<'_>, page: &HistoryPage) {
+pub(crate) fn put_history_page(w: &mut Writer<'_>, version: u16, page: &HistoryPage) {
     w.u64(page.cluster.0);
     w.u32(page.node.0);
     w.u32(page.tenures.len() as u32);
-    page.tenures.iter().for_each(|tenure| tenure.encode(w));
+    let put = if version >= VERSION_DETAILS { Tenure::encode } else { Tenure::encode_without_details };
+    page.tenures.iter().for_each(|tenure| put(tenure, w));
     w.optional(page.next, put_position);
     w.u32(page.gaps.len() as u32);
     for gap in &page.gaps {

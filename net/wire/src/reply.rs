@@ -262,7 +262,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Part { read, part } => after_read(w, *read).optional(part.as_deref(), put_part),
         Reply::Overview(overview) => put_overview(w, overview),
         Reply::Audit { read, rows, more } => put_audit(w, version, *read, rows, *more),
-        Reply::History { read, page } => put_history_page(after_read(w, *read), page),
+        Reply::History { read, page } => put_history_page(after_read(w, *read), version, page),
         Reply::Limits { read, report } => put_limits(after_read(w, *read), version, report),
         Reply::Access { read, report } => report.encode(after_read(w, *read)),
         Reply::Actors { read, rows } => put_actors(after_read(w, *read), rows),

@@ -54,6 +54,7 @@ impl Machine {
                 from_ms,
                 end: Some(TenureEnd { revision: event.revision, at_ms, how }),
                 taken_by: self.operator_of(how, event.revision),
+                details: None,
             })
         })
     }
@@ -97,6 +98,7 @@ impl Machine {
                 from_ms: self.calendar.date_of(past.granted.clock_ms, undated),
                 end: Some(TenureEnd { revision, at_ms, how }),
                 taken_by: self.operator_of(how, revision),
+                details: None,
             };
             tenure.to_tenure()
         });
@@ -154,6 +156,7 @@ impl Machine {
             from_ms: self.calendar.date_of(claim.since.clock_ms, undated),
             end: None,
             taken_by: session.ended().and_then(ended_by),
+            details: None,
         };
         tenure.to_tenure()
     }

@@ -5,12 +5,14 @@ use core::fmt;
 use core::str::FromStr;
 
 use crate::audit::Actor;
-use crate::cause::TransitionKind;
+use crate::cause::{Cause, TransitionKind};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::ids::{Epoch, LogIndex, NodeId, SessionId, digits};
 use crate::name::{Key, Name};
 use crate::pool::place_of;
 use crate::reply::{Mode, Transition};
+use crate::tenure_details::flag;
+pub use crate::tenure_details::{Outage, Quarantine, TenureDetails, TenureRun};
 use crate::watch::ClusterIdentity;
 
 /// The most tenures of a page. So many of the largest fit a frame.
@@ -39,6 +41,8 @@ pub struct Tenure {
     pub end: Option<TenureEnd>,
     /// The operator who ended the grant or its session.
     pub taken_by: Option<TakenBy>,
+    /// What was special about the grant, such as a job's result.
+    pub details: TenureDetails,
 }
 
 /// When and how a grant ended.
@@ -67,6 +71,9 @@ pub struct TenureHead<'a> {
     pub until_ms: u64,
     pub is_place: bool,
     pub key: &'a [u8],
+    flags: u8,
+    /// The bytes after the key.
+    rest: &'a [u8],
 }
 
 impl<'a> TenureHead<'a> {
@@ -75,8 +82,51 @@ impl<'a> TenureHead<'a> {
     #[inline]
     pub fn decode(r: &mut Reader<'a>) -> Result<TenureHead<'a>, DecodeError> {
         let position = HistoryPosition { revision: LogIndex(r.u64()?), epoch: Epoch(r.u64()?) };
-        let (from_ms, until_ms, is_place, len) = (r.u64()?, r.u64()?, r.bool("is_place")?, r.u16()?);
-        Ok(TenureHead { position, from_ms, until_ms, is_place, key: r.take(len.into())? })
+        let (from_ms, until_ms, flags, len) = (r.u64()?, r.u64()?, r.u8()?, r.u16()?);
+        if flags & !flag::ALL != 0 {
+            return Err(DecodeError::Unknown { what: "flags of a tenure", value: flags.into() });
+        }
+        let (is_place, key) = (flags & flag::PLACE != 0, r.take(len.into())?);
+        Ok(TenureHead { position, from_ms, until_ms, is_place, key, flags, rest: r.rest() })
+    }
+
+    /// The time from the grant to its end.
+    #[inline]
+    pub fn held_ms(&self) -> u64 {
+        self.until_ms.saturating_sub(self.from_ms)
+    }
+
+    /// Whether the holder ran a job. Rows of older releases do not say so.
+    #[inline]
+    pub fn is_job(&self) -> bool {
+        self.flags & flag::RUN != 0
+    }
+
+    /// Whether the holder led an election. Rows of older releases do not say so.
+    #[inline]
+    pub fn is_election(&self) -> bool {
+        self.flags & flag::ELECTION != 0
+    }
+
+    /// Whether the holder lost the key: to an expiry, to an operator or to its maximum hold time.
+    pub fn ended_abnormally(&self) -> bool {
+        let is_loss = |how| match how {
+            TransitionKind::SessionEnded(cause) => cause != Cause::Closed,
+            how => how == TransitionKind::Forced,
+        };
+        self.flags & flag::OVERHELD != 0
+            || (self.position.revision != HistoryPosition::HELD && self.how().is_ok_and(is_loss))
+    }
+
+    /// Skips the session, the mode, the owner and the actor, and reads how the grant ended.
+    fn how(&self) -> Result<TransitionKind, DecodeError> {
+        let skip_name = |r: &mut Reader<'_>| r.u16().and_then(|len| r.take(len.into())).map(drop);
+        let r = &mut Reader::new(self.rest);
+        r.session()?;
+        r.u8()?;
+        skip_name(r)?;
+        r.optional(|r| skip_name(r).and_then(|()| skip_name(r)))?;
+        TransitionKind::decode(r)
     }
 
     /// Whether the tenure is of this key, or of a place of this pool.
@@ -102,6 +152,7 @@ pub struct TenureRef<'a> {
     pub end: Option<TenureEnd>,
     /// The operator and the reason.
     pub taken_by: Option<(&'a Name, &'a Name)>,
+    pub details: Option<&'a TenureDetails>,
 }
 
 impl TenureRef<'_> {
@@ -111,7 +162,7 @@ impl TenureRef<'_> {
         w.u64(self.epoch.0);
         w.u64(self.from_ms);
         w.u64(self.end.map_or(u64::MAX, |end| end.at_ms));
-        w.bool(self.is_place);
+        w.u8(u8::from(self.is_place) | self.details.map_or(0, TenureDetails::flags));
         w.name(self.key);
         w.session(self.session);
         w.bool(self.mode == Mode::Shared);
@@ -124,6 +175,9 @@ impl TenureRef<'_> {
             w.name(by);
             w.name(reason);
         });
+        if let Some(details) = self.details {
+            details.encode(w);
+        }
     }
 
     /// The same with names of its own.
@@ -140,6 +194,7 @@ impl TenureRef<'_> {
             from_ms,
             end,
             taken_by: self.taken_by.map(|(by, reason)| TakenBy { by: by.clone(), reason: reason.clone() }),
+            details: self.details.cloned().unwrap_or_default(),
         }
     }
 }
@@ -151,6 +206,19 @@ impl Tenure {
             revision: self.end.map_or(HistoryPosition::HELD, |end| end.revision),
             epoch: self.epoch,
         }
+    }
+
+    /// Whether [`Tenure::details`] says anything. A node of an older release lists the same grant without details.
+    pub fn has_details(&self) -> bool {
+        !self.details.is_empty()
+    }
+
+    /// Until when the grant counts as held, or `None` if it still does. An outage in which the session expired does not
+    /// count, nor does a quarantine whose start is known.
+    pub fn held_until_ms(&self) -> Option<u64> {
+        let TenureDetails { outage, quarantine, .. } = self.details;
+        let lost_ms = outage.map(|it| it.from_ms).or(quarantine.and_then(|it| it.since_ms));
+        lost_ms.or(self.end.map(|end| end.at_ms)).map(|ms| ms.max(self.from_ms))
     }
 
     /// Finds the tenure that starts or ends with `transition`.
@@ -166,10 +234,20 @@ impl Tenure {
 
     /// Appends the tenure.
     pub fn encode(&self, w: &mut Writer<'_>) {
+        self.encode_with(Some(&self.details), w);
+    }
+
+    /// Appends the tenure as protocol version 8 has it.
+    pub fn encode_without_details(&self, w: &mut Writer<'_>) {
+        self.encode_with(None, w);
+    }
+
+    fn encode_with(&self, details: Option<&TenureDetails>, w: &mut Writer<'_>) {
         let Tenure { ref key, is_place, session, epoch, mode, from_ms, end, .. } = *self;
         let trailer = &self.actor.as_ref().map(Actor::trailer).unwrap_or_default();
         let (owner, taken_by) = (self.owner.as_ref(), self.taken_by.as_ref().map(|it| (&it.by, &it.reason)));
-        TenureRef { key, is_place, session, owner, trailer, epoch, mode, from_ms, end, taken_by }.encode(w);
+        TenureRef { key, is_place, session, owner, trailer, epoch, mode, from_ms, end, taken_by, details }
+            .encode(w);
     }
 
     /// Reads a tenure.
@@ -177,7 +255,7 @@ impl Tenure {
     /// # Errors
     /// Fails if the bytes do not start with a valid encoding.
     pub fn decode(r: &mut Reader<'_>) -> Result<Tenure, DecodeError> {
-        let TenureHead { position, from_ms, until_ms, is_place, key } = TenureHead::decode(r)?;
+        let TenureHead { position, from_ms, until_ms, is_place, key, flags, .. } = TenureHead::decode(r)?;
         let HistoryPosition { revision, epoch } = position;
         Ok(Tenure {
             key: Key::from_bytes(key)?,
@@ -196,6 +274,7 @@ impl Tenure {
                 _ => Some(TenureEnd { revision, at_ms: until_ms, how: TransitionKind::decode(r)? }),
             },
             taken_by: r.optional(|r| Ok(TakenBy { by: r.name()?, reason: r.name()? }))?,
+            details: TenureDetails::decode(flags, r)?,
         })
     }
 }

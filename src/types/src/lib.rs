@@ -45,6 +45,7 @@ pub mod signature;
 pub mod snapshot;
 pub mod starts;
 mod status;
+mod tenure_details;
 pub mod time;
 pub mod value;
 pub mod version;

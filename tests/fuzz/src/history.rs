@@ -31,6 +31,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             from_ms: 1,
             end: Some(TenureEnd { revision, at_ms: 2, how }),
             taken_by: (how != TransitionKind::Released).then_some((&key, &key)),
+            details: None,
         };
         put_row(&mut rows, &tenure);
     }

@@ -22,6 +22,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         from_ms: 1_000,
         end: None,
         taken_by: None,
+        details: None,
     };
     let forced = TenureRef {
         owner: Some(&owner),

@@ -33,6 +33,7 @@ fn file(after: u64, grants: &[(&str, u64, u64)]) -> File {
             from_ms,
             end: Some(TenureEnd { revision, at_ms, how: TransitionKind::Released }),
             taken_by: None,
+            details: None,
         };
         put_row(&mut rows, &tenure);
         body.extend(

@@ -37,6 +37,7 @@ fn slice(after: u64, upto: u64, day: u64) -> Slice {
             from_ms: at_ms,
             end: Some(TenureEnd { revision, at_ms, how: TransitionKind::Released }),
             taken_by: None,
+            details: None,
         };
         put_row(&mut rows, &tenure);
     }

@@ -4,21 +4,31 @@ use serde_json::{Value, json};
 
 use crate::night::{holder, is_installed, newest_cluster};
 use crate::shell::has;
-use crate::support::{Cluster, one_cluster, until};
+use crate::support::{Cluster, one_cluster, shards, until};
 
 /// These fields of each line that `palisade --json` prints.
-fn fields(cluster: &Cluster, arguments: &str, names: &[&str]) -> Value {
+pub(crate) fn fields(cluster: &Cluster, arguments: &str, names: &[&str]) -> Value {
     let printed = cluster.prints(&format!("palisade --json {arguments}"));
     let lines = printed.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
     lines.map(|line| names.iter().map(|name| line[name].clone()).collect::<Value>()).collect()
 }
 
 /// A stale read at a node's admin port.
-fn read_at(cluster: &Cluster, node: u16, path: &str, mut body: Value) -> Value {
+pub(crate) fn read_at(cluster: &Cluster, node: u16, path: &str, mut body: Value) -> Value {
     body["consistency"] = "stale".into();
     let url = format!("127.0.0.1:{}/v1/{path}", cluster.port(node) + 100);
     serde_json::from_str(&cluster.prints(&format!("curl -s --noproxy '*' {url} -d '{body}' || true")))
         .unwrap_or_default()
+}
+
+/// Waits until the node has files of all grants from the first revision on, and nothing more to copy.
+fn until_copied(cluster: &Cluster, node: u16) {
+    cluster.until_listening(node);
+    let find = format!("find node-{node} -name all-00000000000000000000.rows || true");
+    until("the node has copied the history", || {
+        let has_begun = cluster.prints(&find).lines().count() == shards() as usize;
+        (has_begun && cluster.metric(node, "palisade_history_copying") == 0).then_some(())
+    });
 }
 
 #[test]
@@ -60,7 +70,7 @@ fn every_kind_of_holder_is_listed_and_a_loser_is_told_who_and_why() {
 }
 
 #[test]
-fn the_history_outlasts_restarts_and_a_node_with_a_gap_is_passed_over() {
+fn the_history_outlasts_restarts_and_a_node_with_a_gap_copies_it() {
     if !is_installed("curl") {
         return;
     }
@@ -105,21 +115,16 @@ fn the_history_outlasts_restarts_and_a_node_with_a_gap_is_passed_over() {
     assert_eq!(fields(&cluster, &format!("history other --at {then}"), &["owner"]), json!([["long"]]));
     drop(long);
 
-    let forget = |cluster: &mut Cluster, node| {
-        cluster.kill_node(node);
-        cluster.prints(&format!("rm -r $(find {} -name history)", cluster.node_dir(node).display()));
-        cluster.start_node(node);
-    };
-    forget(&mut cluster, 1);
-    until("node 1 names its gap", || {
-        (read_at(&cluster, 1, "locks/history", json!({"key": "k"}))["gaps"][0]["why"] == "forgotten")
-            .then_some(())
-    });
-    let first = cluster.endpoint(1);
-    assert_eq!(
-        fields(&cluster, &format!("--endpoints {first} history k --any-node --limit 1000"), &["owner"]),
-        all
-    );
-    [2, 3].into_iter().for_each(|node| forget(&mut cluster, node));
+    cluster.kill_node(1);
+    cluster.prints("rm -r $(find node-1 -name history)");
+    cluster.start_node(1);
+    until_copied(&cluster, 1);
+    cluster.kill_all();
+    cluster.prints("rm -r $(find node-2 node-3 -name history)");
+    cluster.start_all();
+    at_each_node(&cluster, count);
+    cluster.kill_all();
+    cluster.prints("rm -r $(find node-? -name history)");
+    cluster.start_all();
     has(&cluster.prints("palisade history k --limit 1000"), "GAP: grants that ended before");
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::history::{
-    HISTORY_ROWS_MAX, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TakenBy, Tenure,
+    GapCause, HISTORY_ROWS_MAX, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TakenBy, Tenure,
 };
 use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{ClusterIdentity, Fence, NodeId, Reply, SessionId, shard_of};
+use palisade_types::{Fence, NodeId, Reply, SessionId, shard_of};
 use tokio::task::JoinSet;
 
 use crate::client::{Client, unexpected};
@@ -17,6 +17,8 @@ use crate::reads::Answer;
 
 /// Another node is asked for its history only if it completes the handshake within this time.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
+/// After the handshake, another node has so long to send all its pages.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// The current and past holders of a key. Returned by [`Client::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,21 +28,12 @@ pub struct History {
     pub tenures: Vec<Tenure>,
     /// Whether older grants were omitted because the requested number was reached.
     pub more: bool,
-    /// The periods for which the node has no record, oldest first. If this is empty, the record is complete.
+    /// The periods for which no reachable node has a complete record of the key, oldest first.
     pub gaps: Vec<HistoryGap>,
     /// The number of current holders that were omitted, because at most 10,000 are listed.
     pub unlisted: u32,
     /// The node that answered.
     pub node: NodeId,
-    cluster: ClusterIdentity,
-}
-
-impl History {
-    /// For how long after `since_ms` there is no record. Each gap counts, however short it is.
-    fn missing_ms(&self, since_ms: u64) -> u64 {
-        let length = |gap: &HistoryGap| gap.until_ms.saturating_sub(gap.from_ms.max(since_ms)).max(1);
-        self.gaps.iter().map(length).fold(0, u64::saturating_add)
-    }
 }
 
 impl Client {
@@ -49,8 +42,8 @@ impl Client {
     /// The period is in milliseconds since the Unix epoch. For a pool, the result covers all its places. The client
     /// needs the `read` permission for the key.
     ///
-    /// Each node keeps its own record. If the first node's record has gaps, the client asks the other nodes and returns
-    /// the most complete answer.
+    /// Each node keeps its own record. If the first node's record has gaps, the result also has the grants that the
+    /// other reachable nodes have recorded.
     ///
     /// ```no_run
     /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
@@ -73,11 +66,30 @@ impl Client {
         let (since_ms, until_ms) = during.into_inner();
         let (key, below) = (name("key", key)?, HistoryPosition::START);
         let query = HistoryQuery { key, since_ms, until_ms, below, rows: HISTORY_ROWS_MAX };
-        let mut best = self.collect_history(query.clone(), most).await?;
-        if best.value.gaps.is_empty() {
-            return Ok(best);
+        let (read, mut all) = self.collect_history(query.clone(), most).await?;
+        if all.gaps.iter().any(|gap| gap.why != GapCause::Thinned) {
+            self.add_other_nodes(&mut all, read, query, most).await?;
         }
-        let read: fn(Query) -> CallRequest = match best.read.consistency {
+        let HistoryPage { node, tenures, next, mut gaps, unlisted, .. } = all;
+        if next.is_some() {
+            // What ended before the last of these would have been left out anyway.
+            let last_ms = tenures.last().and_then(|last| last.end).map_or(u64::MAX, |end| end.at_ms);
+            gaps.retain(|gap| gap.until_ms >= last_ms);
+        }
+        Ok(Answer { value: History { tenures, more: next.is_some(), gaps, unlisted, node }, read })
+    }
+
+    /// Nodes ask each other too, but not those of older releases, and not across a broken link.
+    async fn add_other_nodes(
+        &self,
+        all: &mut HistoryPage,
+        first: ReadMark,
+        query: HistoryQuery,
+        most: usize,
+    ) -> Result<(), CallError> {
+        // A grant that ended later is already listed as held.
+        let query = HistoryQuery { below: HistoryPosition::above(first.revision), ..query };
+        let read: fn(Query) -> CallRequest = match first.consistency {
             Consistency::Stale => |query| CallRequest::ReadStale { query },
             _ => |query| CallRequest::Read { query, from: ReadFrom::Any },
         };
@@ -86,55 +98,44 @@ impl Client {
             let (node, query) = (Client { read, ..node.clone() }, query.clone());
             asked.spawn(async move {
                 tokio::time::timeout(HANDSHAKE_MAX, node.shards()).await.ok()?.ok()?;
-                node.collect_history(query, most).await.ok()
+                tokio::time::timeout(ANSWER_MAX, node.collect_history(query, most)).await.ok()?.ok()
             });
         }
-        while !best.value.gaps.is_empty()
+        while !all.gaps.is_empty()
             && let Some(answer) = asked.join_next().await
         {
-            if let Ok(Some(other)) = answer
-                && other.value.cluster == best.value.cluster
-                && other.value.missing_ms(since_ms) < best.value.missing_ms(since_ms)
+            if let Ok(Some((read, mut other))) = answer
+                && other.cluster == all.cluster
             {
-                best = other;
+                // A node that is behind does not know all that it lacks.
+                if read.revision < first.revision {
+                    other.gaps.clone_from(&all.gaps);
+                }
+                all.merge(other, most);
             }
         }
-        Ok(best)
+        Ok(())
     }
 
-    /// Reads page after page from the node that this client uses.
+    /// Reads page after page from the node that this client uses, and returns them as one page.
     async fn collect_history(
         &self,
         mut query: HistoryQuery,
         most: usize,
-    ) -> Result<Answer<History>, CallError> {
-        let (mut tenures, mut gaps, mut unlisted) = (Vec::new(), Vec::<HistoryGap>::new(), 0);
-        loop {
-            // One more than is wanted tells whether there are more.
-            query.rows = (most - tenures.len()).saturating_add(1).min(HISTORY_ROWS_MAX as usize) as u32;
-            let (read, page) = self.history_page(Query::History(Box::new(query.clone()))).await?;
-            tenures.extend(page.tenures);
-            unlisted = page.unlisted.max(unlisted);
-            for gap in page.gaps {
-                // A gap that reaches up to the present grows from page to page.
-                gaps.retain(|known| (known.from_ms, known.why) != (gap.from_ms, gap.why));
-                gaps.push(gap);
-            }
-            let more = tenures.len() > most;
-            if let Some(next) = page.next.filter(|next| !more && *next < query.below) {
-                query.below = next;
-                continue;
-            }
-            tenures.truncate(most);
-            if more {
-                // What ended before the last of these would have been left out anyway.
-                let last_ms = tenures.last().and_then(|last| last.end).map_or(u64::MAX, |end| end.at_ms);
-                gaps.retain(|gap| gap.until_ms >= last_ms);
-            }
-            gaps.sort_unstable_by_key(|gap| gap.from_ms);
-            let value = History { tenures, more, gaps, unlisted, node: page.node, cluster: page.cluster };
-            return Ok(Answer { value, read });
+    ) -> Result<(ReadMark, HistoryPage), CallError> {
+        // One more than is wanted tells whether there are more.
+        let rows = |found: usize| (most - found).saturating_add(1).min(HISTORY_ROWS_MAX as usize) as u32;
+        query.rows = rows(0);
+        let (read, mut all) = self.history_page(Query::History(Box::new(query.clone()))).await?;
+        while let Some(next) = all.next.filter(|next| all.tenures.len() <= most && *next < query.below) {
+            (query.below, query.rows) = (next, rows(all.tenures.len()));
+            let (_, page) = self.history_page(Query::History(Box::new(query.clone()))).await?;
+            all.tenures.extend(page.tenures);
+            all.set_gaps([all.gaps.as_slice(), &page.gaps].concat());
+            (all.next, all.unlisted) = (page.next, page.unlisted.max(all.unlisted));
         }
+        all.next = all.cut(most).then(|| all.next.unwrap_or(HistoryPosition::START));
+        Ok((read, all))
     }
 
     /// Reads the owners of the grants in the recent transitions of [`Client::describe`], and the operators who ended

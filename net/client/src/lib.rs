@@ -150,7 +150,8 @@ pub use palisade_types::access::{
 pub use palisade_types::findings::{JobResult, SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::history::{
-    GapCause, HistoryGap, Outage, Quarantine, TakenBy, Tenure, TenureDetails, TenureEnd, TenureRun,
+    GapCause, HistoryGap, HistoryStatus, HistoryStop, Outage, Quarantine, TakenBy, Tenure, TenureDetails,
+    TenureEnd, TenureRun,
 };
 pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Verdict};
 pub use palisade_types::reply::{

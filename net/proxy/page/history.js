@@ -1,4 +1,4 @@
-// Who held a key earlier, from a node's record. That is read from disk, so it is shown only when asked for.
+// Who held a key earlier, from the nodes' records. They are read from disk, so they are shown only when asked for.
 
 import { Problem, isUnsupported, seldom } from "./api.js";
 import { element, tag } from "./dom.js";
@@ -82,7 +82,8 @@ export function answerTo(form) {
  */
 function gapLine({ from_ms, until_ms, why }, node) {
   const when = from_ms === undefined ? `before ${moment(until_ms)}` : `from ${moment(from_ms)} to ${moment(until_ms)}`;
-  return `Node ${node} has no record of grants that ended ${when}, because ${GAPS[why] ?? why}. Another node may have these grants.`;
+  if (why === "thinned") return `Grants that ended ${when} may be missing, because grants of busy keys were deleted to make room.`;
+  return `Node ${node} has no record of grants that ended ${when}, because ${GAPS[why] ?? why}. No other node has supplied these grants.`;
 }
 
 /**

@@ -42,6 +42,8 @@ pub const VERSION_RELAYS: u16 = 8;
 pub const VERSION_SETTINGS: u16 = 8;
 /// From this version on a leader says that acquires register their resources, and pushes conflicts.
 pub const VERSION_REGISTERING: u16 = 9;
+/// From this version on nodes search and copy each other's history, and a host tells the state of its history.
+pub const VERSION_SHARED_HISTORY: u16 = 9;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 

@@ -3,6 +3,7 @@
 use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, Tenure};
 use palisade_types::{ClusterIdentity, DecodeError, Epoch, LogIndex, NodeId, Reader, Writer};
 
+use crate::VERSION_SHARED_HISTORY;
 use crate::rows::list;
 
 /// From this version on a tenure has its details.
@@ -17,7 +18,7 @@ fn position(r: &mut Reader<'_>) -> Result<HistoryPosition, DecodeError> {
     Ok(HistoryPosition { revision: LogIndex(r.u64()?), epoch: Epoch(r.u64()?) })
 }
 
-pub(crate) fn put_history_query(w: &mut Writer<'_>, query: &HistoryQuery) {
+pub fn put_history_query(w: &mut Writer<'_>, query: &HistoryQuery) {
     w.name(&query.key);
     w.u64(query.since_ms);
     w.u64(query.until_ms);
@@ -25,7 +26,7 @@ pub(crate) fn put_history_query(w: &mut Writer<'_>, query: &HistoryQuery) {
     w.u32(query.rows);
 }
 
-pub(crate) fn history_query(r: &mut Reader<'_>) -> Result<HistoryQuery, DecodeError> {
+pub fn history_query(r: &mut Reader<'_>) -> Result<HistoryQuery, DecodeError> {
     Ok(HistoryQuery {
         key: r.name()?,
         since_ms: r.u64()?,
@@ -35,7 +36,7 @@ pub(crate) fn history_query(r: &mut Reader<'_>) -> Result<HistoryQuery, DecodeEr
     })
 }
 
-pub(crate) fn put_history_page(w: &mut Writer<'_>, version: u16, page: &HistoryPage) {
+pub fn put_history_page(w: &mut Writer<'_>, version: u16, page: &HistoryPage) {
     w.u64(page.cluster.0);
     w.u32(page.node.0);
     w.u32(page.tenures.len() as u32);
@@ -46,12 +47,14 @@ pub(crate) fn put_history_page(w: &mut Writer<'_>, version: u16, page: &HistoryP
     for gap in &page.gaps {
         w.u64(gap.from_ms);
         w.u64(gap.until_ms);
-        w.u8(gap.why as u8);
+        // An older client would read the unknown cause as an outage of the node.
+        let is_unknown = gap.why == GapCause::Thinned && version < VERSION_SHARED_HISTORY;
+        w.u8(if is_unknown { GapCause::Forgotten } else { gap.why } as u8);
     }
     w.u32(page.unlisted);
 }
 
-pub(crate) fn history_page(r: &mut Reader<'_>) -> Result<HistoryPage, DecodeError> {
+pub fn history_page(r: &mut Reader<'_>) -> Result<HistoryPage, DecodeError> {
     Ok(HistoryPage {
         cluster: ClusterIdentity(r.u64()?),
         node: NodeId(r.u32()?),
@@ -65,6 +68,7 @@ pub(crate) fn history_page(r: &mut Reader<'_>) -> Result<HistoryPage, DecodeErro
 fn gap(r: &mut Reader<'_>) -> Result<HistoryGap, DecodeError> {
     let (from_ms, until_ms, code) = (r.u64()?, r.u64()?, r.u8()?);
     // A later release may know more causes, and the gap counts whatever its cause.
-    let why = GapCause::ALL.into_iter().find(|why| *why as u8 == code).unwrap_or(GapCause::Missed);
+    let mut known = GapCause::ALL.into_iter().chain([GapCause::Thinned]);
+    let why = known.find(|why| *why as u8 == code).unwrap_or(GapCause::Missed);
     Ok(HistoryGap { from_ms, until_ms, why })
 }

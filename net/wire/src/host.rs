@@ -1,14 +1,15 @@
 //! The status of a host. Before version 6 it ends behind the way to the disk, and before version 7 behind TLS.
-//! From version 8 on its settings may follow.
+//! From version 8 on its settings may follow, and from version 9 on the state of its history.
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use palisade_types::history::{HistoryStatus, HistoryStop};
 use palisade_types::limits::SETTINGS_BYTES_MAX;
 use palisade_types::reply::{Difference, HostStatus, LinkStatus, TlsStatus};
 use palisade_types::{DecodeError, NodeId, Reader, Writer};
 
 use crate::parts::{plain, put_text, text};
-use crate::{LISTED_NODES_MAX, VERSION_ACCESS, VERSION_SETTINGS, VERSION_STANDBYS};
+use crate::{LISTED_NODES_MAX, VERSION_ACCESS, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
 
 pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     put_text(w, &host.io);
@@ -26,7 +27,9 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
     put_rows(w, &tls.due, put_expiry);
     // A part of a configuration would pass for the whole.
     let settings = host.settings.as_deref().filter(|text| text.len() <= SETTINGS_BYTES_MAX);
-    if version < VERSION_SETTINGS || (settings.is_none() && host.differences.is_empty()) {
+    let history = host.history.filter(|_| version >= VERSION_SHARED_HISTORY);
+    if version < VERSION_SETTINGS || (history.is_none() && settings.is_none() && host.differences.is_empty())
+    {
         return;
     }
     put_rows(w, &host.differences, |w, difference| {
@@ -35,6 +38,25 @@ pub(crate) fn put_host(w: &mut Writer<'_>, version: u16, host: &HostStatus) {
         put_text(w, &difference.text);
     });
     w.optional(settings, Writer::name);
+    if let Some(history) = history {
+        [history.bytes, history.reach_s, history.notable_reach_s]
+            .into_iter()
+            .for_each(|number| w.u64(number));
+        w.bool(history.is_copying);
+        w.optional(history.stopped, |w, why| w.u8(why as u8));
+    }
+}
+
+fn history(r: &mut Reader<'_>) -> Result<HistoryStatus, DecodeError> {
+    let mut history = HistoryStatus::default();
+    (history.bytes, history.reach_s, history.notable_reach_s) = (r.u64()?, r.u64()?, r.u64()?);
+    history.is_copying = r.bool("copying")?;
+    history.stopped = r.optional(|r| {
+        let number = r.u8()?;
+        HistoryStop::numbered(number)
+            .ok_or(DecodeError::Unknown { what: "history stop", value: number.into() })
+    })?;
+    Ok(history)
 }
 
 fn put_expiry(w: &mut Writer<'_>, (which, seconds): &(String, i64)) {
@@ -88,6 +110,9 @@ pub(crate) fn host(r: &mut Reader<'_>) -> Result<HostStatus, DecodeError> {
     if r.remaining() > 0 {
         host.differences = rows(r, difference)?;
         host.settings = r.optional(|r| plain(r, "settings", SETTINGS_BYTES_MAX))?;
+    }
+    if r.remaining() > 0 {
+        host.history = Some(history(r)?);
     }
     Ok(host)
 }

@@ -118,7 +118,9 @@ fn names_a_limit(message: &Message) -> bool {
 fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
     // Refusals have another form before version 7.
     let differs = |(_, message): &(String, Message)| message.encode_in(6) != message.encode();
-    let earlier = all().into_iter().filter(differs).map(|(_, message)| (6, message));
+    let is_old =
+        |(_, message): &(String, Message)| !matches!(message, Message::Reply(_, Reply::History { .. }));
+    let earlier = all().into_iter().filter(differs).filter(is_old).map(|(_, message)| (6, message));
     for (version, message) in all().into_iter().map(|(_, message)| (VERSION_MAX, message)).chain(earlier) {
         let bytes = message.encode_in(version);
         let frame = only_frame(&bytes);
@@ -131,10 +133,11 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             // The errand of a standby is that of a visit, and a byte.
             let stands_by = matches!(message, Message::ClientHello(_, Some(Errand::StandBy)));
             let early = early || (stands_by && cut == frame.body.len() - 2);
-            // A host has grown three times.
+            // A host has grown four times.
             let is_host = matches!(message, Message::Reply(_, Reply::Host(_)));
             let early = early
-                || (is_host && [6, 7].iter().any(|old| cut == message.encode_in(*old).len() - HEADER_BYTES));
+                || (is_host
+                    && [6, 7, 8].iter().any(|old| cut == message.encode_in(*old).len() - HEADER_BYTES));
             let fits = peer || early || Some(cut) == earlier_end(&message, frame.body);
             assert!(fits != read.is_err(), "{:?} cut at {cut}: {read:?}", frame.kind);
         }
@@ -174,7 +177,7 @@ fn a_body_with_something_behind_it_is_refused() {
         body.push(0);
         let read = Message::decode(&Frame { body: &body, ..frame });
         // Behind a host of an earlier version, the byte is the beginning of what the next one adds.
-        let is_early = matches!(&message, Message::Reply(_, Reply::Host(host)) if host.settings.is_none() && host.differences.is_empty());
+        let is_early = matches!(&message, Message::Reply(_, Reply::Host(host)) if host.history.is_none());
         let error = if is_early { DecodeError::Short } else { DecodeError::Trailing(1) };
         assert_eq!(read, Err(MessageError::Body { kind: frame.kind, error }), "{name}");
     }

@@ -187,6 +187,16 @@ fn versions_before_7_get_limits_and_missing_rights_as_the_text_they_know() {
 }
 
 #[test]
+fn version_8_gets_a_host_without_its_history_and_a_gap_cause_that_it_knows() {
+    let host = sent(8, &sample("reply host, with history"));
+    assert!(matches!(host, Message::Reply(_, Reply::Host(host)) if host.history.is_none()));
+    let Message::Reply(_, Reply::History { page, .. }) = sent(8, &sample("reply history, thinned")) else {
+        panic!("no history")
+    };
+    assert_eq!(page.gaps[0].why.word(), "forgotten");
+}
+
+#[test]
 fn version_7_gets_a_host_without_settings_and_a_reason_that_it_knows() {
     let Message::Reply(_, Reply::Host(host)) = sent(7, &sample("reply host, with settings")) else {
         panic!("no host")
@@ -228,7 +238,8 @@ fn versions_before_7_get_audit_rows_without_times() {
 #[test]
 fn version_9_changes_no_earlier_message_and_its_pushes_are_not_for_version_8() {
     for (name, message) in all() {
-        assert_eq!(message.encode_in(8), message.encode_in(9), "{name}");
+        let is_new = name.ends_with("with history") || name.ends_with("thinned");
+        assert_eq!(message.encode_in(8) != message.encode_in(9), is_new, "{name}");
         if let Message::Push(push) = &message {
             let is_old = only_frame(&message.encode()).kind.min_version() < 9;
             assert_eq!((push.is_for(8), push.is_for(9)), (is_old, true), "{name}");

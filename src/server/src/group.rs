@@ -53,8 +53,7 @@ enum State {
 pub(crate) struct Group {
     pub(crate) id: ShardId,
     pub(crate) disk: Disk,
-    /// Present if a history is kept.
-    pub(crate) history: Option<Keeper>,
+    pub(crate) history: Keeper,
     state: State,
     /// What the shard has asked for in this turn.
     actions: Actions,
@@ -71,11 +70,18 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    pub(crate) fn new(id: ShardId, parts: Parts, disk: Disk, identity: Identity, dir: PathBuf) -> Group {
+    pub(crate) fn new(
+        id: ShardId,
+        parts: Parts,
+        disk: Disk,
+        history: Keeper,
+        identity: Identity,
+        dir: PathBuf,
+    ) -> Group {
         Group {
             id,
             disk,
-            history: None,
+            history,
             actions: Actions::default(),
             identity,
             dir,
@@ -157,9 +163,7 @@ impl Group {
 
     /// Hands the keeper of the history its jobs.
     fn pass_history(&mut self, visitor: &mut Option<oneshot::Sender<Reply>>) {
-        if let Some(keeper) = &mut self.history {
-            self.actions.history.drain(..).for_each(|job| keeper.take(job, visitor));
-        }
+        self.actions.history.drain(..).for_each(|job| self.history.take(job, visitor));
     }
 
     /// This node's overview of the cluster, without the health status of the server.

@@ -1,131 +1,164 @@
-//! The keeper of a shard's history: a thread that writes the grants that have ended into files, and searches them
-//! (`docs/internals/history.md`). The core never waits for it, and none of its errors ends the node.
+//! The keeper of a shard's history (`docs/internals/history.md`). One thread writes the files and another reads them, so
+//! a search never delays the recording. The core waits for neither, and none of their errors ends the node.
 
+mod reader;
 mod store;
+mod writer;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::time::Duration;
+use std::sync::mpsc::{Sender, channel};
 
-use palisade_os::clock;
-use palisade_shard::history::{Job, Search, Slice};
-use palisade_types::{Reply, Time};
+use palisade_shard::history::{Job, Message, Search, Slice};
+use palisade_types::history::{HistoryStatus, HistoryStop};
+use palisade_types::{NodeId, Reply};
 use tokio::sync::oneshot;
 
 pub(crate) use self::store::Settings;
-use self::store::Store;
-use crate::disk::free_bytes;
 use crate::inbox::{Event, Inbox};
+use crate::metrics::{Metric, Metrics};
+use crate::views::CoreView;
 
-/// So many bytes of slices may wait for the thread. Further slices are dropped, and become a gap.
+/// So many bytes may wait for the writer. Further slices are dropped, and become a gap.
 const WAITING_BYTES_MAX: usize = 32 << 20;
-/// What a slice counts beside its rows.
-const SLICE_COST: usize = 256;
-/// So many searches may wait for the thread.
+/// What any work for the writer counts beside its bytes.
+const WORK_COST: usize = 256;
+/// So many searches may be under way.
 const WAITING_SEARCHES_MAX: usize = 8;
-/// How often old files are deleted, and the free space is checked.
-const TIDY_EVERY: Duration = Duration::from_secs(1);
 
+/// An answer goes to this visitor of the admin port, or else to the core's inbox.
+type Visitor = Option<oneshot::Sender<Reply>>;
+
+/// All work passes the writer, so a search finds every slice that came before it.
 enum Work {
     Append(Slice),
-    /// The answer goes to this visitor of the admin port, or else to the core's inbox.
-    Search(Box<Search>, Option<oneshot::Sender<Reply>>),
+    Search(Box<Search>, Visitor),
+    /// An encoded [`Message`].
+    Hear(NodeId, Vec<u8>),
+    /// The peers that can be asked.
+    Peers(Vec<NodeId>),
 }
 
-/// What waits for the thread.
-#[derive(Default)]
-struct Backlog {
-    bytes: AtomicUsize,
+impl Work {
+    fn cost(&self) -> usize {
+        match self {
+            Work::Append(Slice { rows: bytes, .. }) | Work::Hear(_, bytes) => WORK_COST + bytes.capacity(),
+            Work::Search(..) | Work::Peers(_) => WORK_COST,
+        }
+    }
+}
+
+/// What the core and both threads use.
+struct Shared {
+    settings: Settings,
+    node: NodeId,
+    inbox: Arc<Inbox>,
+    metrics: Arc<Metrics>,
+    waiting_bytes: AtomicUsize,
     searches: AtomicUsize,
+    /// The questions of peers that wait for the reader.
+    questions: AtomicUsize,
+    /// The number of the writer's [`HistoryStop`], or 0.
+    stop: Metric,
 }
 
-/// The core's end. The thread ends when this is dropped.
+impl Shared {
+    fn tell(&self, peer: NodeId, message: &Message) {
+        self.inbox.send(Event::ForKeeper(peer, message.encode(self.settings.shard)));
+    }
+
+    fn answer(&self, search: Search, visitor: Visitor, reply: fn(Search) -> Reply) {
+        self.searches.fetch_sub(1, Ordering::Relaxed);
+        match visitor {
+            // The visitor may have given up.
+            Some(visitor) => drop(visitor.send(reply(search))),
+            None => self.inbox.send(Event::Searched(search.conn, search.id, Box::new(reply(search)))),
+        }
+    }
+}
+
+/// The core's end. The threads end when this is dropped. If the history is off, they only pass searches on to the peers.
 pub(crate) struct Keeper {
     work: Sender<Work>,
-    backlog: Arc<Backlog>,
-    inbox: Arc<Inbox>,
-    /// The last slice was dropped. The thread learns of that gap only from the next slice, so no search may run.
-    is_dropping: bool,
+    shared: Arc<Shared>,
 }
 
 impl Keeper {
     /// # Errors
-    /// When the thread cannot be started.
-    pub(crate) fn start(name: String, settings: Settings, inbox: Arc<Inbox>) -> io::Result<Keeper> {
-        let (work, waiting) = channel();
-        let keeper = Keeper { work, backlog: Arc::default(), inbox, is_dropping: false };
-        let (backlog, inbox) = (Arc::clone(&keeper.backlog), Arc::clone(&keeper.inbox));
-        std::thread::Builder::new().name(name).spawn(move || keep(&settings, &waiting, &backlog, &inbox))?;
-        Ok(keeper)
+    /// When a thread cannot be started.
+    pub(crate) fn start(view: &CoreView, settings: Settings, seed: u64) -> io::Result<Keeper> {
+        let ((work, to_write), (reads, to_read)) = (channel(), channel());
+        view.metrics.history_copying.set(settings.is_on().into());
+        let shared = Arc::new(Shared {
+            settings,
+            node: view.node.unwrap_or_default(),
+            inbox: Arc::clone(&view.inbox),
+            metrics: Arc::clone(&view.metrics),
+            waiting_bytes: 0.into(),
+            searches: 0.into(),
+            questions: 0.into(),
+            stop: Metric::default(),
+        });
+        let thread = |job| std::thread::Builder::new().name(view.thread_name(job));
+        let (writing, reading) = (Arc::clone(&shared), Arc::clone(&shared));
+        thread("history").spawn(move || writer::run(&writing, &to_write, reads))?;
+        thread("history-read").spawn(move || reader::run(&reading, &to_read, seed))?;
+        Ok(Keeper { work, shared })
     }
 
     /// Passes a job on without waiting. `visitor` is taken if the job is a search.
-    pub(crate) fn take(&mut self, job: Job, visitor: &mut Option<oneshot::Sender<Reply>>) {
-        let Backlog { bytes, searches } = &*self.backlog;
-        if matches!(job, Job::Append(_)) {
-            self.is_dropping = bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX;
+    pub(crate) fn take(&self, job: Job, visitor: &mut Visitor) {
+        match job {
+            Job::Append(_) if self.is_behind() => self.shared.metrics.history_dropped.one(),
+            Job::Append(slice) => self.send(Work::Append(slice)),
+            Job::Search(search) => {
+                if self.shared.searches.fetch_add(1, Ordering::Relaxed) >= WAITING_SEARCHES_MAX
+                    || self.is_behind()
+                {
+                    self.shared.answer(*search, visitor.take(), Search::give_up);
+                } else {
+                    self.send(Work::Search(search, visitor.take()));
+                }
+            }
         }
-        let may_search = !self.is_dropping && searches.load(Ordering::Relaxed) < WAITING_SEARCHES_MAX;
-        let work = match job {
-            Job::Append(slice) if !self.is_dropping => {
-                bytes.fetch_add(cost(&slice), Ordering::Relaxed);
-                Work::Append(slice)
-            }
-            Job::Append(_) => return,
-            Job::Search(search) if may_search => {
-                searches.fetch_add(1, Ordering::Relaxed);
-                Work::Search(search, visitor.take())
-            }
-            Job::Search(search) => return answer(*search, visitor.take(), &self.inbox, Search::give_up),
-        };
-        // The thread runs as long as this end lives.
+    }
+
+    /// Passes on the message of a peer's keeper, which copes with a lost message.
+    pub(crate) fn hear(&self, from: NodeId, message: &[u8]) {
+        if !self.is_behind() {
+            self.send(Work::Hear(from, message.to_vec()));
+        }
+    }
+
+    pub(crate) fn set_peers(&self, peers: Vec<NodeId>) {
+        self.send(Work::Peers(peers));
+    }
+
+    /// `None` if the history is off.
+    pub(crate) fn status(&self) -> Option<HistoryStatus> {
+        let (metrics, mut status) = (&self.shared.metrics, HistoryStatus::default());
+        status.bytes = metrics.history_bytes.get();
+        status.reach_s = metrics.history_reach.get();
+        status.notable_reach_s = metrics.history_notable_reach.get();
+        status.is_copying = metrics.history_copying.get() > 0;
+        status.stopped = self.stop();
+        self.shared.settings.is_on().then_some(status)
+    }
+
+    /// The core works this out, because a writer that hangs cannot say so.
+    pub(crate) fn stop(&self) -> Option<HistoryStop> {
+        let slow = self.is_behind().then_some(HistoryStop::DiskSlow);
+        slow.or(HistoryStop::numbered(self.shared.stop.get() as u8))
+    }
+
+    fn is_behind(&self) -> bool {
+        self.shared.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX
+    }
+
+    fn send(&self, work: Work) {
+        self.shared.waiting_bytes.fetch_add(work.cost(), Ordering::Relaxed);
+        // The threads run as long as this end lives.
         let _ = self.work.send(work);
-    }
-}
-
-fn cost(slice: &Slice) -> usize {
-    SLICE_COST + slice.rows.capacity()
-}
-
-fn answer(
-    search: Search,
-    visitor: Option<oneshot::Sender<Reply>>,
-    inbox: &Inbox,
-    run: impl FnOnce(Search) -> Reply,
-) {
-    let (conn, id) = (search.conn, search.id);
-    let reply = run(search);
-    match visitor {
-        // The visitor may have given up.
-        Some(visitor) => drop(visitor.send(reply)),
-        None => inbox.send(Event::Searched(conn, id, Box::new(reply))),
-    }
-}
-
-fn keep(settings: &Settings, waiting: &Receiver<Work>, backlog: &Backlog, inbox: &Inbox) {
-    // The first slice says which cluster this is. Until then nothing is written, so the directory still counts as unused.
-    let (mut store, mut next_tidy) = (None::<Store>, Time::ZERO);
-    loop {
-        match waiting.recv_timeout(TIDY_EVERY) {
-            Ok(Work::Append(slice)) => {
-                store.get_or_insert_with(|| Store::open(settings.clone(), slice.cluster)).append(&slice);
-                backlog.bytes.fetch_sub(cost(&slice), Ordering::Relaxed);
-            }
-            Ok(Work::Search(search, visitor)) => {
-                answer(*search, visitor, inbox, |search| match &mut store {
-                    Some(store) => store.search(search),
-                    None => search.give_up(),
-                });
-                backlog.searches.fetch_sub(1, Ordering::Relaxed);
-            }
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return,
-        }
-        if let Some(store) = store.as_mut().filter(|_| clock::now() >= next_tidy) {
-            next_tidy = clock::now() + TIDY_EVERY;
-            store.tidy(clock::wall_ms(), free_bytes(&settings.shard_dir));
-        }
     }
 }

@@ -48,6 +48,8 @@ pub(crate) enum Event {
     Waits(u32, tokio::sync::oneshot::Sender<Reply>),
     /// The keeper of the history has the answer to a client's read.
     Searched(ConnId, RequestId, Box<Reply>),
+    /// The keeper of the history has the body of a frame for the keeper of a peer.
+    ForKeeper(NodeId, Vec<u8>),
     /// The name of a peer was looked up.
     Resolved {
         address: String,

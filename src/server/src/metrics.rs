@@ -235,6 +235,18 @@ metrics! {
     states_agreed, "counter", "palisade_states_agreed_total";
     /// Snapshot chunks sent to other nodes.
     snapshot_chunks_sent, "counter", "palisade_snapshot_chunks_sent_total";
+    /// Size of the history files, in bytes.
+    history_bytes, "gauge", "palisade_history_bytes";
+    /// Age of the oldest history file that has the grants of all keys.
+    history_reach, "gauge", "palisade_history_reach_seconds";
+    /// How far back the history has jobs, elections, long holds and lost locks, except those of busy keys.
+    history_notable_reach, "gauge", "palisade_history_notable_reach_seconds";
+    /// 1 if this node records no history because its disk is nearly full, failing or too slow.
+    history_stopped, "gauge", "palisade_history_stopped";
+    /// 1 until this node has copied the history that it lacks from the other nodes.
+    history_copying, "gauge", "palisade_history_copying";
+    /// Batches of ended grants that were not recorded because the disk was too slow.
+    history_dropped, "counter", "palisade_history_dropped_total";
     /// Backups that clients started on this node.
     backups, "counter", "palisade_backups_total";
 }

@@ -190,6 +190,7 @@ impl Node {
         self.take_closed(now);
         if let Some(links) = self.cluster.peers.take_news(self.sockets.guard().mode()) {
             self.clients.links = links;
+            self.group.history.set_peers(self.cluster.keepers(&self.sockets));
             // Whoever has stopped one node asks at once whether the next may follow.
             self.next_overview = now;
             self.context.settings.due = now;
@@ -269,6 +270,7 @@ impl Node {
                 }
             }
             Event::Searched(conn, id, reply) => self.group.reply(conn, id, *reply),
+            Event::ForKeeper(peer, body) => self.cluster.tell_keeper(peer, &body, &mut self.sockets),
             Event::Resolved { address, result } => self.cluster.peers.on_resolved(&address, result, now),
             Event::Handshakes(all) => {
                 for finished in all {

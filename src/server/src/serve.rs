@@ -189,7 +189,7 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     let disk = open_disk(&dir, plan, view)?;
     start_scrub(&dir, config, &identity, &disk, view)?;
     let history = start_history(&dir, all, &disk, view)?;
-    shard.keeps_history = history.is_some();
+    (shard.keeps_history, shard.searches_history) = (all.history.is_on(), true);
     let secure = secure(config, view)?;
     let sockets = open_sockets(listener, config, room, &disk, view).map_err(CoreError::Io)?.secured(secure);
     let socket_cores =
@@ -210,8 +210,7 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         Clients::new(socket_cores, room.clients, hello, identity.cluster_name.clone(), Arc::clone(&metrics));
     clients.settings.clone_from(portable);
     let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
-    let mut group = Group::new(id, parts, disk, identity, dir);
-    group.history = history;
+    let group = Group::new(id, parts, disk, history, identity, dir);
     let context = Context {
         inbox,
         heartbeat,
@@ -292,10 +291,9 @@ fn start_history(
     config: &NodeConfig,
     disk: &Disk,
     view: &CoreView,
-) -> Result<Option<Keeper>, ServeError> {
+) -> Result<Keeper, ServeError> {
     let settings = history::Settings::new(dir.to_owned(), view.shard, config, disk.traffic());
-    let start = || Keeper::start(view.thread_name("history"), settings, Arc::clone(&view.inbox));
-    let keeper = config.history.is_on().then(start).transpose();
+    let keeper = Keeper::start(view, settings, random_u64()?);
     keeper.map_err(|error| ServeError::Host { what: "cannot start the history thread", error })
 }
 

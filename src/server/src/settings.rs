@@ -36,7 +36,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn new(all: &NodeConfig, key: Option<&SigningKey>) -> Settings {
-        let NodeConfig { base, security, http, .. } = all;
+        let NodeConfig { base, security, http, history, .. } = all;
         let public = key.map(|key| format!("public key {:.16}", key.public().to_string()));
         let mut fixed = vec![
             ("fence_signing_key", public.unwrap_or_else(|| NOT_SET.to_owned())),
@@ -47,6 +47,8 @@ impl Settings {
             ("lease_reads", base.lease_reads.to_string()),
             ("log_bytes_max", base.log_bytes_max.to_string()),
             ("snapshot_bytes", base.snapshot_bytes.to_string()),
+            ("history_bytes", history.bytes.to_string()),
+            ("history_days", history.days.to_string()),
             ("admins", set_of("name", security.admins.iter().map(|name| name.as_bytes()))),
             ("admin_port_values", (!security.hides_values).to_string()),
             ("tls", security.tls.as_str().to_owned()),

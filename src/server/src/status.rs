@@ -22,6 +22,16 @@ pub fn host_fields(host: &HostStatus) -> Map<String, Value> {
         json!({ "setting": it.setting, "nodes": nodes, "text": it.text })
     };
     fields.push(("differences", host.differences.iter().map(difference).collect()));
+    let history = host.history.map(|it| {
+        json!({
+            "bytes": it.bytes,
+            "reach_seconds": it.reach_s,
+            "notable_reach_seconds": it.notable_reach_s,
+            "copying": it.is_copying,
+            "stopped": it.stopped.map(|why| why.word()),
+        })
+    });
+    fields.push(("history", history.into()));
     fields.into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 

@@ -34,7 +34,7 @@ pub struct Actions {
     pub reports: Vec<(NodeId, StateReport)>,
     /// Operations for the disk.
     pub disk: Vec<DiskOp>,
-    /// For the keeper of the history, in order. There are none without [`crate::ShardConfig::keeps_history`].
+    /// For the keeper of the history, in order. There are none unless the [`crate::ShardConfig`] asks for them.
     pub history: Vec<crate::history::Job>,
     /// Every core with sockets of clients is to hand in what is readable on them, and then
     /// [`crate::Input::Drained`]: sessions are due. Only what is readable when it begins is asked for,

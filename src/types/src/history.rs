@@ -1,12 +1,14 @@
 //! Who had a key: grants from their beginning to their end, and pages of them (`docs/internals/history.md`).
 
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::fmt;
 use core::str::FromStr;
 
 use crate::audit::Actor;
 use crate::cause::{Cause, TransitionKind};
 use crate::codec::{DecodeError, Reader, Writer};
+pub use crate::history_status::{HistoryStatus, HistoryStop};
 use crate::ids::{Epoch, LogIndex, NodeId, SessionId, digits};
 use crate::name::{Key, Name};
 use crate::pool::place_of;
@@ -19,6 +21,8 @@ use crate::watch::ClusterIdentity;
 pub const HISTORY_ROWS_MAX: u32 = 250;
 /// The most present holders of a key that its history lists.
 pub const HISTORY_HOLDERS_MAX: usize = 10_000;
+/// The most gaps of a page.
+const GAPS_MAX: usize = 20;
 
 /// One grant of a key, from start to end. Times are milliseconds since 1970, measured by the leader's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -349,10 +353,13 @@ pub enum GapCause {
     Damaged = 3,
     /// History is turned off on the node.
     Off = 4,
+    /// Only a selection of the period's grants remains. Grants of this key may be missing, usually because the key or
+    /// keys with similar names were busy.
+    Thinned = 5,
 }
 
 impl GapCause {
-    /// All causes.
+    /// The causes of protocol version 8, which lacks [`GapCause::Thinned`].
     pub const ALL: [GapCause; 4] = [GapCause::Forgotten, GapCause::Missed, GapCause::Damaged, GapCause::Off];
 
     /// The name of this cause in JSON.
@@ -362,7 +369,13 @@ impl GapCause {
             GapCause::Missed => "missed",
             GapCause::Damaged => "damaged",
             GapCause::Off => "off",
+            GapCause::Thinned => "thinned",
         }
+    }
+
+    /// Where the gaps of two nodes overlap, the cause with the higher rank says more.
+    fn rank(&self) -> u8 {
+        if *self == GapCause::Off { 0 } else { *self as u8 }
     }
 }
 
@@ -382,6 +395,54 @@ pub struct HistoryPage {
 }
 
 impl HistoryPage {
+    /// A last page without tenures or gaps.
+    pub fn empty(cluster: ClusterIdentity, node: NodeId) -> HistoryPage {
+        HistoryPage { cluster, node, tenures: Vec::new(), next: None, gaps: Vec::new(), unlisted: 0 }
+    }
+
+    /// Adds the tenures that are new and do not belong to a later page, and keeps the first `rows`.
+    pub fn add(&mut self, tenures: impl IntoIterator<Item = Tenure>, rows: usize) {
+        self.tenures.extend(tenures);
+        self.tenures.retain(|tenure| Some(tenure.position()) >= self.next);
+        self.tenures.sort_by_key(|tenure| Reverse((tenure.position(), tenure.has_details())));
+        self.tenures.dedup_by(|a, b| a.position() == b.position() && a.key == b.key);
+        self.cut(rows);
+    }
+
+    /// Adds another node's answer to the same query. The page then ends where the shorter of the two ends, and only
+    /// what both nodes lack is a gap.
+    pub fn merge(&mut self, other: HistoryPage, rows: usize) {
+        self.next = self.next.max(other.next);
+        self.add(other.tenures, rows);
+        let common = core::mem::take(&mut self.gaps).into_iter().flat_map(|own| {
+            other.gaps.iter().map(move |other| HistoryGap {
+                from_ms: own.from_ms.max(other.from_ms),
+                until_ms: own.until_ms.min(other.until_ms),
+                why: core::cmp::max_by_key(own.why, other.why, GapCause::rank),
+            })
+        });
+        self.set_gaps(common.filter(|gap| gap.from_ms <= gap.until_ms));
+    }
+
+    /// Sets the gaps, oldest first. Overlapping gaps with the same cause become one, as do the oldest of very many.
+    pub fn set_gaps(&mut self, gaps: impl IntoIterator<Item = HistoryGap>) {
+        self.gaps = gaps.into_iter().collect();
+        self.gaps.sort_unstable_by_key(|gap| (gap.why.rank(), gap.from_ms));
+        self.gaps.dedup_by(|later, earlier| {
+            let overlaps = later.why == earlier.why && later.from_ms <= earlier.until_ms;
+            if overlaps {
+                earlier.until_ms = earlier.until_ms.max(later.until_ms);
+            }
+            overlaps
+        });
+        self.gaps.sort_by_key(|gap| gap.from_ms);
+        if let excess @ 1.. = self.gaps.len().saturating_sub(GAPS_MAX) {
+            self.gaps[excess].from_ms = self.gaps[0].from_ms;
+            let until_ms = self.gaps.drain(..excess).fold(0, |latest, gap| gap.until_ms.max(latest));
+            self.gaps[0].until_ms = self.gaps[0].until_ms.max(until_ms);
+        }
+    }
+
     /// Keeps the first so many tenures. Returns whether there were more, which `next` then leads to.
     pub fn cut(&mut self, rows: usize) -> bool {
         let has_more = self.tenures.len() > rows;

@@ -22,6 +22,7 @@ pub mod hard_state;
 pub mod hash;
 pub mod health;
 pub mod history;
+mod history_status;
 pub mod ids;
 pub mod lease_clock;
 mod limit_kind;

@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::history::HistoryStatus;
 use crate::ids::{LogIndex, NodeId, Term};
 use crate::limits::BEHIND_MAX;
 use crate::version::ClusterVersion;
@@ -86,6 +87,8 @@ pub struct HostStatus {
     /// The node's configuration as TOML, for use by a node that joins or is restored. The text names files but does not
     /// include their contents. Only a caller with the `members` or `backup` permission receives it.
     pub settings: Option<String>,
+    /// The state of the node's history. `None` if the history is off, and for older builds.
+    pub history: Option<HistoryStatus>,
 }
 
 /// A setting that is not the same on all members.
@@ -167,7 +170,15 @@ impl TlsStatus {
 impl HostStatus {
     /// Creates a host status from its fields. Servers and test mocks use this function.
     pub fn new(io: String, io_why: String) -> HostStatus {
-        HostStatus { io, io_why, tls: None, links: None, differences: Vec::new(), settings: None }
+        HostStatus {
+            io,
+            io_why,
+            tls: None,
+            links: None,
+            differences: Vec::new(),
+            settings: None,
+            history: None,
+        }
     }
 
     /// Sets the TLS status.

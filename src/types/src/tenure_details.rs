@@ -99,7 +99,8 @@ impl TenureDetails {
             details.run = Some(TenureRun { slot, state: RunState::of_number(number).ok_or(unknown)? });
         }
         if has(flag::QUARANTINE) {
-            details.quarantine = Some(Quarantine { cause: Cause::decode(r)?, since_ms: r.optional(Reader::u64)? });
+            details.quarantine =
+                Some(Quarantine { cause: Cause::decode(r)?, since_ms: r.optional(Reader::u64)? });
         }
         if has(flag::OUTAGE) {
             details.outage = Some(Outage { from_ms: r.u64()?, until_ms: r.u64()? });

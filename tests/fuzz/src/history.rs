@@ -1,23 +1,31 @@
-//! The files in which a node keeps who had which key.
+//! The files in which a node keeps who had which key, and the messages in which nodes exchange that.
 
-use palisade_shard::history::file::{Header, Span, put_row, rows_after, tenures};
-use palisade_types::history::{Tenure, TenureEnd, TenureRef};
+use palisade_shard::history::file::{Header, Piece, Span, put_row, rows_after, tenures};
+use palisade_shard::history::{Giver, Lack, Message, Question, Sieve, Stream};
+use palisade_types::history::{HistoryPage, HistoryPosition, HistoryQuery, Tenure, TenureEnd, TenureRef};
 use palisade_types::{
-    Cause, ClusterIdentity, Epoch, LogIndex, Mode, Reader, SessionId, ShardId, TransitionKind, Writer,
+    Cause, ClusterIdentity, Epoch, LogIndex, Mode, NodeId, Reader, SessionId, ShardId, TransitionKind, Writer,
 };
 
 use crate::name;
 
-/// A file with these rows in one chunk.
-fn file_of(rows: &[u8]) -> (Header, Vec<u8>) {
-    let span = Span::empty(LogIndex(0));
-    let mut header = Header { cluster: ClusterIdentity(7), shard: ShardId(0), span, len: 0 };
-    let chunk = header.extend(Span { upto: LogIndex(9), ..span }, rows);
+const LACK: Lack = Lack { stream: Stream::ALL, after: LogIndex(2), upto: LogIndex(7) };
+
+fn piece_of(rows: &[u8]) -> Piece {
+    Piece::new(
+        Stream::ALL,
+        Span { upto: LogIndex(9), earliest_ms: 0, ..Span::empty(LogIndex(0)) },
+        rows.to_vec(),
+    )
+}
+
+fn file_of(piece: &Piece) -> (Header, Vec<u8>) {
+    let mut header = Header::new(ClusterIdentity(7), ShardId(0), piece);
+    let chunk = header.extend(piece);
     (header, [header.encode(), chunk].concat())
 }
 
-/// Rows, and a whole file.
-pub(crate) fn seeds() -> Vec<Vec<u8>> {
+fn rows() -> Vec<u8> {
     let (mut rows, key, revision) = (Vec::new(), name("gpus#1"), LogIndex(5));
     for how in [TransitionKind::Released, TransitionKind::SessionEnded(Cause::Evicted { action: revision })] {
         let tenure = TenureRef {
@@ -35,14 +43,20 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         };
         put_row(&mut rows, &tenure);
     }
-    vec![file_of(&rows).1, rows]
+    rows
+}
+
+/// Rows, and a whole file of each format.
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let first = include_bytes!("../../../src/server/src/history/store/first-format.grants");
+    vec![file_of(&piece_of(&rows())).1, rows(), first.to_vec()]
 }
 
 /// Reads the input as a file, and also as the rows of a file whose checksums are right.
 pub(crate) fn read(input: &[u8]) -> bool {
     let as_file = Header::decode(input).map(|header| (header, input.to_vec()));
     let mut is_accepted = false;
-    for (header, file) in as_file.into_iter().chain([file_of(input)]) {
+    for (header, file) in as_file.into_iter().chain([file_of(&piece_of(input))]) {
         let intact = header.read(&file, |rows| is_accepted |= rows_survive(rows));
         assert!(intact.len <= header.len && intact.read(&file, |_| ()) == intact);
     }
@@ -62,4 +76,54 @@ fn rows_survive(rows: &[u8]) -> bool {
         count += 1;
     }
     count > 0
+}
+
+fn question() -> Question {
+    let query =
+        HistoryQuery { key: name("gpus"), since_ms: 0, until_ms: 9, below: HistoryPosition::START, rows: 5 };
+    Question { query, end: LogIndex(12), end_ms: 12 }
+}
+
+fn answer(question: &Question, piece: &Piece) -> HistoryPage {
+    let ((header, file), mut page) = (file_of(piece), HistoryPage::empty(ClusterIdentity(7), NodeId(1)));
+    question.answer(&mut page, Some(&[header]), &mut |_| Some(file.clone()));
+    page
+}
+
+fn give(lacks: &[Lack], piece: &Piece) {
+    let (header, file) = file_of(piece);
+    if let Some(Piece { span, .. }) = Giver::default().give(lacks, 0, &[header], &mut |_| Some(file.clone()))
+    {
+        assert!(lacks.iter().any(|lack| lack.after <= span.after && span.upto <= lack.upto));
+    }
+}
+
+pub(crate) fn messages() -> Vec<Vec<u8>> {
+    let all = [
+        Message::Ask(1, question()),
+        Message::Page(1, answer(&question(), &piece_of(&rows()))),
+        Message::Lacks { since_ms: 0, lacks: vec![LACK] },
+        Message::Piece(Box::new(piece_of(&rows()))),
+        Message::Nothing { upto: LogIndex(9) },
+    ];
+    all.map(|message| message.encode(ShardId(0))).into()
+}
+
+/// Decodes a peer's message, and uses it as a node would.
+pub(crate) fn message(input: &[u8]) -> bool {
+    let decode = |body: &[u8]| Message::decode(Message::within(body)?.1).ok();
+    let (Some(message), own) = (decode(input), piece_of(&rows())) else { return false };
+    assert_eq!(decode(&message.encode(ShardId(0))).as_ref(), Some(&message));
+    match message {
+        Message::Ask(_, question) => drop(answer(&question, &own)),
+        Message::Page(_, page) => answer(&question(), &own).merge(page, 5),
+        Message::Lacks { lacks, .. } => give(&lacks, &own),
+        Message::Piece(piece) => {
+            answer(&question(), &piece);
+            give(&[LACK], &piece);
+            Sieve::new(LogIndex(0), 0).sift(piece.span, &piece.rows);
+        }
+        Message::Nothing { .. } => {}
+    }
+    true
 }

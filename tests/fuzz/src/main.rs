@@ -54,6 +54,7 @@ const TARGETS: &[Target] = &[
     Target { name: "directory", seeds: directory::seeds, check: directory::start, base_kib: 4 << 10 },
     Target { name: "backup", seeds: backup::files, check: backup::restore, base_kib: 4 << 10 },
     Target { name: "history", seeds: history::seeds, check: history::read, base_kib: 16 },
+    Target { name: "keeper", seeds: history::messages, check: history::message, base_kib: 1 << 10 },
     Target { name: "text", seeds: text::seeds, check: text::parse, base_kib: 16 },
 ];
 

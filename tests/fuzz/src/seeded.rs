@@ -56,5 +56,5 @@ macro_rules! tests {
 
 tests! {
     frames: 3_000, message: 30_000, peer: 10_000, commands: 1_000,
-    snapshot: 2_000, directory: 500, backup: 1_000, history: 3_000, text: 10_000
+    snapshot: 2_000, directory: 500, backup: 1_000, history: 3_000, keeper: 3_000, text: 10_000
 }

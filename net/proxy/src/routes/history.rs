@@ -45,7 +45,8 @@ struct History {
     /// The value to send as `after` to get the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Position>,
-    /// Periods for which this node has no history. Grants that ended in these periods are missing.
+    /// Periods of this page for which no reachable node has the whole history of the key. Grants that ended in these
+    /// periods may be missing.
     gaps: Vec<Gap>,
     /// The number of current holders that were omitted. At most 10,000 current holders are listed.
     unlisted: u32,
@@ -100,7 +101,7 @@ impl From<TakenBy> for Taken {
     }
 }
 
-/// A period for which the node has no history.
+/// A period for which the history of the key is incomplete.
 #[derive(Serialize, JsonSchema)]
 struct Gap {
     /// The start of the period, in milliseconds since the Unix epoch. Absent if the node has no earlier history.
@@ -109,7 +110,7 @@ struct Gap {
     /// The end of the period, in milliseconds since the Unix epoch.
     until_ms: u64,
     /// Why the history is missing.
-    #[schemars(extend("enum" = ["forgotten", "missed", "damaged", "off"]))]
+    #[schemars(extend("enum" = ["forgotten", "missed", "damaged", "off", "thinned"]))]
     why: &'static str,
 }
 

@@ -19,6 +19,7 @@ mod service;
 mod set_limits;
 mod settings;
 mod shards;
+pub(crate) mod shared_history;
 mod standbys;
 mod tokens;
 mod waits;
@@ -148,7 +149,16 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [up_to_version_4(), notes::all(), access::all(), version_7(), version_8(), resources::all()].concat()
+    [
+        up_to_version_4(),
+        notes::all(),
+        access::all(),
+        version_7(),
+        version_8(),
+        resources::all(),
+        shared_history::all(),
+    ]
+    .concat()
 }
 
 pub(crate) fn up_to_version_4() -> Vec<(String, Message)> {

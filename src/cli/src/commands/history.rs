@@ -134,6 +134,9 @@ fn gap_text(gap: &HistoryGap, node: &str) -> String {
         GapCause::Forgotten => {
             format!("grants that ended before {until} are missing: the history on {node} begins at that time")
         }
+        GapCause::Thinned => format!(
+            "grants that ended from {from} to {until} may be missing: grants of busy keys were deleted to make room"
+        ),
         GapCause::Damaged => {
             format!(
                 "grants that ended from {from} to {until} are missing: a history file on {node} is damaged"

@@ -39,6 +39,7 @@ impl Clients {
         let mut host =
             group.disk.status().with_tls(Some(sockets.tls_status())).with_links(self.links.clone());
         host.differences.clone_from(&self.differences);
+        host.history = group.history.status();
         host
     }
 

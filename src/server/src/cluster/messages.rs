@@ -1,10 +1,10 @@
 //! The messages of Raft, between the links and the group.
 
 use bytes::Bytes;
-use palisade_shard::{Actions, Profile, peer_codec};
+use palisade_shard::{Actions, Profile, history, peer_codec};
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
-use palisade_wire::{Frame, VERSION_SETTINGS, VERSION_STANDBYS};
+use palisade_wire::{Frame, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
 
 use super::Cluster;
 use crate::group::Group;
@@ -21,6 +21,13 @@ impl Cluster {
         sockets: &mut Sockets,
         group: &mut Group,
     ) {
+        if let Some((shard, message)) = history::Message::within(frame.body) {
+            self.metrics.peer_received.one();
+            return match shard == group.id && self.peers.is_of(from, id) {
+                true => group.history.hear(from, message),
+                false => self.metrics.peer_astray.one(),
+            };
+        }
         // One copy of the frame: its blocks share these bytes from here to the disk and into apply.
         match peer_codec::decode_input(from, &Bytes::copy_from_slice(frame.body)) {
             Ok((shard, input)) => {
@@ -65,10 +72,27 @@ impl Cluster {
         self.tell_all(VERSION_SETTINGS, sockets, |out| peer_codec::encode_settings(shard, profile, out));
     }
 
+    /// The linked peers that share their history.
+    pub(crate) fn keepers(&self, sockets: &Sockets) -> Vec<NodeId> {
+        let linked = self.peers.linked().into_iter();
+        linked.filter(|node| self.speaks(*node, VERSION_SHARED_HISTORY, sockets)).collect()
+    }
+
+    /// Sends an encoded [`history::Message`].
+    pub(crate) fn tell_keeper(&mut self, node: NodeId, body: &[u8], sockets: &mut Sockets) {
+        if self.speaks(node, VERSION_SHARED_HISTORY, sockets) {
+            self.send(node, sockets, |_, out| out.extend_from_slice(body));
+        }
+    }
+
+    fn speaks(&self, node: NodeId, version: u16, sockets: &Sockets) -> bool {
+        let link = self.peers.conn(node).or(self.peers.incoming(node));
+        link.and_then(|id| sockets.get(id)).is_some_and(|conn| conn.version >= version)
+    }
+
     fn tell_all(&mut self, since: u16, sockets: &mut Sockets, encode: impl Fn(&mut Vec<u8>)) {
         for node in self.peers.linked() {
-            let link = self.peers.conn(node).and_then(|id| sockets.get(id));
-            if link.is_some_and(|conn| conn.version >= since) {
+            if self.speaks(node, since, sockets) {
                 self.send(node, sockets, |_, out| encode(out));
             }
         }

@@ -12,6 +12,7 @@ impl Group {
         self.endings.sum_up(now, self.identity.node);
         self.warnings.turned_away(now, self.identity.node, metrics.told_to_come_again.get());
         self.stages.publish(now, metrics);
+        metrics.history_stopped.set(self.history.stop().is_some().into());
         let State::Running(shard) = &self.state else { return };
         let counters = shard.counters();
         metrics.blocks_sealed.set(counters.blocks_sealed);

@@ -1,27 +1,23 @@
 //! The files of one shard's history. Nothing here is synced: the log has what a power loss takes away, or else it is a gap.
 
-use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use palisade_datadir::config::NodeConfig;
 use palisade_datadir::directory::{HISTORY_DIR, PRIVATE};
-use palisade_os::bulk::{LogTraffic, Pace};
-use palisade_shard::history::file::{HEADER_BYTES, Header, Span, rows_after};
-use palisade_shard::history::{Search, Slice};
-use palisade_types::{ClusterIdentity, LogIndex, Reply, ShardId};
+use palisade_os::bulk::{LogTraffic, PIECE, Pace};
+use palisade_shard::history::file::{HEADER_BYTES, Header, Piece, SUFFIXES, Span, rows_after};
+use palisade_shard::history::{Catalog, DAY_MS, FILE_BYTES, Lack, Sieve, Slice, Stream};
+use palisade_types::history::HistoryStop;
+use palisade_types::{ClusterIdentity, LogIndex, ShardId};
 
-const DAY_MS: u64 = 86_400_000;
-/// A file takes no more slices once it has so many bytes, or a sixteenth of the limit, or covers a day.
-const FILE_BYTES: u64 = 4 << 20;
-/// Each gap begins a new file, so small files are limited by their number.
-const FILES_MAX: usize = 20_000;
 /// Smaller chunks are left to the kernel's writeback. They come about once a second, and never add up to a burst.
 const WRITE_OUT_BYTES: usize = 16 << 10;
-const SUFFIX: &str = ".grants";
+/// A nearly full disk leaves the history so many bytes. They would hardly help the log, and hold the rarest grants.
+const SPARED_BYTES: u64 = 16 << 20;
 
 /// Where a history is kept, and how much of it.
 #[derive(Clone, Debug)]
@@ -56,139 +52,203 @@ impl Settings {
         self.shard_dir.join(HISTORY_DIR)
     }
 
+    pub(super) fn is_on(&self) -> bool {
+        self.bytes_max > 0 && self.age_max_ms > 0
+    }
+
     fn path(&self, file: &Header) -> PathBuf {
-        self.dir().join(format!("{:020}{SUFFIX}", file.span.after.0))
+        self.dir().join(file.name())
     }
 
-    /// The bytes of a file, or as many as can be read. The checksums say how far they are good.
-    fn load(&self, file: &Header) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(size(file).min(2 * FILE_BYTES) as usize);
-        let read = |handle| Pace::beside(&self.log).read(&handle, size(file) as usize, &mut bytes);
+    fn is_gone(&self, file: &Header) -> bool {
+        let is_absent =
+            |error: io::Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
+        self.path(file).metadata().is_err_and(is_absent)
+    }
+
+    /// The bytes of a file, or as many as can be read. `None` if the file has been deleted.
+    pub(super) fn load(&self, file: &Header) -> Option<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(file.size().min(2 * FILE_BYTES) as usize);
+        let read = |handle| Pace::beside(&self.log).read(&handle, file.size() as usize, &mut bytes);
         let _ = File::open(self.path(file)).and_then(read);
-        bytes
+        (bytes.len() as u64 == file.size() || !self.is_gone(file)).then_some(bytes)
     }
-}
 
-fn size(file: &Header) -> u64 {
-    HEADER_BYTES as u64 + u64::from(file.len)
-}
-
-pub(super) struct Store {
-    settings: Settings,
-    pace: Pace,
-    cluster: ClusterIdentity,
-    /// Oldest first. Their stretches do not overlap.
-    files: VecDeque<Header>,
-    /// The sum of their sizes.
-    bytes: u64,
-    /// Grants that ended up to this revision are not written again.
-    written: LogIndex,
-    /// The last slice that came, whether it was written or not.
-    end: Span,
-    has_room: bool,
-    /// The last write has failed, and that is in the log.
-    is_failing: bool,
-}
-
-impl Store {
     /// Finds the files of this cluster. Those of another cluster or format are deleted: nothing else would bound them.
-    pub(super) fn open(settings: Settings, cluster: ClusterIdentity) -> Store {
+    fn find_files(&self, cluster: ClusterIdentity) -> Vec<Header> {
         let mut found = Vec::new();
-        let paths = fs::read_dir(settings.dir()).into_iter().flatten().flatten().map(|entry| entry.path());
-        for path in paths.filter(|path| path.to_string_lossy().ends_with(SUFFIX)) {
-            let mut bytes = [0; HEADER_BYTES];
-            let header = match File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, 0)) {
-                Ok(()) => Header::decode(&bytes),
-                Err(error) if error.kind() == ErrorKind::UnexpectedEof => None,
-                // The next start may be able to read it.
-                Err(error) => {
-                    tracing::warn!(file = %path.display(), %error, "cannot read a history file");
-                    continue;
-                }
-            };
-            let is_ours = |it: &Header| {
-                it.cluster == cluster && it.shard == settings.shard && settings.path(it) == path
-            };
-            match header.filter(is_ours) {
-                Some(header) => found.push(header),
-                None => {
+        let paths = fs::read_dir(self.dir()).into_iter().flatten().flatten().map(|entry| entry.path());
+        for path in paths.filter(|path| SUFFIXES.iter().any(|it| path.to_string_lossy().ends_with(it))) {
+            let mut bytes = Vec::with_capacity(HEADER_BYTES);
+            let read =
+                File::open(&path).and_then(|file| file.take(HEADER_BYTES as u64).read_to_end(&mut bytes));
+            let is_ours =
+                |it: &Header| it.cluster == cluster && it.shard == self.shard && self.path(it) == path;
+            match read.map(|_| Header::decode(&bytes).filter(is_ours)) {
+                Ok(Some(header)) => found.push(header),
+                Ok(None) => {
                     tracing::warn!(
                         file = %path.display(),
                         "deleting a history file that is damaged or belongs to another cluster or shard"
                     );
                     let _ = fs::remove_file(&path);
                 }
+                // The next start may be able to read it.
+                Err(error) => tracing::warn!(file = %path.display(), %error, "cannot read a history file"),
             }
         }
-        found.sort_unstable_by_key(|file| file.span.after);
-        found.dedup_by(|later, earlier| {
-            let overlaps = later.span.after < earlier.span.upto;
-            if overlaps {
-                let _ = fs::remove_file(settings.path(later));
+        found
+    }
+}
+
+pub(super) struct Store {
+    settings: Settings,
+    pace: Pace,
+    cluster: ClusterIdentity,
+    pub(super) catalog: Catalog,
+    sieve: Sieve,
+    /// The selections end before the stream of all grants does, as after a crash or an upgrade.
+    pub(super) has_unsifted_files: bool,
+    /// The peers should be asked again.
+    pub(super) has_new_gap: bool,
+    /// The end of the last slice that came, whether it was written or not.
+    pub(super) end: LogIndex,
+    has_room: bool,
+    /// For each stream, whether its last write has failed.
+    is_failing: [bool; Stream::COUNT],
+}
+
+impl Store {
+    pub(super) fn open(settings: Settings, cluster: ClusterIdentity) -> Store {
+        let mut catalog = Catalog::new(settings.find_files(cluster), settings.bytes_max);
+        // A power loss may have cut the newest files. The replay of the log then writes their ends again.
+        for stream in Stream::each() {
+            let Some(&newest) = catalog.of(stream).back() else { continue };
+            let intact = newest.read(&settings.load(&newest).unwrap_or_default(), |_| ());
+            catalog.remove(&newest);
+            if intact.span.is_empty() {
+                let _ = fs::remove_file(settings.path(&newest));
+            } else {
+                catalog.insert(intact);
             }
-            overlaps
-        });
-        // A power loss may have cut the newest file. The replay of the log then writes its end again.
-        if let Some(newest) = found.last_mut() {
-            *newest = newest.read(&settings.load(newest), |_| ());
         }
         Store {
             pace: Pace::beside(&settings.log),
+            sieve: Sieve::new(catalog.sifted(), settings.bytes_max),
+            has_unsifted_files: catalog
+                .of(Stream::ALL)
+                .back()
+                .is_some_and(|it| it.span.upto > catalog.sifted()),
             settings,
             cluster,
-            bytes: found.iter().map(size).sum(),
-            written: found.last().map_or(LogIndex(0), |file| file.span.upto),
-            end: Span::empty(LogIndex(0)),
-            files: found.into(),
+            catalog,
+            has_new_gap: false,
+            end: LogIndex(0),
             has_room: true,
-            is_failing: false,
+            is_failing: Default::default(),
         }
     }
 
     /// Writes what is new in a slice. What cannot be written becomes a gap.
-    pub(super) fn append(&mut self, slice: &Slice) {
-        if slice.span.upto > self.end.upto {
-            self.end = slice.span;
+    pub(super) fn append(&mut self, Slice { span, rows, .. }: Slice) {
+        self.has_new_gap |= span.after > self.end;
+        self.end = self.end.max(span.upto);
+        if !self.has_unsifted_files {
+            self.sift(span, &rows);
         }
-        // A replayed slice may begin in what is written.
-        let after_ms = self.files.back().map_or(0, |file| file.span.upto_ms).max(slice.span.after_ms);
-        let span = Span { after: slice.span.after.max(self.written), after_ms, ..slice.span };
-        if span.is_empty() || !self.has_room {
+        self.record(Piece::new(Stream::ALL, span, rows));
+        self.shrink();
+    }
+
+    /// Brings the selections one file closer to the stream of all grants.
+    pub(super) fn sift_next_file(&mut self) {
+        if !self.has_unsifted_files {
             return;
         }
-        let written = self.write(span, rows_after(&slice.rows, self.written));
-        if let Err(error) = &written
-            && !self.is_failing
-        {
-            let dir = self.settings.dir();
-            tracing::warn!(dir = %dir.display(), %error, "cannot write the history, so it will have a gap");
+        let sifted = self.sieve.waiting().upto;
+        let next = self.catalog.of(Stream::ALL).iter().find(|file| file.span.upto > sifted).copied();
+        if let Some(file) = next {
+            let (intact, rows) = file.rows(&self.settings.load(&file).unwrap_or_default());
+            self.sift(intact, &rows);
         }
-        self.is_failing = written.is_err();
-        while self.bytes > self.settings.bytes_max || self.files.len() > FILES_MAX {
-            // After the limit was lowered, a gradual deletion would keep the next slices waiting for minutes.
-            self.delete_oldest(self.bytes > self.settings.bytes_max + 16 * FILE_BYTES);
+        // Passes over what is damaged or was never written.
+        self.sift(Span::empty(next.map_or(self.end, |file| file.span.upto)), &[]);
+        self.write_selections();
+        self.has_unsifted_files = next.is_some();
+    }
+
+    fn sift(&mut self, span: Span, rows: &[u8]) {
+        self.sieve.sift(span, rows).into_iter().for_each(|piece| self.record(piece));
+        if self.sieve.waiting_bytes() >= PIECE {
+            self.write_selections();
         }
     }
 
-    fn write(&mut self, span: Span, rows: &[u8]) -> io::Result<()> {
-        let is_open = |file: &&Header| {
-            file.span.upto == span.after
-                && size(file) < FILE_BYTES.min(self.settings.bytes_max / 16)
-                && span.upto_ms.saturating_sub(file.span.after_ms) < DAY_MS
-        };
-        let before = self.files.back().filter(is_open).copied();
-        let mut header =
-            before.unwrap_or(Header { cluster: self.cluster, shard: self.settings.shard, span, len: 0 });
-        let (offset, path) = (size(&header), self.settings.path(&header));
-        let chunk = header.extend(span, rows);
+    fn write_selections(&mut self) {
+        self.sieve.take().into_iter().for_each(|piece| self.record(piece));
+    }
+
+    /// Writes a piece at the end of its stream. A replayed piece may begin in what is written.
+    fn record(&mut self, mut piece: Piece) {
+        if let Some(newest) = self.catalog.of(piece.stream).back() {
+            piece.span.after = piece.span.after.max(newest.span.upto);
+            piece.span.after_ms = piece.span.after_ms.max(newest.span.upto_ms.min(piece.span.upto_ms));
+            piece.rows.drain(..piece.rows.len() - rows_after(&piece.rows, piece.span.after).len());
+        }
+        self.write(&piece);
+    }
+
+    /// Up to this revision, the node has written all that it will write by itself.
+    pub(super) fn settled(&self) -> LogIndex {
+        self.end.min(self.sieve.waiting().after)
+    }
+
+    pub(super) fn lacks(&self) -> Vec<Lack> {
+        if self.has_room { self.catalog.lacks(self.settled()) } else { Vec::new() }
+    }
+
+    /// Writes a peer's piece if all of it is still lacking. Returns whether it was written.
+    pub(super) fn fill(&mut self, piece: &Piece) -> bool {
+        let Piece { stream, span, .. } = *piece;
+        let fits = |lack: &Lack| lack.stream == stream && lack.after <= span.after && span.upto <= lack.upto;
+        let is_written = self.lacks().iter().any(fits) && self.write(piece);
+        self.shrink();
+        is_written
+    }
+
+    pub(super) fn stop(&self) -> Option<HistoryStop> {
+        let failing = self.is_failing.contains(&true).then_some(HistoryStop::WriteFailed);
+        (!self.has_room).then_some(HistoryStop::DiskFull).or(failing)
+    }
+
+    fn write(&mut self, piece: &Piece) -> bool {
+        if piece.span.is_empty() || !self.has_room {
+            return false;
+        }
+        let written = self.write_file(piece);
+        if let (Err(error), None) = (&written, self.stop()) {
+            let dir = self.settings.dir();
+            tracing::warn!(dir = %dir.display(), %error, "cannot write the history, so it will have a gap");
+            let gone = Vec::from_iter(self.catalog.files().filter(|it| self.settings.is_gone(it)).copied());
+            gone.iter().for_each(|file| self.catalog.remove(file));
+        }
+        let was_failing = std::mem::replace(&mut self.is_failing[piece.stream.index()], written.is_err());
+        self.has_new_gap |= was_failing != written.is_err();
+        written.is_ok()
+    }
+
+    fn write_file(&mut self, piece: &Piece) -> io::Result<()> {
+        let before = self.catalog.open_file(piece);
+        let mut header = before.unwrap_or_else(|| Header::new(self.cluster, self.settings.shard, piece));
+        let (offset, path, is_new) = (header.size(), self.settings.path(&header), before.is_none());
+        let chunk = header.extend(piece);
         let mut write = || {
-            if before.is_none() {
+            if is_new {
                 match DirBuilder::new().mode(0o700).create(self.settings.dir()) {
                     Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
                     _ => {}
                 }
             }
-            let is_new = before.is_none();
             let file =
                 OpenOptions::new().write(true).create(is_new).truncate(is_new).mode(PRIVATE).open(&path)?;
             file.write_all_at(&chunk, offset)?;
@@ -196,29 +256,44 @@ impl Store {
             if chunk.len() < WRITE_OUT_BYTES { Ok(()) } else { self.pace.write_out(&file, chunk.len()) }
         };
         if let Err(error) = write() {
-            if before.is_none() {
+            if is_new {
                 let _ = fs::remove_file(&path);
             }
             return Err(error);
         }
-        if let Some(before) = before {
-            self.files.pop_back();
-            self.bytes -= size(&before);
-        }
-        self.files.push_back(header);
-        (self.bytes, self.written) = (self.bytes + size(&header), span.upto);
+        before.iter().for_each(|file| self.catalog.remove(file));
+        self.catalog.insert(header);
         Ok(())
     }
 
-    /// Deletes what is too old, and what the log may need of a disk that has `free` bytes.
+    /// Deletes files until the history is within its limit. No file is deleted before its selections are written.
+    fn shrink(&mut self) {
+        let bytes_max = self.settings.bytes_max;
+        while let Some(file) = self.catalog.excess(bytes_max) {
+            let waiting = self.sieve.waiting();
+            let is_needed = file.stream == Stream::ALL && file.span.upto > waiting.after;
+            if is_needed && self.has_unsifted_files {
+                self.sift_next_file();
+            } else if is_needed && !waiting.is_empty() {
+                self.write_selections();
+            } else {
+                // After the limit was lowered, a gradual deletion would keep the next slices waiting for minutes.
+                self.delete(&file, self.catalog.bytes() > bytes_max + 16 * FILE_BYTES);
+            }
+        }
+    }
+
+    /// Writes the selections. Deletes what is too old, and what the log may need of a disk that has `free` bytes.
     pub(super) fn tidy(&mut self, now_ms: u64, free: Option<u64>) {
-        let oldest_ms = now_ms.saturating_sub(self.settings.age_max_ms);
-        while self.files.front().is_some_and(|file| file.span.upto_ms < oldest_ms) {
-            self.delete_oldest(false);
+        self.write_selections();
+        self.shrink();
+        while let Some(file) = self.catalog.older_than(now_ms.saturating_sub(self.settings.age_max_ms)) {
+            self.delete(&file, false);
         }
         let mut lacking = free.map_or(0, |free| self.settings.free_min.saturating_sub(free));
-        while lacking > 0 && !self.files.is_empty() {
-            lacking = lacking.saturating_sub(self.delete_oldest(true));
+        while let Some(file) = self.catalog.excess(SPARED_BYTES).filter(|_| lacking > 0) {
+            self.delete(&file, true);
+            lacking = lacking.saturating_sub(file.size());
         }
         if lacking > 0 && self.has_room {
             let needed = self.settings.free_min;
@@ -227,14 +302,15 @@ impl Store {
                 needed,
                 "the disk is nearly full, so no history is recorded; hint: free disk space"
             );
+        } else if lacking == 0 && !self.has_room {
+            self.catalog.forget_floors();
+            self.has_new_gap = true;
         }
         self.has_room = lacking == 0;
     }
 
-    /// Returns the size of the file.
-    fn delete_oldest(&mut self, is_urgent: bool) -> u64 {
-        let Some(file) = self.files.pop_front() else { return 0 };
-        let path = self.settings.path(&file);
+    fn delete(&mut self, file: &Header, is_urgent: bool) {
+        let path = self.settings.path(file);
         let open = OpenOptions::new().write(true).open(&path);
         // A file that stays is found again by the next start.
         if let (Ok(()), Ok(open)) = (fs::remove_file(&path), open)
@@ -242,13 +318,7 @@ impl Store {
         {
             self.pace.free(open);
         }
-        self.bytes -= size(&file);
-        size(&file)
-    }
-
-    pub(super) fn search(&mut self, search: Search) -> Reply {
-        let Store { files, end, settings, .. } = self;
-        search.run(files.make_contiguous(), *end, |file| settings.load(file))
+        self.catalog.retire(file);
     }
 }
 

@@ -1,13 +1,28 @@
 //! The bytes of a file of the history: a header, and then chunks of rows. `docs/internals/history.md` has the format.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_types::history::{TenureHead, TenureRef};
 use palisade_types::{ClusterIdentity, DecodeError, LogIndex, Reader, ShardId, Writer};
 
-const MAGIC: &[u8; 8] = b"PALHIST1";
+use super::source::Omitted;
+use super::stream::Stream;
+
+const MAGIC: &[u8; 8] = b"PALHIST2";
 /// The length of a [`Header`].
-pub const HEADER_BYTES: usize = 68;
+pub const HEADER_BYTES: usize = FIRST_HEADER_BYTES + 1 + Omitted::BYTES;
+const SUFFIX: &str = ".rows";
+/// The first format has only [`Stream::ALL`]. Its release would delete files that it cannot read if they had its suffix.
+const FIRST_MAGIC: &[u8; 8] = b"PALHIST1";
+const FIRST_HEADER_BYTES: usize = 68;
+const FIRST_SUFFIX: &str = ".grants";
+/// How the names of history files end.
+pub const SUFFIXES: [&str; 2] = [FIRST_SUFFIX, SUFFIX];
+
+/// Returns the bytes of a file, or as many as can be read. Returns `None` if the file has been deleted.
+pub type Load<'a> = &'a mut dyn FnMut(&Header) -> Option<Vec<u8>>;
 
 /// A stretch of the log, with its dates in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +49,45 @@ impl Span {
     pub fn is_empty(&self) -> bool {
         self.upto <= self.after
     }
+
+    pub(super) fn contains(&self, revision: LogIndex) -> bool {
+        self.after < revision && revision <= self.upto
+    }
+
+    pub(super) fn encode(self, w: &mut Writer<'_>) {
+        let Span { after, upto, after_ms, upto_ms, earliest_ms } = self;
+        [after.0, upto.0, after_ms, upto_ms, earliest_ms].into_iter().for_each(|number| w.u64(number));
+    }
+
+    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Span, DecodeError> {
+        let (after, upto) = (LogIndex(r.u64()?), LogIndex(r.u64()?));
+        Ok(Span { after, upto, after_ms: r.u64()?, upto_ms: r.u64()?, earliest_ms: r.u64()? })
+    }
+}
+
+pub(super) fn stream(r: &mut Reader<'_>) -> Result<Stream, DecodeError> {
+    let number = r.u8()?;
+    Stream::numbered(number).ok_or(DecodeError::Unknown { what: "history stream", value: number.into() })
+}
+
+pub(super) fn omitted(r: &mut Reader<'_>) -> Result<Omitted, DecodeError> {
+    r.take(Omitted::BYTES)?.try_into().map(Omitted).map_err(|_| DecodeError::Short)
+}
+
+/// The rows of a stream for a stretch of the log, on their way into a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Piece {
+    pub stream: Stream,
+    pub span: Span,
+    pub omitted: Omitted,
+    pub rows: Vec<u8>,
+}
+
+impl Piece {
+    /// A piece that omits nothing.
+    pub fn new(stream: Stream, span: Span, rows: Vec<u8>) -> Piece {
+        Piece { stream, span, omitted: Omitted::NONE, rows }
+    }
 }
 
 /// What a file holds. It is written again after each chunk, and bytes beyond its length do not count.
@@ -41,41 +95,78 @@ impl Span {
 pub struct Header {
     pub cluster: ClusterIdentity,
     pub shard: ShardId,
-    /// The file has every grant that ended in this stretch.
+    /// The file has every grant of the stream's kinds that ended in this stretch, unless the key is among the `omitted`.
     pub span: Span,
     /// The bytes of all chunks.
     pub len: u32,
+    pub stream: Stream,
+    pub omitted: Omitted,
+    /// Such a file is read, but never written.
+    pub is_first_format: bool,
 }
 
 impl Header {
+    /// The header of a file that is about to be extended by its first piece.
+    pub fn new(cluster: ClusterIdentity, shard: ShardId, first: &Piece) -> Header {
+        let Piece { stream, span, omitted, .. } = *first;
+        Header { cluster, shard, span, len: 0, stream, omitted, is_first_format: false }
+    }
+
+    pub fn name(&self) -> String {
+        match self.is_first_format {
+            true => format!("{:020}{FIRST_SUFFIX}", self.span.after.0),
+            false => format!("{}-{:020}{SUFFIX}", self.stream.name(), self.span.after.0),
+        }
+    }
+
+    /// The bytes of the whole file.
+    pub fn size(&self) -> u64 {
+        self.own_len() as u64 + u64::from(self.len)
+    }
+
+    fn own_len(&self) -> usize {
+        if self.is_first_format { FIRST_HEADER_BYTES } else { HEADER_BYTES }
+    }
+
     /// Its [`HEADER_BYTES`] bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let (mut bytes, Span { after, upto, after_ms, upto_ms, earliest_ms }) = (MAGIC.to_vec(), self.span);
+        let mut bytes = MAGIC.to_vec();
         let mut w = Writer(&mut bytes);
         w.u64(self.cluster.0);
         w.u32(self.shard.0);
-        [after.0, upto.0, after_ms, upto_ms, earliest_ms].into_iter().for_each(|number| w.u64(number));
+        self.span.encode(&mut w);
         w.u32(self.len);
+        w.u8(self.stream.index() as u8);
+        w.0.extend_from_slice(&self.omitted.0);
         let checksum = crc32fast::hash(w.0);
         w.u32(checksum);
         bytes
     }
 
-    /// The header with which a file begins, unless it is damaged or of another format.
+    /// The header with which a file begins, unless it is damaged or of an unknown format.
     pub fn decode(file: &[u8]) -> Option<Header> {
-        let (fields, checksum) = file.get(..HEADER_BYTES)?.split_last_chunk::<4>()?;
-        let read = |r: &mut Reader<'_>| -> Result<Header, DecodeError> {
+        let is_first_format = file.starts_with(FIRST_MAGIC);
+        let read = |r: &mut Reader<'_>| -> Result<(Header, u32), DecodeError> {
             let (cluster, shard) = (ClusterIdentity(r.u64()?), ShardId(r.u32()?));
-            let (after, upto) = (LogIndex(r.u64()?), LogIndex(r.u64()?));
-            let span = Span { after, upto, after_ms: r.u64()?, upto_ms: r.u64()?, earliest_ms: r.u64()? };
-            Ok(Header { cluster, shard, span, len: r.u32()? })
+            let (span, len) = (Span::decode(r)?, r.u32()?);
+            let (stream, omitted) =
+                if is_first_format { (Stream::ALL, Omitted::NONE) } else { (stream(r)?, omitted(r)?) };
+            Ok((Header { cluster, shard, span, len, stream, omitted, is_first_format }, r.u32()?))
         };
-        let header = read(&mut Reader::new(fields.strip_prefix(MAGIC)?)).ok()?;
-        (crc32fast::hash(fields) == u32::from_le_bytes(*checksum)).then_some(header)
+        let fields = file.strip_prefix(MAGIC).or(file.strip_prefix(FIRST_MAGIC))?;
+        let (header, checksum) = read(&mut Reader::new(fields)).ok()?;
+        (crc32fast::hash(&file[..header.own_len() - 4]) == checksum).then_some(header)
     }
 
-    /// Adds the rows of the stretch that follows. Returns the chunk to append, which is empty if there are no rows.
-    pub fn extend(&mut self, next: Span, rows: &[u8]) -> Vec<u8> {
+    /// The intact stretch of this header's file, and the rows of that stretch.
+    pub fn rows(&self, file: &[u8]) -> (Span, Vec<u8>) {
+        let mut all = Vec::with_capacity(file.len());
+        (self.read(file, |rows| all.extend_from_slice(rows)).span, all)
+    }
+
+    /// Adds the piece that follows. Returns the chunk to append, which is empty if there are no rows.
+    pub fn extend(&mut self, Piece { span: next, omitted, rows, .. }: &Piece) -> Vec<u8> {
+        self.omitted.add_all(omitted);
         let span = &mut self.span;
         (span.upto, span.upto_ms) = (next.upto, span.upto_ms.max(next.upto_ms));
         span.earliest_ms = span.earliest_ms.min(next.earliest_ms);
@@ -96,7 +187,7 @@ impl Header {
     /// Shows the rows of each chunk of this header's file, up to the first damaged chunk. Returns the header of the
     /// intact part, which is this header if nothing is damaged.
     pub fn read<'a>(&self, file: &'a [u8], mut show: impl FnMut(&'a [u8])) -> Header {
-        let body = file.get(HEADER_BYTES..).unwrap_or_default();
+        let body = file.get(self.own_len()..).unwrap_or_default();
         let body = &body[..body.len().min(self.len as usize)];
         let span = Span { upto: self.span.after, upto_ms: self.span.after_ms, ..self.span };
         let (mut intact, mut r) = (Header { span, len: 0, ..*self }, Reader::new(body));
@@ -128,6 +219,12 @@ pub fn put_row(rows: &mut Vec<u8>, tenure: &TenureRef<'_>) {
     // Six names of 512 bytes fit.
     let len = (rows.len() - start - 2) as u16;
     rows[start..start + 2].copy_from_slice(&len.to_le_bytes());
+}
+
+/// Appends a tenure that [`tenures`] has found.
+pub(super) fn put_encoded(rows: &mut Vec<u8>, tenure: &[u8]) {
+    rows.extend_from_slice(&(tenure.len() as u16).to_le_bytes());
+    rows.extend_from_slice(tenure);
 }
 
 /// Each encoded tenure among the rows, with its first fields.

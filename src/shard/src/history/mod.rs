@@ -1,9 +1,18 @@
 //! Who had a key (`docs/internals/history.md`). The shard collects the grants that end, and hands them to its driver in
-//! slices. The driver keeps them in [`file`]s, and runs each [`Search`] off the core.
+//! slices. The driver keeps them in [`file`]s, and runs each [`Search`] off the core. Only this file and
+//! `reads.rs` run on the core.
 
+mod catalog;
+mod copy;
 pub mod file;
+mod gaps;
+mod merges;
+mod message;
 mod reads;
 mod search;
+mod sieve;
+mod source;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -13,8 +22,14 @@ use core::time::Duration;
 
 use palisade_types::{ClusterIdentity, Time};
 
+pub use self::catalog::{Catalog, DAY_MS, FILE_BYTES, Lack};
+pub use self::copy::{Copier, Giver};
 use self::file::Span;
-pub use self::search::Search;
+pub use self::merges::Merges;
+pub use self::message::Message;
+pub use self::search::{Question, Search};
+pub use self::sieve::Sieve;
+pub use self::stream::{Kind, Stream};
 use crate::action::{Actions, Note};
 use crate::replica::Replica;
 
@@ -45,7 +60,8 @@ pub(crate) struct Collector {
     cluster: ClusterIdentity,
     span: Span,
     rows: Vec<u8>,
-    handed_at: Time,
+    /// `None` until the keeper knows where the slices begin, and so what it has to copy.
+    handed_at: Option<Time>,
     /// See [`undated`]. It is worked out once for each block.
     undated: u64,
 }
@@ -64,7 +80,7 @@ impl Collector {
     /// Begins after the state that the replica has.
     pub(crate) fn new(replica: &Replica) -> Collector {
         let (cluster, span) = (replica.config.watch.cluster, Span::empty(replica.applied));
-        Collector { cluster, span, rows: Vec::new(), handed_at: replica.seen, undated: 0 }
+        Collector { cluster, span, rows: Vec::new(), handed_at: None, undated: 0 }
     }
 
     /// A block is about to be applied.
@@ -96,8 +112,8 @@ impl Collector {
     /// Ends a turn. A start replays the log only from the newest snapshot on, so nothing older than that waits here.
     pub(crate) fn end_turn(&mut self, replica: &Replica, out: &mut Actions) {
         let has_snapshot = || out.notes.iter().any(|note| matches!(note, Note::SnapshotTaken(_)));
-        let is_due = replica.seen >= self.handed_at + SLICE_AGE || has_snapshot();
-        if is_due && !self.span.is_empty() {
+        let is_due = |at| !self.span.is_empty() && (replica.seen >= at + SLICE_AGE || has_snapshot());
+        if self.handed_at.is_none_or(is_due) {
             self.hand_over(replica, out);
         }
     }
@@ -105,7 +121,7 @@ impl Collector {
     /// The replica has installed a snapshot, and has skipped the log up to there.
     pub(crate) fn skip(&mut self, replica: &Replica, out: &mut Actions) {
         self.hand_over(replica, out);
-        self.span = Span::empty(replica.applied);
+        (self.span, self.handed_at) = (Span::empty(replica.applied), None);
     }
 
     fn hand_over(&mut self, replica: &Replica, out: &mut Actions) {
@@ -117,7 +133,7 @@ impl Collector {
         // The next slice will be about as large, and then never has to grow.
         let room = Vec::with_capacity(self.rows.len() + self.rows.len() / 2);
         let rows = core::mem::replace(&mut self.rows, room);
-        self.handed_at = replica.seen;
+        self.handed_at = Some(replica.seen);
         out.history.push(Job::Append(Slice { cluster: self.cluster, span, rows }));
     }
 }

@@ -3,11 +3,11 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use palisade_types::history::{GapCause, HISTORY_ROWS_MAX, HistoryGap, HistoryPage, HistoryQuery, Tenure};
+use palisade_types::history::{HISTORY_ROWS_MAX, HistoryPage, HistoryQuery, Tenure};
 use palisade_types::reply::ReadMark;
 use palisade_types::{Epoch, Key, OperatorRow, SessionId};
 
-use super::search::{Search, Wanted};
+use super::search::{Question, Search, Wanted};
 use super::{Job, today_ms, undated};
 use crate::action::Actions;
 use crate::replica::queries::Read;
@@ -26,11 +26,10 @@ impl Shard {
         let rows = query.rows as usize;
         let (tenures, unlisted) = self.replica.machine.held_tenures(&query, rows + 1, undated(&self.replica));
         let mut page = HistoryPage { unlisted, ..self.page_of(tenures) };
-        if self.collector.is_none() {
-            page.gaps.push(HistoryGap { from_ms: 0, until_ms: today_ms(&self.replica), why: GapCause::Off });
-        }
         let is_whole = page.cut(rows);
-        let search = Search { conn: read.conn, id: read.id, read: mark, page, wanted: Wanted::Ended(query) };
+        let wanted =
+            Wanted::Ended(Question { query, end: self.replica.applied, end_ms: today_ms(&self.replica) });
+        let search = Search { conn: read.conn, id: read.id, read: mark, page, wanted };
         self.finish_search(search, is_whole, out);
     }
 
@@ -64,16 +63,16 @@ impl Shard {
 
     fn page_of(&self, tenures: Vec<Tenure>) -> HistoryPage {
         let (cluster, node) = (self.replica.config.watch.cluster, self.replica.config.node);
-        HistoryPage { cluster, node, tenures, next: None, gaps: Vec::new(), unlisted: 0 }
+        HistoryPage { tenures, ..HistoryPage::empty(cluster, node) }
     }
 
-    fn finish_search(&mut self, search: Search, is_whole: bool, out: &mut Actions) {
-        match &mut self.collector {
-            Some(collector) if !is_whole => {
-                collector.hand_over(&self.replica, out);
-                out.history.push(Job::Search(Box::new(search)));
-            }
-            _ => out.replies.push((search.conn, search.id, search.reply())),
+    fn finish_search(&mut self, mut search: Search, is_whole: bool, out: &mut Actions) {
+        if !self.replica.config.searches_history {
+            search.run(None, &mut |_| None);
+        } else if !is_whole {
+            self.collector.iter_mut().for_each(|collector| collector.hand_over(&self.replica, out));
+            return out.history.push(Job::Search(Box::new(search)));
         }
+        out.replies.push((search.conn, search.id, search.reply()));
     }
 }

@@ -8,13 +8,14 @@ use palisade_types::history::{GapCause, HistoryGap, HistoryPage, HistoryPosition
 use palisade_types::reply::ReadMark;
 use palisade_types::{ConnId, Key, LogIndex, Reader, Reply, RequestId};
 
-use super::file::{Header, Span, tenures};
+use super::file::{Header, Load, Span, tenures};
+use super::gaps::{Cover, gaps};
+use super::source::Sources;
+use super::stream::Kind;
 use crate::refusals::BUSY;
 
 /// A search reads no further file once it has read so many bytes.
 const SEARCH_BYTES_MAX: usize = 16 << 20;
-/// A page names the oldest gaps as one, so that it has at most so many between its files.
-const GAPS_MAX: usize = 20;
 
 /// A read that is allowed, with what the state machine knows of its answer.
 #[derive(Debug)]
@@ -31,34 +32,28 @@ pub struct Search {
 #[derive(Debug)]
 pub(super) enum Wanted {
     /// The grants that have ended, after the present holders in the page.
-    Ended(HistoryQuery),
+    Ended(Question),
     /// The owners of these tenures of the page, which are of this key.
     Owners(Key, Vec<usize>),
 }
 
 impl Search {
-    /// Searches `files`, oldest first. `end` is the last stretch of the log that should be in them. `load` returns the
-    /// bytes of a file, or none if it cannot be read.
-    pub fn run(mut self, files: &[Header], end: Span, mut load: impl FnMut(&Header) -> Vec<u8>) -> Reply {
+    /// Searches the files, of which there is no list if the history is off.
+    pub fn run(&mut self, files: Option<&[Header]>, load: Load<'_>) {
         match &self.wanted {
-            Wanted::Ended(query) => {
-                self.page.gaps = gaps(files, end, query.since_ms);
-                // After a start, the files may be ahead of what is applied.
-                let below = query.below.min(HistoryPosition::above(self.read.revision));
-                find_ended(&mut self.page, &HistoryQuery { below, ..query.clone() }, files, load);
-            }
+            Wanted::Ended(question) => question.answer(&mut self.page, files, load),
             Wanted::Owners(key, lacking) => {
-                let tenures = &mut self.page.tenures;
-                for file in files {
-                    let is_here = |at: &usize| contains(file.span, tenures[*at].position().revision);
-                    let here: Vec<usize> = lacking.iter().copied().filter(is_here).collect();
-                    if !here.is_empty() {
-                        file.read(&load(file), |rows| complete(tenures, &here, key, rows));
-                    }
-                }
+                find_owners(&mut self.page.tenures, lacking.clone(), key, files.unwrap_or_default(), load);
             }
         }
-        self.reply()
+    }
+
+    /// What to ask other nodes, as long as the answer has gaps.
+    pub(super) fn open_question(&self) -> Option<&Question> {
+        match &self.wanted {
+            Wanted::Ended(question) if !self.page.gaps.is_empty() => Some(question),
+            _ => None,
+        }
     }
 
     /// The answer if the keeper of the history has too much to do.
@@ -69,84 +64,124 @@ impl Search {
         }
     }
 
-    pub(super) fn reply(self) -> Reply {
+    pub fn reply(self) -> Reply {
         Reply::History { read: self.read, page: Box::new(self.page) }
     }
 }
 
-fn contains(span: Span, revision: LogIndex) -> bool {
-    span.after < revision && revision <= span.upto
-}
-
-/// Replaces those of the `lacking` tenures that are among the rows.
-fn complete(known: &mut [Tenure], lacking: &[usize], key: &str, rows: &[u8]) {
-    for (head, bytes) in tenures(rows).filter(|(head, _)| head.is_of(key)) {
-        if let Some(&at) = lacking.iter().find(|at| known[**at].position() == head.position)
-            && let Ok(tenure) = Tenure::decode(&mut Reader::new(bytes))
-        {
-            known[at] = tenure;
+/// Replaces those of the `lacking` tenures that are in the files. The smallest files are tried first.
+fn find_owners(known: &mut [Tenure], mut lacking: Vec<usize>, key: &str, files: &[Header], load: Load<'_>) {
+    let mut files: Vec<&Header> = files.iter().filter(|file| file.len > 0).collect();
+    files.sort_unstable_by_key(|file| file.len);
+    for file in files {
+        if !lacking.iter().any(|at| file.span.contains(known[*at].position().revision)) {
+            continue;
         }
+        file.read(&load(file).unwrap_or_default(), |rows| {
+            for (head, bytes) in tenures(rows).filter(|(head, _)| head.is_of(key)) {
+                if let Some(nth) = lacking.iter().position(|at| known[*at].position() == head.position)
+                    && let Ok(tenure) = Tenure::decode(&mut Reader::new(bytes))
+                {
+                    known[lacking.swap_remove(nth)] = tenure;
+                }
+            }
+        });
     }
 }
 
-/// The stretches up to `end` that no file has. A grant that was held at `since_ms` may have ended at any later time, so
-/// all later gaps count.
-fn gaps(files: &[Header], end: Span, since_ms: u64) -> Vec<HistoryGap> {
-    let (mut gaps, mut covered) = (Vec::new(), None::<Span>);
-    let last = Span { after: end.upto, after_ms: end.upto_ms, ..end };
-    for span in files.iter().map(|file| file.span).chain([last]) {
-        let (upto, from_ms, why) = match covered.replace(span) {
-            Some(before) => (before.upto, before.upto_ms, GapCause::Missed),
-            None => (LogIndex(0), 0, GapCause::Forgotten),
+/// A query for ended grants, as of a revision. Any node can answer it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Question {
+    pub query: HistoryQuery,
+    /// What the node that was asked first has applied. A node whose files end earlier reports a gap.
+    pub end: LogIndex,
+    pub end_ms: u64,
+}
+
+impl Question {
+    /// Adds the ended grants to a page, and the gaps among the revisions that the page spans.
+    pub fn answer(&self, page: &mut HistoryPage, files: Option<&[Header]>, load: Load<'_>) {
+        let Some(files) = files else {
+            return page.gaps.push(HistoryGap { from_ms: 0, until_ms: self.end_ms, why: GapCause::Off });
         };
-        let until_ms = span.after_ms.max(from_ms);
-        if span.after > upto && until_ms >= since_ms {
-            gaps.push(HistoryGap { from_ms, until_ms, why });
-        }
+        let covers = self.find(page, files, load);
+        // A grant that was held at `since_ms` may have ended at any later time, so all later gaps count.
+        let next = page.next;
+        let counts = |span: &Span| {
+            span.upto_ms >= self.query.since_ms
+                && HistoryPosition::above(span.after) < self.below()
+                && next.is_none_or(|next| span.upto >= next.revision)
+        };
+        let gaps = gaps(&covers, self.end, self.end_ms).into_iter().filter(|(span, _)| counts(span));
+        page.set_gaps(gaps.map(|(span, why)| HistoryGap {
+            from_ms: span.after_ms,
+            until_ms: span.upto_ms,
+            why,
+        }));
     }
-    if let excess @ 1.. = gaps.len().saturating_sub(GAPS_MAX) {
-        gaps[excess].from_ms = gaps[0].from_ms;
-        gaps.drain(..excess);
-    }
-    gaps
-}
 
-fn find_ended(
-    page: &mut HistoryPage,
-    query: &HistoryQuery,
-    files: &[Header],
-    mut load: impl FnMut(&Header) -> Vec<u8>,
-) {
-    let overlaps = |from_ms, until_ms| from_ms <= query.until_ms && until_ms >= query.since_ms;
-    let may_have = |file: &&Header| {
-        HistoryPosition::above(file.span.after) < query.below
-            && overlaps(file.span.earliest_ms, file.span.upto_ms)
-    };
-    let (rows, mut budget) = (query.rows as usize, SEARCH_BYTES_MAX);
-    for file in files.iter().rev().filter(|file| file.len > 0).filter(may_have) {
-        if budget == 0 {
-            page.next = Some(HistoryPosition::above(file.span.upto));
-            return;
+    /// The files may be ahead of what is applied.
+    fn below(&self) -> HistoryPosition {
+        self.query.below.min(HistoryPosition::above(self.end))
+    }
+
+    fn overlaps(&self, from_ms: u64, until_ms: u64) -> bool {
+        from_ms <= self.query.until_ms && until_ms >= self.query.since_ms
+    }
+
+    /// Reads files, newest first, until the page is full. Returns what all files cover, as far as that is known.
+    fn find(&self, page: &mut HistoryPage, files: &[Header], load: Load<'_>) -> Vec<(Span, Cover)> {
+        let (below, sources) = (self.below(), Sources::of_search(&self.query.key));
+        let top = |file: &Header| HistoryPosition::above(file.span.upto).min(below);
+        let mut files: Vec<&Header> = files.iter().collect();
+        files.sort_unstable_by_key(|file| (Reverse(top(file)), file.stream));
+        // All of the key's grants of each kind are found down to this revision. So the selections spare a search for a
+        // quiet key the large stream of all grants.
+        let mut found_after = [LogIndex(u64::MAX); Kind::ALL.len()];
+        let (mut covers, mut budget) = (Vec::new(), SEARCH_BYTES_MAX);
+        for file in files {
+            let kinds = if file.omitted.may_have(sources) { &[] } else { file.stream.kinds() };
+            let may_add = file.len > 0
+                && page.next.is_none_or(|next| next < top(file))
+                && HistoryPosition::above(file.span.after) < below
+                && self.overlaps(file.span.earliest_ms, file.span.upto_ms)
+                && file.stream.kinds().iter().any(|kind| found_after[*kind as usize] > file.span.after);
+            if may_add && budget == 0 && top(file) < below {
+                page.next = Some(top(file));
+                page.tenures.retain(|tenure| tenure.position() >= top(file));
+            } else if may_add {
+                // Opening a small file costs about as much as reading a part of a large one.
+                budget = budget.saturating_sub((file.len as usize).max(SEARCH_BYTES_MAX / 256));
+                let Some(bytes) = load(file) else { continue };
+                let intact = self.read(page, file, &bytes);
+                if intact != file.span {
+                    let rest = Span { after: intact.upto, after_ms: intact.upto_ms, ..file.span };
+                    covers.extend([(intact, Cover::Has(kinds)), (rest, Cover::Damaged)]);
+                    continue;
+                }
+            }
+            covers.push((file.span, Cover::Has(kinds)));
+            for &kind in kinds {
+                found_after[kind as usize] = found_after[kind as usize].min(file.span.after);
+            }
         }
-        // Opening a small file costs about as much as reading a part of a large one.
-        budget = budget.saturating_sub((file.len as usize).max(SEARCH_BYTES_MAX / 256));
-        let (bytes, mut found) = (load(file), Vec::new());
-        let intact = file.read(&bytes, |chunk| {
+        covers
+    }
+
+    /// Adds a file's grants to the page. Returns the intact stretch of the file.
+    fn read(&self, page: &mut HistoryPage, file: &Header, bytes: &[u8]) -> Span {
+        let (rows, below, mut found) = (self.query.rows as usize, self.below(), Vec::new());
+        let intact = file.read(bytes, |chunk| {
             found.extend(tenures(chunk).filter(|(head, _)| {
-                head.is_of(&query.key) && head.position < query.below && overlaps(head.from_ms, head.until_ms)
+                head.is_of(&self.query.key)
+                    && head.position < below
+                    && self.overlaps(head.from_ms, head.until_ms)
             }));
         });
-        if intact != *file {
-            let (from_ms, until_ms) = (intact.span.upto_ms, file.span.upto_ms);
-            page.gaps.push(HistoryGap { from_ms, until_ms, why: GapCause::Damaged });
-        }
         found.sort_unstable_by_key(|(head, _)| Reverse(head.position));
-        // One more than the page holds tells whether another page follows.
-        let room = (rows + 1).saturating_sub(page.tenures.len());
         let decoded = found.iter().filter_map(|(_, bytes)| Tenure::decode(&mut Reader::new(bytes)).ok());
-        page.tenures.extend(decoded.take(room));
-        if page.cut(rows) {
-            return;
-        }
+        // One more than the page holds tells whether another page follows.
+        page.add(decoded.take(rows + 1), rows);
+        intact.span
     }
 }

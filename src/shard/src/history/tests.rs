@@ -1,46 +1,71 @@
+mod nodes;
+mod streams;
+
 use alloc::vec;
 
 use palisade_types::history::{
-    GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TenureEnd, TenureRef,
+    GapCause, HistoryGap, HistoryPage, HistoryPosition, HistoryQuery, TenureDetails, TenureEnd, TenureRef,
+    TenureRun,
 };
-use palisade_types::reply::{Consistency, ReadMark};
-use palisade_types::{
-    ConnId, Epoch, Key, LogIndex, Mode, NodeId, Reply, RequestId, SessionId, ShardId, TransitionKind,
-};
+use palisade_types::once::RunState;
+use palisade_types::{Epoch, Key, LogIndex, Mode, NodeId, SessionId, ShardId, TransitionKind};
 
-use super::file::{HEADER_BYTES, Header, put_row};
-use super::search::Wanted;
+use super::file::{HEADER_BYTES, Header, Piece, put_row};
 use super::*;
+
+const CLUSTER: ClusterIdentity = ClusterIdentity(7);
 
 type File = (Header, Vec<u8>);
 
-/// A file with one chunk for each grant: key, beginning and end. Each revision happens at that millisecond, and the
-/// epoch of a grant is its beginning.
-fn file(after: u64, grants: &[(&str, u64, u64)]) -> File {
-    let span = Span { after_ms: after + 1, ..Span::empty(LogIndex(after)) };
-    let (mut header, mut body) =
-        (Header { cluster: ClusterIdentity(7), shard: ShardId(0), span, len: 0 }, vec![]);
-    for &(key, from_ms, at_ms) in grants {
-        let (mut rows, revision) = (vec![], LogIndex(at_ms));
-        let tenure = TenureRef {
-            key: &Key::new(key).unwrap(),
-            is_place: key.starts_with("pool#"),
-            session: SessionId::default(),
-            owner: None,
-            trailer: &[],
-            epoch: Epoch(from_ms),
-            mode: Mode::Exclusive,
-            from_ms,
-            end: Some(TenureEnd { revision, at_ms, how: TransitionKind::Released }),
-            taken_by: None,
-            details: None,
-        };
-        put_row(&mut rows, &tenure);
-        body.extend(
-            header.extend(Span { upto: revision, upto_ms: at_ms, earliest_ms: from_ms, ..span }, &rows),
-        );
-    }
+/// The stretch from `after` to the end of one grant: key, beginning and end. Each revision happens at that millisecond,
+/// the epoch of a grant is its beginning, and the start of the key gives the kind.
+fn grant(after: u64, (key, from_ms, at_ms): (&str, u64, u64)) -> Piece {
+    let (mut rows, revision, mut details) = (vec![], LogIndex(at_ms), TenureDetails::default());
+    let key = &Key::new(key).unwrap();
+    details.is_election = key.starts_with("leader");
+    details.run = key.starts_with("job").then(|| TenureRun { slot: key.clone(), state: RunState::Running });
+    let how = if key.starts_with("lost") { TransitionKind::Forced } else { TransitionKind::Released };
+    let tenure = TenureRef {
+        key,
+        is_place: key.starts_with("pool#"),
+        session: SessionId::default(),
+        owner: None,
+        trailer: &[],
+        epoch: Epoch(from_ms),
+        mode: Mode::Exclusive,
+        from_ms,
+        end: Some(TenureEnd { revision, at_ms, how }),
+        taken_by: None,
+        details: Some(&details),
+    };
+    put_row(&mut rows, &tenure);
+    let span = Span {
+        after: LogIndex(after),
+        upto: revision,
+        after_ms: after + 1,
+        upto_ms: at_ms,
+        earliest_ms: from_ms,
+    };
+    Piece::new(Stream::ALL, span, rows)
+}
+
+fn file_of(pieces: &[Piece]) -> File {
+    let mut header = Header::new(CLUSTER, ShardId(0), &pieces[0]);
+    let body = pieces.iter().flat_map(|piece| header.extend(piece)).collect();
     (header, [header.encode(), body].concat())
+}
+
+/// A file with one chunk for each grant.
+fn file(after: u64, grants: &[(&str, u64, u64)]) -> File {
+    file_of(&Vec::from_iter(grants.iter().map(|it| grant(after, *it))))
+}
+
+fn headers(files: &[File]) -> Vec<Header> {
+    files.iter().map(|file| file.0).collect()
+}
+
+fn load(files: &[File], header: &Header) -> Option<Vec<u8>> {
+    files.iter().find(|file| file.0 == *header).map(|file| file.1.clone())
 }
 
 fn query(key: &str, since_ms: u64, until_ms: u64) -> HistoryQuery {
@@ -49,20 +74,14 @@ fn query(key: &str, since_ms: u64, until_ms: u64) -> HistoryQuery {
 
 /// One page from a node that has applied up to `end`.
 fn search(files: &[File], end: u64, query: HistoryQuery) -> HistoryPage {
-    let (cluster, node) = (ClusterIdentity(7), NodeId(1));
-    let search = Search {
-        conn: ConnId(1),
-        id: RequestId(1),
-        read: ReadMark { consistency: Consistency::Stale, revision: LogIndex(end) },
-        page: HistoryPage { cluster, node, tenures: vec![], next: None, gaps: vec![], unlisted: 0 },
-        wanted: Wanted::Ended(query),
-    };
-    let headers: Vec<Header> = files.iter().map(|file| file.0).collect();
-    let load = |header: &Header| files.iter().find(|file| file.0 == *header).unwrap().1.clone();
-    match search.run(&headers, Span { upto_ms: end, ..Span::empty(LogIndex(end)) }, load) {
-        Reply::History { page, .. } => *page,
-        other => panic!("{other:?}"),
-    }
+    let (question, mut page) =
+        (Question { query, end: LogIndex(end), end_ms: end }, HistoryPage::empty(CLUSTER, NodeId(1)));
+    question.answer(&mut page, Some(&headers(files)), &mut |header| load(files, header));
+    page
+}
+
+fn causes(page: &HistoryPage) -> Vec<GapCause> {
+    page.gaps.iter().map(|gap| gap.why).collect()
 }
 
 fn epochs(page: &HistoryPage) -> Vec<u64> {
@@ -142,5 +161,5 @@ fn damage_to_any_byte_is_a_gap_and_never_a_wrong_row() {
 #[test]
 fn a_file_has_the_sizes_that_the_manual_gives() {
     let (header, bytes) = file(0, &[("key", 1, 2)]);
-    assert_eq!((Header::decode(&bytes), bytes.len()), (Some(header), 68 + 24 + 55 + "key".len()));
+    assert_eq!((Header::decode(&bytes), bytes.len()), (Some(header), 325 + 24 + 55 + "key".len()));
 }

@@ -199,6 +199,14 @@ groups:
           summary: "A setting that should be the same on all nodes differs. Run `palisade status` for details."
           runbook: docs/on-call.md#the-settings-of-the-nodes-differ
 
+      - alert: PalisadeHistoryStopped
+        expr: max by (job, instance) (max_over_time(palisade_history_stopped[1m]) > 0 or increase(palisade_history_dropped_total[3m]) > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not record who holds locks. Run `palisade status` for the reason."
+          runbook: docs/on-call.md#a-node-records-no-history
+
       - alert: PalisadeCertificateExpiring
         expr: palisade_certificate_expires_seconds < clamp_max(palisade_certificate_lifetime_seconds / 5, 14 * 86400)
         for: 5m

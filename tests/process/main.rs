@@ -30,6 +30,7 @@ mod gate;
 mod habits;
 mod help;
 mod history;
+mod history_kept;
 mod hosts;
 mod identity;
 mod image;

@@ -129,7 +129,7 @@ fn wants_standbys() -> Result<bool, Failure> {
 }
 
 /// A client that asks one node, in each of its shards, whichever cluster it belongs to.
-fn client_of_node(endpoint: &str, timeout: Duration) -> Result<Client, Failure> {
+pub(crate) fn client_of_node(endpoint: &str, timeout: Duration) -> Result<Client, Failure> {
     let mut config = unpinned([endpoint]);
     (config.call_timeout, config.seeks_shards) = (timeout, false);
     start(config)

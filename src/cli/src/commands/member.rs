@@ -2,6 +2,7 @@
 
 mod add;
 mod change;
+mod history;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

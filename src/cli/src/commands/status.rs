@@ -1,5 +1,6 @@
 //! `palisade status`: what each endpoint says of itself, and whether each shard of the cluster answers as one.
 
+pub(super) mod history;
 mod lines;
 mod table;
 
@@ -216,7 +217,9 @@ fn warnings(survey: &Survey) -> impl Iterator<Item = String> {
              `palisade log inspect` on each node, and restore the lost data from a backup"
         )
     });
-    survey.seen.iter().flat_map(expiry_warnings).chain(repair).chain(settings_warnings(survey))
+    let stops =
+        survey.seen.iter().filter_map(|it| history::stop_warning(it.node?, it.host.as_ref()?.history?));
+    survey.seen.iter().flat_map(expiry_warnings).chain(repair).chain(stops).chain(settings_warnings(survey))
 }
 
 /// Each once, although all members report it.

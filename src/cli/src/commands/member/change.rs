@@ -9,6 +9,7 @@ use palisade_types::ShardId;
 use palisade_types::time::Span;
 use serde_json::json;
 
+use super::history::HistoryWait;
 use super::{find, first_port, refused};
 use crate::args::Why;
 use crate::commands::each_shard::{Chosen, named};
@@ -120,7 +121,21 @@ impl Change {
         let state = Arc::new(Mutex::new(chosen.label(shard, "contacting the leader".to_owned())));
         let shown = Arc::clone(&state);
         let progress = Progress::show(move || shown.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        let mut history = HistoryWait::new(chosen, shard, left());
         loop {
+            if let Some(go) = self.go
+                && let Some(text) = history.reason_to_wait(go).await
+            {
+                let text = format!("{text}; waiting (Ctrl-C cancels, and changes nothing{there})");
+                let text = chosen.label(shard, text);
+                if looks % SAY_EVERY == 0 && !progress.is_shown() {
+                    remark(&text);
+                }
+                *state.lock().unwrap_or_else(PoisonError::into_inner) = text;
+                looks += 1;
+                tokio::time::sleep(LOOK_EVERY.min(left() / 2)).await;
+                continue;
+            }
             let asked = operator.change_voters(self.come, self.go, &why.reason);
             let answer = tokio::time::timeout(left().max(LAST_CALL), asked).await;
             match answer.map_err(|_| connect::outage(timeout))? {

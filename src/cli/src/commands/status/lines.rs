@@ -54,6 +54,7 @@ pub(super) fn print(
                         .chain(access.map(access::in_force))
                         .chain(seen.troubles())
                         .chain(link_texts(seen))
+                        .chain(host.as_ref().and_then(|host| host.history).map(super::history::reach))
                         .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
                 },
             )?,

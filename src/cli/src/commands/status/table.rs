@@ -132,7 +132,8 @@ fn paragraph(out: &mut Output, text: &str) -> Result<(), Failure> {
 fn host_lines(survey: &Survey) -> impl Iterator<Item = String> {
     let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (host, node) in survey.seen.iter().filter_map(|seen| seen.host.as_ref().zip(seen.node)) {
-        host_texts(host).for_each(|text| nodes.entry(text).or_default().push(node.to_string()));
+        let texts = host_texts(host).chain(host.history.map(super::history::reach));
+        texts.for_each(|text| nodes.entry(text).or_default().push(node.to_string()));
     }
     nodes.into_iter().map(|(text, nodes)| format!("{text} on node {}", nodes.join(", ")))
 }

@@ -1,0 +1,27 @@
+//! What `palisade status` says about the history of each node.
+
+use palisade_client::{HistoryStatus, HistoryStop, NodeId};
+
+/// Rounded down to one unit, so that nodes with about the same reach share a line.
+fn roughly(seconds: u64) -> String {
+    match seconds {
+        172_800.. => format!("{} days", seconds / 86_400),
+        7_200.. => format!("{} h", seconds / 3_600),
+        _ => format!("{} min", seconds / 60),
+    }
+}
+
+pub(super) fn reach(history: HistoryStatus) -> String {
+    let (all, notable) = (roughly(history.reach_s), roughly(history.notable_reach_s));
+    let busy = if all == notable { String::new() } else { format!(" ({all} for busy keys)") };
+    format!("history {notable}{busy}{}", if history.is_copying { ", catching up" } else { "" })
+}
+
+pub(crate) fn stop_warning(node: NodeId, history: HistoryStatus) -> Option<String> {
+    let why = match history.stopped? {
+        HistoryStop::DiskFull => "its disk is nearly full; hint: free disk space",
+        HistoryStop::DiskSlow => "its disk is too slow; hint: run `palisade doctor` on its host",
+        _ => "it cannot write the history files; hint: the node's log has the error",
+    };
+    Some(format!("warning: node {node} records no history, because {why}"))
+}

@@ -17,6 +17,7 @@ type levels struct {
 	giveUp      func() *task            // Tells the cluster, once.
 	isGiven     atomic.Bool             // The application has the key, and no longer waits for it.
 	hasCallback atomic.Bool             // The work is a callback, which was given a context that names the grant.
+	overheld    atomic.Bool             // The longest hold is over, and the cluster has not been told so.
 	limit       atomic.Pointer[maxHold] // Nil without a longest hold.
 	first       *Hold
 

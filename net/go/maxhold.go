@@ -42,6 +42,11 @@ func (c *Client) limitHolds(longest time.Duration, tell context.CancelCauseFunc,
 	limit.expire = sync.OnceFunc(func() {
 		cause := fmt.Errorf("%w: the maximum hold time of %v was exceeded; "+
 			"hint: finish the work sooner, or raise MaxHold", ErrLost, longest)
+		for _, h := range holds {
+			if h.ended() == nil {
+				h.overheld.Store(true)
+			}
+		}
 		if tell != nil {
 			tell(cause)
 		}

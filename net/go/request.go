@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -52,6 +53,10 @@ type request struct {
 	isOptional    bool // Its caller has another way, so it ends as soon as it is turned away.
 	outlastsToken bool // Status 401 does not end it.
 
+	// If set and true: the next attempt of this release says `overheld`. Only one does, because an older proxy
+	// rejects the field.
+	overheld *atomic.Bool
+
 	parts  []*request               // The calls of a batch, or the claims of a wait by rising ticket.
 	secret string                   // Of an open.
 	decode func(value) (any, error) // If set: makes the result of a success.
@@ -76,6 +81,9 @@ func (r *request) appendBody(to []byte) []byte {
 	}
 	if r.ticket != 0 {
 		to = append(strconv.AppendUint(append(to, `"ticket":`...), r.ticket, 10), ',')
+	}
+	if r.overheld != nil && r.overheld.Swap(false) {
+		to = append(to, `"overheld":true,`...)
 	}
 	if r.wait != 0 {
 		to = append(strconv.AppendInt(append(to, `"wait_ms":`...), r.wait.Milliseconds(), 10), ',')

@@ -99,6 +99,7 @@ export class Grant extends Tenure {
   /** Tells every level of a loss, and then releases the key. */
   forfeit(reason: LostError): void {
     this.taken.abort(reason);
-    void this.session.release(this.claim.ticket);
+    if (reason.reason === "max_hold") this.session.releaseOverheld(this.claim.ticket);
+    else void this.session.release(this.claim.ticket);
   }
 }

@@ -141,6 +141,15 @@ export class Session {
     return release;
   }
 
+  /** Releases a grant whose maximum hold time is over. An older proxy rejects the field, and gets a plain release. */
+  releaseOverheld(ticket: number): void {
+    this.forget(ticket);
+    const body = { session: this.handle, ticket, overheld: true };
+    this.call("/v1/release", () => body, { ...this.#releasing, stubborn: false }).catch(() => {
+      void this.release(ticket);
+    });
+  }
+
   /** Never fails: what cannot be closed expires. A lost session is left alone, for its work may still be stopping. */
   async close(): Promise<void> {
     if (this.remainingMs() === 0) return;

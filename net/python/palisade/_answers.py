@@ -122,7 +122,7 @@ class Request:
         if path == BATCH:
             calls = b",".join([b'{"path":"%b","body":%b}' % (part.path.encode(), part.data) for part in parts])
             self.data: bytes = b'{"calls":[%b]}' % calls
-        elif path == RELEASE:
+        elif path == RELEASE and "overheld" not in body:
             # Half of all calls are releases, and the encoder takes longer to start than this to finish.
             self.data = f'{{"session":{_quote(body["session"])},"ticket":{body["ticket"]}}}'.encode()
         else:

@@ -111,7 +111,8 @@ class Ticket:
             self.finish()
         elif self.is_open and not self.is_swept and session.remaining():
             # Nobody waits for a plain release, so those of a crowd go in batches.
-            call = self.call(RELEASE, {}, session.terms(NEVER))
+            # If an older proxy rejects `overheld`, the sweep releases without it.
+            call = self.call(RELEASE, {"overheld": True} if self.loss == OVERHELD else {}, session.terms(NEVER))
             call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._sweep)
             if self.deletes is not None or not session.lanes.of(BLOCKING, session.shard).post(call):
                 session.sweeper.add(self._sweep)

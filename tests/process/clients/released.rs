@@ -59,6 +59,17 @@ fn works(scene: &Scene, client: &Driver) {
     (0..scene.stage.shards).for_each(|shard| scene.until_claims(&scene.key_in(shard, "k"), 0, 0));
 }
 
+/// A released proxy rejects `overheld`. The releases of a set come together, and so go in batches.
+fn overheld_keys_become_free(scene: &Scene, client: &Driver) {
+    let kept = client.lock(&scene.key("kept"));
+    for count in [1, 20] {
+        let keys: Vec<String> = (0..count).map(|n| scene.key(&format!("overheld-{n}"))).collect();
+        client.ask("lock_all", json!({ "keys": keys, "timeout_ms": null, "max_hold_ms": 50 })).answer();
+        keys.iter().for_each(|key| scene.until_claims(key, 0, 0));
+    }
+    kept.release();
+}
+
 fn at_a_released_proxy(release: Release, language: Language, shards: u32) {
     let Some(folder) = release.folder() else { return };
     let (scene, mut old) = (Scene::new(Some(language), shards), program(folder.join("palisade")));
@@ -67,6 +78,7 @@ fn at_a_released_proxy(release: Release, language: Language, shards: u32) {
     proxy.until_serving();
     scene.meddler.use_proxies(vec![proxy.address.clone()]);
     works(&scene, &scene.client(SHORT));
+    overheld_keys_become_free(&scene, &scene.client(HOUR));
     if release == Release::Third {
         falls_back(&scene, &scene.client(HOUR), &Answer::problem(404, "no_route"));
     }

@@ -38,7 +38,7 @@ final class Claim extends Tenure {
     @Override
     Signal giveUp() {
         var released = new Signal();
-        var release = session.release(ticket, session.over);
+        var release = session.release(ticket, session.over, maxHold != null && maxHold.isExceeded());
         leave();
         release.done.listen(() -> {
             forget();

@@ -39,6 +39,8 @@ class Request {
     String key;
     boolean isClaim;
     boolean isPool;
+    /** The next attempt of this release says `overheld`. Only one does, because an older proxy rejects the field. */
+    boolean isOverheld;
     /** It fails as soon as all URLs lead to other clusters than the pin. */
     boolean isHasty;
     /** Its caller has another way, so any refusal ends it, also that of a gateway. */
@@ -76,7 +78,10 @@ class Request {
     StringBuilder writeBody(StringBuilder out) {
         out.append('{').append(members).append(Json.members("session", session == null ? null : session.handle,
                 "ticket", ticket == 0 ? null : ticket, "wait_ms", wait == 0 ? null : wait / Clock.MILLISECOND));
-        if (path.equals(BATCH)) {
+        if (isOverheld) {
+            isOverheld = false;
+            out.append(Json.members("overheld", true));
+        } else if (path.equals(BATCH)) {
             out.append("\"calls\":[");
             for (var part : parts) {
                 part.writeBody(out.append("{\"path\":\"").append(part.path).append("\",\"body\":")).append("},");

@@ -196,8 +196,13 @@ final class Session {
 
     /** Finishes a ticket. The release goes on until it is answered or its life ends. */
     Call release(long ticket, Signal life) {
+        return release(ticket, life, false);
+    }
+
+    Call release(long ticket, Signal life, boolean isOverheld) {
         var release = call(Request.RELEASE, "");
         release.ticket = ticket;
+        release.isOverheld = isOverheld;
         return proxies.start(release, lane, life);
     }
 

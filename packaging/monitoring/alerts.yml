@@ -156,8 +156,36 @@ groups:
           summary: "The cluster keeps rejecting requests or clients."
           runbook: docs/on-call.md#requests-are-refused-or-slow
 
+      # A leader at capacity defers requests before it rejects any. A burst may do that too, but not for ten minutes.
+      - alert: PalisadeRequestsRefused
+        expr: >-
+          max by (job) (sum by (job, core) (rate(palisade_requests_deferred_total[5m]))
+          / (sum by (job, core) (rate(palisade_requests_total[5m])) > 0)) > 0.1
+        for: 10m
+        labels: {severity: warning, reason: overload}
+        annotations:
+          summary: "A leader is at capacity, and keeps deferring {{ $value | humanizePercentage }} of its requests."
+          runbook: docs/on-call.md#requests-are-refused-or-slow
+
+      - alert: PalisadeLastingKeysNearlyFull
+        expr: max by (job) (palisade_lasting_keys / palisade_lasting_keys_limit) > 0.8
+        for: 5m
+        labels: {severity: warning, limit: lasting-keys}
+        annotations:
+          summary: "The number of lasting keys has reached {{ $value | humanizePercentage }} of its limit."
+          runbook: docs/on-call.md#requests-are-refused-or-slow
+
+      - alert: PalisadeLastingKeysNearlyFull
+        expr: max by (job) (palisade_lasting_bytes / palisade_lasting_limit_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning, limit: state-bytes}
+        annotations:
+          summary: "The size of the lasting keys has reached {{ $value | humanizePercentage }} of its limit."
+          runbook: docs/on-call.md#requests-are-refused-or-slow
+
+      # Nodes of earlier releases export only the whole size.
       - alert: PalisadeStateNearlyFull
-        expr: max by (job) (palisade_state_bytes / palisade_state_limit_bytes) > 0.8
+        expr: max by (job) ((palisade_state_live_bytes or palisade_state_bytes) / palisade_state_limit_bytes) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -45,3 +45,36 @@ tests:
     alert_rule_test:
       - {alertname: PalisadeRequestsRefused, eval_time: 4m, exp_alerts: []}
       - {alertname: PalisadeRequestsRefused, eval_time: 12m, exp_alerts: []}
+  - name: fires when a leader keeps deferring requests
+    interval: 1m
+    input_series:
+      - series: 'palisade_requests_deferred_total{job="palisade", instance="n1", core="0"}'
+        values: 0+300x14
+      - series: 'palisade_requests_total{job="palisade", instance="n1", core="0"}'
+        values: 0+600x14
+    alert_rule_test:
+      - alertname: PalisadeRequestsRefused
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: palisade, severity: warning, reason: overload}
+            exp_annotations:
+              summary: A leader is at capacity, and keeps deferring 50% of its requests.
+              runbook: docs/on-call.md#requests-are-refused-or-slow
+  - name: is silent when few requests are deferred
+    interval: 1m
+    input_series:
+      - series: 'palisade_requests_deferred_total{job="palisade", instance="n1", core="0"}'
+        values: 0+6x14
+      - series: 'palisade_requests_total{job="palisade", instance="n1", core="0"}'
+        values: 0+600x14
+    alert_rule_test:
+      - {alertname: PalisadeRequestsRefused, eval_time: 12m, exp_alerts: []}
+  - name: is silent for one deferred burst
+    interval: 1m
+    input_series:
+      - series: 'palisade_requests_deferred_total{job="palisade", instance="n1", core="0"}'
+        values: 0x9 600x4
+      - series: 'palisade_requests_total{job="palisade", instance="n1", core="0"}'
+        values: 0+600x14
+    alert_rule_test:
+      - {alertname: PalisadeRequestsRefused, eval_time: 12m, exp_alerts: []}

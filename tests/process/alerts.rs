@@ -243,8 +243,9 @@ fn clients_and_operators_misbehave(cluster: &Cluster, prometheus: &Prometheus) {
     prometheus.until_fired("Deadlock", "");
     let mut large = cluster.spawn(&format!("palisade put --ttl 5m large {}", "x".repeat(16_000)));
     large.line();
-    cluster.prints("palisade limits set state-bytes=16KiB");
+    cluster.prints("palisade set lasting v; palisade limits set state-bytes=16KiB lasting-keys=1");
     let _refused = cluster.spawn("sh -c 'while :; do palisade lock --advisory more -- true; sleep 1; done'");
     prometheus.until_fired("StateNearlyFull", "");
+    prometheus.until_fired("LastingKeysNearlyFull", "");
     prometheus.until_fired("RequestsRefused", "");
 }

@@ -58,7 +58,12 @@ fn world(is_large: bool) -> (World, Vec<SessionId>) {
     if is_large {
         for _ in 0..100_000 {
             let session = world.open();
-            world.apply(&Command::EndSession { session, cause: Cause::Closed, release_now: 50 });
+            world.apply(&Command::EndSession {
+                session,
+                cause: Cause::Closed,
+                release_now: 50,
+                outage: None,
+            });
         }
         for n in 0..200_000 {
             let (resource, key) = (name(&format!("bucket/{}", n % 150_000)), name(&format!("job/{n}")));

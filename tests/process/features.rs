@@ -145,6 +145,8 @@ fn a_lock_is_lost_and_then_released_after_its_longest_hold_and_its_session_lives
         assert_eq!(hung.lost().await, LostReason::MaxHold);
         assert_eq!(hung.release().await, Err(CallError::SessionLost(LostReason::MaxHold)));
         assert!(next.is_valid() && other.is_valid() && session.is_valid());
+        let rows = client.history("k", 0..=u64::MAX, 2).await.unwrap().value.tenures;
+        assert!(!rows[0].details.is_overheld && rows[1].details.is_overheld);
         other.release().await.unwrap();
 
         let all = session.lock_all(["a", "b"]).max_hold(SHORT).acquire().await.unwrap();

@@ -63,6 +63,7 @@ mod proxy_watches;
 mod readers;
 mod readme;
 mod reads;
+mod record;
 mod recovery;
 mod released;
 mod repair;

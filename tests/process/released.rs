@@ -239,7 +239,7 @@ fn old_commands_meet_what_is_out_of_service(cluster: &Cluster, release: Release)
             if release < Fourth { 64 } else { 75 },
             "is paused by",
         );
-        cluster.prints("palisade job resume j");
+        has(&cluster.prints("palisade job resume j; ./old acts; palisade acts"), "resume j by");
     }
     if release >= Third {
         cluster.prints(

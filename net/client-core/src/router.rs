@@ -201,6 +201,12 @@ impl Router {
         self.give_up(now, claim, false);
     }
 
+    /// As [`Router::abandon`], for a grant whose maximum hold time is over. The history of the key says so.
+    pub fn abandon_overheld(&mut self, now: Time, claim: ClaimId) {
+        self.sessions.claims.mark_overheld(claim);
+        self.abandon(now, claim);
+    }
+
     /// Releases a claim. [`crate::ClaimResult::Released`] is reported once that is certain, unless the claim was reported
     /// over before. A claim that an operator has released first is reported lost.
     pub fn release(&mut self, now: Time, claim: ClaimId) {

@@ -67,6 +67,7 @@ pub fn split(query: &Query, shards: u32) -> Option<Vec<(ShardId, Query)>> {
         | Query::Access
         | Query::WhoAmI => one(ShardId(0)),
         Query::ListOperatorActs { .. }
+        | Query::ListActions { .. }
         | Query::Audit { .. }
         | Query::PartByToken { .. }
         | Query::ListWaits { .. }

@@ -147,7 +147,8 @@ pub use palisade_client_core::waits::{
 pub use palisade_types::access::{
     AccessReport, Bounds, Document, DocumentError, Limit, Need, Prefixes, Rights, Rule, Verb,
 };
-pub use palisade_types::findings::{JobResult, SessionClaim, SessionKeys};
+pub use palisade_types::actions::{Action, ActionRow};
+pub use palisade_types::findings::{FoundLock, JobResult, SessionClaim, SessionKeys};
 pub use palisade_types::health::{Health, Reason, Trouble};
 pub use palisade_types::history::{
     GapCause, HistoryGap, HistoryStatus, HistoryStop, Outage, Quarantine, TakenBy, Tenure, TenureDetails,

@@ -2,7 +2,8 @@
 
 use palisade_client_core::{Leader, Query};
 use palisade_types::access::AccessReport;
-use palisade_types::findings::{JobResult, SessionKeys, SessionPart};
+use palisade_types::actions::ActionRow;
+use palisade_types::findings::{FoundLock, JobResult, LockState, SessionKeys, SessionPart};
 use palisade_types::reply::{ClusterReport, ReadMark};
 use palisade_types::{
     Actor, Class, Description, Epoch, Fence, Key, LimitsReport, LockRow, LogIndex, Name, Note, NoteRow,
@@ -164,10 +165,40 @@ impl Client {
         }
     }
 
+    /// Lists up to 1,000 locks under `prefix` that have waiters, longest wait first. Elections are not listed.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Client::note`].
+    pub async fn longest_waits(&self, prefix: &str, rows: u32) -> Result<Page<FoundLock>, CallError> {
+        let (prefix, _) = range(prefix, None)?;
+        match self.gather(Query::FindLocks { state: LockState::Awaited, prefix, rows }).await? {
+            Reply::FoundLocks { read, rows, more } => Ok(Page { rows, more, read }),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Like [`Client::operator_acts`], but also lists the last 1,000 pauses, resumes, drains and undrains. A cluster
+    /// records these from cluster version 8 on.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Client::describe`].
+    pub async fn actions(&self, after: LogIndex, rows: u32) -> Result<Page<ActionRow>, CallError> {
+        match self.gather(Query::ListActions { after, rows }).await {
+            Ok(Reply::Actions { read, rows, more }) => Ok(Page { rows, more, read }),
+            Ok(other) => Err(unexpected(&other)),
+            Err(CallError::Refused(Refusal::NotYet { .. })) => {
+                let Page { rows, more, read } = self.operator_acts(after, rows).await?;
+                Ok(Page { rows: rows.into_iter().map(ActionRow::from).collect(), more, read })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Lists one page of the operator actions after a revision, oldest first. Paging works as in [`Client::locks`].
     ///
     /// The cluster keeps the last 1,000 actions. Pass `LogIndex(0)` to start at the oldest. Each shard has its own
-    /// list, so with several shards you must select one with [`Client::shard`].
+    /// list, so with several shards you must select one with [`Client::shard`]. To include pauses and drains, use
+    /// [`Client::actions`].
     ///
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].

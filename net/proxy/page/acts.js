@@ -12,8 +12,9 @@ import { count, keyLink, stacked, when, who } from "./parts.js";
 const TITLE = "Operator actions";
 /** So many shards are asked in one renewal of the page. */
 const SHARDS_A_TURN = 8;
-/** As many as a shard keeps. */
+/** A shard keeps so many pauses and drains, and as many other acts. */
 const KEPT = 1000;
+const SERVICE = new Set(["pause", "resume", "drain", "undrain"]);
 
 /**
  * The acts of each shard, oldest first, and when they were read.
@@ -21,9 +22,17 @@ const KEPT = 1000;
  */
 const known = new Map();
 
+/** @param {Dated[]} acts Oldest first. Returns those that their shard still has. */
+function kept(acts) {
+  const last = (/** @type {boolean} */ isService) => acts.filter(({ what }) => SERVICE.has(what) === isService).slice(-KEPT);
+  const stay = new Set([...last(true), ...last(false)]);
+  return acts.filter((act) => stay.has(act));
+}
+
 /**
  * Asks only for the last act that is known and for newer ones. If that act is gone, as after a restore, it begins again.
  * @param {number | undefined} shard
+ * @returns {Promise<Problem | undefined>}
  */
 async function learn(shard) {
   const before = known.get(shard)?.items ?? [];
@@ -33,9 +42,9 @@ async function learn(shard) {
   if (page instanceof Problem) return page;
   const now = Date.now();
   const items = [...before.slice(0, -1), ...page.items.map((act) => ({ ...act, shard, at: now - act.ago_ms }))];
-  if (last === undefined || page.items[0]?.action === last) known.set(shard, { items: items.slice(-KEPT), at: now });
+  if (last === undefined || page.items[0]?.action === last) known.set(shard, { items: kept(items), at: now });
   else known.delete(shard);
-  return undefined;
+  return page.more && known.has(shard) ? learn(shard) : undefined;
 }
 
 /**
@@ -53,15 +62,15 @@ export async function newestActs(cluster) {
 }
 
 /** @param {Act} act */
-function objectOf({ key, session_id, nodes }) {
-  if (key !== undefined) return keyLink(key);
+function objectOf({ key, place, session_id, nodes }) {
+  if (key !== undefined) return keyLink(place === undefined ? key : `${key}#${place}`);
   return session_id === undefined ? nodes.map((node) => `node ${node}`).join(", ") : who({ session_id });
 }
 
 /** @param {Dated[] | Problem} acts */
 export function actList(acts) {
   const isCut = [...known.values()].some(({ items }) => items.length >= KEPT);
-  const note = isCut && `Each shard keeps only its last ${count(KEPT)} actions.`;
+  const note = isCut && `Each shard keeps only its last ${count(KEPT)} actions. Pauses and drains are counted separately.`;
   return listing(TITLE, acts instanceof Problem ? acts : sliced(TITLE, ROWS, acts, note), "No operator actions are recorded.", {
     Action: ({ what, shard }) => (shard === undefined ? what : stacked(what, `shard ${shard}`)),
     Target: objectOf,

@@ -19,11 +19,13 @@
  * @typedef {{ key: string, newest: Run, success?: Run, failure?: Run, paused?: Out, waiting: number }} Job
  * @typedef {{ key: string, size: number, held: number, waiting: number, drained?: (Out & { place: number })[] }} Pool
  * @typedef {{ action: string, what: string, key?: string, session_id?: string, nodes: number[], by: string,
- *   reason: string, ago_ms: number }} Act
+ *   place?: number, reason: string, ago_ms: number }} Act
  * @typedef {{ cause?: string, by?: string, reason?: string }} Ended
  * @typedef {Owned & Ended & { what: string, epoch: string, ago_ms: number }} Transition
  * @typedef {Owned & Ended & {
  *   key: string, name?: string, address?: string, epoch: string, shared: boolean, from_ms: number, until_ms?: number, ended?: string,
+ *   held_ms?: number, run?: { slot: string, state: string, status?: number }, overheld?: boolean,
+ *   quarantine?: { cause: string, since_ms?: number }, outage?: { from_ms: number, until_ms: number },
  * }} Tenure
  * @typedef {{ from_ms?: number, until_ms: number, why: string }} Gap
  * @typedef {Owned & { key: string, waited_ms: number, blocks?: boolean }} Wait

@@ -3,7 +3,7 @@
 import { Problem, isUnsupported, seldom } from "./api.js";
 import { element, tag } from "./dom.js";
 import { listing, position } from "./pages.js";
-import { address, badge, count, ending, keyLink, section, span, stacked, who } from "./parts.js";
+import { address, attributed, badge, causeText, count, ending, keyLink, section, span, stacked, who } from "./parts.js";
 
 /** @import { Gap, Tenure } from "./api.js" */
 /** @import { Sheet } from "./pages.js" */
@@ -11,6 +11,8 @@ import { address, badge, count, ending, keyLink, section, span, stacked, who } f
 const TITLE = "History";
 const ROWS = 25;
 const EVERY_MS = 5000;
+/** The status of a run that exceeded `--max-time`. */
+const TIMED_OUT = 124;
 /** Each request reads a bounded part of the record. A page ends after so many, even without rows. */
 const REQUESTS_MAX = 20;
 const MINUTE_MS = 60_000;
@@ -111,6 +113,34 @@ async function sheetOf(key, at) {
   }
 }
 
+/** @param {Tenure} tenure */
+function heldText({ held_ms = 0, outage, quarantine }) {
+  if (outage) return `held at least ${span(held_ms)} before the outage`;
+  return quarantine?.since_ms === undefined ? `after ${span(held_ms)}` : `held ${span(held_ms)} before the quarantine`;
+}
+
+/** @param {Tenure} tenure */
+function runOf({ run }) {
+  if (run === undefined) return false;
+  const { slot, state, status } = run;
+  const failure = state === "lost" ? "no result" : `failed with status ${status}${status === TIMED_OUT ? " (timed out)" : ""}`;
+  const result = state === "done" ? badge("good", state) : state === "running" ? badge("plain", state) : badge("bad", failure);
+  return stacked(result, `slot ${slot}`);
+}
+
+/** @param {Tenure} it */
+function endOf(it) {
+  const { ended, quarantine, outage } = it;
+  if (it.overheld) return badge("bad", "over its maximum hold time");
+  const held = quarantine ? attributed(badge("bad", "in quarantine"), it) : badge("good", "still held");
+  const main = ended === undefined ? held : ending({ ...it, what: ended });
+  const notes = [
+    quarantine && `${ended === undefined ? "" : "was in quarantine: "}${causeText(quarantine.cause)}`,
+    outage && `in an outage of the cluster, between ${moment(outage.from_ms)} and ${moment(outage.until_ms)}`,
+  ].filter(Boolean);
+  return notes.length > 0 ? stacked(main, notes.join(" ")) : main;
+}
+
 /**
  * @param {string} key
  * @param {boolean} isPool
@@ -125,7 +155,8 @@ export async function history(key, isPool, at) {
     ...(isPool && { Place: (/** @type {Tenure} */ it) => keyLink(it.key) }),
     Epoch: ({ epoch, shared }) => (shared ? `${epoch}, shared` : epoch),
     From: (it) => moment(it.from_ms),
-    Until: ({ from_ms, until_ms }) => until_ms !== undefined && stacked(moment(until_ms), `after ${span(Math.max(until_ms - from_ms, 0))}`),
-    End: (it) => (it.ended === undefined ? badge("good", "still held") : ending({ ...it, what: it.ended })),
+    Until: (it) => it.until_ms !== undefined && stacked(moment(it.until_ms), heldText(it)),
+    ...(!(sheet instanceof Problem) && sheet.items.some((it) => it.run) && { Run: runOf }),
+    End: endOf,
   }, question(key, at));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_types::{HolderInfo, Mode, RunState, SlotRun};
+use palisade_types::{HolderInfo, Mode, SlotRun};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -129,12 +129,7 @@ pub(crate) struct Run {
 
 impl From<SlotRun> for Run {
     fn from(run: SlotRun) -> Run {
-        let (state, status) = match run.state {
-            RunState::Running => ("running", None),
-            RunState::Done => ("done", Some(0)),
-            RunState::Failed(status) => ("failed", Some(status.get())),
-            RunState::Lost => ("lost", None),
-        };
+        let (state, status) = (run.state.word(), run.state.status());
         let SlotRun { key, slot, tries, epoch, owner, ago_ms, .. } = run;
         let (key, slot, epoch, owner) = (Name(key), Name(slot), Digits(epoch.0), owner.map(Name));
         Run { key, slot, state, status, tries, epoch, owner, ago_ms, time: time_ago(ago_ms) }

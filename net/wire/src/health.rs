@@ -5,14 +5,16 @@ use palisade_types::{DecodeError, Reader, Writer};
 
 use crate::parts::{put_text, text};
 
-/// From this version on there are reasons after [`Reason::Degraded`].
-const VERSION_MORE_REASONS: u16 = 8;
-
 /// The health status for a client of this protocol version. A client fails on a reason that it does not know, so it gets
 /// `degraded` with the same text.
 pub fn health_for(version: u16, mut health: Health) -> Health {
+    let last_known = match version {
+        ..8 => Reason::Degraded,
+        8 => Reason::Tokens,
+        _ => return health,
+    };
     for trouble in [&mut health.node, &mut health.cluster, &mut health.warning].into_iter().flatten() {
-        if version < VERSION_MORE_REASONS && trouble.reason as u8 > Reason::Degraded as u8 {
+        if trouble.reason as u8 > last_known as u8 {
             trouble.reason = Reason::Degraded;
         }
     }

@@ -191,6 +191,10 @@ kinds! {
     Unreached = 0x01e1, Request, since 7;
     /// [`crate::Request::SetService`].
     SetService = 0x01e8, Request, since 8;
+    /// [`crate::Query::ListActions`].
+    ListActions = 0x01e9, Request, since 9;
+    /// [`crate::Request::ReleaseOverheld`].
+    ReleaseOverheld = 0x01ea, Request, since 9;
     /// [`crate::Request::OnceOnOffer`].
     OnceOnOffer = 0x01f0, Request, since 7;
     /// [`crate::Request::StopRun`].
@@ -316,6 +320,8 @@ kinds! {
     DrainedPools = 0x02e8, Reply, since 8;
     /// `Reply::JobResults`, with failures, pauses and first runs.
     JobStates = 0x02e9, Reply, since 8;
+    /// `Reply::Actions`.
+    Actions = 0x02ea, Reply, since 9;
     /// `Reply::Pools`.
     Pools = 0x02f0, Reply, since 7;
     /// `Reply::Audit`, with times.
@@ -385,6 +391,7 @@ impl Kind {
                 | Kind::ExplainWait
                 | Kind::Acquire
                 | Kind::Release
+                | Kind::ReleaseOverheld
                 | Kind::Cancel
                 | Kind::Downgrade
                 | Kind::Campaign

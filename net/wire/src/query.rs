@@ -46,6 +46,8 @@ pub enum Query {
         /// The most rows wanted.
         rows: u32,
     },
+    /// As [`Query::ListOperatorActs`], with pauses and drains among the rows.
+    ListActions { after: LogIndex, rows: u32 },
     /// An ephemeral key and its value.
     Get { key: Key },
     /// A page of ephemeral keys with their values.
@@ -219,6 +221,7 @@ impl Query {
             Query::ListLocks { rows, .. }
             | Query::ListSessions { rows, .. }
             | Query::ListOperatorActs { rows, .. }
+            | Query::ListActions { rows, .. }
             | Query::ListValues { rows, .. }
             | Query::ListNotes { rows, .. }
             | Query::ListRuns { rows, .. }
@@ -242,6 +245,7 @@ impl Query {
             Query::Search(_) => Kind::Search,
             Query::ListSessions { .. } => Kind::ListSessions,
             Query::ListOperatorActs { .. } => Kind::ListOperatorActs,
+            Query::ListActions { .. } => Kind::ListActions,
             Query::Get { .. } => Kind::Get,
             Query::ListValues { .. } => Kind::ListValues,
             Query::ListResources { .. } => Kind::ListResources,
@@ -289,7 +293,7 @@ impl Query {
                 w.session(after.unwrap_or_default());
                 w.u32(*rows);
             }
-            Query::ListOperatorActs { after, rows } => {
+            Query::ListOperatorActs { after, rows } | Query::ListActions { after, rows } => {
                 w.u64(after.0);
                 w.u32(*rows);
             }
@@ -374,6 +378,7 @@ impl Query {
                 let after = (after != SessionId::default()).then_some(after);
                 Query::ListSessions { after, rows: r.u32()? }
             }
+            Kind::ListActions => Query::ListActions { after: LogIndex(r.u64()?), rows: r.u32()? },
             Kind::ListOperatorActs => Query::ListOperatorActs { after: LogIndex(r.u64()?), rows: r.u32()? },
             Kind::Get => Query::Get { key: r.name()? },
             Kind::ListValues => {

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::access::AccessReport;
+use palisade_types::actions::ActionRow;
 use palisade_types::reply::ReadMark;
 use palisade_types::write::FailedGuard;
 use palisade_types::{
@@ -55,6 +56,7 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Status(_) => Kind::StatusIs,
         Reply::OperatorDone { .. } => Kind::OperatorDone,
         Reply::OperatorActs { .. } => Kind::OperatorActs,
+        Reply::Actions { .. } => Kind::Actions,
         Reply::PutDone { .. } => Kind::PutDone,
         Reply::Deleted { .. } => Kind::Deleted,
         Reply::Written { .. } => Kind::Written,
@@ -247,6 +249,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::Matches { read, matches } => put_matches(after_read(w, *read), matches),
         Reply::Sessions { read, rows, more } => put_rows(w, *read, rows, *more, put_session_row),
         Reply::OperatorActs { read, rows, more } => put_rows(w, *read, rows, *more, put_operator_row),
+        Reply::Actions { read, rows, more } => put_rows(w, *read, rows, *more, |w, row| row.encode(w)),
         Reply::Values { read, rows, more } => put_rows(w, *read, rows, *more, put_value_row),
         Reply::Resources { read, rows, more } => put_rows(w, *read, rows, *more, put_resource_row),
         Reply::Notes { read, rows, more } => put_rows(w, *read, rows, *more, put_note_row),
@@ -476,6 +479,7 @@ fn decode_page(kind: Kind, r: &mut Reader<'_>) -> Result<Reply, DecodeError> {
         Kind::Locks => Reply::Locks { read, more, rows: list(r, lock_row)? },
         Kind::Sessions => Reply::Sessions { read, more, rows: list(r, session_row)? },
         Kind::OperatorActs => Reply::OperatorActs { read, more, rows: list(r, operator_row)? },
+        Kind::Actions => Reply::Actions { read, more, rows: list(r, ActionRow::decode)? },
         Kind::Values => Reply::Values { read, more, rows: list(r, value_row)? },
         Kind::Resources => Reply::Resources { read, more, rows: list(r, resource_row)? },
         Kind::Notes => Reply::Notes { read, more, rows: list(r, note_row)? },

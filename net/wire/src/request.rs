@@ -76,6 +76,8 @@ pub enum Request {
         /// The ticket of the acquire.
         ticket: Ticket,
     },
+    /// As [`Request::Release`], of a grant that has reached its maximum hold time. The history says so.
+    ReleaseOverheld { session: SessionId, ticket: Ticket },
     /// Withdraws a claim that waits. If it was granted first, the answer is the grant.
     Cancel {
         session: SessionId,
@@ -308,6 +310,7 @@ impl Request {
             Request::CloseSession { .. } => Kind::CloseSession,
             Request::Acquire { .. } => Kind::Acquire,
             Request::Release { .. } => Kind::Release,
+            Request::ReleaseOverheld { .. } => Kind::ReleaseOverheld,
             Request::Cancel { .. } => Kind::Cancel,
             Request::Read { query, .. } => query.kind(),
             Request::Status => Kind::Status,
@@ -352,6 +355,7 @@ impl Request {
             Request::StopRun { session, ticket, holds, status } => {
                 Request::FinishRun { session, ticket, holds, status }
             }
+            Request::ReleaseOverheld { session, ticket } => Request::Release { session, ticket },
             other => other,
         }
     }
@@ -377,6 +381,7 @@ impl Request {
             | Request::Await { session, .. }
             | Request::Acquire { session, .. }
             | Request::Release { session, .. }
+            | Request::ReleaseOverheld { session, .. }
             | Request::Cancel { session, .. }
             | Request::Downgrade { session, .. }
             | Request::Campaign { session, .. }

@@ -49,6 +49,7 @@ impl Request {
             | Request::Await { .. }
             | Request::ExplainWait { .. }
             | Request::Release { .. }
+            | Request::ReleaseOverheld { .. }
             | Request::Cancel { .. }
             | Request::Downgrade { .. }
             | Request::Proclaim { .. }
@@ -81,6 +82,7 @@ impl Query {
             | Query::Search(_)
             | Query::ListSessions { .. }
             | Query::ListOperatorActs { .. }
+            | Query::ListActions { .. }
             | Query::ListValues { .. }
             | Query::ListResources { .. }
             | Query::ListNotes { .. }

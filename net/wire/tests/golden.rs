@@ -52,7 +52,7 @@ fn every_message_has_the_bytes_of_the_golden_file_and_reads_back() {
     compare("messages-6.txt", 6, samples::access::all());
     compare("messages-7.txt", 7, samples::version_7());
     compare("messages-8.txt", 8, samples::version_8());
-    compare("messages-9.txt", 9, [samples::resources::all(), samples::shared_history::all()].concat());
+    compare("messages-9.txt", 9, samples::version_9());
 }
 
 fn compare(file: &str, version: u16, samples: Vec<(String, Message)>) {

@@ -238,11 +238,22 @@ fn versions_before_7_get_audit_rows_without_times() {
 #[test]
 fn version_9_changes_no_earlier_message_and_its_pushes_are_not_for_version_8() {
     for (name, message) in all() {
-        let is_new = name.ends_with("with history") || name.ends_with("thinned");
+        let is_new = ["with history", "thinned", "with details"].iter().any(|end| name.ends_with(end));
         assert_eq!(message.encode_in(8) != message.encode_in(9), is_new, "{name}");
         if let Message::Push(push) = &message {
             let is_old = only_frame(&message.encode()).kind.min_version() < 9;
             assert_eq!((push.is_for(8), push.is_for(9)), (is_old, true), "{name}");
         }
     }
+}
+
+#[test]
+fn version_8_gets_a_history_without_details_a_plain_release_and_a_reason_that_it_knows() {
+    use palisade_types::health::{Health, Reason};
+    assert_eq!(sent(8, &sample("reply history, with details")), sample("reply history"));
+    let Message::Request(_, release) = sample("request release, overheld") else { panic!("no request") };
+    assert_eq!(release.in_version(8).kind(), palisade_wire::Kind::Release);
+    let mut health = Health::default();
+    health.warn(Reason::Limit.because("near"));
+    assert_eq!(palisade_wire::health_for(8, health).warning, Some(Reason::Degraded.because("near")));
 }

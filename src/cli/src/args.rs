@@ -283,7 +283,8 @@ pub(crate) enum Verb {
     Member(crate::commands::member::MemberArgs),
     /// List recent operator actions and their reasons.
     ///
-    /// The command prints the last 1,000 operator actions on locks, sessions and nodes, oldest first.
+    /// The command prints the last 1,000 operator actions on locks, sessions and nodes, oldest first. It also prints
+    /// the last 1,000 pauses, resumes, drains and undrains.
     Acts(ActsArgs),
     /// Show, test or change the access policy.
     Access(AccessArgs),

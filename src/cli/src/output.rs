@@ -5,6 +5,7 @@ pub(crate) mod names;
 pub(crate) mod progress;
 pub(crate) mod stored;
 pub(crate) mod table;
+pub(crate) mod tenure;
 pub(crate) mod time;
 
 use std::borrow::Cow;
@@ -12,7 +13,7 @@ use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
 use palisade_client::{
-    Cause, Consistency, Description, HolderInfo, LockRow, Mode, OperatorAct, OperatorRow, ReadMark,
+    Action, ActionRow, Cause, Consistency, Description, HolderInfo, LockRow, Mode, OperatorAct, ReadMark,
     ResourceRow, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
 };
 use palisade_os::stdio::{self, Stdout};
@@ -467,31 +468,28 @@ pub(crate) fn value_text(row: &ValueRow) -> String {
 }
 
 /// An operator's action as an object.
-pub(crate) fn act_json(row: &OperatorRow) -> Value {
-    let (session, key, epoch) = match &row.act {
-        OperatorAct::ReportDead { session } | OperatorAct::Evict { session } => (Some(session), None, None),
-        OperatorAct::ForceRelease { key, epoch } | OperatorAct::Retire { key, epoch } => {
-            (None, Some(key), Some(epoch.0))
-        }
-        OperatorAct::Restore { floor } => (None, None, Some(floor.0)),
-        OperatorAct::Transfer { .. } | OperatorAct::AddMember { .. } | OperatorAct::ChangeVoters { .. } => {
-            (None, None, None)
-        }
+pub(crate) fn act_json(row: &ActionRow) -> Value {
+    let act = row.action.act();
+    let epoch = match act {
+        Some(OperatorAct::ForceRelease { epoch, .. } | OperatorAct::Retire { epoch, .. }) => Some(epoch.0),
+        Some(OperatorAct::Restore { floor }) => Some(floor.0),
+        _ => None,
     };
-    let (term, to) = match &row.act {
-        OperatorAct::Transfer { term, to } => (Some(term.0), to.map(|node| node.0)),
+    let (term, to) = match act {
+        Some(OperatorAct::Transfer { term, to }) => (Some(term.0), to.map(|node| node.0)),
         _ => (None, None),
     };
-    let (come, go) = match &row.act {
-        OperatorAct::AddMember { node, .. } => (Some(node.0), None),
-        OperatorAct::ChangeVoters { come, go } => (come.map(|node| node.0), go.map(|node| node.0)),
+    let (come, go) = match act {
+        Some(OperatorAct::AddMember { node, .. }) => (Some(node.0), None),
+        Some(OperatorAct::ChangeVoters { come, go }) => (come.map(|node| node.0), go.map(|node| node.0)),
         _ => (None, None),
     };
     json!({
         "action": row.revision.0,
-        "what": row.act.verb(),
-        "session": session.map(ToString::to_string),
-        "key": key.map(|key| key.as_str()),
+        "what": row.action.verb(),
+        "session": act.and_then(OperatorAct::ends).map(|session| session.to_string()),
+        "key": row.action.key().map(|key| key.as_str()),
+        "place": row.action.place(),
         "epoch": epoch,
         "term": term,
         "to": to,
@@ -520,19 +518,23 @@ pub(crate) fn word(name: &str) -> Cow<'_, str> {
 }
 
 /// An operator's action for people. Only the reason is free text, and it ends the line.
-pub(crate) fn act_text(row: &OperatorRow) -> String {
-    let OperatorRow { revision, act, by, reason, ago_ms } = row;
+pub(crate) fn act_text(row: &ActionRow) -> String {
+    let ActionRow { revision, action, by, reason, ago_ms } = row;
     format!(
         "action {revision}, {} ago: {} {} by {}: {reason}",
         span(*ago_ms),
-        act.verb(),
-        act_object(act),
+        action.verb(),
+        act_object(action),
         word(by)
     )
 }
 
 /// What an action was done to.
-fn act_object(act: &OperatorAct) -> String {
+fn act_object(action: &Action) -> String {
+    let Some(act) = action.act() else {
+        let place = action.place().map(|place| format!("#{place}")).unwrap_or_default();
+        return format!("{}{place}", word(action.key().map_or("", |key| key.as_str())));
+    };
     match act {
         OperatorAct::ReportDead { session } | OperatorAct::Evict { session } => session.to_string(),
         OperatorAct::ForceRelease { key, epoch } | OperatorAct::Retire { key, epoch } => {
@@ -616,9 +618,9 @@ mod tests {
 
     #[test]
     fn the_line_of_an_act_reads_one_way_whatever_the_names() {
-        let row = |by: &str, key: &str, reason: &str| OperatorRow {
+        let row = |by: &str, key: &str, reason: &str| ActionRow {
             revision: LogIndex(9),
-            act: OperatorAct::Retire { key: Name::new(key).unwrap(), epoch: Epoch(3) },
+            action: Action::Act(OperatorAct::Retire { key: Name::new(key).unwrap(), epoch: Epoch(3) }),
             by: Name::new(by).unwrap(),
             reason: Name::new(reason).unwrap(),
             ago_ms: 5,

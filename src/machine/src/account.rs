@@ -9,7 +9,7 @@ use palisade_types::limits::{CLAIM_COST, KEPT_SHARE, KEY_COST, SESSION_COST, VAL
 use palisade_types::{Key, LimitKind, Name, Refusal};
 
 use crate::locks::bytes_of;
-use crate::machine::Machine;
+use crate::machine::{LastingCounts, Machine};
 
 /// What the first acquire of a key without a record adds: the record and the claim, which both name the
 /// resource.
@@ -30,6 +30,16 @@ impl Machine {
         sessions + keys + claims + values + resources + kept + self.candidates.bytes()
     }
 
+    /// The part of [`Machine::state_bytes`] that does not give way. Only this part can cause a refusal.
+    pub fn live_bytes(&self) -> u64 {
+        self.state_bytes() - self.remembered_bytes()
+    }
+
+    /// The most lasting keys that there may be.
+    pub fn lasting_limits(&self) -> LastingCounts {
+        LastingCounts { keys: self.lasting_keys_max, bytes: self.limits.state_bytes / KEPT_SHARE }
+    }
+
     /// Whether so many bytes of notes, of jobs or of lasting keys exceed their share of the quota, and how that is refused.
     pub(crate) fn over_share(&self, kind: LimitKind, bytes: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes / KEPT_SHARE;
@@ -39,7 +49,6 @@ impl Machine {
     /// Whether so many bytes more exceed the quota, and how that is refused. What gives way does not count.
     pub(crate) fn over_quota(&self, more: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes;
-        (self.state_bytes() - self.remembered_bytes() + more > limit)
-            .then(|| LimitKind::StateBytes.exceeded(limit))
+        (self.live_bytes() + more > limit).then(|| LimitKind::StateBytes.exceeded(limit))
     }
 }

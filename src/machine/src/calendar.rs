@@ -29,6 +29,11 @@ impl Calendar {
         self.date_of(now, 0).saturating_sub(self.date_of(since, 0))
     }
 
+    /// The date of a stamp, if a leader has told the date.
+    pub(crate) fn known_date_of(self, stamp: u64) -> Option<u64> {
+        Some(self.date_of(stamp, 0)).filter(|date| *date >= DATE_MIN)
+    }
+
     /// The date of a stamp. `undated` is added to it while no leader has told the date.
     pub(crate) fn date_of(self, stamp: u64, undated: u64) -> u64 {
         match self.first {

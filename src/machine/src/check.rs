@@ -36,6 +36,12 @@ impl Machine {
         self.check_jobs();
         self.check_pools();
         self.check_service();
+        let noted = self
+            .sessions
+            .records
+            .iter()
+            .filter(|(_, it)| !it.is_live() && self.deaths.contains_key(&it.opened));
+        assert_eq!(noted.count(), self.deaths.len(), "a death is forgotten with its session");
         self.check_roll();
     }
 

@@ -10,6 +10,7 @@ mod owned;
 
 use core::num::NonZeroU16;
 
+use palisade_types::history::Outage;
 use palisade_types::write::WriteRef;
 use palisade_types::{
     ActRef, Cause, Class, ClusterVersion, Mode, OnDeath, PoolSize, SessionId, SessionToken, Ticket,
@@ -37,6 +38,7 @@ pub enum CommandRef<'a> {
         cause: Cause,
         /// How many of its keys to release in this same entry.
         release_now: u32,
+        outage: Option<Outage>,
     },
     /// See [`Command::Sweep`].
     Sweep { releases: u32 },
@@ -66,6 +68,8 @@ pub enum CommandRef<'a> {
         /// The ticket of its acquire.
         ticket: Ticket,
     },
+    /// See [`Command::ReleaseOverheld`].
+    ReleaseOverheld { session: SessionId, ticket: Ticket },
     /// See [`Command::Cancel`].
     Cancel {
         session: SessionId,

@@ -230,7 +230,9 @@ impl Machine {
 
     fn digest_service(&self, d: &mut Digest) {
         d.u64(self.service.returned.0);
-        for ((key, place), mark) in self.service.marks.iter() {
+        self.service.acts.values().for_each(|act| d.u64(act.in_service.into()));
+        let acts = self.service.acts.values().map(|act| (&act.target, &act.order));
+        for ((key, place), mark) in self.service.marks.iter().chain(acts) {
             [key, &mark.by, &mark.reason].into_iter().for_each(|name| d.name(Some(name)));
             [place.map_or(u64::MAX, u64::from), mark.revision.0, mark.clock_ms]
                 .into_iter()

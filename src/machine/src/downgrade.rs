@@ -4,7 +4,9 @@
 use alloc::vec::Vec;
 
 use palisade_types::limits::TICKET_RANGES_MAX;
-use palisade_types::{Class, Happened, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, TransitionKind};
+use palisade_types::{
+    Class, Happened, Mode, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, TransitionKind,
+};
 
 use crate::acquire::tickets_full;
 use crate::claims::flag;
@@ -13,6 +15,7 @@ use crate::news::of_grant;
 use crate::past::Tenure;
 use crate::repeats::Purpose;
 use crate::slab::{NONE, Slot};
+use crate::tenures::Release;
 
 impl Machine {
     /// Turns the grant of one ticket into a new grant under another, and lets in whoever can share the
@@ -72,6 +75,8 @@ impl Machine {
         let (session, how) = (owner.opened, TransitionKind::Downgraded);
         let id = SessionId { shard: self.shard, opened: session };
         let what = Happened::Released { epoch, barrier, how };
+        let (event, stamps) = (self.news.len(), [granted.clock_ms, at.clock_ms]);
+        self.releases.push(Release { event, stamps, mode: Mode::Exclusive, is_place: false, details: None });
         self.news.push(of_grant(at.index, &self.locks.records[lock], id, owner.owner.as_ref(), what));
         self.locks.history_mut(lock).record(Tenure { session, epoch, granted, ended: at.when(), how });
     }

@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::access::Need;
+use palisade_types::history::Outage;
 use palisade_types::limits::{RELEASES_PER_ENTRY, SESSION_COST, TTL_DEFAULT, TTL_MAX, TTL_MIN};
 use palisade_types::{
     Caller, Cause, ClusterVersion, Happened, LimitKind, Mutant, Name, Refusal, Reply, SessionId,
@@ -13,6 +14,7 @@ use palisade_types::{
 
 use crate::access::Use;
 use crate::claims::{State, flag};
+use crate::details::leads_to_quarantine;
 use crate::ended::EndedSession;
 use crate::machine::{Applied, Effect, Machine};
 use crate::open::Open;
@@ -99,6 +101,7 @@ impl Machine {
         at: Applied,
         session: SessionId,
         cause: Cause,
+        outage: Option<Outage>,
         release_now: u32,
         effects: &mut Vec<Effect>,
     ) {
@@ -110,6 +113,7 @@ impl Machine {
             return effects.push(Effect::Reply(reply));
         };
         effects.push(Effect::Reply(Reply::SessionClosed { session }));
+        self.note_death(at, slot, cause, outage);
         self.end_live(at, slot, cause, release_now, effects);
     }
 
@@ -175,9 +179,7 @@ impl Machine {
 
     /// Closes the keys of a dead session that asked for that, until somebody who knows says otherwise.
     fn quarantine(&mut self, slot: Slot, cause: Cause) {
-        if !matches!(cause, Cause::Expired { .. } | Cause::Evicted { .. })
-            || self.mutants.has(Mutant::SkipQuarantine)
-        {
+        if !leads_to_quarantine(cause) || self.mutants.has(Mutant::SkipQuarantine) {
             return;
         }
         let Machine { sessions, claims, .. } = self;

@@ -90,6 +90,7 @@ impl Machine {
         self.jobs.discard(garbage);
         self.pools.discard(garbage);
         self.service.discard(garbage);
+        garbage.add(self.deaths);
         self.lost.discard(garbage);
         self.receipts.discard(garbage);
         self.roll.discard(garbage);

@@ -101,25 +101,28 @@ impl Machine {
     ) {
         let (epoch, barrier) = self.tenure_of(claim);
         let ended = self.remove_claim(claim);
+        let lock = &self.locks.records[ended.lock];
+        let is_kept = lock.is_kept();
+        let is_ordinary = how == TransitionKind::Released && !is_kept && lock.class != Class::Election;
+        let details = if is_ordinary { None } else { self.final_details(&ended) };
         let owner = &mut self.sessions.records[ended.session];
         owner.open.remove(ended.ticket);
         owner.open.held -= 1;
         let session = owner.opened;
         let id = SessionId { shard: self.shard, opened: session };
         let what = Happened::Released { epoch, barrier, how };
-        let lock = &self.locks.records[ended.lock];
-        let is_kept = lock.is_kept();
         let is_notable = lock.rank == Rank::Brief
             && (ended.ticket == Ticket(1)
                 || how != TransitionKind::Released
                 || self.calendar.ago(at.clock_ms, ended.since.clock_ms) >= NOTABLE_MS);
         self.access.sign(self.news.len(), ended.session);
         let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);
-        self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place });
+        self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place, details });
         self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
         if !owner.is_live() && owner.open.is_empty() {
             self.sessions.records.remove(ended.session);
             self.access.forget(ended.session);
+            self.deaths.remove(&session);
         }
         self.leave_holders(&ended);
         let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };

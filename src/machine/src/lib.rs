@@ -67,8 +67,8 @@
 //! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` with `registry` (what keys
 //!    protect), `operate` (operators) with `lost`, `service` (drained places and paused jobs), `access` (names, rights and
 //!    their limits), `limits` (the cluster's).
-//! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `tenures` for the history, `account` for the
-//!    count of bytes.
+//! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `tenures` and `details` for the history,
+//!    `service_acts` for past pauses and drains, `account` for the count of bytes.
 //! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
 //! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `garbage`
 //!    frees memory in parts, and `prefetch` prefetches records.
@@ -89,6 +89,7 @@ mod check;
 mod claims;
 mod command;
 mod describe;
+mod details;
 mod digest;
 mod downgrade;
 mod election;
@@ -130,6 +131,7 @@ mod restored;
 mod roll;
 mod search;
 mod service;
+mod service_acts;
 mod session;
 mod slab;
 mod snapshot;

@@ -1,7 +1,7 @@
 //! The machine: its parts, its one way in, and its queries.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use foldhash::fast::FixedState;
@@ -16,6 +16,7 @@ use crate::access::{Access, Deed, Named};
 use crate::calendar::Calendar;
 use crate::claims::{Claims, List, State, flag};
 use crate::command::CommandRef;
+use crate::details::Death;
 use crate::election::Candidates;
 use crate::ended::Ended;
 use crate::garbage::Garbage;
@@ -243,6 +244,8 @@ pub struct Machine {
     pub(crate) news: Vec<Event>,
     /// The grants that it has ended, for the history.
     pub(crate) releases: Vec<crate::tenures::Release>,
+    /// How the sessions ended that still hold keys, for the history.
+    pub(crate) deaths: BTreeMap<LogIndex, Death>,
     /// The last change of a note. It is news only at its own revision, so no other command has to clear it.
     pub(crate) noted: Option<Box<NoteEvent>>,
     /// While a snapshot is taken.
@@ -289,6 +292,7 @@ impl Machine {
             members: None,
             news: Vec::new(),
             releases: Vec::new(),
+            deaths: BTreeMap::new(),
             noted: None,
             frozen: None,
             garbage: Garbage::default(),
@@ -338,8 +342,8 @@ impl Machine {
     ) -> Result<(), ApplyError> {
         let refuse = |error| ApplyError::Malformed { index: at.index, error };
         match CommandRef::decode(command).map_err(refuse)? {
-            CommandRef::EndSession { session, cause, release_now } => {
-                self.end_session(at, session, cause, release_now, effects);
+            CommandRef::EndSession { session, cause, release_now, outage } => {
+                self.end_session(at, session, cause, outage, release_now, effects);
             }
             CommandRef::Sweep { releases } => self.sweep(at, releases, effects),
             CommandRef::Acquire {
@@ -361,6 +365,9 @@ impl Machine {
             }
             CommandRef::Release { session, ticket } => self.release(at, session, ticket, effects),
             command if let Some(reply) = self.refuse_step(command) => effects.push(Effect::Reply(reply)),
+            CommandRef::ReleaseOverheld { session, ticket } => {
+                self.release_overheld(at, session, ticket, effects)
+            }
             CommandRef::Cancel { session, ticket, timeout } => {
                 self.cancel(at, session, ticket, timeout, effects);
             }

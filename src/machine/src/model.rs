@@ -8,6 +8,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use palisade_types::access::Need;
+use palisade_types::actions::{Action, ActionRow};
 use palisade_types::{
     Caller, Cause, Class, ClusterLimits, ClusterVersion, Description, Epoch, Event, Fence, Happened,
     HolderInfo, Key, LockRow, LogIndex, Members, Mode, Name, Note, NoteEvent, OnDeath, OperatorAct,
@@ -196,6 +197,8 @@ pub struct Model {
     epoch_floor: u64,
     /// Oldest first; the clock in place of the time since.
     operators: Vec<OperatorRow>,
+    /// The same for pauses and drains.
+    service_acts: Vec<ActionRow>,
     /// When something last returned to service.
     returned: LogIndex,
     values: values::Values,
@@ -238,6 +241,7 @@ impl Model {
             quarantined: Vec::new(),
             epoch_floor: 0,
             operators: Vec::new(),
+            service_acts: Vec::new(),
             returned: LogIndex(0),
             values: values::Values::default(),
             successes: Vec::new(),
@@ -313,7 +317,7 @@ impl Model {
                     effects,
                 );
             }
-            Command::EndSession { session, cause, release_now } => {
+            Command::EndSession { session, cause, release_now, .. } => {
                 self.end(at, session, cause, release_now, effects);
             }
             Command::Sweep { releases } => self.sweep(at, releases, effects),
@@ -327,7 +331,9 @@ impl Model {
                 let reply = self.acquire(at, key, Class::Election, claim);
                 effects.push(Effect::Reply(reply));
             }
-            Command::Release { session, ticket } => self.release(at, session, ticket, effects),
+            Command::Release { session, ticket } | Command::ReleaseOverheld { session, ticket } => {
+                self.release(at, session, ticket, effects)
+            }
             Command::Cancel { session, ticket, timeout } => {
                 let outcome = if timeout { Outcome::TimedOut } else { Outcome::Cancelled };
                 self.cancel(at, session, ticket, outcome, effects);

@@ -183,6 +183,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<LogIndex, Refusal> {
         if let Some(slot) = self.find_session(session) {
+            self.note_death(at, slot, cause, None);
             self.end_live(at, slot, cause, release_now, effects);
             return Ok(at.index);
         }

@@ -13,6 +13,7 @@ use crate::slab::Slot;
 
 impl Machine {
     /// Gives a claim up, whether it holds or waits. Repeating it repeats how the ticket was finished.
+    #[inline]
     pub(crate) fn release(
         &mut self,
         at: Applied,
@@ -39,6 +40,21 @@ impl Machine {
         let outcome = Outcome::Released;
         effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
         self.end_hold(at, claim, TransitionKind::Released, effects);
+    }
+
+    /// The same after the maximum hold time.
+    #[cold]
+    pub(crate) fn release_overheld(
+        &mut self,
+        at: Applied,
+        session: SessionId,
+        ticket: Ticket,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.release(at, session, ticket, effects);
+        if let Some(release) = self.releases.first_mut() {
+            release.details.get_or_insert_default().is_overheld = true;
+        }
     }
 
     /// Releases a claim that holds its key, as part of a command that has its answer already.

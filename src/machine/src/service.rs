@@ -16,13 +16,14 @@ use crate::claims::{Claim, State};
 use crate::garbage::Garbage;
 use crate::locks::{Lock, Role};
 use crate::machine::{Applied, Effect, Machine};
+use crate::service_acts::ServiceAct;
 use crate::slab::{NONE, Slot};
 use crate::snapshot::frozen::FreezableMap;
 
 /// A pool and one of its places, or a job.
 pub(crate) type Target = (Key, Option<u16>);
 
-/// The order that took something out of service.
+/// When an order was given, by whom and why. What is out of service is marked with its order.
 #[derive(Clone)]
 pub(crate) struct Mark {
     pub(crate) revision: LogIndex,
@@ -41,6 +42,8 @@ impl Mark {
 #[derive(Default)]
 pub(crate) struct Service {
     pub(crate) marks: FreezableMap<Target, Mark>,
+    /// The last orders, by revision.
+    pub(crate) acts: FreezableMap<LogIndex, ServiceAct>,
     /// When a mark was last removed. One revision for all keys tells a delayed order as well as a record of each
     /// would, and does not grow.
     pub(crate) returned: LogIndex,
@@ -66,6 +69,7 @@ impl Service {
 
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.marks.discard(garbage);
+        self.acts.discard(garbage);
         garbage.add(self.by_age);
     }
 }
@@ -113,6 +117,7 @@ impl Machine {
             return Err(no_such_place(place, size));
         }
         let detail = format!("by {by}: {reason}");
+        let order = Mark { revision: at.index, clock_ms: at.clock_ms, by, reason };
         match (marked, in_service) {
             (Some(revision), false) => return Ok(revision),
             (None, true) => return Ok(at.index),
@@ -122,9 +127,10 @@ impl Machine {
                 return Err(LimitKind::DrainedPlaces.exceeded(DRAINED_PLACES_MAX as u64));
             }
             (None, false) => {
-                self.mark(lock, place, Mark { revision: at.index, clock_ms: at.clock_ms, by, reason });
+                self.mark(lock, place, order.clone());
             }
         }
+        self.record_service_act(ServiceAct { target: target.clone(), in_service, order });
         let what = match (place, in_service) {
             (Some(_), false) => "place-drained",
             (Some(_), true) => "place-undrained",

@@ -2,11 +2,12 @@
 //!
 //! `undated` is added to the cluster clock where no leader has told the date yet.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use palisade_types::history::{
-    HISTORY_HOLDERS_MAX, HistoryPosition, HistoryQuery, Tenure, TenureEnd, TenureRef,
+    HISTORY_HOLDERS_MAX, HistoryPosition, HistoryQuery, Tenure, TenureDetails, TenureEnd, TenureRef,
 };
 use palisade_types::limits::TRANSITIONS_KEPT;
 use palisade_types::pool::place_of;
@@ -26,6 +27,7 @@ pub(crate) struct Release {
     pub(crate) stamps: [u64; 2],
     pub(crate) mode: Mode,
     pub(crate) is_place: bool,
+    pub(crate) details: Option<Box<TenureDetails>>,
 }
 
 impl Machine {
@@ -54,7 +56,7 @@ impl Machine {
                 from_ms,
                 end: Some(TenureEnd { revision: event.revision, at_ms, how }),
                 taken_by: self.operator_of(how, event.revision),
-                details: None,
+                details: release.details.as_deref(),
             })
         })
     }
@@ -144,6 +146,7 @@ impl Machine {
     fn held_tenure(&self, slot: Slot, undated: u64) -> Tenure {
         let claim = &self.claims.records[slot];
         let session = &self.sessions.records[claim.session];
+        let details = self.details_of(claim);
         let ended_by = |cause| self.operator_of(TransitionKind::SessionEnded(cause), self.applied);
         let tenure = TenureRef {
             key: &self.locks.records[claim.lock].key,
@@ -156,7 +159,7 @@ impl Machine {
             from_ms: self.calendar.date_of(claim.since.clock_ms, undated),
             end: None,
             taken_by: session.ended().and_then(ended_by),
-            details: None,
+            details: Some(&details),
         };
         tenure.to_tenure()
     }

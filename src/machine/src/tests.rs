@@ -14,6 +14,7 @@ use crate::{Applied, ApplyError, Command, Effect, Machine};
 
 mod bounds;
 mod command;
+mod details;
 mod elections;
 mod ends;
 mod findings;
@@ -291,7 +292,7 @@ impl World {
     }
 
     pub(crate) fn end(&mut self, session: SessionId, cause: Cause, release_now: u32) -> Vec<Effect> {
-        self.apply(&Command::EndSession { session, cause, release_now })
+        self.apply(&Command::EndSession { session, cause, release_now, outage: None })
     }
 
     pub(crate) fn describe(&self, key: &str) -> Description {

@@ -131,6 +131,7 @@ impl Echo {
             | Request::Once { .. }
             | Request::OnceOnOffer { .. }
             | Request::StopRun { .. }
+            | Request::ReleaseOverheld { .. }
             | Request::AcquirePlace { .. }
             | Request::ResizePool { .. }
             | Request::SetService(_)

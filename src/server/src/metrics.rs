@@ -205,6 +205,10 @@ metrics! {
     lasting_keys, "gauge", "palisade_lasting_keys";
     /// Size of lasting keys, in bytes. They can use up to a quarter of the state size limit.
     lasting_bytes, "gauge", "palisade_lasting_bytes";
+    /// Maximum number of lasting keys.
+    lasting_keys_limit, "gauge", "palisade_lasting_keys_limit";
+    /// Maximum size of lasting keys, in bytes.
+    lasting_bytes_limit, "gauge", "palisade_lasting_limit_bytes";
     /// Keys that have a note.
     notes, "gauge", "palisade_notes";
     /// Size of notes and their keys, in bytes. They can use up to a quarter of the state size limit.
@@ -215,6 +219,8 @@ metrics! {
     job_bytes, "gauge", "palisade_job_bytes";
     /// Size of the state, in bytes, as counted against the state size limit.
     state_bytes, "gauge", "palisade_state_bytes";
+    /// Size of the state without the records that are dropped to make room, in bytes.
+    live_bytes, "gauge", "palisade_state_live_bytes";
     /// Resources that keys claim to protect.
     resources, "gauge", "palisade_resources";
     /// Resources that more than one key claims to protect.

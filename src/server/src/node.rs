@@ -493,6 +493,11 @@ impl Node {
         };
         let mut health = health::assess(self.group.shard(), facts);
         health.warning = health.warning.or_else(|| settings::warning(&self.clients.differences));
+        self.group
+            .shard()
+            .into_iter()
+            .flat_map(|shard| shard.limit_warnings())
+            .for_each(|it| health.warn(it));
         health
     }
 

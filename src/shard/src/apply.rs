@@ -21,7 +21,8 @@ impl Shard {
         self.replica.clock.observe(now, block.clock_ms());
         self.collector.iter_mut().for_each(|collector| collector.begin_block(&self.replica));
         self.apply_commands(now, block, out);
-        self.watches.date(block.first(), self.replica.machine.date(block.clock_ms()));
+        let date = self.replica.machine.date(block.clock_ms());
+        self.watches.date(block.first(), date);
         if let Some(members) = block.members() {
             out.notes.push(Note::Members(members));
             if let Some(lead) = &mut self.lead {
@@ -45,6 +46,7 @@ impl Shard {
         if let Some(lead) = &mut self.lead {
             lead.on_block_applied(&self.replica, now, out);
         }
+        self.replica.written_ms = date;
         if Mutants::ENABLED && self.replica.config.harm_at.take_if(|at| block.last() >= *at).is_some() {
             self.replica.machine.harm(self.replica.config.node.0);
         }

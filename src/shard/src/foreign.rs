@@ -41,6 +41,7 @@ fn find_session(request: &Request, is_meant: &dyn Fn(&SessionId) -> bool) -> Opt
         | Request::Acquire { session, .. }
         | Request::AcquirePlace { session, .. }
         | Request::Release { session, .. }
+        | Request::ReleaseOverheld { session, .. }
         | Request::Cancel { session, .. }
         | Request::Downgrade { session, .. }
         | Request::Campaign { session, .. }

@@ -14,6 +14,8 @@ use crate::replica::lag::{LAG_MAX, SLOW_WRITE};
 use crate::shard::Shard;
 
 const LAG_MAX_S: u64 = LAG_MAX.as_secs();
+/// Above this share of a limit, the health status has a warning. The alert rules have the same threshold.
+const NEAR_LIMIT_PERCENT: u64 = 80;
 
 impl Shard {
     /// The health status, by all that a shard knows. A server adds what it knows of its host.
@@ -30,6 +32,26 @@ impl Shard {
             is_degraded.then(|| Reason::Degraded.because(text()))
         });
         health
+    }
+
+    /// A warning for each limit on stored data that is nearly reached.
+    pub fn limit_warnings(&self) -> impl Iterator<Item = Trouble> + use<> {
+        let machine = &self.replica.machine;
+        let (lasting, most) = (machine.lasting_counts(), machine.lasting_limits());
+        let all = [
+            ("the size of the state", machine.live_bytes(), machine.state_bytes_max(), "state-bytes"),
+            ("the number of lasting keys", lasting.keys, most.keys, "lasting-keys"),
+            ("the size of the lasting keys", lasting.bytes, most.bytes, "state-bytes"),
+        ];
+        let near = all
+            .into_iter()
+            .filter(|(_, used, limit, _)| *used > limit.saturating_mul(NEAR_LIMIT_PERCENT) / 100);
+        near.map(|(what, used, limit, name)| {
+            Reason::Limit.because(format!(
+                "{what} is at {}% of its limit; hint: delete unused keys, or raise `{name}` with `palisade limits set`",
+                used * 100 / limit.max(1)
+            ))
+        })
     }
 
     /// Whether a write has lately been slow, or is now. The health status may show something else first.

@@ -117,6 +117,9 @@ impl Shard {
                 if tells_commit {
                     self.replica.hear_commit(now);
                 }
+                if tells_commit || self.is_serving() {
+                    self.replica.served_at = Some(now);
+                }
                 if let Some(contradiction) = self.replica.raft.contradiction() {
                     out.stop.get_or_insert(Stop::Lacking(contradiction));
                 }
@@ -253,6 +256,7 @@ impl Shard {
             && gap > self.replica.config.stall_min
         {
             lead.clocks.credit(gap);
+            lead.note_outage(&self.replica, now, gap);
             self.replica.counters.stalled_ms += gap.as_millis() as u64;
             out.notes.push(Note::Stalled { ms: gap.as_millis() as u64 });
         }

@@ -28,6 +28,8 @@ mod deferral;
 mod health;
 #[path = "three_nodes/members.rs"]
 mod members;
+#[path = "three_nodes/outages.rs"]
+mod outages;
 #[path = "three_nodes/rights.rs"]
 mod rights;
 #[path = "three_nodes/roll.rs"]

@@ -30,12 +30,12 @@ impl LockState {
         &[LockState::Any, LockState::Awaited, LockState::Quarantined, LockState::Led];
 }
 
-/// A lock that was found.
+/// A lock, and the wait of its oldest waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundLock {
     /// Of one in quarantine, `holder` is the grant that keeps it closed.
     pub lock: LockRow,
-    /// For how long the first in its queue has waited.
+    /// How long the first waiter in the queue has waited, in milliseconds.
     pub waited_ms: Option<u64>,
 }
 

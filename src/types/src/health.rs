@@ -105,6 +105,7 @@ reasons! {
     Degraded = 14, "degraded", "a voter is missing or behind";
     Settings = 15, "settings", "a setting differs between members";
     Tokens = 17, "tokens", "the changed token file was rejected";
+    Limit = 19, "limit", "a limit of the cluster is nearly reached";
 }
 
 impl Reason {

@@ -6,6 +6,7 @@
 extern crate alloc;
 
 pub mod access;
+pub mod actions;
 pub mod address;
 pub mod audit;
 pub mod backup;

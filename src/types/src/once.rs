@@ -26,6 +26,21 @@ impl RunState {
         NonZeroU8::new(status).map_or(RunState::Done, RunState::Failed)
     }
 
+    /// The exit status, if the run has reported one.
+    pub fn status(self) -> Option<u8> {
+        u8::try_from(self.number()).ok()
+    }
+
+    /// The name of the state in JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            RunState::Running => "running",
+            RunState::Done => "done",
+            RunState::Failed(_) => "failed",
+            RunState::Lost => "lost",
+        }
+    }
+
     /// The state's number in the protocol and in snapshots: an exit status, 256 for running, or 257 for lost.
     pub fn number(self) -> u16 {
         match self {

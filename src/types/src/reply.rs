@@ -8,6 +8,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use crate::access::AccessReport;
+use crate::actions::ActionRow;
 use crate::audit::{Actor, AuditRow};
 use crate::backup::BackupPlan;
 use crate::cluster_limit::LimitsReport;
@@ -288,6 +289,8 @@ pub enum Reply {
         /// There are more, after the last of these.
         more: bool,
     },
+    /// A page of what operators did, with pauses and drains, oldest first.
+    Actions { read: ReadMark, rows: Vec<ActionRow>, more: bool },
     /// The ephemeral key has its value.
     PutDone {
         session: SessionId,

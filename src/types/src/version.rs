@@ -17,7 +17,7 @@ use core::fmt;
 /// | 5 | client names, the access policy, and snapshots of format 3 |
 /// | 6 | force-released locks that are kept on record until released, changeable limits, pools, offers and stops of job runs, dates, and snapshots of format 4 |
 /// | 7 | digests of finished writes, reusable tokens of unused sessions, a record of the longest TTL, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
-/// | 8 | acquires that register their resource, budgets for the records of free keys, and snapshots of format 6 |
+/// | 8 | acquires that register their resource, budgets for the records of free keys, a record of pauses and drains, details for the history, and snapshots of format 6 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -52,6 +52,9 @@ impl ClusterVersion {
     pub const REGISTERING: ClusterVersion = ClusterVersion(8);
     /// The first version in which the records of free keys and of resources have budgets, and never cause a refusal.
     pub const BUDGETS: ClusterVersion = ClusterVersion::REGISTERING;
+    /// The first version that records pauses and drains, a release after the maximum hold time, and the outage in which a
+    /// session expired.
+    pub const DETAILS: ClusterVersion = ClusterVersion::REGISTERING;
     /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::REGISTERING;
 }

@@ -154,13 +154,14 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         write(b, 5, &[Guard::Revision { key: "l", modified: LogIndex(0) }]),
         Command::Cancel { session: b, ticket: t(2), timeout: false },
         Command::Release { session: b, ticket: t(4) },
+        Command::ReleaseOverheld { session: b, ticket: t(4) },
         Command::ClaimResource { resource: name("r"), key: name("k") },
         Command::Date { ms: 1 << 40 },
         Command::Heard { sessions: vec![a.opened.0.to_le_bytes()] },
         Command::Leaderships { began: vec![[1; 16]] },
         operate(OperatorAct::ForceRelease { key: name("e"), epoch: Epoch(1) }),
         operate(OperatorAct::Retire { key: name("e"), epoch: Epoch(1) }),
-        Command::EndSession { session: a, cause: Cause::Closed, release_now: 1 },
+        Command::EndSession { session: a, cause: Cause::Closed, release_now: 1, outage: None },
         Command::Sweep { releases: 1 },
     ]);
     let admins = [name("cn:a")];
@@ -259,7 +260,10 @@ pub(crate) fn snapshot(input: &[u8]) -> bool {
     let Some(mut machine) = restore(input) else { return false };
     assert_sound(&mut machine);
     for session in machine.sessions_iter().map(|view| view.session).collect::<Vec<_>>() {
-        apply(&mut machine, &encode(&Command::EndSession { session, cause: Cause::Closed, release_now: 50 }));
+        apply(
+            &mut machine,
+            &encode(&Command::EndSession { session, cause: Cause::Closed, release_now: 50, outage: None }),
+        );
         machine.check();
     }
     true

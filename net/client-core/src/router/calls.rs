@@ -99,6 +99,7 @@ impl Call {
                 | Query::ListResources { .. } => false,
                 Query::ListSessions { .. }
                 | Query::ListOperatorActs { .. }
+                | Query::ListActions { .. }
                 | Query::Members
                 | Query::Host
                 | Query::Health
@@ -240,6 +241,7 @@ fn answers(asked: Consistency, query: &Query, reply: &Reply) -> bool {
         | (Query::Search(_), Reply::Matches { read, .. })
         | (Query::ListSessions { .. }, Reply::Sessions { read, .. })
         | (Query::ListOperatorActs { .. }, Reply::OperatorActs { read, .. })
+        | (Query::ListActions { .. }, Reply::Actions { read, .. })
         | (Query::Get { .. }, Reply::Value { read, .. })
         | (Query::ListValues { .. }, Reply::Values { read, .. })
         | (Query::ListResources { .. }, Reply::Resources { read, .. })

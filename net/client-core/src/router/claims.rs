@@ -68,6 +68,8 @@ pub(super) struct Claim {
     registration: Option<RegistrationId>,
     /// The leader has pushed a conflict, and the caller has been told.
     is_warned: bool,
+    /// It is given up because its maximum hold time is over.
+    is_overheld: bool,
     /// When its time to wait runs out.
     deadline: Time,
     timer: Time,
@@ -92,6 +94,7 @@ impl Claim {
             attempts: Attempts::default(),
             registration: None,
             is_warned: false,
+            is_overheld: false,
             deadline,
             timer: Time::FAR,
         }
@@ -124,6 +127,9 @@ impl Claim {
     fn request(&self, now: Time, session: SessionId, ticket: Ticket) -> Request {
         match self.phase {
             Phase::TimingOut => return Request::Cancel { session, ticket },
+            Phase::Releasing { .. } if self.is_overheld => {
+                return Request::ReleaseOverheld { session, ticket };
+            }
             Phase::Releasing { .. } => return Request::Release { session, ticket },
             Phase::Downgrading { holds } => return Request::Downgrade { session, ticket, holds },
             Phase::Asking | Phase::Queued | Phase::Held => {}
@@ -208,6 +214,12 @@ impl Claims {
     pub(super) fn lose(&mut self, out: &mut Outbox, parts: &mut Parts, id: ClaimId, reason: LostReason) {
         if self.remove(out, parts, id).as_ref().is_some_and(Claim::is_reported) {
             out.emit(Event::ClaimLost { claim: id, reason });
+        }
+    }
+
+    pub(super) fn mark_overheld(&mut self, id: ClaimId) {
+        if let Some(claim) = self.all.get_mut(&id) {
+            claim.is_overheld = true;
         }
     }
 

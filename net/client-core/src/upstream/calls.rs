@@ -79,6 +79,7 @@ impl Call {
         let (rank, claim) = match *request.inner() {
             Request::Status | Request::Read { consistency: Consistency::Stale, .. } => (Rank::AnyNode, None),
             Request::Release { .. }
+            | Request::ReleaseOverheld { .. }
             | Request::CloseSession { .. }
             | Request::Delete { .. }
             | Request::StopRun { .. }

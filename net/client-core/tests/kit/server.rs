@@ -128,6 +128,7 @@ impl Server {
             | Request::OnceOnOffer { .. }
             | Request::FinishRun { .. }
             | Request::StopRun { .. }
+            | Request::ReleaseOverheld { .. }
             | Request::AcquirePlace { .. }
             | Request::ResizePool { .. }
             | Request::SetService(_)

@@ -99,7 +99,7 @@ impl Driver {
             let Some(entry) = self.claims.get_mut(&claim) else { continue };
             if entry.is_granted() {
                 entry.reporter.lose(LostReason::MaxHold);
-                self.router.abandon(now, claim);
+                self.router.abandon_overheld(now, claim);
                 self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::MaxHold)));
                 has_ended = true;
                 continue;
@@ -147,8 +147,12 @@ impl Driver {
     }
 
     pub(super) fn abandon(&mut self, now: Time, report: &Report) {
-        if let Some((claim, _)) = self.claim_of(report) {
-            self.router.abandon(now, claim);
+        if let Some((claim, entry)) = self.claim_of(report) {
+            if entry.is_granted() && entry.limit <= now {
+                self.router.abandon_overheld(now, claim);
+            } else {
+                self.router.abandon(now, claim);
+            }
             self.end_claim(claim, End::Stopped);
         }
     }

@@ -17,8 +17,8 @@ impl Operator {
     /// The place is not granted again until [`Operator::undrain`] is called. The current holder keeps the place until
     /// it finishes.
     ///
-    /// A place that is already drained keeps its original reason. The action appears in the audit log and in
-    /// [`crate::PoolRow::drained`], but not in [`crate::Client::operator_acts`].
+    /// A place that is already drained keeps its original reason. The action appears in the audit log, in
+    /// [`crate::PoolRow::drained`] and in [`crate::Client::actions`].
     ///
     /// # Errors
     /// Returns [`CallError::Refused`] with `BadRequest` if there is no such pool or place, with `QuotaExceeded` if

@@ -1,7 +1,8 @@
 //! Reads for somebody on call: locks in some state, results of jobs, sessions, and acts.
 
+use palisade_types::actions::ActionRow;
 use palisade_types::findings::{FoundLock, JobResult, LockState, SessionClaim};
-use palisade_types::{LogIndex, OperatorAct, OperatorRow, Reply};
+use palisade_types::{LogIndex, OperatorAct, Reply};
 use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use super::parts::{OtherParts, other_parts};
 use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, rows};
 use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, cause_word};
 use crate::operation::Operation;
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 use crate::reader::Reader;
 use crate::rows::{OutOfService, Run, time_ago};
 
@@ -250,10 +251,13 @@ struct ListActs {
 struct Act {
     /// The revision of the action.
     action: Digits,
-    /// The command, such as `force-release`.
+    /// The command, such as `force-release`, `pause` or `drain`.
     what: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<Name>,
+    /// The place that was drained or undrained. `key` is then the pool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    place: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     session_id: Option<SessionName>,
     /// The nodes that the action applies to.
@@ -268,28 +272,21 @@ struct Act {
     time: String,
 }
 
-impl From<OperatorRow> for Act {
-    fn from(OperatorRow { revision, act, by, reason, ago_ms }: OperatorRow) -> Act {
-        let what = act.verb();
-        let (key, session_id, nodes) = match act {
-            OperatorAct::ReportDead { session } | OperatorAct::Evict { session } => {
-                (None, Some(SessionName(session)), [None; 2])
-            }
-            OperatorAct::ForceRelease { key, .. } | OperatorAct::Retire { key, .. } => {
-                (Some(Name(key)), None, [None; 2])
-            }
-            OperatorAct::Transfer { to, .. } => (None, None, [to, None]),
-            OperatorAct::AddMember { node, .. } => (None, None, [Some(node), None]),
-            OperatorAct::ChangeVoters { come, go } => (None, None, [come, go]),
-            OperatorAct::Restore { .. } => (None, None, [None; 2]),
+impl From<ActionRow> for Act {
+    fn from(ActionRow { revision, action, by, reason, ago_ms }: ActionRow) -> Act {
+        let nodes = match action.act() {
+            Some(&OperatorAct::Transfer { to, .. }) => [to, None],
+            Some(&OperatorAct::AddMember { node, .. }) => [Some(node), None],
+            Some(&OperatorAct::ChangeVoters { come, go }) => [come, go],
+            _ => [None; 2],
         };
-        let (action, nodes) = (Digits(revision.0), nodes.into_iter().flatten().map(|node| node.0).collect());
         Act {
-            action,
-            what,
-            key,
-            session_id,
-            nodes,
+            action: Digits(revision.0),
+            what: action.verb(),
+            key: action.key().cloned().map(Name),
+            place: action.place(),
+            session_id: action.act().and_then(OperatorAct::ends).map(SessionName),
+            nodes: nodes.into_iter().flatten().map(|node| node.0).collect(),
             by: Name(by),
             reason: Name(reason),
             ago_ms,
@@ -300,9 +297,16 @@ impl From<OperatorRow> for Act {
 
 async fn list_acts(reader: Reader, request: ListActs) -> Found<Page<Act>> {
     let (after, rows) = (LogIndex(request.after.map_or(0, |after| after.0)), rows(request.limit));
-    match reader.read_in(request.shards, request.consistency, Query::ListOperatorActs { after, rows }).await?
-    {
-        Reply::OperatorActs { read, rows, more } => page(read, rows, more),
+    let ask = |query| reader.read_in(request.shards.clone(), request.consistency, query);
+    let reply = match ask(Query::ListActions { after, rows }).await {
+        Err(problem) if problem.code == Code::NotYet => ask(Query::ListOperatorActs { after, rows }).await?,
+        reply => reply?,
+    };
+    match reply {
+        Reply::Actions { read, rows, more } => page(read, rows, more),
+        Reply::OperatorActs { read, rows, more } => {
+            page(read, rows.into_iter().map(ActionRow::from).collect(), more)
+        }
         _ => Err(Problem::unexpected()),
     }
 }

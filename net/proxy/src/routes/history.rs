@@ -82,8 +82,52 @@ struct Tenure {
     /// Why the session ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
+    /// How long the key was held, in milliseconds. An `outage`, and a `quarantine` with a known start, do not count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_ms: Option<u64>,
+    /// Whether the holder led an election.
+    election: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    run: Option<TenureRun>,
+    /// Whether the client released the key because its maximum hold time was over.
+    overheld: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quarantine: Option<Quarantine>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outage: Option<Outage>,
     #[serde(flatten)]
     taken: Option<Taken>,
+}
+
+/// The run of a job that the grant was for.
+#[derive(Serialize, JsonSchema)]
+struct TenureRun {
+    slot: Name,
+    /// The state of the run. `lost` means that the run ended without a result.
+    #[schemars(extend("enum" = ["running", "done", "failed", "lost"]))]
+    state: &'static str,
+    /// The exit status of a run that is `done` or `failed`. `palisade once --max-time` ends a run with 124.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<u8>,
+}
+
+/// The key is or was in quarantine.
+#[derive(Serialize, JsonSchema)]
+struct Quarantine {
+    /// Why the holder's session ended.
+    cause: &'static str,
+    /// When the session ended, in milliseconds since the Unix epoch. Absent if the node no longer knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since_ms: Option<u64>,
+}
+
+/// The outage of the cluster in which the holder's session expired.
+#[derive(Serialize, JsonSchema)]
+struct Outage {
+    /// The last known sign of service, in milliseconds since the Unix epoch.
+    from_ms: u64,
+    /// When the cluster served clients again, in milliseconds since the Unix epoch.
+    until_ms: u64,
 }
 
 /// The operator who ended a grant or its session.
@@ -128,6 +172,8 @@ pub(super) fn words(kind: TransitionKind) -> (&'static str, Option<&'static str>
 impl From<history::Tenure> for Tenure {
     fn from(it: history::Tenure) -> Tenure {
         let (ended, cause) = it.end.map(|end| words(end.how)).unzip();
+        let held_ms = it.held_until_ms().map(|until| until - it.from_ms);
+        let history::TenureDetails { is_election, run, is_overheld, quarantine, outage, .. } = it.details;
         let (name, address) = it.actor.map(|actor| (Name(actor.name), actor.from.map(Name))).unzip();
         Tenure {
             key: Name(it.key),
@@ -141,6 +187,17 @@ impl From<history::Tenure> for Tenure {
             until_ms: it.end.map(|end| end.at_ms),
             ended,
             cause: cause.flatten(),
+            held_ms,
+            election: is_election,
+            run: run.map(|run| TenureRun {
+                slot: Name(run.slot),
+                state: run.state.word(),
+                status: run.state.status(),
+            }),
+            overheld: is_overheld,
+            quarantine: quarantine
+                .map(|it| Quarantine { cause: cause_word(it.cause), since_ms: it.since_ms }),
+            outage: outage.map(|it| Outage { from_ms: it.from_ms, until_ms: it.until_ms }),
             taken: it.taken_by.map(Into::into),
         }
     }

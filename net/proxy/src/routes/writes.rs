@@ -109,6 +109,8 @@ struct Release {
     session: Session,
     /// The ticket of the claim or write to release.
     ticket: Ticket,
+    /// Set this to record in the key's history that the grant reached your maximum hold time.
+    overheld: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -118,9 +120,19 @@ struct Released {
 
 async fn release(call: Call, request: Release) -> Result<Json<Released>, Problem> {
     let ticket = palisade_types::Ticket(request.ticket.0);
-    match ask_all(&call.entry, &request.session, ticket, |session| Request::Release { session, ticket })
-        .await?
-    {
+    let mut is_overheld = request.overheld == Some(true);
+    let reply = loop {
+        let command = move |session| match is_overheld {
+            true => Request::ReleaseOverheld { session, ticket },
+            false => Request::Release { session, ticket },
+        };
+        match ask_all(&call.entry, &request.session, ticket, command).await {
+            // The leader is of an older release.
+            Err(problem) if is_overheld && problem.code == Code::NotYet => is_overheld = false,
+            reply => break reply?,
+        }
+    };
+    match reply {
         Reply::Finished { outcome, .. } => Ok(Json(Released { outcome: outcome.into() })),
         _ => Err(Problem::unexpected()),
     }

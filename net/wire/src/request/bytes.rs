@@ -69,7 +69,9 @@ impl Request {
                 w.name(key);
                 w.opt_name(resource.as_deref());
             }
-            Request::Release { session, ticket } | Request::Cancel { session, ticket } => {
+            Request::Release { session, ticket }
+            | Request::ReleaseOverheld { session, ticket }
+            | Request::Cancel { session, ticket } => {
                 put_claim(w, *session, *ticket);
             }
             Request::Read { consistency, query } => {
@@ -215,10 +217,6 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
             let (session, ticket) = claim(&mut r)?;
             Request::Release { session, ticket }
         }
-        Kind::Cancel => {
-            let (session, ticket) = claim(&mut r)?;
-            Request::Cancel { session, ticket }
-        }
         Kind::Status => Request::Status,
         Kind::StandBy => Request::StandBy,
         Kind::Unreached => Request::Unreached { leader: NodeId(r.u32()?), client: r.u64()? },
@@ -249,6 +247,8 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Request, DecodeError> {
         | Kind::OnceOnOffer
         | Kind::FinishRun
         | Kind::StopRun
+        | Kind::Cancel
+        | Kind::ReleaseOverheld
         | Kind::AcquirePlace
         | Kind::ExplainWait
         | Kind::Write => decode_rare(kind, &mut r)?,
@@ -304,6 +304,8 @@ fn decode_rare(kind: Kind, r: &mut Reader<'_>) -> Result<Request, DecodeError> {
         Kind::FinishRun => Request::FinishRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? },
         Kind::Write => Request::Write { session, ticket, write: WriteRef::decode(r)?.to_write() },
         Kind::ExplainWait => Request::ExplainWait { session, ticket, holding: HeldGrants::decode(r)? },
+        Kind::ReleaseOverheld => Request::ReleaseOverheld { session, ticket },
+        Kind::Cancel => Request::Cancel { session, ticket },
         Kind::StopRun => Request::StopRun { session, ticket, holds: Ticket(r.u64()?), status: r.u8()? },
         _ => {
             let (class, on_death, wait, size) =

@@ -13,7 +13,8 @@ mod members;
 pub(crate) mod notes;
 mod parts;
 mod pools;
-pub(crate) mod resources;
+mod record;
+mod resources;
 mod search;
 mod service;
 mod set_limits;
@@ -149,16 +150,11 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [
-        up_to_version_4(),
-        notes::all(),
-        access::all(),
-        version_7(),
-        version_8(),
-        resources::all(),
-        shared_history::all(),
-    ]
-    .concat()
+    [up_to_version_4(), notes::all(), access::all(), version_7(), version_8(), version_9()].concat()
+}
+
+pub(crate) fn version_9() -> Vec<(String, Message)> {
+    [resources::all(), shared_history::all(), record::all()].concat()
 }
 
 pub(crate) fn up_to_version_4() -> Vec<(String, Message)> {

@@ -123,9 +123,12 @@ pub(crate) struct LocksArgs {
     /// List only locks that are held.
     #[arg(long)]
     pub(crate) held: bool,
-    /// List only locks that have waiters.
+    /// List only locks that have waiters, and show how long the oldest waiter has waited.
     #[arg(long)]
     pub(crate) waiting: bool,
+    /// List the locks with the longest waits first: at most 1,000, and no elections.
+    #[arg(long, conflicts_with_all = ["search", "held", "notes", "after"])]
+    pub(crate) longest: bool,
     /// List the keys that have a note, and print the notes.
     #[arg(long, conflicts_with_all = ["held", "waiting"])]
     pub(crate) notes: bool,

@@ -165,6 +165,7 @@ const INSPECT: &[Topic] = &[
         &[
             "palisade locks jobs/ --held",
             "palisade locks --waiting",
+            "palisade locks --longest --limit 10",
             "palisade locks --search billing-7",
             "palisade locks --notes",
         ],

@@ -1,16 +1,17 @@
 //! `palisade history`: who had a key, and when.
 
-use palisade_client::{GapCause, History, HistoryGap, Mode, Tenure, TransitionKind};
+use palisade_client::{GapCause, History, HistoryGap};
 use palisade_os::clock;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
 use crate::args::{Global, HistoryArgs};
 use crate::connect;
 use crate::exit::Failure;
+use crate::output::tenure::{tenure_json, tenure_text};
 use crate::output::time::TimeOfDay;
-use crate::output::{self, Output, names, remark, span, word};
+use crate::output::{Output, remark, word};
 
 pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failure> {
     let since = args.at.as_ref().or(args.since.as_ref());
@@ -81,50 +82,6 @@ fn local(ms: u64) -> String {
 
 fn utc(ms: u64) -> String {
     TimeOfDay::of_seconds(ms / 1_000).utc()
-}
-
-fn tenure_json(tenure: &Tenure) -> Value {
-    let (ended, cause) = tenure.end.map(|end| output::transition_words(end.how)).unzip();
-    let object = json!({
-        "key": tenure.key.as_str(),
-        "session": tenure.session.to_string(),
-        "epoch": tenure.epoch.0,
-        "mode": tenure.mode.to_string(),
-        "since": utc(tenure.from_ms),
-        "since_ms": tenure.from_ms,
-        "until": tenure.end.map(|end| utc(end.at_ms)),
-        "until_ms": tenure.end.map(|end| end.at_ms),
-        "ended": ended,
-        "cause": cause.flatten().as_ref().map(output::cause_name),
-    });
-    names::add_holder(object, Some(tenure), true)
-}
-
-/// Only the operator's reason is free text, and it ends the line.
-fn tenure_text(tenure: &Tenure, asked: &str) -> String {
-    let place = if tenure.key.as_str() == asked { String::new() } else { format!("{}: ", word(&tenure.key)) };
-    let owner = tenure.owner.as_deref().map(|owner| format!("{}, ", word(owner))).unwrap_or_default();
-    let address = tenure.actor.as_ref().and_then(|actor| actor.from.as_deref());
-    let proved =
-        names::text(tenure.actor.as_ref()) + &address.map(|it| format!(" from {it}")).unwrap_or_default();
-    let shared = if tenure.mode == Mode::Shared { ", shared" } else { "" };
-    let held = span(tenure.end.map_or_else(clock::wall_ms, |end| end.at_ms).saturating_sub(tenure.from_ms));
-    let until = tenure.end.map_or("now".to_owned(), |end| local(end.at_ms));
-    let how = match tenure.end.map(|end| end.how) {
-        None if tenure.taken_by.is_some() => "still held, but its session has ended".to_owned(),
-        None => "still held".to_owned(),
-        Some(TransitionKind::SessionEnded(cause)) => format!("session ended ({cause})"),
-        Some(TransitionKind::Forced) => "released by force".to_owned(),
-        Some(TransitionKind::Downgraded) => "turned into a shared lock".to_owned(),
-        Some(TransitionKind::Granted | TransitionKind::Released) => "released".to_owned(),
-    };
-    format!(
-        "{} to {until} ({held})  {place}{owner}session {}{proved}, epoch {}{shared}, {how}{}",
-        local(tenure.from_ms),
-        tenure.session,
-        tenure.epoch,
-        names::operator_text(tenure.taken_by.as_ref())
-    )
 }
 
 fn gap_text(gap: &HistoryGap, node: &str) -> String {

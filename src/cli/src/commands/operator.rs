@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use palisade_client::{
-    CallError, Client, Cursor, Epoch, LogIndex, Operator, OperatorRow, Refusal, SessionId, SessionRow,
-    ShardId,
+    ActionRow, CallError, Client, Cursor, Epoch, LogIndex, Operator, Refusal, SessionId, SessionRow, ShardId,
 };
 use serde_json::{Value, json};
 
@@ -339,11 +338,11 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
         ));
     }
     let (mut out, mut said) = (Output::new(global.json), None);
-    let mut all: Vec<(ShardId, OperatorRow)> = Vec::new();
+    let mut all: Vec<(ShardId, ActionRow)> = Vec::new();
     for &shard in &meant {
         let (client, mut next) = (client.shard(shard), Some(LogIndex(args.after)));
         while let Some(after) = next {
-            let page = reads::ask!(args.how, client, operator_acts(after, PAGE_ROWS));
+            let page = reads::ask!(args.how, client, actions(after, PAGE_ROWS));
             let page = page.map_err(|e| connect::failure(&e))?;
             reads::say_how(&mut out, page.read, &mut said)?;
             next = page.rows.last().filter(|_| page.more).map(|last| last.revision);

@@ -1,5 +1,7 @@
 //! The verbs that only look: `describe`, `locks`, `jobs`, `pool list`, `sessions`, `resources`, `get`, `ls`.
 
+mod waited;
+
 use palisade_client::{
     Answer, CallError, Client, Consistency, JobResult, LockRow, NoteRow, Page, PoolRow, ReadMark,
     SessionClaim, SessionId, SessionKeys, SessionRow, Wait, shard_of,
@@ -164,7 +166,11 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         return notes(global, args).await;
     }
     let client = shards::for_prefix(connect::client(global)?, &args.prefix).await?;
-    let mut listing = Listing::new(global, args.paging, columns::LOCKS);
+    if args.longest {
+        return waited::longest(global, &client, args).await;
+    }
+    let headings = if args.waiting { columns::AWAITED_LOCKS } else { columns::LOCKS };
+    let mut listing = Listing::new(global, args.paging, headings);
     let mut after = args.after.clone().max(before(&args.prefix));
     while let Some(rows) = listing.ask() {
         // Of a page that is looked through few rows may be left.
@@ -186,12 +192,17 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         }
         let roles = stored::roles_among(&client, args.how, start, &rows).await?;
         let role = |row: &LockRow| roles.get(row.key.as_str()).copied().unwrap_or_default();
-        listing.show(
-            &Page { rows, more, read },
-            |row| output::lock_json(row, role(row)),
-            |row| output::lock_text(row, role(row)),
-            |row| columns::lock(row, role(row)),
-        )?;
+        if args.waiting {
+            let rows = waited::add(&client, args, rows).await?;
+            waited::show(&mut listing, &Page { rows, more, read }, &roles)?;
+        } else {
+            listing.show(
+                &Page { rows, more, read },
+                |row| output::lock_json(row, role(row)),
+                |row| output::lock_text(row, role(row)),
+                |row| columns::lock(row, role(row)),
+            )?;
+        }
         if most.is_none() && (!more || is_over) {
             if listing.shown == 0 && !args.prefix.is_empty() {
                 // The cluster lists locks without a prefix, and leaves out those that may not be read. This read has one.

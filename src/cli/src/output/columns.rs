@@ -1,8 +1,8 @@
 //! The listings as tables, for a terminal: the headings of each, and the cells of a row.
 
 use palisade_client::{
-    HolderInfo, JobResult, LockRow, NoteRow, OperatorRow, PoolRow, ResourceRow, SessionClaim, SessionRow,
-    ShardId, Standing, ValueRow,
+    ActionRow, FoundLock, HolderInfo, JobResult, LockRow, NoteRow, PoolRow, ResourceRow, SessionClaim,
+    SessionRow, ShardId, Standing, ValueRow,
 };
 
 use super::stored::{Role, class_name, drained_places, earlier_failure};
@@ -11,6 +11,15 @@ use super::{act_object, bytes_text, protectors, span};
 
 fn who(owner: Option<&str>) -> String {
     owner.unwrap_or("-").to_owned()
+}
+
+pub(crate) const AWAITED_LOCKS: &[&str] =
+    &["KEY", "CLASS", "EPOCH", "WAITING", "LONGEST WAIT", "HELD FOR", "HOLDER"];
+
+pub(crate) fn awaited_lock(row: &FoundLock, role: Role) -> Vec<String> {
+    let mut cells = lock(&row.lock, role);
+    cells.insert(4, row.waited_ms.map(span).unwrap_or_default());
+    cells
 }
 
 pub(crate) const LOCKS: &[&str] = &["KEY", "CLASS", "EPOCH", "WAITING", "HELD FOR", "HOLDER"];
@@ -104,8 +113,8 @@ pub(crate) fn value(row: &ValueRow) -> Vec<String> {
 /// Without the first where there is one shard.
 pub(crate) const ACTS: &[&str] = &["SHARD", "ACTION", "TIME", "WHAT", "BY", "REASON"];
 
-pub(crate) fn act(shard: ShardId, row: &OperatorRow) -> Vec<String> {
-    let what = format!("{} {}", row.act.verb(), act_object(&row.act));
+pub(crate) fn act(shard: ShardId, row: &ActionRow) -> Vec<String> {
+    let what = format!("{} {}", row.action.verb(), act_object(&row.action));
     vec![
         shard.to_string(),
         row.revision.to_string(),

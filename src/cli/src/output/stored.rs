@@ -324,16 +324,10 @@ pub(crate) fn drained_places(pool: &PoolRow) -> String {
 }
 
 fn run_json(run: &SlotRun) -> Value {
-    let (state, status) = match run.state {
-        RunState::Running => ("running", None),
-        RunState::Done => ("done", Some(0)),
-        RunState::Failed(status) => ("failed", Some(status.get())),
-        RunState::Lost => ("lost", None),
-    };
     json!({
         "slot": run.slot.as_str(),
-        "state": state,
-        "status": status,
+        "state": run.state.word(),
+        "status": run.state.status(),
         "tries": run.tries,
         "epoch": run.epoch.0,
         "owner": run.owner.as_deref(),

@@ -30,11 +30,14 @@
 //! 24 acquire place   session, ticket u64, flags u8 (1, 2 and 8 of an acquire), size u16, key name, resource name?
 //! 25 date         ms u64
 //! 26 write        session, ticket u64, and the rest as in `palisade_types::write`
+//! 27 release, overheld  as 5
+//! 28 end session, after an outage  as 2, then from_ms u64, until_ms u64
 //! session: shard u32, opened u64
 //! ```
 
 use alloc::vec::Vec;
 
+use palisade_types::history::Outage;
 use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::write::{Write, WriteRef};
@@ -71,6 +74,8 @@ const STOP_RUN: u8 = 23;
 const ACQUIRE_PLACE: u8 = 24;
 const DATE: u8 = 25;
 const WRITE: u8 = 26;
+const RELEASE_OVERHELD: u8 = 27;
+const END_AFTER_OUTAGE: u8 = 28;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -121,15 +126,15 @@ impl<'a> CommandRef<'a> {
                 w.opt_name(owner);
                 w.opt_name(incarnation);
             }
-            CommandRef::EndSession { session, cause, release_now } => {
-                w.u8(END_SESSION);
-                w.session(session);
-                put_cause(&mut w, cause);
-                w.u32(release_now);
+            CommandRef::EndSession { session, cause, release_now, outage } => {
+                put_end(&mut w, session, cause, release_now, outage);
             }
             CommandRef::Sweep { releases } => put_number(&mut w, SWEEP, &releases.to_le_bytes()),
             CommandRef::Acquire { .. } => put_acquire(&mut w, self),
             CommandRef::Release { session, ticket } => put_claim(&mut w, RELEASE, session, ticket),
+            CommandRef::ReleaseOverheld { session, ticket } => {
+                put_claim(&mut w, RELEASE_OVERHELD, session, ticket)
+            }
             CommandRef::Cancel { session, ticket, timeout } => {
                 put_claim(&mut w, CANCEL, session, ticket);
                 w.bool(timeout);
@@ -237,15 +242,15 @@ impl<'a> CommandRef<'a> {
                 owner: r.opt_name_str()?,
                 incarnation: r.opt_name_str()?,
             },
-            END_SESSION => CommandRef::EndSession {
-                session: r.session()?,
-                cause: get_cause(&mut r)?,
-                release_now: r.u32()?,
-            },
+            kind @ (END_SESSION | END_AFTER_OUTAGE) => get_end(&mut r, kind == END_AFTER_OUTAGE)?,
             SWEEP => CommandRef::Sweep { releases: r.u32()? },
             RELEASE => {
                 let (session, ticket) = get_claim(&mut r)?;
                 CommandRef::Release { session, ticket }
+            }
+            RELEASE_OVERHELD => {
+                let (session, ticket) = get_claim(&mut r)?;
+                CommandRef::ReleaseOverheld { session, ticket }
             }
             CANCEL => {
                 let (session, ticket) = get_claim(&mut r)?;
@@ -326,6 +331,23 @@ pub(super) fn raises_to(bytes: &[u8]) -> Option<ClusterVersion> {
         [RAISE_VERSION, low, high] => Some(ClusterVersion(u16::from_le_bytes([low, high]))),
         _ => None,
     }
+}
+
+fn put_end(w: &mut Writer<'_>, session: SessionId, cause: Cause, release_now: u32, outage: Option<Outage>) {
+    w.u8(if outage.is_some() { END_AFTER_OUTAGE } else { END_SESSION });
+    w.session(session);
+    put_cause(w, cause);
+    w.u32(release_now);
+    if let Some(outage) = outage {
+        w.u64(outage.from_ms);
+        w.u64(outage.until_ms);
+    }
+}
+
+fn get_end<'a>(r: &mut Reader<'a>, has_outage: bool) -> Result<CommandRef<'a>, DecodeError> {
+    let (session, cause, release_now) = (r.session()?, get_cause(r)?, r.u32()?);
+    let outage = if has_outage { Some(Outage { from_ms: r.u64()?, until_ms: r.u64()? }) } else { None };
+    Ok(CommandRef::EndSession { session, cause, release_now, outage })
 }
 
 #[inline]

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::num::NonZeroU16;
 
+use palisade_types::history::Outage;
 use palisade_types::write::Write;
 use palisade_types::{
     Cause, Class, ClusterVersion, DecodeError, Key, Mode, Name, OnDeath, OperatorAct, PoolSize, SessionId,
@@ -32,6 +33,8 @@ pub enum Command {
         cause: Cause,
         /// How many of its keys to release in this same entry; the rest joins the backlog.
         release_now: u32,
+        /// The outage that may have caused an expiry. It is only for the history.
+        outage: Option<Outage>,
     },
     /// Releases keys of ended sessions from the backlog.
     Sweep { releases: u32 },
@@ -62,6 +65,8 @@ pub enum Command {
         /// The ticket of its acquire.
         ticket: Ticket,
     },
+    /// A release after the maximum hold time. Only the history tells it from another release.
+    ReleaseOverheld { session: SessionId, ticket: Ticket },
     /// Gives a claim up unless it holds.
     Cancel {
         session: SessionId,
@@ -257,8 +262,8 @@ impl Command {
                 owner: owner.as_deref(),
                 incarnation: incarnation.as_deref(),
             },
-            Command::EndSession { session, cause, release_now } => {
-                CommandRef::EndSession { session, cause, release_now }
+            Command::EndSession { session, cause, release_now, outage } => {
+                CommandRef::EndSession { session, cause, release_now, outage }
             }
             Command::Sweep { releases } => CommandRef::Sweep { releases },
             Command::Acquire {
@@ -276,6 +281,7 @@ impl Command {
                 CommandRef::Acquire { session, ticket, key, class, resource, mode, wait, on_death, registers }
             }
             Command::Release { session, ticket } => CommandRef::Release { session, ticket },
+            Command::ReleaseOverheld { session, ticket } => CommandRef::ReleaseOverheld { session, ticket },
             Command::Cancel { session, ticket, timeout } => CommandRef::Cancel { session, ticket, timeout },
             Command::Operator { ref by, ref reason, ref act, release_now } => {
                 CommandRef::Operator { by, reason, act: act.as_ref(), release_now }
@@ -330,8 +336,8 @@ impl CommandRef<'_> {
                 owner: owner.map(Name::new).transpose()?,
                 incarnation: incarnation.map(Name::new).transpose()?,
             },
-            CommandRef::EndSession { session, cause, release_now } => {
-                Command::EndSession { session, cause, release_now }
+            CommandRef::EndSession { session, cause, release_now, outage } => {
+                Command::EndSession { session, cause, release_now, outage }
             }
             CommandRef::Sweep { releases } => Command::Sweep { releases },
             CommandRef::Acquire {
@@ -349,6 +355,7 @@ impl CommandRef<'_> {
                 Command::Acquire { session, ticket, key, class, resource, mode, wait, on_death, registers }
             }
             CommandRef::Release { session, ticket } => Command::Release { session, ticket },
+            CommandRef::ReleaseOverheld { session, ticket } => Command::ReleaseOverheld { session, ticket },
             CommandRef::Cancel { session, ticket, timeout } => Command::Cancel { session, ticket, timeout },
             CommandRef::Operator { by, reason, act, release_now } => Command::Operator {
                 by: Name::new(by)?,

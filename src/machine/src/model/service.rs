@@ -53,6 +53,15 @@ impl Model {
         if let Some(refusal) = self.lacks(caller, Need::Key(Verb::Operate, &key)) {
             return Err(refusal);
         }
+        let action = Action::Service { key: key.clone(), place, in_service };
+        let row = ActionRow {
+            revision: at.index,
+            action,
+            by: by.clone(),
+            reason: reason.clone(),
+            ago_ms: at.clock_ms,
+        };
+        let row = (self.version >= ClusterVersion::DETAILS).then_some(row);
         let drained = self.locks.values().flat_map(|lock| lock.out.keys().flatten()).count();
         let fits =
             |lock: &&mut Lock| if place.is_some() { lock.size.is_some() } else { !lock.runs.is_empty() };
@@ -66,6 +75,7 @@ impl Model {
             }
             lock.out.remove(&place);
             self.returned = at.index;
+            self.service_acts.extend(row);
             self.admit(at, &key, effects);
             return Ok(at.index);
         }
@@ -76,6 +86,7 @@ impl Model {
             Some(_) if drained == 1_000 => return Err(quota("the number of drained places", 1_000)),
             _ => lock.out.insert(place, (at.index, OutOfService::new(by, reason, at.clock_ms))),
         };
+        self.service_acts.extend(row);
         if place.is_none() {
             self.dismiss_unstarted(at, &key, effects);
         }
@@ -95,6 +106,15 @@ impl Model {
         if let Some(offer) = offer {
             self.free(at, key, offer.epoch, TransitionKind::Released, effects);
         }
+    }
+
+    /// All that `Machine::list_actions` lists.
+    pub fn actions(&self, clock_ms: u64) -> Vec<ActionRow> {
+        let aged = |row: &ActionRow| ActionRow { ago_ms: clock_ms.saturating_sub(row.ago_ms), ..row.clone() };
+        let mut all: Vec<ActionRow> = self.service_acts.iter().rev().take(1_000).map(aged).collect();
+        all.extend(self.list_operator_acts(LogIndex(0), 1_000, clock_ms).0.into_iter().map(ActionRow::from));
+        all.sort_by_key(|row| row.revision);
+        all
     }
 
     /// The refusal of a claim to a job that is paused.

@@ -43,6 +43,7 @@ pub(crate) struct Freeze {
     longest_ttl_ms: Option<u32>,
     writes: Option<v5::Writes>,
     service: Option<v5::Service>,
+    service_acts: Option<u32>,
 }
 
 impl Machine {
@@ -73,6 +74,7 @@ impl Machine {
             longest_ttl_ms: (format >= 5).then_some(self.longest_ttl_opened_ms),
             writes: (format >= 5).then(|| self.writes_record()),
             service: (format >= 5).then(|| self.service_record()),
+            service_acts: (format >= 6).then(|| self.service.acts.len() as u32),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -92,6 +94,7 @@ impl Machine {
         self.receipts.freeze();
         self.pools.sizes.freeze();
         self.service.marks.freeze();
+        self.service.acts.freeze();
     }
 
     /// Whether a snapshot is being taken.
@@ -121,6 +124,7 @@ impl Machine {
         self.receipts.thaw(garbage);
         self.pools.sizes.thaw(garbage);
         self.service.marks.thaw(garbage);
+        self.service.acts.thaw(garbage);
     }
 
     /// The next chunk of the state as it was at the freeze: at most
@@ -241,6 +245,10 @@ impl Machine {
             section::EXPLAINED => self.explained_chunk(BYTES),
             section::SERVICE => freeze.service.take().map(|service| chunk(at, &Vec::from([service]))),
             section::OUT_OF_SERVICE => self.mark_chunk(BYTES),
+            section::SERVICE_ACT_COUNT => {
+                freeze.service_acts.take().map(|count| chunk(at, &Vec::from([count])))
+            }
+            section::SERVICE_ACTS => self.service_act_chunk(BYTES),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

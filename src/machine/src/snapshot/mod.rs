@@ -83,7 +83,10 @@ pub(crate) mod section {
     pub(crate) const EXPLAINED: u16 = 34;
     pub(crate) const SERVICE: u16 = 35;
     pub(crate) const OUT_OF_SERVICE: u16 = 36;
-    pub(crate) const LAST: u16 = OUT_OF_SERVICE;
+    /// Only from format 6 on: see [`super::v6`].
+    pub(crate) const SERVICE_ACT_COUNT: u16 = 37;
+    pub(crate) const SERVICE_ACTS: u16 = 38;
+    pub(crate) const LAST: u16 = SERVICE_ACTS;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }

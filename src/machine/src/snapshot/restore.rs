@@ -201,6 +201,8 @@ impl Restore {
         self.missing[usize::from(section::LONGEST_TTL)] = u64::from(format_at(self.machine.version) >= 5);
         self.missing[usize::from(section::WRITES)] = u64::from(format_at(self.machine.version) >= 5);
         self.missing[usize::from(section::SERVICE)] = u64::from(format_at(self.machine.version) >= 5);
+        self.missing[usize::from(section::SERVICE_ACT_COUNT)] =
+            u64::from(format_at(self.machine.version) >= 6);
         self.has_head = true;
         Ok(1)
     }
@@ -359,6 +361,13 @@ fn take_uncounted(
         }
         section::OUT_OF_SERVICE => {
             to.all("a drained place or paused job does not match its key", v5::mark, |it| m.restore_mark(it))
+        }
+        section::SERVICE_ACT_COUNT => to.all(FIELD, v6::service_act_count, |count| {
+            missing[usize::from(section::SERVICE_ACTS)] = count;
+            true
+        }),
+        section::SERVICE_ACTS => {
+            to.all("pauses and drains are not in order", v6::service_act, |it| m.restore_service_act(it))
         }
         section::RECEIPTS => {
             to.all("write receipts do not match their session", v5::receipts, |it| m.restore_receipts(it))

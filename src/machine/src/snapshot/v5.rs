@@ -58,6 +58,13 @@ pub(crate) struct Mark {
     reason: Name,
 }
 
+impl Mark {
+    pub(super) fn of(((key, place), mark): (Target, service::Mark)) -> Mark {
+        let service::Mark { revision, clock_ms, by, reason } = mark;
+        Mark { key, place, revision: revision.0, clock_ms, by, reason }
+    }
+}
+
 /// The one record of [`section::WRITES`].
 #[derive(Archive, Serialize)]
 pub(crate) struct Writes {
@@ -83,11 +90,7 @@ impl Machine {
 
     pub(super) fn mark_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
         let all = self.service.marks.give(bytes_max, |(key, _), mark| key.len() + mark.bytes() as usize)?;
-        let record = |((key, place), mark): (Target, service::Mark)| {
-            let service::Mark { revision, clock_ms, by, reason } = mark;
-            Mark { key, place, revision: revision.0, clock_ms, by, reason }
-        };
-        Some(chunk(section::OUT_OF_SERVICE, &all.into_iter().map(record).collect()))
+        Some(chunk(section::OUT_OF_SERVICE, &all.into_iter().map(Mark::of).collect()))
     }
 
     /// False if the mark does not follow the last, or does not fit its key.

@@ -1,10 +1,16 @@
-//! What format 6 changes in format 5: the record of a key has three more fields.
+//! What format 6 changes in format 5: the record of a key has three more fields, and pauses and drains are on record.
 
+use alloc::vec::Vec;
+
+use palisade_types::limits::OPERATOR_ACTS_KEPT;
 use rkyv::{Archive, Serialize};
 
-use super::{restore, v1};
+use super::archive::chunk;
+use super::{restore, section, v1, v5};
 use crate::idle::Rank;
 use crate::locks::{self, mark};
+use crate::machine::Machine;
+use crate::service_acts;
 use crate::slab::Slot;
 
 #[derive(Archive, Serialize)]
@@ -33,4 +39,40 @@ pub(super) fn lock(archived: &ArchivedLock) -> Option<(Slot, locks::Lock)> {
     }
     lock.set(mark::REGISTERED, archived.is_registered);
     (!archived.is_registered || lock.resource.is_some()).then_some((slot, lock))
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct ServiceAct {
+    order: v5::Mark,
+    in_service: bool,
+}
+
+impl Machine {
+    pub(super) fn service_act_chunk(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+        let all =
+            self.service.acts.give(bytes_max, |_, act| act.target.0.len() + act.order.bytes() as usize)?;
+        let records = all.into_iter().map(|(_, act)| ServiceAct {
+            order: v5::Mark::of((act.target, act.order)),
+            in_service: act.in_service,
+        });
+        Some(chunk(section::SERVICE_ACTS, &records.collect()))
+    }
+
+    /// False if the act does not follow the last, or is newer than the snapshot.
+    pub(super) fn restore_service_act(&mut self, act: service_acts::ServiceAct) -> bool {
+        let revision = act.order.revision;
+        let follows = self.service.acts.last_key_value().is_none_or(|(last, _)| *last < revision);
+        self.service.acts.insert(revision, act);
+        follows && revision <= self.applied
+    }
+}
+
+/// The one record of [`section::SERVICE_ACT_COUNT`].
+pub(super) fn service_act_count(count: &rkyv::Archived<u32>) -> Option<u64> {
+    Some(u64::from(count.to_native())).filter(|count| *count <= OPERATOR_ACTS_KEPT as u64)
+}
+
+pub(super) fn service_act(archived: &ArchivedServiceAct) -> Option<service_acts::ServiceAct> {
+    let (target, order) = v5::mark(&archived.order)?;
+    Some(service_acts::ServiceAct { target, in_service: archived.in_service, order })
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use alloc::vec;
+use palisade_types::history::Outage;
 use palisade_types::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX, WRITE_CHANGES_MAX, WRITE_GUARDS_MAX};
 use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::write::{Change, Guard};
@@ -26,8 +27,14 @@ fn samples() -> Vec<Command> {
             owner: Some(longest.clone()),
             incarnation: Some(longest.clone()),
         },
-        Command::EndSession { session, cause: Cause::Closed, release_now: 50 },
-        Command::EndSession { session, cause: Cause::Expired { silent_ms: 31_000 }, release_now: 0 },
+        Command::EndSession { session, cause: Cause::Closed, release_now: 50, outage: None },
+        Command::EndSession {
+            session,
+            cause: Cause::Expired { silent_ms: 31_000 },
+            release_now: 0,
+            outage: None,
+        },
+        after_outage(session),
         Command::Sweep { releases: 50 },
         Command::RaiseVersion { version: ClusterVersion(7) },
         Command::Heard { sessions: vec![] },
@@ -70,6 +77,7 @@ fn samples() -> Vec<Command> {
         Command::ClaimResource { resource: longest.clone(), key: longest.clone() },
         Command::ClaimResource { resource: name("db"), key: name("a@b") },
         Command::Release { session, ticket },
+        Command::ReleaseOverheld { session, ticket },
         notes::set(session, 9, 8, b"", false),
         notes::set(session, 9, 8, b"v", true),
         notes::set(session, 9, 8, &[0xff; VALUE_BYTES_MAX], true),
@@ -106,6 +114,11 @@ fn samples() -> Vec<Command> {
         set_limits::set(&rights::admin(), &[(palisade_types::ClusterLimit::Claims, 9)], 7),
         names::deed(&rights::admin(), crate::Deed::SetAccess { document, if_revision: Some(LogIndex(7)) }),
     ]
+}
+
+fn after_outage(session: SessionId) -> Command {
+    let outage = Some(Outage { from_ms: 3, until_ms: 4 });
+    Command::EndSession { session, cause: notes::EXPIRED, release_now: 0, outage }
 }
 
 fn longest_write(session: SessionId) -> Command {

@@ -92,7 +92,7 @@ fn the_dead_are_told_why_and_never_get_a_new_session_silently() {
     }
     assert_eq!(w.refusal(&open(1, 0)), session_ended(a, EXPIRED));
     assert_eq!(w.refusal(&open(2, 0)), session_ended(b, Cause::Closed));
-    let end = |session, cause| Command::EndSession { session, cause, release_now: 0 };
+    let end = |session, cause| Command::EndSession { session, cause, release_now: 0, outage: None };
     assert_eq!(w.refusal(&end(a, Cause::Closed)), session_ended(a, EXPIRED), "closing what has expired");
     assert_eq!(w.reply(&end(b, Cause::Closed)), Reply::SessionClosed { session: b }, "closing again");
     assert_eq!(w.machine.counts().sessions, 0);
@@ -108,7 +108,8 @@ fn an_id_that_is_not_or_no_longer_known_is_forgotten() {
     assert_eq!(w.refusal(&acquire(sessions[0], 1, "k", true)), session_ended(sessions[0], Cause::Forgotten));
     assert_eq!(w.refusal(&acquire(sessions[1], 1, "k", true)), session_ended(sessions[1], EXPIRED));
     assert_eq!(w.machine.ended(sessions[0]), None);
-    let end = Command::EndSession { session: sessions[0], cause: Cause::Closed, release_now: 0 };
+    let end =
+        Command::EndSession { session: sessions[0], cause: Cause::Closed, release_now: 0, outage: None };
     assert_eq!(w.refusal(&end), session_ended(sessions[0], Cause::Forgotten));
     let never = SessionId { shard: SHARD, opened: LogIndex(1_000) };
     let elsewhere = SessionId { shard: ShardId(SHARD.0 + 1), opened: sessions[2].opened };
@@ -217,7 +218,7 @@ fn dead_waiter() -> (Machine, SessionId, SessionId) {
     let mut machine =
         Machine::new(ClusterLimits::default(), SHARD, 1, Mutants::only(Mutant::GrantToEndedSession));
     let id = |n| SessionId { shard: SHARD, opened: LogIndex(n) };
-    let end = Command::EndSession { session: id(2), cause: EXPIRED, release_now: 50 };
+    let end = Command::EndSession { session: id(2), cause: EXPIRED, release_now: 50, outage: None };
     let commands = [open(1, 0), open(2, 0), acquire(id(1), 1, "k", true), acquire(id(2), 1, "k", true), end];
     for (i, command) in commands.iter().enumerate() {
         let mut bytes = Vec::new();

@@ -216,6 +216,9 @@ pub(super) fn some_of_everything() -> World {
         app.hold(key, resource, ms);
     }
     app.acquire("held", "db");
+    let runner = app.w.open(99);
+    app.w.apply(&once::once(runner, 1, "job", "mon", 1));
+    app.w.does(&service::order(&rights::admin(), "job", None, false, app.w.index));
     app.w
 }
 

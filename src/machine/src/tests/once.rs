@@ -102,7 +102,7 @@ fn every_grant_counts_as_a_try_however_its_run_ends() {
         let effects = w.apply(&match end {
             0 => finish(a, 2, 1, 1),
             1 => Command::Release { session: a, ticket: Ticket(1) },
-            2 => Command::EndSession { session: a, cause: EXPIRED, release_now: 50 },
+            2 => Command::EndSession { session: a, cause: EXPIRED, release_now: 50, outage: None },
             _ => order(OperatorAct::ForceRelease { key: name("job"), epoch: Epoch(1) }),
         });
         assert_eq!(granted(&effects), [(b, Ticket(1))]);

@@ -183,7 +183,10 @@ fn a_place_in_quarantine_stays_closed_while_the_others_serve() {
     w.does(&claim_until(a, 1, "gpus", 2, OnDeath::Quarantine));
     w.does(&claim(a, 2, "gpus", 2));
     (1..=4).for_each(|ticket| w.does(&claim(b, ticket, "gpus", 2)));
-    assert_eq!(w.fences(&Command::EndSession { session: a, cause: EXPIRED, release_now: 50 }), ["gpus#1 3"]);
+    assert_eq!(
+        w.fences(&Command::EndSession { session: a, cause: EXPIRED, release_now: 50, outage: None }),
+        ["gpus#1 3"]
+    );
     assert_eq!(w.fences(&force("gpus", 3)), ["gpus#1 4"]);
     assert_eq!(w.fences(&force("gpus", 3)), NOBODY, "a repetition");
     assert_eq!(w.fences(&force("gpus#1", 4)), ["gpus#1 5"]);
@@ -198,7 +201,8 @@ fn a_place_of_the_dead_is_released_before_keys_that_nobody_waits_for() {
         w.take(a, 1, "unwanted");
         w.does(&claim(a, 2, "gpus", 1));
         w.does(&claim(b, 1, "gpus", 1));
-        let mut fences = w.fences(&Command::EndSession { session: a, cause: EXPIRED, release_now });
+        let mut fences =
+            w.fences(&Command::EndSession { session: a, cause: EXPIRED, release_now, outage: None });
         fences.extend(w.fences(&Command::Sweep { releases: 1 - release_now }));
         assert_eq!(fences, ["gpus#0 2"]);
     }

@@ -5,7 +5,7 @@ use palisade_types::{Epoch, OperatorAct, TransitionKind};
 
 const EXPIRED: Cause = Cause::Expired { silent_ms: 40_000 };
 
-fn closed(session: SessionId, ticket: u64, key: &str) -> Command {
+pub(super) fn closed(session: SessionId, ticket: u64, key: &str) -> Command {
     let (ticket, key, class, on_death) = (Ticket(ticket), name(key), Class::Advisory, OnDeath::Quarantine);
     Command::Acquire {
         session,
@@ -20,7 +20,7 @@ fn closed(session: SessionId, ticket: u64, key: &str) -> Command {
     }
 }
 
-fn order(act: OperatorAct) -> Command {
+pub(super) fn order(act: OperatorAct) -> Command {
     let release_now = if act.ends().is_some() { 50 } else { 0 };
     Command::Operator { by: name("ops"), reason: name("seen dead"), act, release_now }
 }

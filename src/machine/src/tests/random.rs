@@ -85,7 +85,7 @@ impl Run {
             let silent_ms = rng.below(9_000);
             let cause = if rng.per_mille(300) { Cause::Closed } else { Cause::Expired { silent_ms } };
             let release_now = [0, 1, 2, 50, 60][rng.below(5) as usize];
-            return Command::EndSession { session, cause, release_now };
+            return Command::EndSession { session, cause, release_now, outage: None };
         }
         if rng.per_mille(60) {
             let key = self.keys[rng.below(shape.keys) as usize].clone();
@@ -153,7 +153,8 @@ impl Run {
             }
             13 => Command::Proclaim { session, ticket, leads: other, value: value(rng) },
             14 | 15 => Command::Downgrade { session, ticket, holds: other },
-            16 | 17 => Command::Release { session, ticket },
+            16 => Command::Release { session, ticket },
+            17 => Command::ReleaseOverheld { session, ticket },
             _ => Command::Cancel { session, ticket, timeout: rng.per_mille(500) },
         }
     }

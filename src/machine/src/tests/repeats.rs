@@ -158,14 +158,18 @@ fn below_version_7_a_ticket_is_answered_as_released_builds_do_and_its_repeat_suc
 #[test]
 fn a_token_opens_again_only_after_a_session_that_has_expired_unused() {
     type Step = fn(SessionId) -> Command;
-    let expire: Step = |session| Command::EndSession { session, cause: EXPIRED, release_now: 0 };
+    let expire: Step =
+        |session| Command::EndSession { session, cause: EXPIRED, release_now: 0, outage: None };
     let cases: [(&[Step], bool); 8] = [
         (&[expire], true),
         (&[|a| acquire(a, 1, "free", false), expire], false),
         (&[|a| acquire(a, 1, "held", true), expire], false),
         (&[|a| acquire(a, 1, "held", false), expire], false),
         (&[|session| Command::Release { session, ticket: Ticket(5) }, expire], false),
-        (&[|session| Command::EndSession { session, cause: Cause::Closed, release_now: 0 }], false),
+        (
+            &[|session| Command::EndSession { session, cause: Cause::Closed, release_now: 0, outage: None }],
+            false,
+        ),
         (&[|session| order(OperatorAct::Evict { session })], false),
         (&[|session| order(OperatorAct::ReportDead { session })], false),
     ];

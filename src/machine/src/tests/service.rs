@@ -48,6 +48,9 @@ pub(super) fn some_of_everything() -> World {
 impl World {
     pub(super) fn compare_service(&self) {
         let (machine, now) = (&self.machine, self.now());
+        assert_pages(&self.model.actions(now), |last| {
+            machine.list_actions(last.map_or(LogIndex(0), |row| row.revision), 7, now)
+        });
         let mut drained = 0;
         for row in self.model.pools() {
             let places = self.model.drained(&row.key, now);
@@ -298,4 +301,27 @@ fn a_job_that_has_never_succeeded_knows_its_first_run_through_all_retries() {
     assert_eq!(w.job().first_run_ago_ms, Some(3_000));
     assert!(runs(&mut w, a, "tue", 0));
     assert_eq!(w.job().first_run_ago_ms, None);
+}
+
+#[test]
+fn orders_that_change_something_are_on_record_from_version_8_on_and_push_out_no_other_act() {
+    let (mut w, [a, b]) = world(ClusterLimits::default());
+    let verbs = |machine: &Machine| {
+        let (rows, _) = machine.list_actions(LogIndex(0), 3, 0);
+        rows.iter().map(|row| row.action.verb()).collect::<Vec<_>>()
+    };
+    w.does(&claim(a, 1, "gpus", 3));
+    w.does(&w.drain(1));
+    w.apply(&Command::RaiseVersion { version: ClusterVersion::DETAILS });
+    w.does(&w.undrain(1));
+    w.does(&w.undrain(1));
+    w.does(&notes::order(palisade_types::OperatorAct::Evict { session: b }));
+    assert_eq!(verbs(&w.machine), ["undrain", "evict"]);
+    for _ in 0..500 {
+        w.apply(&w.drain(1));
+        w.apply(&w.undrain(1));
+    }
+    w.compare(&[]);
+    let copy = restore(ClusterLimits::default(), &chunks(&mut w.machine), 2, Mutants::NONE).unwrap();
+    assert_eq!((verbs(&copy), copy.digest()), (vec!["evict", "drain", "undrain"], w.machine.digest()));
 }

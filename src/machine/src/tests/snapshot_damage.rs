@@ -92,7 +92,7 @@ fn flip_each_bit(mut machine: Machine) {
             for session in machine.list_sessions(None, 9).0.iter().map(|row| row.session) {
                 notes::alone(
                     &mut machine,
-                    &Command::EndSession { session, cause: Cause::Closed, release_now: 50 },
+                    &Command::EndSession { session, cause: Cause::Closed, release_now: 50, outage: None },
                 );
                 machine.check();
             }

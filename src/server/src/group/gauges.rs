@@ -78,12 +78,16 @@ impl Group {
         let lasting = shard.machine().lasting_counts();
         metrics.lasting_keys.set(lasting.keys);
         metrics.lasting_bytes.set(lasting.bytes);
+        let most = shard.machine().lasting_limits();
+        metrics.lasting_keys_limit.set(most.keys);
+        metrics.lasting_bytes_limit.set(most.bytes);
         let kept = shard.machine().note_and_job_counts();
         metrics.notes.set(kept.notes);
         metrics.note_bytes.set(kept.note_bytes);
         metrics.jobs.set(kept.jobs);
         metrics.job_bytes.set(kept.job_bytes);
         metrics.state_bytes.set(counts.state_bytes);
+        metrics.live_bytes.set(shard.machine().live_bytes());
         metrics.resources.set(counts.resources);
         metrics.resource_conflicts.set(counts.resource_conflicts);
         metrics.log_bytes.set(status.log_bytes);

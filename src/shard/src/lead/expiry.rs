@@ -181,7 +181,12 @@ impl Lead {
             let session = suspect.session;
             let release_now = self.releases_of(replica, now, session);
             let cause = Cause::Expired { silent_ms: millis(silent) };
-            self.push(replica, CommandRef::EndSession { session, cause, release_now }, Origin::Expiry);
+            let outage = self.outage_of(replica, suspect);
+            self.push(
+                replica,
+                CommandRef::EndSession { session, cause, release_now, outage },
+                Origin::Expiry,
+            );
             self.mark_ending(replica, session);
             self.own.ends += 1;
             replica.counters.expiries += 1;

@@ -17,6 +17,7 @@ mod expiry;
 mod fair_queue;
 pub(crate) mod leftovers;
 mod members;
+mod outages;
 mod pending;
 mod precheck;
 mod priority;
@@ -47,6 +48,7 @@ use self::confirmation::Rounds;
 use self::deferral::Deferred;
 use self::expiry::{Ends, Own};
 use self::members::Ordered;
+use self::outages::Outages;
 pub(crate) use self::pending::Proof;
 use self::pending::{Origin, Pending};
 use self::roll_call::Roll;
@@ -94,6 +96,7 @@ pub(crate) struct Lead {
     pub(crate) lease_reads: Vec<Read>,
     roll: Roll,
     pub(crate) clocks: Clocks,
+    outages: Outages,
     drains: Drains,
     ends: Ends,
     waits: Waits,
@@ -148,6 +151,7 @@ impl Lead {
             raising: false,
             date_due: Time::ZERO,
             has_set_access: false,
+            outages: Outages::new(),
         }
     }
 
@@ -160,6 +164,7 @@ impl Lead {
         assert!(self.ends.is_empty(), "ends decided in a leadership that is over");
         self.serving = true;
         self.begin_clocks(replica, now);
+        self.note_takeover(replica, now);
         self.begin_roll(replica, now);
         self.raise_version(replica);
         self.tell_date(replica, now);

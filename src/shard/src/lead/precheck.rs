@@ -85,6 +85,7 @@ impl Lead {
                 of_session(session, ticket, Ask::AsHolder(holds))?
             }
             Request::Release { session, ticket }
+            | Request::ReleaseOverheld { session, ticket }
             | Request::Cancel { session, ticket }
             | Request::StopRun { session, holds: ticket, .. }
             | Request::FinishRun { session, holds: ticket, .. } => {

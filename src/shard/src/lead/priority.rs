@@ -44,6 +44,7 @@ impl Priority {
             Request::FinishRun { session, holds: ticket, .. }
             | Request::StopRun { session, holds: ticket, .. }
             | Request::Release { session, ticket }
+            | Request::ReleaseOverheld { session, ticket }
             | Request::Cancel { session, ticket } => Priority::of_end(replica, session, ticket),
             Request::Operate { ref act, .. } => Priority::of_act(replica, act),
             Request::Attach { .. }
@@ -81,6 +82,7 @@ pub(crate) fn heap_bytes(request: &Request) -> usize {
     let len = |name: &Option<Name>| name.as_deref().map_or(0, str::len);
     match request {
         Request::Release { .. }
+        | Request::ReleaseOverheld { .. }
         | Request::Cancel { .. }
         | Request::CloseSession { .. }
         | Request::Downgrade { .. }

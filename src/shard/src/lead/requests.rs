@@ -79,7 +79,7 @@ impl Lead {
                 let release_now = self.releases_of(replica, replica.seen, session);
                 self.push(
                     replica,
-                    CommandRef::EndSession { session, cause: Cause::Closed, release_now },
+                    CommandRef::EndSession { session, cause: Cause::Closed, release_now, outage: None },
                     origin,
                 );
                 self.mark_ending(replica, session);
@@ -124,7 +124,12 @@ impl Lead {
             Request::Downgrade { session, ticket, holds } => {
                 self.submit(replica, CommandRef::Downgrade { session, ticket, holds }, origin, priority)
             }
-            Request::Release { session, ticket } => {
+            Request::ReleaseOverheld { session, ticket }
+                if replica.machine.version() >= ClusterVersion::DETAILS =>
+            {
+                self.submit(replica, CommandRef::ReleaseOverheld { session, ticket }, origin, priority)
+            }
+            Request::Release { session, ticket } | Request::ReleaseOverheld { session, ticket } => {
                 self.submit(replica, CommandRef::Release { session, ticket }, origin, priority)
             }
             Request::Cancel { session, ticket } => {

@@ -91,7 +91,7 @@ impl Clocks {
         Clocks { clocks: Table::new(hash_seed), ..Clocks::default() }
     }
 
-    fn session_time(&self, now: Time) -> Time {
+    pub(crate) fn session_time(&self, now: Time) -> Time {
         now - self.credited
     }
 

@@ -68,6 +68,10 @@ pub(crate) struct Replica {
     pub(crate) counters: Counters,
     /// The latest time that the driver has handed in.
     pub(crate) seen: Time,
+    /// When this node last heard a leader, or heard a follower while it served. An outage is timed from here.
+    pub(crate) served_at: Option<Time>,
+    /// The date of the last block that was applied.
+    pub(crate) written_ms: Option<u64>,
 
     // Only a leader changes the following, but each must outlive its leadership.
     /// The number of the last socket drain. If a new leadership counted from 1 again, a late answer to a drain of the
@@ -134,6 +138,8 @@ impl Replica {
             repair: recovered.repair,
             counters: Counters::default(),
             seen: now,
+            served_at: None,
+            written_ms: None,
             last_drain: DrainId::default(),
             successor: None,
             hold_offs: Default::default(),
@@ -147,6 +153,7 @@ impl Replica {
         replica.note_missing_history();
         if start.index > LogIndex(0) {
             replica.clock.observe(now, start.clock_ms);
+            replica.written_ms = replica.machine.date(start.clock_ms);
         }
         Ok(replica)
     }

@@ -86,6 +86,10 @@ impl Replica {
                 let (rows, more) = self.machine.list_operator_acts(*after, page(*rows), clock_ms);
                 Reply::OperatorActs { read, rows, more }
             }
+            Query::ListActions { after, rows } => {
+                let (rows, more) = self.machine.list_actions(*after, *rows, clock_ms);
+                Reply::Actions { read, rows, more }
+            }
             Query::Get { key } => Reply::Value { read, row: self.machine.get(key) },
             Query::ListResources { conflicts, after, rows } => {
                 let (rows, more) = self.machine.list_resources(*conflicts, after.as_deref(), page(*rows));

@@ -61,6 +61,7 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
         | R::Acquire { session, .. }
         | R::AcquirePlace { session, .. }
         | R::Release { session, .. }
+        | R::ReleaseOverheld { session, .. }
         | R::Cancel { session, .. }
         | R::Downgrade { session, .. }
         | R::Campaign { session, .. }
@@ -94,7 +95,10 @@ fn sessions_in(request: &mut Request) -> Vec<&mut SessionId> {
             Q::ListLocks { .. } | Q::ListValues { .. } | Q::ListNotes { .. } | Q::ListPools { .. } => vec![],
             Q::ListRuns { .. } | Q::ListJobs { .. } | Q::ListJobResults { .. } => vec![],
             Q::Search(_) => vec![],
-            Q::ListResources { .. } | Q::ListOperatorActs { .. } | Q::ListWaits { .. } => vec![],
+            Q::ListResources { .. }
+            | Q::ListOperatorActs { .. }
+            | Q::ListActions { .. }
+            | Q::ListWaits { .. } => vec![],
             Q::Overview | Q::Members | Q::Host | Q::Health | Q::Limits | Q::Access | Q::WhoAmI => vec![],
             Q::PlanBackup | Q::ReadSnapshot { .. } | Q::ReadBlocks { .. } => vec![],
         },

@@ -78,3 +78,19 @@ fn a_node_without_a_history_says_so_and_lists_the_present_holders_page_by_page()
     }
     assert_eq!(epochs, [5, 4, 3, 2, 1]);
 }
+
+#[test]
+fn after_a_restart_an_outage_is_timed_from_the_last_write() {
+    const TODAY: u64 = 1_800_000_000_000;
+    let mut node = Node::start();
+    node.input(Some(Input::Date { ms: TODAY }));
+    let session = node.open(1, 3_000);
+    node.acquire(session, 1, "k", Wait::No);
+    node.shard = boot(&node.identity, &node.disk, 2, node.now, |_| ());
+    node.input(Some(Input::Date { ms: TODAY + 12_000 }));
+    node.lead();
+    node.pass(Duration::from_secs(4));
+    let row = node.shard.machine().ended_tenures(0).next().expect("an expiry").to_tenure();
+    let outage = row.details.outage.expect("an outage");
+    assert!(outage.from_ms == row.from_ms && outage.until_ms >= TODAY + 12_000, "{row:?}");
+}

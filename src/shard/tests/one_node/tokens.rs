@@ -13,6 +13,7 @@ fn acts_for(request: &Request) -> Option<SessionId> {
         Request::CloseSession { session }
         | Request::Acquire { session, .. }
         | Request::Release { session, .. }
+        | Request::ReleaseOverheld { session, .. }
         | Request::Cancel { session, .. }
         | Request::Await { session, .. }
         | Request::ExplainWait { session, .. }
@@ -72,6 +73,7 @@ pub(crate) fn all(session: SessionId) -> Vec<Request> {
         Request::Downgrade { session, ticket: Ticket(9), holds: Ticket(1) },
         Request::Cancel { session, ticket: Ticket(10) },
         Request::Release { session, ticket: Ticket(2) },
+        Request::ReleaseOverheld { session, ticket: Ticket(2) },
         Request::Await { session, tickets: vec![Ticket(3)] },
         Request::ExplainWait { session, ticket: Ticket(3), holding: Default::default() },
         Request::Renew { sessions: vec![session] },

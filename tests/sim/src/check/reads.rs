@@ -38,6 +38,7 @@ pub fn mark_of(reply: &Reply) -> Option<ReadMark> {
         | Reply::Locks { read, .. }
         | Reply::Sessions { read, .. }
         | Reply::OperatorActs { read, .. }
+        | Reply::Actions { read, .. }
         | Reply::Value { read, .. }
         | Reply::Values { read, .. }
         | Reply::Note { read, .. }

@@ -415,6 +415,7 @@ impl Witness {
             Request::Operate { act, .. } => act.ends().as_ref().is_some_and(elsewhere),
             Request::CloseSession { session }
             | Request::Release { session, .. }
+            | Request::ReleaseOverheld { session, .. }
             | Request::Cancel { session, .. }
             | Request::Downgrade { session, .. }
             | Request::Campaign { session, .. }
@@ -617,6 +618,7 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         Command::Acquire { session, ticket, .. }
         | Command::AcquirePlace { session, ticket, .. }
         | Command::Release { session, ticket }
+        | Command::ReleaseOverheld { session, ticket }
         | Command::Cancel { session, ticket, .. }
         | Command::Downgrade { session, ticket, .. }
         | Command::Campaign { session, ticket, .. }
@@ -652,6 +654,7 @@ fn subject_of_request(request: &Request) -> Option<Subject> {
         Request::CloseSession { session } => Some(Subject::Session(*session)),
         Request::Acquire { session, ticket, .. }
         | Request::Release { session, ticket }
+        | Request::ReleaseOverheld { session, ticket }
         | Request::Cancel { session, ticket }
         | Request::Downgrade { session, ticket, .. }
         | Request::Campaign { session, ticket, .. }

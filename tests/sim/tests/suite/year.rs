@@ -191,7 +191,7 @@ impl Year {
             Stage::Report => self.report(host),
             Stage::Expire => {
                 let cause = Cause::Expired { silent_ms: TTL_MS };
-                self.send(&Command::EndSession { session, cause, release_now: 50 });
+                self.send(&Command::EndSession { session, cause, release_now: 50, outage: None });
                 self.next(host, Stage::Start, 10_000);
             }
             Stage::Wait | Stage::Done => unreachable!("it does nothing"),
@@ -231,7 +231,7 @@ impl Year {
     fn exit(&mut self, host: usize, then: Stage) {
         let session = self.hosts[host].session;
         self.next(host, then, 10_000);
-        self.send(&Command::EndSession { session, cause: Cause::Closed, release_now: 50 });
+        self.send(&Command::EndSession { session, cause: Cause::Closed, release_now: 50, outage: None });
     }
 
     /// A host's command, which it repeats if the node dies. Those who wait then lose their pushes, and ask again.

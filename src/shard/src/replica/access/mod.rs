@@ -147,6 +147,7 @@ pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
         | Query::SessionActors { .. }
         | Query::DescribeSession { .. }
         | Query::ListOperatorActs { .. }
+        | Query::ListActions { .. }
         | Query::ListResources { .. }
         | Query::Audit { .. } => Need::All(Verb::Read),
         Query::PartById { .. } | Query::PartByToken { .. } => Need::All(Verb::Operate),

@@ -25,7 +25,7 @@ fn a_continued_revision_is_ended_although_its_other_events_are_not_watched() {
     let a = w.open();
     let keys = [(1, "a"), (2, "b"), (3, "c")];
     keys.into_iter().for_each(|(ticket, text)| w.take(a, ticket, text));
-    w.apply(&Command::EndSession { session: a, cause: Cause::Closed, release_now: 50 });
+    w.apply(&Command::EndSession { session: a, cause: Cause::Closed, release_now: 50, outage: None });
     for (conn, text) in keys {
         w.watch(conn, 1, key(text), From::After(w.index - 1));
         w.turns();

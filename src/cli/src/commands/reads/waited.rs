@@ -1,0 +1,73 @@
+//! How long the oldest waiter of each key has waited, for `palisade locks --waiting` and `--longest`.
+
+use std::collections::BTreeMap;
+
+use palisade_client::{Client, FoundLock, LockRow, Page};
+use palisade_types::limits::PAGE_ROWS_MAX;
+
+use super::{Listing, ask};
+use crate::args::{Global, LocksArgs};
+use crate::connect;
+use crate::exit::Failure;
+use crate::output::stored::{self, Role};
+use crate::output::{self, columns, remark, span};
+
+/// The keys with the longest waits, longest first.
+pub(super) async fn longest(global: &Global, client: &Client, args: &LocksArgs) -> Result<u8, Failure> {
+    let mut listing = Listing::new(global, args.paging, columns::AWAITED_LOCKS);
+    let rows = args.paging.limit.unwrap_or(u64::MAX).min(PAGE_ROWS_MAX.into()) as u32;
+    let page = ask!(args.how, client, longest_waits(&args.prefix, rows)).map_err(|e| connect::failure(&e))?;
+    let mut by_key: Vec<LockRow> = page.rows.iter().map(|row| row.lock.clone()).collect();
+    by_key.sort_by(|a, b| a.key.cmp(&b.key));
+    show(&mut listing, &page, &stored::roles_among(client, args.how, None, &by_key).await?)?;
+    if page.more {
+        remark("more keys may have waiters; hint: to list them all, use --waiting without --longest");
+        return Ok(0);
+    }
+    listing.say_if_none(global, client, "no lock has a waiter").await
+}
+
+/// Adds the waits to the rows of a listing. One read has the longest waits, and any other key takes a read of its own.
+pub(super) async fn add(
+    client: &Client,
+    args: &LocksArgs,
+    rows: Vec<LockRow>,
+) -> Result<Vec<FoundLock>, Failure> {
+    let mut known = BTreeMap::new();
+    if rows.len() > 1
+        && let Some(page) =
+            stored::if_supported(ask!(args.how, client, longest_waits(&args.prefix, PAGE_ROWS_MAX)))?
+    {
+        known.extend(page.rows.into_iter().map(|row| (row.lock.key, row.waited_ms)));
+    }
+    let mut found = Vec::new();
+    for lock in rows {
+        let waited_ms = match known.get(&lock.key) {
+            Some(waited_ms) => *waited_ms,
+            None => {
+                let answer = ask!(args.how, client, describe(&lock.key)).map_err(|e| connect::failure(&e))?;
+                answer.value.waiters.first().map(|waiter| waiter.waited_ms)
+            }
+        };
+        found.push(FoundLock { lock, waited_ms });
+    }
+    Ok(found)
+}
+
+pub(super) fn show(
+    listing: &mut Listing,
+    page: &Page<FoundLock>,
+    roles: &BTreeMap<String, Role>,
+) -> Result<bool, Failure> {
+    let role = |row: &FoundLock| roles.get(row.lock.key.as_str()).copied().unwrap_or_default();
+    let json = |row: &FoundLock| {
+        let mut object = output::lock_json(&row.lock, role(row));
+        object["waited_ms"] = row.waited_ms.into();
+        object
+    };
+    let text = |row: &FoundLock| {
+        let wait = row.waited_ms.map(|ms| format!(" (longest wait {})", span(ms)));
+        output::lock_text(&row.lock, role(row)) + &wait.unwrap_or_default()
+    };
+    listing.show(page, json, text, |row| columns::awaited_lock(row, role(row)))
+}

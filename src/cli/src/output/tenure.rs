@@ -1,0 +1,102 @@
+//! A row of `palisade history`.
+
+use palisade_client::{Cause, Mode, RunState, Tenure, TenureRun, TransitionKind};
+use palisade_os::clock;
+use serde_json::{Value, json};
+
+use super::time::TimeOfDay;
+use super::{cause_name, names, span, transition_words, word};
+use crate::exit;
+
+fn time(ms: u64) -> TimeOfDay {
+    TimeOfDay::of_seconds(ms / 1_000)
+}
+
+pub(crate) fn tenure_json(tenure: &Tenure) -> Value {
+    let (ended, cause) = tenure.end.map(|end| transition_words(end.how)).unzip();
+    let details = &tenure.details;
+    let run = |TenureRun { slot, state }: &TenureRun| json!({ "slot": slot.as_str(), "state": state.word(), "status": state.status() });
+    let object = json!({
+        "key": tenure.key.as_str(),
+        "session": tenure.session.to_string(),
+        "epoch": tenure.epoch.0,
+        "mode": tenure.mode.to_string(),
+        "since": time(tenure.from_ms).utc(),
+        "since_ms": tenure.from_ms,
+        "until": tenure.end.map(|end| time(end.at_ms).utc()),
+        "until_ms": tenure.end.map(|end| end.at_ms),
+        "held_ms": tenure.held_until_ms().map(|until| until - tenure.from_ms),
+        "ended": ended,
+        "cause": cause.flatten().as_ref().map(cause_name),
+        "election": details.is_election,
+        "run": details.run.as_ref().map(run),
+        "overheld": details.is_overheld,
+        "quarantine": details.quarantine.map(|it| json!({ "cause": cause_name(&it.cause), "since_ms": it.since_ms })),
+        "outage": details.outage.map(|it| json!({ "from_ms": it.from_ms, "until_ms": it.until_ms })),
+    });
+    names::add_holder(object, Some(tenure), true)
+}
+
+/// Only the operator's reason is free text, and it ends the line.
+pub(crate) fn tenure_text(tenure: &Tenure, asked: &str) -> String {
+    let place = if tenure.key.as_str() == asked { String::new() } else { format!("{}: ", word(&tenure.key)) };
+    let owner = tenure.owner.as_deref().map(|owner| format!("{}, ", word(owner))).unwrap_or_default();
+    let address = tenure.actor.as_ref().and_then(|actor| actor.from.as_deref());
+    let proved =
+        names::text(tenure.actor.as_ref()) + &address.map(|it| format!(" from {it}")).unwrap_or_default();
+    let shared = if tenure.mode == Mode::Shared { ", shared" } else { "" };
+    format!(
+        "{} to {} ({})  {place}{owner}session {}{proved}, epoch {}{shared}, {}{}{}",
+        time(tenure.from_ms).local(),
+        tenure.end.map_or("now".to_owned(), |end| time(end.at_ms).local()),
+        held_text(tenure),
+        tenure.session,
+        tenure.epoch,
+        tenure.details.run.as_ref().map(run_text).unwrap_or_default(),
+        end_text(tenure),
+        names::operator_text(tenure.taken_by.as_ref())
+    )
+}
+
+fn held_text(tenure: &Tenure) -> String {
+    let held = span(tenure.held_until_ms().unwrap_or_else(clock::wall_ms).saturating_sub(tenure.from_ms));
+    match (tenure.details.outage, tenure.details.quarantine.and_then(|it| it.since_ms)) {
+        (Some(_), _) => format!("at least {held} before the outage"),
+        (_, Some(_)) => format!("{held} before the quarantine"),
+        _ => held,
+    }
+}
+
+fn run_text(TenureRun { slot, state }: &TenureRun) -> String {
+    let is_late = *state == RunState::of_status(exit::TOO_LONG);
+    let meaning = if is_late { " (over --max-time, or the command's own timeout)" } else { "" };
+    format!("slot {} {state}{meaning}, ", word(slot))
+}
+
+fn end_text(tenure: &Tenure) -> String {
+    let death = |cause| match (cause, tenure.details.outage) {
+        (Cause::Expired { .. }, Some(outage)) => format!(
+            "session ended (expired in an outage of the cluster, between {} and {})",
+            time(outage.from_ms).local(),
+            time(outage.until_ms).local()
+        ),
+        _ => format!("session ended ({cause})"),
+    };
+    let how = tenure.end.map(|end| match end.how {
+        TransitionKind::SessionEnded(cause) if tenure.details.quarantine.is_some() => cause.to_string(),
+        TransitionKind::SessionEnded(cause) => death(cause),
+        TransitionKind::Forced => "released by force".to_owned(),
+        TransitionKind::Downgraded => "turned into a shared lock".to_owned(),
+        _ if tenure.details.is_overheld => "released because its maximum hold time was over".to_owned(),
+        TransitionKind::Granted | TransitionKind::Released => "released".to_owned(),
+    });
+    match (tenure.details.quarantine, how) {
+        (Some(quarantine), None) => format!("{}, in quarantine", death(quarantine.cause)),
+        (Some(quarantine), Some(how)) => {
+            format!("{}, then in quarantine until {how}", death(quarantine.cause))
+        }
+        (None, Some(how)) => how,
+        (None, None) if tenure.taken_by.is_some() => "still held, but its session has ended".to_owned(),
+        (None, None) => "still held".to_owned(),
+    }
+}

@@ -20,6 +20,8 @@ F = TypeVar("F", bound=Callable[..., object])
 ANCESTORS_MAX = 8
 # Stands for the code that has called `asyncio.run` or `run_until_complete`.
 LOOP_RUNNER = object()
+# `CO_GENERATOR` and `CO_ASYNC_GENERATOR`, without the slow import of `inspect`.
+_GENERATOR_FLAGS = 0x20 | 0x200
 
 _caller: ContextVar[Caller | None] = ContextVar("palisade.caller", default=None)
 _probe: ContextVar[object] = ContextVar("palisade.probe")
@@ -141,6 +143,8 @@ class Block:
     def __init__(self, manager: object) -> None:
         self.manager = manager
         self.claim: Any = None
+        # A generator can be suspended inside the block, and then be passed to another thread or task.
+        self.is_in_generator = False
         self._watch: object = None
 
     @staticmethod
@@ -185,6 +189,7 @@ class _ExitOfBlock:
             leave = functools.partial(self._method, _block=block)
         else:
             block.watch(leave := functools.partial(self._method, manager, _block=block))
+            block.is_in_generator = bool(sys._getframe(1).f_code.co_flags & _GENERATOR_FLAGS)
         _entering.set(weakref.ref(block))
         return leave
 

@@ -93,7 +93,8 @@ class Claim:
         """Whether it lasts until its caller leaves a block. A handle or an `ExitStack` can be passed to others."""
         if self.whole and (whole := self.whole()):
             return not whole.grant or whole.is_confined
-        return self.path == ONCE or ((block := self.block) is not None and block.is_statement)
+        block = self.block
+        return self.path == ONCE or (block is not None and block.is_statement and not block.is_in_generator)
 
     @property
     def signal(self) -> Signal:

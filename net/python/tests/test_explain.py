@@ -4,7 +4,7 @@ import asyncio
 import os
 import sys
 import unittest
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 from unittest import mock
 
 import palisade
@@ -81,10 +81,16 @@ class Callers(unittest.TestCase):
         self.assertEqual(self.explained, {"busy": ["outer@1/1"], "busy/beside": []})
 
     def test_only_grants_that_cannot_be_passed_on_are_named(self):
+        @asynccontextmanager
+        async def wrapped():
+            async with self.lock("wrapped"):
+                yield
+
         async def caller():
             handles = await self.lock("handle").acquire(), await self.tasks.lock_all(["h"], advisory=True).acquire()
             async with AsyncExitStack() as stack, self.tasks.lock_all(["set"], advisory=True):
                 await stack.enter_async_context(self.lock("stacked"))
+                await stack.enter_async_context(wrapped())
                 await self.tasks.lock_all(["a", "busy"], advisory=True).acquire()
             return handles
 

@@ -50,13 +50,19 @@ impl<'a> HistoryWait<'a> {
                 (row.member.node, connect::client_of_node(&first_port(row, shard), self.within));
             async move { (node, async { client.ok()?.shard(shard).host_status().await.ok() }.await) }
         };
-        let staying = report.members.iter().filter(|row| row.member.node != go && is_up(row));
-        for (node, host) in shards::each(staying.map(ask)).await.ok()? {
+        let running = report.members.iter().filter(|row| is_up(row));
+        for (node, host) in shards::each(running.map(ask)).await.ok()? {
             let copying = format!("node {node} is still copying the history");
             let check = "hint: check `palisade status` before you remove another node";
-            let warning = match host.map(|host| host.history.unwrap_or_default()) {
+            let warning = match host.map(|host| host.history) {
+                Some(None) if node == go => Some(format!(
+                    "warning: no history is copied from node {go}, which runs an earlier release or has its history \
+                     off; hint: to keep the history, upgrade the other nodes in place before you replace them"
+                )),
+                _ if node == go => None,
+                Some(None) => None,
                 None => Some(format!("warning: cannot ask node {node} whether it has the history; {check}")),
-                Some(history) if history.stopped.is_some() || !history.is_copying => {
+                Some(Some(history)) if history.stopped.is_some() || !history.is_copying => {
                     stop_warning(node, history)
                 }
                 Some(_) if may_wait => return Some(copying),

@@ -88,8 +88,8 @@ fn a_hint_reveals_nothing_about_a_key_that_the_caller_may_not_read() {
     let _one = one_cluster();
     let cluster = secured();
     cluster.prints("./as root access apply access.toml; ./as lock lock --advisory a/lock -- true; ./as put set a/value 1");
-    assert_eq!(cluster.prints("./as put delete a/lock a/ 2>&1 >/dev/null"), "");
-    let said = cluster.prints("! ./as operate force-release a/value --epoch 1 --reason r 2>&1");
+    assert_eq!(cluster.prints("./as put --timeout 1m delete a/lock a/ 2>&1 >/dev/null"), "");
+    let said = cluster.prints("! ./as operate --timeout 1m force-release a/value --epoch 1 --reason r 2>&1");
     assert!(!said.contains("lasting"), "{said}");
     cluster.ends("./as narrow --timeout 1m get a/lock", 1, "a free lock");
 }

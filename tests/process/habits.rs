@@ -72,7 +72,7 @@ fn the_commands_in_a_hint_can_be_pasted() {
     const KEY: &str = r#""-it's \$HOME""#;
     let _one = one_cluster();
     let cluster = newest_cluster();
-    let mut holder = cluster.spawn(&format!("palisade lock --advisory --hold --key={KEY}"));
+    let mut holder = cluster.spawn(&format!("palisade lock --advisory --ttl 5m --hold --key={KEY}"));
     holder.line();
     let end = run(&cluster, &format!("delete -- {KEY}"), 0);
     end.stdout.parse::<u64>().expect("only a revision");

@@ -93,10 +93,11 @@ fn the_history_outlasts_restarts_and_a_node_with_a_gap_copies_it() {
             let page = until("the node has all grants", || {
                 let page = read_at(cluster, node, "locks/history", json!({"key": "k", "limit": 250}));
                 (page["items"][0]["epoch"] == count.to_string().as_str()
-                    && page["items"][0]["ended"].is_string())
+                    && page["items"][0]["ended"].is_string()
+                    && page["gaps"] == json!([]))
                 .then_some(page)
             });
-            assert_eq!((page["items"].as_array().map(Vec::len), &page["gaps"]), (Some(count), &json!([])));
+            assert_eq!(page["items"].as_array().map(Vec::len), Some(count));
         }
     };
     at_each_node(&cluster, count);

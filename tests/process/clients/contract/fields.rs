@@ -21,7 +21,7 @@ const READS: [(&str, &str, &str); 6] = [
     ("runs", "/v1/jobs/runs", "/items"),
 ];
 /// These describe the read itself, and not what was read.
-const ENVELOPE: [&str; 3] = ["consistency", "revision", "more"];
+const ENVELOPE: [&str; 4] = ["consistency", "revision", "more", "hint"];
 const TIME: &str = "2026-01-02T03:04:05";
 
 /// Makes responses from the OpenAPI document. They have every optional field, and no field has a default value.

@@ -33,7 +33,7 @@ function cycle(cluster, { links, for_ms, command: line }) {
     "div.cycle",
     tag("p", `${links.length === 1 ? "This holder has been waiting for itself" : `These ${count(links.length)} holders have been waiting for each other`} for ${span(for_ms)}:`),
     tag("ol.chain.bad", links.map(link)),
-    tag("p", "The safest way out is to stop one of these processes."),
+    tag("p", "The safest way out is to stop one of these processes, and to wait for its TTL."),
     command(cluster, "This command ends the deadlock by taking a lock away. The old holder may keep running without the lock:", line.replace(/^palisade /, "")),
   );
 }

@@ -30,8 +30,9 @@ const ELSEWHERE: [(&[&str], &str); 21] = [
         "use `palisade set` to write a lasting (persistent) key, or `palisade put` for an ephemeral key",
     ),
     (
-        &["del", "rm", "remove", "forget", "purge"],
-        "use `palisade delete` to delete lasting keys, or `palisade retire` to delete an unused lock",
+        &["del", "rm", "remove", "forget", "purge", "expire"],
+        "use `palisade delete` to delete lasting keys, `palisade force-release` to take a lock away, or \
+         `palisade retire` to delete an unused lock",
     ),
     (&["lease", "leases", "session"], "use `palisade sessions` to list the open sessions"),
     (
@@ -93,6 +94,12 @@ const AFTER: &[(&[&str], &[&str], &str)] = &[
          their full names to `delete`",
     ),
     (&["delete"], &["--force", "-f"], "use `palisade force-release` to take a lock away from its holder"),
+    (
+        &["lock"],
+        &["-u", "--unlock"],
+        "a lock is released when its command ends; use `palisade force-release` to take a lock away",
+    ),
+    (&["lock"], &["-c", "--command"], "put the command after --; for a line of shell, write `-- sh -c LINE`"),
     (&["get"], RECURSIVE, "use `palisade ls PREFIX` to list the keys with a prefix and their values"),
     (
         &["ls", "locks", "jobs", "watch"],

@@ -82,8 +82,8 @@ fn deadlock_text(deadlock: &Deadlock) -> String {
     let links: String = deadlock.links.iter().map(link).collect();
     let hint = if deadlock.is_certain {
         format!(
-            "to end the deadlock, stop one of these processes, or take a lock away with the command below. \
-             The old holder may keep running without the lock:\n  {}",
+            "to end the deadlock, stop one of these processes and wait for its TTL, or take a lock away with the \
+             command below. The old holder may keep running without the lock:\n  {}",
             deadlock.command()
         )
     } else {

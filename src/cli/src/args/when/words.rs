@@ -26,7 +26,8 @@ pub(super) struct Words {
 
 impl Words {
     pub(super) fn of(text: &str, now: Timestamp, local: &TimeZone) -> Option<Words> {
-        let text = text.to_ascii_lowercase().replace(", ", " ");
+        // Python's and Java's logs have a comma before the milliseconds.
+        let text = text.to_ascii_lowercase().replace(", ", " ").replace(',', ".");
         let mut words =
             text.split_whitespace().flat_map(pieces).filter(|word| !["", "at"].contains(word)).peekable();
         let (mut found, mut date) = (Words::default(), Vec::new());
@@ -93,6 +94,14 @@ fn date(text: &str) -> Option<Date> {
     let iso = text.parse().ok().filter(|_| !text.contains([' ', 't']));
     let formats = DATES.iter().filter(|format| format.matches(' ').count() == text.matches(' ').count());
     iso.or_else(|| formats.flat_map(|format| Date::strptime(format, text)).next())
+        .or_else(|| with_year_last(text))
+}
+
+/// Reads `30.12.2026` or `12/30/2026`, unless the other order of day and month gives another date.
+fn with_year_last(text: &str) -> Option<Date> {
+    let text = text.replace('.', "/");
+    let mut dates = ["%d/%m/%Y", "%m/%d/%Y"].into_iter().flat_map(|format| Date::strptime(format, &text));
+    dates.next().filter(|first| dates.all(|other| other == *first))
 }
 
 fn weekday(word: &str) -> Option<Weekday> {

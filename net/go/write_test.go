@@ -306,10 +306,14 @@ func TestEveryKindOfAbandonedWriteIsReleasedInItsOldSession(t *testing.T) {
 		held := lock(t, client, "k")
 		entry, err := client.Register(background, "member", "")
 		check(t, err)
-		m.will(path, func(w http.ResponseWriter, r *http.Request) { suspend(time.Hour); silence(w, r) })
+		// The client may retry before it notices that its lease has ended.
+		abandoned := make(chan struct{})
+		retry := after(abandoned, written)
+		m.will(path, func(w http.ResponseWriter, r *http.Request) { suspend(time.Hour); silence(w, r) }, retry, retry)
 		m.will(releasePath, problem(401, "unauthenticated", ""), after(answered, problem(410, "session_ended", "")))
 		m.will(writePath, written)
 		is(t, write(held, entry), ErrUnknownOutcome)
+		close(abandoned)
 		for range 2 {
 			has(t, <-m.got(releasePath), held.session.handle+`","ticket":3`)
 		}

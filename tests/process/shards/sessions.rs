@@ -46,7 +46,8 @@ fn a_session_has_a_part_in_each_shard_that_it_uses_and_a_close_ends_them_all() {
     session.close().expect("a close");
     assert_eq!((parts(), guards.iter().any(|guard| guard.is_valid())), ([0; 4], false));
 
-    let refused = connect(&cluster).shard(ShardId(SHARDS)).status().expect_err("there is none");
+    // A client that does not know the layout would try that shard's port, which may belong to another test.
+    let refused = client.shard(ShardId(SHARDS)).status().expect_err("there is none");
     assert!(refused.to_string().contains("the cluster has shards 0 to 3"), "{refused}");
 }
 

@@ -588,15 +588,18 @@ impl World {
         Ok(())
     }
 
+    fn is_snapshot_under_way(&self) -> bool {
+        self.nodes.iter().any(|node| node.shard.as_ref().is_some_and(|s| s.raft().receiving().is_some()))
+    }
+
     fn heal_all(&mut self) -> Checked {
-        let receives = |node: &Node| node.shard.as_ref().is_some_and(|s| s.raft().receiving().is_some());
         let exceptions = [
             (Exception::LogFull, self.witness.log_was_full()),
             (Exception::RepairAtCalm, self.doubted),
             (Exception::StillInRepair, self.is_mending()),
             (Exception::OutOfWork, self.is_out_of_work()),
             (Exception::SnapshotInstalled, self.liveness.has_installed(self.raft.installs)),
-            (Exception::SnapshotUnderWay, self.nodes.iter().any(receives)),
+            (Exception::SnapshotUnderWay, self.is_snapshot_under_way()),
             (Exception::SlowCandidate, self.had_slow_candidate && self.outside.contains(&true)),
         ];
         if self.tally.judges(Rule::L2, &exceptions) {
@@ -628,7 +631,8 @@ impl World {
         // Reordered chunks wait for a retry each, so a late transfer outlasts the run. TCP reorders none. Transfers begin
         // late if a snapshot keeps no log, or if the log never gets below its limit and so causes a snapshot every 5 s.
         let is_always_full = self.options.shard.log_bytes_max < 4 * self.options.disk.segment_bytes;
-        let is_late = is_always_full || self.options.snapshots.keep_bytes == 0;
+        let is_late =
+            is_always_full || self.options.snapshots.keep_bytes == 0 || self.is_snapshot_under_way();
         self.tally.judges(Rule::L3, &[(Exception::OrderKept, is_late)]);
         if is_late {
             self.network.keep_order();

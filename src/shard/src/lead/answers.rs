@@ -33,13 +33,13 @@ impl Lead {
     }
 
     /// A command of this leader is applied, with all its effects.
-    pub(crate) fn on_applied(&mut self, now: Time, origin: Origin) {
+    pub(crate) fn on_applied(&mut self, replica: &Replica, now: Time, origin: Origin) {
         match origin {
             Origin::Sweep => self.sweeping = false,
             Origin::Raise => self.raising = false,
             Origin::Date => self.date_due = now + DATE_EVERY,
             Origin::Ages => self.ages_logged(),
-            Origin::Roll { is_last: true } => self.roll_called(),
+            Origin::Roll { is_last: true } => self.roll_called(replica),
             _ => {}
         }
     }

@@ -15,7 +15,7 @@ use core::mem::take;
 use core::time::Duration;
 
 use palisade_machine::{Command, CommandRef, HEARD_MAX, Leadership};
-use palisade_types::{LogIndex, Mutant, Time};
+use palisade_types::{LogIndex, Mutant, SessionId, Time};
 
 use crate::lead::Lead;
 use crate::lead::confirmation::Item;
@@ -101,6 +101,14 @@ impl Roll {
     }
 }
 
+fn renewed(item: &Item) -> &[SessionId] {
+    match item {
+        Item::Renew { sessions, .. } => sessions,
+        Item::RenewWithTokens(renewals) => &renewals.accepted,
+        _ => &[],
+    }
+}
+
 impl Lead {
     /// This leader serves from here on.
     pub(crate) fn begin_roll(&mut self, replica: &Replica, now: Time) {
@@ -119,11 +127,7 @@ impl Lead {
         }) {
             return self.rounds.skip(item);
         }
-        let sessions = match &item {
-            Item::Renew { sessions, .. } => &sessions[..],
-            Item::RenewWithTokens(renewals) => &renewals.accepted,
-            _ => &[],
-        };
+        let sessions = renewed(&item);
         let before = self.roll.called.len();
         let is_heard = |session| self.clocks.is_heard(session) || replica.machine.is_heard(session);
         let new = sessions.iter().filter(|session| !is_heard(**session));
@@ -180,9 +184,14 @@ impl Lead {
     }
 
     /// An entry with those who were heard is applied: who waited for it goes on.
-    pub(crate) fn roll_called(&mut self) {
+    pub(crate) fn roll_called(&mut self, replica: &Replica) {
         for item in self.roll.waiting.pop_front().into_iter().flatten() {
             self.rounds.join(item);
+        }
+        // If the disks are slow, these sessions have renewed again in the meantime, and must not wait for a second write.
+        let is_heard = |item: &mut Item| renewed(item).iter().all(|id| replica.machine.is_heard(*id));
+        for later in self.roll.waiting.iter_mut().chain([&mut self.roll.gathering]) {
+            later.extract_if(.., is_heard).for_each(|item| self.rounds.join(item));
         }
     }
 }

@@ -89,6 +89,22 @@ fn first_renewals_that_come_one_by_one_share_entries_and_ride_with_commands() {
 }
 
 #[test]
+fn a_renewal_waits_only_for_the_first_entry_that_names_its_sessions() {
+    let mut c = risen(|_| ());
+    let [first, other] = [0, 1].map(|token| open_as(&mut c, token, TTL_MS));
+    let leader = change_leader(&mut c);
+    for (token, session) in [(0, first), (1, other)] {
+        c.ask(leader, Request::Attach { token: SessionToken(token), session });
+    }
+    let before = c.nodes[leader].shard.applied();
+    let ids = [vec![first], vec![first], vec![first, other]]
+        .map(|sessions| c.send(leader, Request::Renew { sessions }));
+    c.settle();
+    assert_eq!(c.nodes[leader].shard.applied(), before.next());
+    assert_eq!(ids.map(|id| c.take(leader, id).is_some()), [true, true, false]);
+}
+
+#[test]
 fn a_first_renewal_is_not_acknowledged_before_a_quorum_has_that_it_was_heard() {
     let mut c = risen(|_| ());
     let session = c.open();

@@ -72,6 +72,11 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
 }
 
 impl Node {
+    /// Whether it knows no leader and still waits for a slow disk, so that it may be writing a vote.
+    pub(crate) fn votes_on_slow_disk(&self, now: Time) -> bool {
+        self.shard.as_ref().is_some_and(|shard| shard.leader().is_none()) && now < self.drag.late
+    }
+
     /// Whether it is a candidate that still waits for a slow or hanging disk.
     pub(crate) fn stands_on_slow_disk(&self, now: Time) -> bool {
         let is_candidate =

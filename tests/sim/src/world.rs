@@ -237,6 +237,8 @@ pub struct World {
     doubted: bool,
     /// See [`Exception::SlowCandidate`].
     had_slow_candidate: bool,
+    /// See [`Exception::SlowVoter`].
+    had_slow_voter: bool,
     cuts: Vec<Option<Cut>>,
     ended: bool,
 }
@@ -309,6 +311,7 @@ impl World {
             forgotten: false,
             doubted: false,
             had_slow_candidate: false,
+            had_slow_voter: false,
             cuts: Vec::new(),
             ended: false,
             http,
@@ -559,6 +562,7 @@ impl World {
     fn become_calm(&mut self) -> Checked {
         self.phase = Phase::Calm;
         self.had_slow_candidate = self.nodes.iter().any(|node| node.stands_on_slow_disk(self.now));
+        self.had_slow_voter = self.nodes.iter().any(|node| node.votes_on_slow_disk(self.now));
         self.network.set_calm();
         for cut in 0..self.cuts.len() {
             self.heal(cut);
@@ -601,6 +605,10 @@ impl World {
             (Exception::SnapshotInstalled, self.liveness.has_installed(self.raft.installs)),
             (Exception::SnapshotUnderWay, self.is_snapshot_under_way()),
             (Exception::SlowCandidate, self.had_slow_candidate && self.outside.contains(&true)),
+            (
+                Exception::SlowVoter,
+                self.had_slow_voter && self.outside.contains(&true) && self.leader().is_none(),
+            ),
         ];
         if self.tally.judges(Rule::L2, &exceptions) {
             self.liveness.on_core_judged(self.now, self.raft.committed())?;

@@ -176,6 +176,8 @@ exceptions! {
         /// A candidate waited for a slow disk when the storm ended, and a node stayed away. A candidate gives its voters
         /// half as much time again as its own vote took, so after a split vote the next election can come too late.
         SlowCandidate <= 12,
+        /// The same for a voter, which waits that long for the candidate that stayed away, and nobody leads yet.
+        SlowVoter <= 10,
     }
     /// A run. The other rules of the end share the exceptions.
     L3 >= 280 {

@@ -24,7 +24,7 @@ REFERENCES = {
     "net/python/palisade": "api/python/palisade.html",
     **{
         f"net/python/palisade/{module}.py": f"api/python/palisade/{module}.html"
-        for module in ("aio", "manual", "sql", "testing")
+        for module in ("aio", "manual", "persistent", "sql", "testing")
     },
     "net/node/src": "api/node/modules/index.html",
     "net/node/src/testing.ts": "api/node/modules/testing.html",

@@ -16,6 +16,7 @@ Related modules:
 - `palisade.sql` checks fencing tokens (fences) in PostgreSQL and SQLite.
 - `palisade.testing` starts a temporary cluster for your tests.
 - `palisade.manual` provides a session that you renew from your own loop.
+- `palisade.persistent` provides a client for frameworks that cannot tell their caller that a lock is lost.
 """
 
 from typing import TYPE_CHECKING

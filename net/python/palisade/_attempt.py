@@ -187,6 +187,8 @@ class Attempt:
             kept, self.connection = self.connection, None
             if response.reusable:
                 self.route.keep(kept, self._path in (OPEN, RENEW))
+        if response.status == 401:
+            self._sender.settings.on_unauthenticated()
         if error:
             self.request.count_error(response.status)
             raise error

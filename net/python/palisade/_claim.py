@@ -355,6 +355,11 @@ class Claim:
             ticket.finish()
             raise self._busy(error.problem) from None
         if answer["state"] == "granted":
+            session = ticket.session
+            # If a persistent session is overdue, the key may have passed to another holder since this answer.
+            is_ready = session.is_ready or await session.until_ready(io, self._terms(session.ended))
+            if not is_ready and session.remaining():
+                raise session.failure()
             return self._believe(ticket, answer)
         ticket.finish()
         return answer

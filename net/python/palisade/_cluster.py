@@ -39,6 +39,12 @@ class Cluster:
         known = self.pin if self.is_pinned else "-".join(filter(None, (self.pin, self.id)))
         return f"Palisade-Cluster: {known}\r\n" if known else ""
 
+    def inherit(self, other: Cluster) -> None:
+        """Stays with the cluster that another client has found at the same URLs."""
+        self.id, self.is_reached, self.is_confirmed = other.id, other.is_reached, other.is_confirmed
+        served = {url.endpoint for url in other._served.copy()}
+        self._served = {url for url in self._urls if url.endpoint in served}
+
     def admit(self, url: Url, named: str | None, is_success: bool) -> bool:
         """Takes note of a real answer, unless it is of another cluster. Says whether it has told the cluster ID."""
         with self._mutex:

@@ -374,6 +374,32 @@ class Session:
             ticket.abandon()
 
 
+class PersistentSession(Session):
+    """Once open, it lasts until the cluster says that it has ended. It is not ready while its renewal is overdue."""
+
+    def _deadline(self) -> float:
+        return now() + self._ttl if self.ready.is_set else super()._deadline()
+
+    @property
+    def is_ready(self) -> bool:
+        return super().is_ready and now() < super()._deadline()
+
+    async def until_ready(self, io: Io, terms: Terms) -> bool:
+        while await super().until_ready(io, terms):
+            if self.is_ready:
+                return True
+            # A wait without a timeout continues through an outage, but not with a token that is rejected.
+            may_give_up = terms.limit != NEVER or any(each.refusal for each in self._race.failures.copy().values())
+            if now() >= terms.limit or (may_give_up and now() >= terms.patience and self._race.is_hopeless):
+                break
+            await io.wait(self.ended, min(now() + 0.1, terms.limit))
+        return False
+
+    async def _renew(self) -> None:
+        while self.remaining():
+            await super()._renew()
+
+
 async def close(io: Io, sessions: list[Session], limit: float) -> None:
     """Belief ends first. A dead shard holds up no other, and what the cluster does not hear of, the TTL frees."""
     alive = [session for session in sessions if session.remaining()]

@@ -94,6 +94,9 @@ def _fences(lines: str) -> list[str]:
 
 
 class Settings:
+    # Whether a session is renewed even after its lease has run out.
+    is_persistent = False
+
     def __init__(
         self,
         url: str | Iterable[str] | None = None,
@@ -140,3 +143,6 @@ class Settings:
     def authorization(self) -> str:
         """The line of the header, or nothing."""
         return self._token_file.get() if self._token_file else self._token
+
+    def on_unauthenticated(self) -> None:
+        """Is called when a proxy has rejected the token."""

@@ -11,7 +11,7 @@ from ._abandoned_writes import AbandonedWrites
 from ._io import Io
 from ._lanes import LOOKUPS, Call, Lane, Lanes
 from ._proxies import Proxies, Terms
-from ._session import RESET, Owner, Session
+from ._session import RESET, Owner, PersistentSession, Session
 from ._tie import Tie
 
 KEYS_KEPT = 10_000
@@ -90,7 +90,8 @@ class Shards:
         family, settings = self._family, self._proxies.settings
         owner = settings.owner or f"{socket.gethostname()}:{os.getpid()}"
         opening = {"secret": family.secret, "ttl_ms": round(settings.ttl * 1000), "owner": owner, "key": key}
-        session = Session(self._proxies, self.lanes, opening, shard, self._owner, family.on_open)
+        kind = PersistentSession if settings.is_persistent else Session
+        session = kind(self._proxies, self.lanes, opening, shard, self._owner, family.on_open)
         family.sessions[shard] = self.sessions[shard] = session
         return session
 

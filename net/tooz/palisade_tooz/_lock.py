@@ -1,14 +1,19 @@
 """A tooz lock that also provides a fencing token."""
 
+from __future__ import annotations
+
 import contextvars
 import threading
+import time
 from collections.abc import Callable
 from typing import NamedTuple
 
 import palisade
 import tooz
+from palisade.persistent import confirm
 from tooz import locking, utils
 
+from ._clients import Clients
 from ._errors import translated
 
 
@@ -24,10 +29,10 @@ class Lock(locking.Lock):
     grant, its calls refer to the oldest grant that was acquired through this object.
     """
 
-    def __init__(self, name: bytes, key: str, client: Callable[[], palisade.Client]) -> None:
+    def __init__(self, name: bytes, key: str, clients: Callable[[], Clients]) -> None:
         super().__init__(name)
         self._key = key
-        self._client = client
+        self._clients = clients
         self._holds: list[_Hold] = []
         self._mutex = threading.Lock()
 
@@ -43,11 +48,17 @@ class Lock(locking.Lock):
             ToozConnectionError: The cluster did not respond in time.
         """
         blocking, timeout = utils.convert_blocking(blocking, timeout)
-        lock = self._client().lock(self._key, advisory=True, shared=shared, timeout=timeout if blocking else 0)
-        with translated():
+        began = time.monotonic()
+
+        def take(client: palisade.Client) -> palisade.Lock | None:
+            left = timeout and max(timeout - (time.monotonic() - began), 0)
+            lock = client.lock(self._key, advisory=True, shared=shared, timeout=left if blocking else 0)
             # The client refuses a second claim of one caller. In tooz that claim is busy or shared like any other, so
             # each claim is made in an empty context, which the client counts as a new caller.
-            grant = contextvars.Context().run(lock.acquire)
+            return contextvars.Context().run(lock.acquire) or None
+
+        with translated():
+            grant = self._clients().call(take)
         if not grant:
             return False
         thread = threading.current_thread()
@@ -65,19 +76,20 @@ class Lock(locking.Lock):
             return (self._holds.pop(index) if remove else self._holds[index]).grant
 
     def release(self) -> bool:
-        """Releases the lock. Returns `False` if the lock was not held or was already lost, and otherwise `True`."""
+        """Releases the lock. Returns `False` if the lock was not held or may have been lost."""
         if (grant := self._grant(remove=True)) is None:
             return False
+        was_held = confirm(grant)
         try:
             grant.release()
         except palisade.LockLost:
             return False
-        return True
+        return was_held
 
     def is_still_owner(self) -> bool:
-        """Returns whether the lock is still held. This checks the local clock, and does not send a request."""
+        """Returns whether the lock is certainly held. Waits up to 3 seconds if a renewal is overdue."""
         grant = self._grant()
-        return grant is not None and grant.valid
+        return grant is not None and confirm(grant)
 
     @property
     def acquired(self) -> bool:
@@ -92,5 +104,7 @@ class Lock(locking.Lock):
         """
         if (grant := self._grant()) is None:
             raise tooz.ToozError(f"{self._key!r} has no fence; hint: acquire the lock first")
+        if not confirm(grant) and grant.valid:
+            raise tooz.ToozError(f"{self._key!r} may no longer be held: the session was not renewed in time")
         with translated():
             return grant.fence

@@ -111,20 +111,6 @@ def test_a_leader_that_was_lost_is_elected_again(start, namespace):
     assert driver.get_leader(b"g").get() == b"a"
 
 
-def test_a_member_leaves_with_its_session_and_can_join_again(start, namespace):
-    member, watcher, left = start(b"a", timeout=6), start(b"b"), []
-    member.join_group_create(b"g")
-    watcher.watch_leave_group(b"g", left.append)
-    lock = member.get_lock(b"x")
-    assert lock.acquire()
-    evict(palisade.get_item(f"{namespace}/members/{{g}}/a").session_id)
-    watcher.run_watchers()
-    assert [event.member_id for event in left] == [b"a"]
-    until(lambda: not lock.is_still_owner())
-    member.join_group(b"g").get()
-    assert watcher.get_members(b"g").get() == {b"a"}
-
-
 def test_members_that_join_concurrently_all_get_in(start):
     members = {b"%d" % number: start(b"%d" % number) for number in range(8)}
     members[b"0"].create_group(b"g").get()

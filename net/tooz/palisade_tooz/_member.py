@@ -1,0 +1,110 @@
+"""Keeps a process in the groups that it has joined, because services join only when they start."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+import weakref
+
+import palisade
+from tooz import coordination
+
+from ._clients import Clients
+from ._groups import Group
+
+logger = logging.getLogger("palisade.tooz")
+
+# The seconds until the next review, after a review that has failed.
+RETRY_TIME = 1.0
+
+
+class Member:
+    def __init__(self, member_id: bytes, clients: Clients, interval: float) -> None:
+        self._id = member_id
+        self._clients = clients
+        self._interval = interval
+        # Each group and the serialized capabilities, by the member's key.
+        self._joined: dict[str, tuple[Group, bytes]] = {}
+        # Keeps a review from undoing a leave or an update.
+        self._mutex = threading.Lock()
+        self._stopped = threading.Event()
+
+    def start(self) -> None:
+        arguments = (weakref.ref(self), self._stopped, self._interval, os.getpid())
+        threading.Thread(target=_keep, args=arguments, name="palisade-tooz", daemon=True).start()
+
+    def stop(self) -> None:
+        self._stopped.set()
+
+    def join(self, group: Group, capabilities: bytes) -> None:
+        key = group.member_key(self._id)
+        with self._mutex:
+            client = self._clients.current()
+            found = client.get_item(key)
+            # A key of our own that is not on record comes from a call whose outcome was unknown.
+            if found and (key in self._joined or not self._clients.owns(found)):
+                raise coordination.MemberAlreadyExist(group.id, self._id)
+            self._put(group, capabilities, found, {group.key: group.revision(client)})
+
+    def update(self, group: Group, capabilities: bytes) -> None:
+        with self._mutex:
+            self._put(group, capabilities, self._find(group, group.member_key(self._id) in self._joined), {})
+
+    def leave(self, group: Group) -> None:
+        with self._mutex:
+            has_joined = self._joined.pop(group.member_key(self._id), None) is not None
+            if found := self._find(group, has_joined):
+                self._clients.current().delete(found.key, if_revision=found.modified)
+
+    def _find(self, group: Group, has_joined: bool) -> palisade.Item | None:
+        """A member that is about to rejoin counts as a member, although it has no key."""
+        client = self._clients.current()
+        return client.get_item(group.member_key(self._id)) if has_joined else group.member(client, self._id)
+
+    def _put(self, group: Group, capabilities: bytes, found: palisade.Item | None, guards: dict[str, int]) -> None:
+        key = group.member_key(self._id)
+        self._clients.current().write(
+            # The group gets a new revision, which stops a deletion that has seen it empty.
+            set=None if found else {group.key: ""},
+            ephemeral={key: capabilities},
+            if_revision={key: found.modified if found else 0, **guards},
+        )
+        self._joined[key] = group, capabilities
+
+    def review(self) -> bool:
+        """Puts each membership into a current session, and returns whether that has succeeded."""
+        with self._mutex:
+            # From here on, no call can add a membership to these clients.
+            earlier, has_succeeded = self._clients.earlier(), True
+        for key in self._joined.copy():
+            try:
+                self._restore(key)
+            except palisade.Error as error:
+                # The client has already logged an outage.
+                level = logging.WARNING if isinstance(error, palisade.Refused) else logging.DEBUG
+                logger.log(level, "cannot check the membership %r, retrying: %s", key, error)
+                has_succeeded = False
+        for client in earlier if has_succeeded else ():
+            self._clients.close_if_idle(client)
+        return has_succeeded
+
+    def _restore(self, key: str) -> None:
+        client = self._clients.current()
+        found = client.get_item(key)
+        # Another process with the same member ID keeps the key until that process leaves.
+        if found and (client.owns(found) or not self._clients.owns(found)):
+            return
+        with self._mutex:
+            if key in self._joined:
+                self._put(*self._joined[key], found, {})
+                if not found:
+                    logger.warning("restored the lost membership %r", key)
+
+
+def _keep(reference: weakref.ref[Member], stopped: threading.Event, interval: float, pid: int) -> None:
+    """Also ends if the application drops its coordinator, and in a forked child, which inherits green threads."""
+    pause = interval
+    while not stopped.wait(pause) and pid == os.getpid() and (member := reference()):
+        pause = interval if member.review() else min(interval, RETRY_TIME)
+        del member

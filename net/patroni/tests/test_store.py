@@ -1,52 +1,16 @@
 """The store, called as Patroni calls it."""
 
 import json
-import os
 import re
 import socket
-import subprocess
-import uuid
 from pathlib import Path
 
 import palisade
 import pytest
 import yaml
-from palisade.testing import Cluster
-from patroni.dcs import get_dcs
+from members import HOUR, evict, renew, write_sync
 from patroni.exceptions import DCSError, PatroniFatalException
-from support import PATIENCE, until
-
-HOUR = 3600
-
-
-@pytest.fixture(scope="module", autouse=True)
-def cluster():
-    with Cluster() as cluster, cluster.as_default():
-        yield cluster
-
-
-@pytest.fixture
-def member(cluster):
-    """Makes the store of a member. With a TTL of an hour, whatever is freed during a test was deleted."""
-    scope, stores = uuid.uuid4().hex, []
-
-    def member(name, section=None, **settings):
-        defaults = {"scope": scope, "name": name, "ttl": HOUR, "retry_timeout": PATIENCE}
-        stores.append(get_dcs({**defaults, "palisade": section or {"url": cluster.url}, **settings}))
-        return stores[-1]
-
-    yield member
-    for store in stores:
-        store._client.close()
-
-
-def renew(store):
-    return store.update_leader(store.get_cluster(), None)
-
-
-def evict(session_id):
-    command = [os.environ.get("PALISADE_BIN", "palisade"), "evict", session_id, "--reason", "a test"]
-    subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE)
+from support import until
 
 
 def test_only_one_member_leads_until_it_gives_up(member):
@@ -90,6 +54,27 @@ def test_a_restarted_leader_keeps_its_keys_without_a_gap(member):
     assert after.get_cluster().leader.member.state == "running"
 
 
+@pytest.mark.parametrize("event", ["the old session ends", "the new session ends", "a rival wins"])
+def test_a_takeover_fails_only_if_another_member_leads(member, before_write, event):
+    before, after, rival = member("a"), member("a"), member("b")
+    assert before.take_leader()
+    old = before.get_cluster().leader.session
+
+    @before_write(after.leader_path)
+    def _(session):
+        evict(session.id if event == "the new session ends" else old)
+        assert event != "a rival wins" or rival.attempt_to_acquire_leader()
+
+    assert (renew(after), palisade.get(after.leader_path)) == ((False, "b") if event == "a rival wins" else (True, "a"))
+
+
+def test_only_the_process_that_wrote_the_leader_key_acquires_it_again(member):
+    a, namesake = member("a"), member("a")
+    assert a.attempt_to_acquire_leader() and not namesake.attempt_to_acquire_leader()
+    a.set_ttl(HOUR - 1)
+    assert a.attempt_to_acquire_leader()
+
+
 def test_a_longer_ttl_outlasts_the_old_one_and_a_shorter_one_ends_first(member):
     a, witness = member("a", ttl=4), member("witness", ttl=5)
     until(a.take_leader)
@@ -108,7 +93,7 @@ def test_a_longer_ttl_outlasts_the_old_one_and_a_shorter_one_ends_first(member):
 def test_a_leader_that_has_lost_its_key_unawares_writes_nothing(member, has_successor):
     a, b = member("a"), member("b")
     assert a.attempt_to_acquire_leader()
-    assert a.write_sync_state("a", ["b"], 0)
+    assert write_sync(a, ["b"])
     evict(a.get_cluster().leader.session)
     assert not has_successor or b.attempt_to_acquire_leader()
     before = palisade.list_items(a.client_path(""))
@@ -116,7 +101,7 @@ def test_a_leader_that_has_lost_its_key_unawares_writes_nothing(member, has_succ
         store.write_status({"optime": 7})
         store.write_failsafe({"a": "http://a"})
         assert not store.set_history_value("[]")
-        assert not store.write_sync_state("a", None, 0)
+        assert not write_sync(store, None)
         assert not store.delete_sync_state()
     assert palisade.list_items(a.client_path("")) == before
 
@@ -127,15 +112,15 @@ def test_what_is_written_is_read_back_and_a_stale_version_is_refused(member):
     assert a.initialize() and not b.initialize()
     assert b.get_cluster().initialize == ""
     assert a.initialize(create_new=False, sysid="17") and a.take_leader() and a.touch_member({"state": "running"})
-    assert a.update_leader(a.get_cluster(), 7, failsafe={"a": "http://a"})
+    assert renew(a, 7, failsafe={"a": "http://a"})
     assert a.set_config_value('{"ttl":30}') and a.set_history_value('[[1,2,"x"]]') and b.manual_failover("a", "b")
-    sync = a.write_sync_state("a", ["b"], 0)
+    sync = write_sync(a, ["b"])
     seen = b.get_cluster()
     assert (seen.initialize, seen.config.data, seen.status.last_lsn) == ("17", {"ttl": 30}, 7)
     assert (seen.history.lines, seen.failover.candidate, seen.failsafe) == ([[1, 2, "x"]], "b", {"a": "http://a"})
     assert (seen.sync, seen.leader.member.state) == (sync, "running")
     assert b.set_config_value("{}", seen.config.version) and not b.set_config_value("{}", seen.config.version)
-    assert a.write_sync_state("a", None, 0, sync.version) and not a.delete_sync_state(sync.version)
+    assert write_sync(a, None, sync.version) and not a.delete_sync_state(sync.version)
 
 
 def test_patronictl_removes_a_cluster_with_the_keys_of_its_members(member):
@@ -167,7 +152,8 @@ def test_what_palisade_cannot_keep_is_refused_with_the_cause(member, caplog):
     a = member("a")
     assert not a.set_config_value(json.dumps({"ttl": HOUR + 1}))
     assert "at most 3600" in caplog.text
-    assert not a.set_config_value(json.dumps({"padding": "x" * 17_000}))
+    assert not a.set_config_value(json.dumps({"padding": "x" * 3_000_000}))
+    assert "the limit is 2 MiB" in caplog.text
     assert a.get_cluster().config is None
 
 

@@ -18,11 +18,12 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Iterable, Mapping
+from contextlib import closing
 
 from . import _reads, _session
 from ._answers import RENEW, Request
 from ._core import Core
-from ._errors import LockLost, Refused, Unavailable
+from ._errors import LockLost, NotAllowed, Refused, Unavailable
 from ._io import BLOCKING, NEVER, Io, now, run
 from ._proxies import Race, Terms
 from ._records import Item, Json, Value, checked_key
@@ -54,7 +55,12 @@ class _Lease(_session.Session):
         self.check()
         race = Race(self.proxies, Request(RENEW, {"session": self.handle}), self.terms(limit), self.shard)
         try:
-            renewed = await race.finish(BLOCKING)
+            with closing(race):
+                while not (renewed := await race.advance(BLOCKING)):
+                    # The caller needs the rest of its time to open a session with its new credentials.
+                    for failure in race.failures.values():
+                        if isinstance(failure.refusal, NotAllowed) and race.has_failed_everywhere:
+                            raise failure.refusal
         except (Refused, Unavailable) as error:
             if isinstance(error, Refused):
                 self.hear(error)
@@ -138,7 +144,8 @@ class Session:
     def renew(self, *, timeout: float) -> None:
         """Extends the session until `ttl` seconds after the start of this call.
 
-        Raises `LockLost` if the session has already ended, and `Unavailable` after `timeout` seconds.
+        Raises `LockLost` if the session has already ended, and `Unavailable` after `timeout` seconds. Raises
+        `NotAllowed` without waiting if the client's token now has another name than when the session was opened.
         """
         run(self._lease.renew(_Call(self._client, timeout).limit))
 

@@ -1,20 +1,31 @@
 """Palisade as Patroni's distributed configuration store (DCS). Patroni finds this module by its folder and file name.
 
 The leader key and the member key are ephemeral keys. Each has its own session, which is renewed only by calls from
-Patroni's loop. All other keys are lasting (persistent) keys. After a restart or a change of the TTL, a new session
-takes over the ephemeral keys by compare-and-set.
+Patroni's loop. All other keys are lasting (persistent) keys. After a restart, or a change of the TTL or the
+credentials, a new session takes over the ephemeral keys by compare-and-set.
+
+A value that is too large for a key is packed: compressed, and encoded as text. If a packed configuration is still too
+large, it is split over several keys, and the `config` key names their prefix.
+
+The store is a single file because Patroni does not load packages, and because some users install it by copying.
 """
 
 from __future__ import annotations
 
+import base64
+import copy
+import hashlib
 import json
 import logging
 import threading
 import time
+import uuid
+import zlib
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from itertools import accumulate
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import palisade
 from palisade import manual
@@ -30,9 +41,10 @@ from patroni.dcs import (
     TimelineHistory,
 )
 from patroni.exceptions import DCSError, PatroniFatalException
-from patroni.utils import parse_int
+from patroni.utils import parse_bool, parse_int
 
 if TYPE_CHECKING:
+    from patroni.config import Config
     from patroni.postgresql.mpp import AbstractMPP
 
 logger = logging.getLogger(__name__)
@@ -45,12 +57,26 @@ TTL_MAX = 3600
 # the read whose failure demotes the primary.
 ROUTINE = 1 / 3
 
+VALUE_MAX = 16 * 1024
+# More than the 1.5 MiB that etcd accepts by default.
+UNPACKED_MAX = 2 * 1024 * 1024
+# How a packed value begins, and how the names of a configuration's parts begin. Neither is valid JSON, so an older
+# store cannot mistake such a value for a configuration with default settings.
+PACKED, PARTS = "zlib:", "config-parts/"
+# A member that can read packed values has this field in its key.
+READS_PACKED = "palisade_reads_packed"
+
+T = TypeVar("T")
 Timer = Callable[[], float]
 Clusters = Cluster | dict[int, Cluster]
 
 
 class PalisadeError(DCSError):
     """Palisade did not respond in time, or rejected the request."""
+
+
+class _TooLarge(palisade.Error):
+    """A value cannot be stored because of its size."""
 
 
 def _json(text: str | None) -> dict[str, Any] | None:
@@ -66,22 +92,86 @@ def _ttl_problem(ttl: object) -> str | None:
     return f"ttl {ttl} is too long for Palisade; hint: set it to at most {TTL_MAX}" if is_too_long else None
 
 
+def _text(value: object) -> str:
+    return json.dumps(value, separators=(",", ":"))
+
+
+def _fits(value: str) -> bool:
+    return len(value.encode()) <= VALUE_MAX
+
+
+def _unpack(value: str) -> str:
+    """Returns a damaged value as it is. Patroni treats it like any invalid JSON, and the leader replaces it."""
+    if value.startswith(PACKED):
+        with suppress(ValueError, zlib.error):
+            return zlib.decompressobj().decompress(base64.b64decode(value[len(PACKED) :]), UNPACKED_MAX).decode()
+    return value
+
+
+def _values(items: Mapping[str, palisade.Item]) -> dict[str, str]:
+    """Returns the values as Patroni wrote them. The items must be in the order of their keys."""
+    values = {name: item.value for name, item in items.items()}
+    if (prefix := values.get("config", "")).startswith(PARTS):
+        values["config"] = "".join(value for name, value in values.items() if name.startswith(prefix))
+    return {name: _unpack(value) for name, value in values.items() if not name.startswith(PARTS)}
+
+
+def _options(section: object) -> dict[str, Any]:
+    """Returns the client's arguments for a `palisade` section, or raises `ValueError`."""
+    if not isinstance(section, dict):
+        raise ValueError("the section is missing; hint: to use another store, pause and restart Patroni")
+    if unknown := sorted(section.keys() - {*OPTIONS, *INHERITED}):
+        raise ValueError(f"unknown option palisade.{unknown[0]}; hint: the valid options are {', '.join(OPTIONS)}")
+    if not isinstance(section.get("cluster_id", ""), str):
+        raise ValueError("palisade.cluster_id must be a string; hint: put it in quotes")
+    if not isinstance(section.get("token"), str | None):
+        raise ValueError("palisade.token must be a string; hint: put it in quotes")
+    return {name: copy.copy(section[name]) for name in OPTIONS if name in section}
+
+
+def _list(client: palisade.Client, path: str, left: Timer) -> dict[str, palisade.Item]:
+    return {item.key[len(path) :]: item for item in manual.list_items(client, path, timeout=left())}
+
+
 class _Lease:
-    """One session after another."""
+    """An ephemeral key, and one session after another to hold it."""
 
-    def __init__(self, client: palisade.Client, key: str) -> None:
-        self._client = client
+    def __init__(self, key: str) -> None:
         self._key = key
-        self._session: manual.Session | None = None
+        self._current: tuple[palisade.Client, manual.Session] | None = None
+        # The session in which this process last tried to write the key.
+        self.writer = ""
 
-    def renew(self, ttl: int, left: Timer) -> manual.Session:
+    def renew(self, client: palisade.Client, ttl: int, left: Timer) -> manual.Session:
         """A session that is replaced is left to expire, because it keeps its key until the new one takes that over."""
-        if (session := self._session) and session.ttl == ttl:
+        opener, session = self._current or (None, None)
+        if session and opener is client and session.ttl == ttl:
             with suppress(palisade.LockLost):
                 session.renew(timeout=left())
                 return session
-        self._session = session = manual.Session(self._client, self._key, ttl=ttl, timeout=left())
+        session = manual.Session(client, self._key, ttl=ttl, timeout=left())
+        self._current = client, session
         return session
+
+    def hold(
+        self, client: palisade.Client, ttl: int, left: Timer, value: str, may_replace: Callable[[palisade.Item], bool]
+    ) -> int:
+        """Renews or writes the key. Returns its revision, or 0 if a read has shown an item that must stay."""
+        while True:
+            session = self.renew(client, ttl, left)
+            item = manual.get_item(client, self._key, timeout=left())
+            if item and (item.session_id, item.value) == (session.id, value):
+                return item.modified
+            if item and not may_replace(item):
+                return 0
+            guard = {self._key: item.modified if item else 0}
+            try:
+                self.writer = session.id
+                return session.write(ephemeral={self._key: value}, if_revision=guard, timeout=left())
+            except (palisade.Conflict, palisade.LockLost, palisade.Unavailable):
+                # The old session or the new one may just have ended. Only another read tells who has the key.
+                if not left():
+                    raise
 
 
 class Palisade(AbstractDCS):
@@ -98,23 +188,24 @@ class Palisade(AbstractDCS):
         """
         # The tag keeps all keys of a scope in one shard, so that one key can guard another.
         super().__init__({**config, "scope": f"{{{config['scope']}}}"}, mpp)
-        if unknown := sorted(config.keys() - {*OPTIONS, *INHERITED}):
-            raise PatroniFatalException(
-                f"unknown option palisade.{unknown[0]}; hint: the valid options are {', '.join(OPTIONS)}"
-            )
-        options = {name: config[name] for name in OPTIONS if name in config}
-        if not isinstance(options.get("cluster_id", ""), str):
-            raise PatroniFatalException("palisade.cluster_id must be a string; hint: put it in quotes")
         try:
-            self._client = palisade.Client(owner=self._name, **options)
+            self._options = _options(config)
+            self._client = palisade.Client(owner=self._name, **self._options)
         except (TypeError, ValueError, OSError) as error:
             raise PatroniFatalException(f"invalid `palisade` section in the configuration: {error}") from error
         self._ttl = 0
         self.set_ttl(config.get("ttl") or 30)
         self.set_retry_timeout(config.get("retry_timeout") or 10)
-        self._leader_lease = _Lease(self._client, self.leader_path)
+        self._leader_lease = _Lease(self.leader_path)
         # Lasting keys are written in this one too, so that no write extends the leadership.
-        self._member_lease = _Lease(self._client, self.member_path)
+        self._member_lease = _Lease(self.member_path)
+        # PostgreSQL's system ID, as last read.
+        self._system_id: str | None = None
+        # The options of the last reload, and an event that is set when they are in use or no longer wanted.
+        self._wanted, self._reloaded = self._options, threading.Event()
+        self._reloaded.set()
+        # Is held to replace the client. Patroni's REST API calls the store from other threads.
+        self._switching = threading.Lock()
         # The revision of the leader key when this process last held it, or 0.
         self._leadership = 0
         if not self._ctl:
@@ -143,30 +234,124 @@ class Palisade(AbstractDCS):
         end = time.monotonic() + self._retry_timeout * part
         return lambda: max(end - time.monotonic(), 0.0)
 
+    def reload_config(self, config: Config | dict[str, Any]) -> None:
+        """Applies the timeouts, and starts to use a changed `palisade` section as soon as that section works.
+
+        Until then, or if the section is invalid, the store logs the cause and keeps its connection.
+        """
+        super().reload_config(config)
+        try:
+            if (options := _options(config.get("palisade"))) == self._wanted:
+                return
+            client = palisade.Client(owner=self._name, **options)
+        except (TypeError, ValueError, OSError) as error:
+            logger.error("ignoring the invalid `palisade` section: %s", error)
+            return
+        with self._switching:
+            self._reloaded.set()
+            self._wanted, self._reloaded = options, threading.Event()
+        # A thread tries the section, because a wrong URL must not delay the renewal of the leader key.
+        arguments = client, options, self._reloaded
+        threading.Thread(target=self._adopt, args=arguments, name="palisade-reload", daemon=True).start()
+        self._reloaded.wait(min(self.loop_wait, self._retry_timeout * ROUTINE))
+
+    def _adopt(self, client: palisade.Client, options: dict[str, Any], done: threading.Event) -> None:
+        while not done.is_set():
+            try:
+                danger = self._probe(client, is_pinned=bool(options.get("cluster_id")))
+            except palisade.Error as error:
+                logger.error("cannot use the new `palisade` section yet: %s", error)
+                done.wait(self.loop_wait)
+                continue
+            with self._switching:
+                if done.is_set():
+                    break
+                if danger:
+                    # This is final, or the next short outage of the present cluster would move the member after all.
+                    logger.error("ignoring the new `palisade` section: %s", danger)
+                    self._wanted = self._options
+                else:
+                    client, self._client, self._options = self._client, client, options
+                    logger.info("now using the new `palisade` section")
+                    self.event.set()
+                done.set()
+        client.close()
+
+    def _probe(self, client: palisade.Client, is_pinned: bool) -> str | None:
+        """Reads and writes with a new client. Returns a reason if using that client could add a second primary."""
+        left, path, probe = self._timer(), self.client_path(""), f"probes/{uuid.uuid4().hex}"
+        system_id = _values(_list(client, path, left)).get(self._INITIALIZE)
+        if self._system_id and system_id != self._system_id and (system_id or not is_pinned):
+            return "that cluster does not have this database; hint: check the URLs, or set cluster_id if it is empty"
+        session = manual.Session(client, path + probe, ttl=self._ttl, timeout=left())
+        session.write(ephemeral={path + probe: self._name}, timeout=left())
+        old: dict[str, str] = {}
+        with suppress(palisade.Error):
+            old = _values(_list(self._client, path, self._timer(ROUTINE)))
+        session.write(delete=[path + probe], timeout=left())
+        has_others = any(name.startswith(self._MEMBERS) and path + name != self.member_path for name in old)
+        if probe not in old and has_others and not parse_bool((_json(old.get(self._CONFIG)) or {}).get("pause")):
+            return "the other members use another cluster; hint: check the URLs, or run `patronictl pause` first"
+        return None
+
+    def _call(self, what: str, operation: Callable[[palisade.Client, Timer], T], part: float = 1.0) -> T:
+        """Runs an operation, and again if it has failed with a client that is then replaced. Raises `PalisadeError`."""
+        left, may_reconnect = self._timer(part), True
+        while True:
+            client = self._client
+            try:
+                return operation(client, left)
+            except palisade.Error as error:
+                if isinstance(error, palisade.NotAllowed) and may_reconnect:
+                    may_reconnect = False
+                    self._reconnect(client)
+                elif isinstance(error, (palisade.NotAllowed, palisade.Unauthenticated, palisade.Unavailable)):
+                    self._reloaded.wait(left() if client is self._client else 0)
+                if client is self._client or error.in_doubt or not left():
+                    # Patroni does not log the cause.
+                    level = logging.WARNING if isinstance(error, palisade.Conflict) else logging.ERROR
+                    logger.log(level, "%s", text := f"cannot {what}: {error}")
+                    raise PalisadeError(text) from error
+
+    def _reconnect(self, client: palisade.Client) -> None:
+        """Starts afresh, in case the token file now has a token with another name.
+
+        New sessions are not enough: the old client writes nothing until it has cancelled its unconfirmed writes, and
+        only the old name may cancel them.
+        """
+        with self._switching, suppress(ValueError, OSError):
+            if client is self._client:
+                self._client = palisade.Client(owner=self._name, **self._options)
+                client.close()
+
     def _items(self, path: str) -> dict[str, palisade.Item]:
-        items = manual.list_items(self._client, path, timeout=self._retry_timeout)
-        return {item.key[len(path) :]: item for item in items}
+        items = self._call(f"read {path}", lambda client, left: _list(client, path, left))
+        if item := items.get(self.initialize_path.removeprefix(path)):
+            self._system_id = item.value
+        return items
 
     def _cluster_of(self, items: Mapping[str, palisade.Item]) -> Cluster:
-        values = {name: item.value for name, item in items.items()}
+        values = _values(items)
         members = {
-            name: Member.from_node(item.modified, name, item.session_id, item.value)
+            name: Member.from_node(item.modified, name, item.session_id, values[key])
             for key, item in items.items()
             if (name := key.removeprefix(self._MEMBERS)) != key
         }
+        for member in members.values():
+            member.data.pop(READS_PACKED, None)
         leader = None
         if held := items.get(self._LEADER):
             leader = Leader(held.modified, held.session_id, members.get(held.value) or Member(-1, held.value, None, {}))
         config, failover, sync, history = map(items.get, (self._CONFIG, self._FAILOVER, self._SYNC, self._HISTORY))
         return Cluster(
             values.get(self._INITIALIZE),
-            ClusterConfig.from_node(config.modified, config.value) if config else None,
+            ClusterConfig.from_node(config.modified, values[self._CONFIG]) if config else None,
             leader,
             Status.from_node(values.get(self._STATUS) or values.get(self._LEADER_OPTIME)),
             list(members.values()),
-            Failover.from_node(failover.modified, failover.value) if failover else None,
-            SyncState.from_node(sync.modified, sync.value) if sync else SyncState.empty(),
-            TimelineHistory.from_node(history.modified, history.value) if history else None,
+            Failover.from_node(failover.modified, values[self._FAILOVER]) if failover else None,
+            SyncState.from_node(sync.modified, values[self._SYNC]) if sync else SyncState.empty(),
+            TimelineHistory.from_node(history.modified, values[self._HISTORY]) if history else None,
             _json(values.get(self._FAILSAFE)),
         )
 
@@ -182,34 +367,18 @@ class Palisade(AbstractDCS):
         return {group: self._cluster_of(items) for group, items in groups.items()}
 
     def _load_cluster(self, path: str, loader: Callable[[Any], Clusters]) -> Clusters:
-        try:
-            return loader(path)
-        except palisade.Error as error:
-            raise self._failure(f"read {path}", error) from error
-
-    def _failure(self, operation: str, error: palisade.Error) -> PalisadeError:
-        """Logs the cause, because Patroni does not."""
-        logger.error("%s", text := f"cannot {operation}: {error}")
-        return PalisadeError(text)
+        return loader(path)
 
     def _hold_leader(self, may_take_over: bool) -> bool:
-        """Renews the leader key, or creates it. An earlier session of this member may still own it."""
-        left = self._timer()
-        try:
-            session = self._leader_lease.renew(self._ttl, left)
-            item = manual.get_item(self._client, self.leader_path, timeout=left())
-            if item and item.session_id == session.id:
-                self._leadership = item.modified
-            elif item is None or (may_take_over and item.value == self._name):
-                guard = {self.leader_path: item.modified if item else 0}
-                key = {self.leader_path: self._name}
-                self._leadership = session.write(ephemeral=key, if_revision=guard, timeout=left())
-            else:
-                self._leadership = 0
-        except palisade.Conflict:
-            self._leadership = 0
-        except palisade.Error as error:
-            raise self._failure(f"hold {self.leader_path}", error) from error
+        """Renews the leader key, or creates it. With `may_take_over`, an earlier process of this member may own it."""
+        lease = self._leader_lease
+
+        def is_ours(item: palisade.Item) -> bool:
+            return item.value == self._name and (may_take_over or item.session_id == lease.writer)
+
+        self._leadership = self._call(
+            f"hold {self.leader_path}", lambda client, left: lease.hold(client, self._ttl, left, self._name, is_ours)
+        )
         return self._leadership != 0
 
     def attempt_to_acquire_leader(self) -> bool:
@@ -232,47 +401,68 @@ class Palisade(AbstractDCS):
     def _delete_leader(self, leader: Leader) -> bool:
         self._leadership = 0
         try:
-            item = manual.get_item(self._client, self.leader_path, timeout=self._retry_timeout)
-        except palisade.Error as error:
-            self._failure(f"delete {self.leader_path}", error)
+            item = self._items(self.leader_path).get("")
+        except PalisadeError:
             return False
         return bool(item and item.value == self._name and self._write(self.leader_path, None, item.modified))
 
     def touch_member(self, data: dict[str, Any]) -> bool:
         """Renews the member key, and stores `data` in the key if the data has changed."""
-        left, value = self._timer(ROUTINE), json.dumps(data, separators=(",", ":"))
+
+        def touch(client: palisade.Client, left: Timer) -> int:
+            value = self._pack(client, left, _text({**data, READS_PACKED: True}))
+            return self._member_lease.hold(client, self._ttl, left, value, lambda _: True)
+
+        return bool(self._try(self.member_path, touch, ROUTINE))
+
+    def _pack(self, client: palisade.Client, left: Timer, value: str, *, may_split: bool = False) -> str:
+        """Returns the text to store for a value, or raises `_TooLarge`."""
+        if _fits(value):
+            return value
+        if (size := len(value.encode())) > UNPACKED_MAX:
+            raise _TooLarge(f"the value has {size} bytes, and the limit is 2 MiB")
+        packed = PACKED + base64.b64encode(zlib.compress(value.encode(), 9)).decode()
+        if not (may_split or _fits(packed)):
+            raise _TooLarge(f"the compressed value has {len(packed)} bytes, and the limit is 16 KiB")
+        for name, item in _list(client, self.members_path, left).items():
+            if (self._ctl or name != self._name) and READS_PACKED not in (_json(_unpack(item.value)) or {}):
+                raise _TooLarge(f"member {name} cannot read values over 16 KiB; hint: upgrade palisade-patroni there")
+        return packed
+
+    def _try(self, key: str, write: Callable[[palisade.Client, Timer], int], part: float = 1.0) -> int:
+        """Returns the revision of a write, or 0 after a failure."""
         try:
-            session = self._member_lease.renew(self._ttl, left)
-            item = manual.get_item(self._client, self.member_path, timeout=left())
-            if item is None or (item.session_id, item.value) != (session.id, value):
-                guard = {self.member_path: item.modified if item else 0}
-                session.write(ephemeral={self.member_path: value}, if_revision=guard, timeout=left())
-        except palisade.Error as error:
-            self._failure(f"write {self.member_path}", error)
-            return False
-        return True
+            return self._call(f"write {key}", write, part)
+        except PalisadeError:
+            return 0
 
     def _write(
         self, key: str, value: str | None, version: int | None = None, *, as_leader: bool = False, part: float = 1.0
     ) -> int:
         """Sets a lasting key, or deletes a key if the value is None. Returns the revision, or 0 after a failure."""
-        left, guards = self._timer(part), {} if version is None else {key: int(version)}
+        guards = {} if version is None else {key: int(version)}
         if as_leader:
             # As a guard, 0 would let the write pass while there is no leader.
             if not (leadership := self._leadership):
                 logger.warning("cannot write %s: this member is not the leader", key)
                 return 0
             guards = {self.leader_path: leadership, **guards}
-        try:
-            session = self._member_lease.renew(self._ttl, left)
+
+        def write(client: palisade.Client, left: Timer) -> int:
+            session = self._member_lease.renew(client, self._ttl, left)
             if value is None:
                 return session.write(delete=[key], if_revision=guards, timeout=left())
-            return session.write(set={key: value}, if_revision=guards, timeout=left())
-        except palisade.Conflict as conflict:
-            logger.warning("cannot write %s: %s", key, conflict)
-        except palisade.Error as error:
-            self._failure(f"write {key}", error)
-        return 0
+            try:
+                text = self._pack(client, left, value)
+            except _TooLarge as error:
+                if key != self.status_path:
+                    raise
+                # Without the leader's current position, a replica that lags far behind could be promoted.
+                logger.error("omitting the positions of the slots from %s: %s", key, error)
+                text = self._pack(client, left, _text({**json.loads(value), "slots": None}))
+            return session.write(set={key: text}, if_revision=guards, timeout=left())
+
+        return self._try(key, write, part)
 
     def initialize(self, create_new: bool = True, sysid: str = "") -> bool:
         """Stores the system ID in the `initialize` key. With `create_new`, the key must not exist yet."""
@@ -290,7 +480,30 @@ class Palisade(AbstractDCS):
         if problem := _ttl_problem((_json(value) or {}).get("ttl")):
             logger.error("cannot write %s: %s", self.config_path, problem)
             return False
-        return bool(self._write(self.config_path, value, version))
+        return bool(self._try(self.config_path, lambda client, left: self._write_config(client, left, value, version)))
+
+    def _write_config(self, client: palisade.Client, left: Timer, value: str, version: int | None) -> int:
+        """Writes the parts first and the `config` key last, so that readers see one whole configuration."""
+        path, text, parts = self.client_path(""), self._pack(client, left, value, may_split=True), {}
+        before = _list(client, path, left)
+        if not _fits(text):
+            if version is None:
+                version = before[self._CONFIG].modified if self._CONFIG in before else 0
+            # A retry uses the same names, so failed attempts do not pile up.
+            prefix = f"{PARTS}{version}-{hashlib.sha256(text.encode()).hexdigest()[:16]}/"
+            parts = {f"{prefix}{at:07}": text[at : at + VALUE_MAX] for at in range(0, len(text), VALUE_MAX)}
+            text = prefix
+        session = self._member_lease.renew(client, self._ttl, left)
+        guard = {} if version is None else {self.config_path: int(version)}
+        for name in sorted(parts.keys() - before.keys()):
+            session.write(set={path + name: parts[name]}, if_revision=guard, timeout=left())
+        revision = session.write(set={self.config_path: text}, if_revision=guard, timeout=left())
+        # Any other writer of these parts has a guard that is now false. After a failure, the next change deletes them.
+        with suppress(palisade.Error):
+            for name in before.keys() - parts.keys():
+                if name.startswith(PARTS):
+                    session.write(delete=[path + name], timeout=left())
+        return revision
 
     def set_failover_value(self, value: str, version: int | None = None) -> bool:
         """Writes the `failover` key. If `version` is given, the key must have that revision."""
@@ -311,7 +524,11 @@ class Palisade(AbstractDCS):
         return bool(self._write(self.sync_path, None, version, as_leader=True))
 
     def set_history_value(self, value: str) -> bool:
-        """Writes the timeline history. This process must hold the leader key."""
+        """Writes as many of the newest timelines as fit into a key. This process must hold the leader key."""
+        if not _fits(value):
+            lines = json.loads(value)
+            sizes = accumulate(len(_text(line)) + 1 for line in reversed(lines))
+            value = _text(lines[-max(sum(size < VALUE_MAX for size in sizes), 1) :])
         return bool(self._write(self.history_path, value, as_leader=True, part=ROUTINE))
 
     def _write_leader_optime(self, last_lsn: str) -> bool:
@@ -327,8 +544,7 @@ class Palisade(AbstractDCS):
         """Deletes the keys of this Patroni cluster one by one, and returns whether all keys were deleted."""
         try:
             items = self._items(self.client_path("")).values()
-        except palisade.Error as error:
-            self._failure(f"delete {self.client_path('')}", error)
+        except PalisadeError:
             return False
         # Another session's key can be deleted only with its revision.
         deleted = [self._write(item.key, None, None if item.lasting else item.modified) for item in items]
@@ -349,14 +565,19 @@ class Palisade(AbstractDCS):
         """Wakes the loop when the leader or the configuration changes, and on a replica also when the status does."""
         seen = None
         while True:
+            client = self._client
             try:
-                for keys in self._client.follow(self.client_path("")):
+                for keys in client.follow(self.client_path("")):
                     leader = keys.get(self.leader_path)
                     status = None if leader == self._name else keys.get(self.status_path)
                     earlier, seen = seen, (leader, keys.get(self.config_path), status)
                     if earlier not in (None, seen):
                         self.event.set()
-                return
+            except palisade.Closed:
+                pass
             except palisade.Error as error:
                 logger.warning("cannot watch %s: %s", self.client_path(""), error)
                 time.sleep(self.loop_wait)
+                continue
+            if client is self._client:
+                return

@@ -17,18 +17,23 @@ import copy
 import hashlib
 import json
 import logging
+import sys
 import threading
 import time
+import traceback
 import uuid
 import zlib
 from collections import defaultdict
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import accumulate
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import palisade
 from palisade import manual
+from patroni import psycopg
+from patroni.config import Config
 from patroni.dcs import (
     AbstractDCS,
     Cluster,
@@ -39,12 +44,13 @@ from patroni.dcs import (
     Status,
     SyncState,
     TimelineHistory,
+    dcs_modules,
 )
 from patroni.exceptions import DCSError, PatroniFatalException
+from patroni.postgresql.config import parse_dsn, read_recovery_param_value
 from patroni.utils import parse_bool, parse_int
 
 if TYPE_CHECKING:
-    from patroni.config import Config
     from patroni.postgresql.mpp import AbstractMPP
 
 logger = logging.getLogger(__name__)
@@ -209,6 +215,8 @@ class Palisade(AbstractDCS):
         # The revision of the leader key when this process last held it, or 0.
         self._leadership = 0
         if not self._ctl:
+            if whole := _daemon_config():
+                _StartCheck(whole).wait(self)
             threading.Thread(target=self._follow, name="palisade-watch", daemon=True).start()
 
     @property
@@ -581,3 +589,101 @@ class Palisade(AbstractDCS):
                 continue
             if client is self._client:
                 return
+
+
+def _daemon_config() -> Config | None:
+    """The whole configuration, if Patroni's daemon is the caller. Patroni passes a store only its own section."""
+    configs = (frame.f_locals.get("config") for frame, _ in traceback.walk_stack(sys._getframe()))
+    return next((config for config in configs if isinstance(config, Config)), None)
+
+
+class _StartCheck:
+    """Holds Patroni back, before it touches PostgreSQL, if a switch-over from another store has gone wrong."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        # Remembered, because the next wrong step stops that server, and this replica lacks its latest commits.
+        self._upstream: str | None = None
+
+    def wait(self, store: AbstractDCS) -> None:
+        while True:
+            with suppress(DCSError):
+                if not (problem := self.problem(store.get_cluster())):
+                    return
+                logger.error('refusing to start: %s. See "Switch over from etcd" in the Palisade manual', problem)
+            time.sleep(1)
+
+    def problem(self, cluster: Cluster) -> str | None:
+        return self._copied_keys(cluster) or self._second_store(cluster) or self._primary_elsewhere(cluster)
+
+    def _copied_keys(self, cluster: Cluster) -> str | None:
+        for name, key in (("leader", cluster.leader), ("member", cluster.get_member(self._config["name"], False))):
+            if key and not key.session:
+                return f"the {name} key was copied, and never expires; hint: delete the keys with `patronictl remove`"
+        return None
+
+    def _second_store(self, cluster: Cluster) -> str | None:
+        """Patroni takes the first store that it can import, which may be a different store on another host."""
+        stores = (module.rpartition(".")[2] for module in dcs_modules())
+        other = next((name for name in stores if name != "palisade" and name in self._config), None)
+        if other and not cluster.config:
+            return f"both `{other}` and `palisade` are configured; hint: remove one, and restart Patroni"
+        return None
+
+    def _primary_elsewhere(self, cluster: Cluster) -> str | None:
+        """A replica that knows of no other member promotes itself without asking anybody."""
+        cached = self._config.dynamic_configuration
+        settings = (cluster.config.data if cluster.config else None) or cached
+        # A standby cluster is meant to follow a server outside its store.
+        is_standby_cluster = cached.get("standby_cluster") or settings.get("standby_cluster")
+        if cluster.leader or parse_bool(settings.get("pause")) or is_standby_cluster:
+            return None
+        known = {member.name for member in cluster.members}
+        if parse_bool(settings.get("failsafe_mode")):
+            known.update(cluster.failsafe or ())
+        if not self._upstream and known <= {self._config["name"]}:
+            self._upstream = self._live_upstream()
+        return self._upstream and (
+            f"this replica found its upstream server {self._upstream} running, but Palisade has no leader, "
+            "so it could become a second primary; hint: return to the old store, and pause the cluster first"
+        )
+
+    def _standby_settings(self) -> dict[str, str]:
+        """The settings that Patroni last wrote for PostgreSQL, or none if PostgreSQL is not a standby."""
+        section = self._config["postgresql"]
+        data = Path(section["data_dir"])
+        main = Path(section.get("config_dir") or data, section.get("config_base_name", "postgresql") + ".conf")
+        # PostgreSQL 12 replaced the second file with the first.
+        for mark in ("standby.signal", "recovery.conf"):
+            with suppress(OSError):
+                lines = (line for file in (main, data / mark) for line in file.read_text(errors="replace").splitlines())
+                parts = (line.partition("=") for line in lines)
+                return {name.strip(): read_recovery_param_value(value) or "" for name, _, value in parts}
+        return {}
+
+    def _live_upstream(self) -> str | None:
+        """The address that this replica last followed, if the server there is a primary or is streaming itself."""
+        settings = self._standby_settings()
+        source = parse_dsn(settings.get("primary_conninfo", "")) or {}
+        # A copy of a replica that starts under a new scope is meant to become a primary.
+        if "host" not in source or settings.get("cluster_name") != self._config["scope"]:
+            return None
+        section = self._config["postgresql"]
+        host, port = source["host"], source.get("port", "5432")
+
+        def ask(role: str, query: str, **options: str) -> object:
+            login = dict(section["authentication"].get(role, {}))
+            login.update(options, user=login.pop("username", None), host=host, port=port)
+            login["connect_timeout"] = max(self._config["retry_timeout"] // 3, 2)
+            with suppress(psycopg.Error), closing(psycopg.connect(**login)) as db, db.cursor() as cursor:
+                cursor.execute(query.encode())
+                return cursor.fetchall()[0][0]
+            return None
+
+        # pg_hba.conf always admits the first question, but only PostgreSQL 14 and newer can answer it.
+        is_live = ask("replication", "SHOW in_hot_standby", replication="1") == "off" or ask(
+            "superuser",
+            "SELECT NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')",
+            dbname=section.get("database", "postgres"),
+        )
+        return f"{host}:{port}" if is_live else None

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 import psutil
@@ -83,8 +83,8 @@ class Host:
             until(lambda: not pid_file.exists())
 
 
-@pytest.fixture
-def hosts(palisade_cluster):
+@contextmanager
+def two_hosts(url):
     initdb = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
     if not initdb:
         print("SKIPPED: PostgreSQL's server is not installed", file=sys.__stderr__)
@@ -92,7 +92,7 @@ def hosts(palisade_cluster):
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         if USER:
             shutil.chown(folder, USER["user"])
-        ports, common = free_ports(4), (Path(folder), str(Path(initdb).resolve().parent), palisade_cluster.url)
+        ports, common = free_ports(4), (Path(folder), str(Path(initdb).resolve().parent), url)
         hosts = Host("a", *common, *ports[:2]), Host("b", *common, *ports[2:])
         for host in hosts:
             stack.callback(host.kill)
@@ -100,6 +100,12 @@ def hosts(palisade_cluster):
         # pytest shows this after a failure.
         for host in hosts:
             print(host.log.read_text() if host.log.exists() else "")
+
+
+@pytest.fixture
+def hosts(palisade_cluster):
+    with two_hosts(palisade_cluster.url) as hosts:
+        yield hosts
 
 
 def test_the_primary_outlives_a_restart_of_patroni_and_is_replaced_after_its_death(hosts, palisade_client):

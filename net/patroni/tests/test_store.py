@@ -3,6 +3,7 @@
 import json
 import re
 import socket
+import subprocess
 from pathlib import Path
 
 import palisade
@@ -192,8 +193,17 @@ def test_an_invalid_configuration_stops_patroni_with_the_cause(member, section, 
         member("a", section, **settings)
 
 
-def test_the_section_in_the_manual_works(member, cluster):
-    page = (Path(__file__).parents[3] / "docs/clients/patroni.md").read_text()
+@pytest.fixture
+def page():
+    return (Path(__file__).parents[3] / "docs/clients/patroni.md").read_text()
+
+
+def test_the_check_in_the_manual_finds_the_store(page):
+    command = re.search(r"(?m)^python3 -c .*", page)[0]
+    assert subprocess.check_output(command, shell=True).endswith(b"patroni/dcs/palisade.py\n")
+
+
+def test_the_section_in_the_manual_works(member, cluster, page):
     text = re.sub(r"http://127.0.0.1:770\d", cluster.url, re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
     config = yaml.safe_load(text)
     assert member(config["name"], config["palisade"], scope=config["scope"]).take_leader()

@@ -5,6 +5,7 @@ import importlib.util
 import json
 import logging
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -37,6 +38,13 @@ def skip(why):
 def need(module):
     if not importlib.util.find_spec(module):
         skip(f"{module} is not installed")
+
+
+def snippet(page, words):
+    """The one code block of a page in docs/clients that contains these words."""
+    text = (ROOT.parents[1] / "docs/clients" / page).read_text()
+    (block,) = (block for block in re.findall(r"```\w+\n(.*?)```", text, re.DOTALL) if words in block)
+    return block
 
 
 def until(condition):

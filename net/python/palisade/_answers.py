@@ -197,7 +197,7 @@ def _names_guard(guards: Sequence[Json], problem: Json) -> bool:
 def _answers_batch(calls: Sequence[Request], answers: Any) -> bool:
     if type(answers) is not list or len(answers) != len(calls):
         return False
-    for call, item in zip(calls, answers, strict=True):
+    for call, item in zip(calls, answers):
         status = item.get("status") if type(item) is dict else None
         if type(status) is not int or not is_real(call, status, item.get("body"), True):
             return False

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Optional
 
 from ._answers import is_blocked
 from ._callers import Caller
@@ -19,7 +20,7 @@ from ._watch import Leaders
 PAUSE = 1.0
 TERM_PAUSE = 0.04
 
-OnLeader = Callable[[Leader | None], object]
+OnLeader = Callable[[Optional[Leader]], object]
 
 
 class Candidate:

@@ -6,7 +6,7 @@ import os
 import re
 import stat
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar, Union
 
 from ._errors import Failure, Unusable
 from ._io import BLOCKING, Signal, now, run
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 T = TypeVar("T")
-Path = str | os.PathLike[str]
+Path = Union[str, os.PathLike[str]]
 
 FILE_MAX = 4 * 1024 * 1024
 # How long a new client waits for a pipe, so that it can report wrong content. Afterwards its calls wait.

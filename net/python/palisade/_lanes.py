@@ -345,7 +345,7 @@ class _Flight(Race):
         request, failure = attempt.request, None
         if isinstance(request, Call):
             request.settle(attempt.answer)
-        for call, item in zip(request.parts, attempt.answer["answers"] if request.parts else (), strict=True):
+        for call, item in zip(request.parts, attempt.answer["answers"] if request.parts else ()):
             assert isinstance(call, Call)
             outcome = item["body"]
             if item["status"] >= 400:

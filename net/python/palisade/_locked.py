@@ -6,14 +6,14 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, Union
 
 L = TypeVar("L")
 
 # As in `<Account object at 0x7f3a>`.
 _ADDRESS = re.compile(r" at (0x[0-9a-fA-F]+)[>;,]")
 
-Name = str | Callable[..., str]
+Name = Union[str, Callable[..., str]]
 Arguments = tuple[tuple[object, ...], dict[str, Any]]
 
 

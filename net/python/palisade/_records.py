@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Union
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
 Json = dict[str, Any]
-Value = str | bytes
+Value = Union[str, bytes]
 Consistency = Literal["linearizable", "lease", "stale"]
 """How recent the result of a read must be.
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import functools
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypeVar, cast, overload
 
 from . import _reads
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
@@ -40,7 +41,12 @@ from ._writes import Write, revision_of, update_key
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-P = ParamSpec("P")
+if sys.version_info >= (3, 10):
+    from typing import Concatenate, ParamSpec
+
+    # Only annotations use these.
+    P = ParamSpec("P")
+
 S = TypeVar("S")
 T = TypeVar("T")
 V = TypeVar("V", bound=Value)

@@ -16,9 +16,10 @@ import asyncio
 import builtins
 import functools
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypeVar, cast, overload
 
 from . import _reads
 from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
@@ -54,6 +55,12 @@ from .sql import fenced_async as fenced
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+if sys.version_info >= (3, 10):
+    from typing import Concatenate, ParamSpec
+
+    # Only annotations use these.
+    P = ParamSpec("P")
+
 # Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [
     "Client", "Election", "Grant", "Job", "Lock", "Locked", "Locks", "Lost", "Registration", "Run", "Watch",
@@ -62,7 +69,6 @@ __all__ = [
     "read_note", "register", "runs", "update", "watch", "write",
 ]  # fmt: skip
 
-P = ParamSpec("P")
 S = TypeVar("S")
 T = TypeVar("T")
 V = TypeVar("V", bound=Value)

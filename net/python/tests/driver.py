@@ -416,7 +416,9 @@ class Asyncio(Driver):
             await lock.lost.wait()
 
     async def next(self, views):
-        return await anext(views, END)
+        async for view in views:
+            return view
+        return END
 
     async def body(self, run, fail, stop):
         if stop:

@@ -1,5 +1,7 @@
 """What holds for any input of the parsers. `test_parsers` tries seeded inputs, and `tests/fuzz/run` runs atheris."""
 
+from __future__ import annotations
+
 import os
 import random
 import re
@@ -15,7 +17,7 @@ STREAM = b": hello\n\nevent: row\ndata: a\ndata:  b\n\nid: 7\nretry: 1\nevent:li
 
 def pieces(draw: random.Random, data: bytes) -> list[bytes]:
     cuts = sorted(draw.sample(range(1, len(data)), min(max(len(data) - 1, 0), draw.choice((0, 1, 5, 1000)))))
-    return [data[start:end] for start, end in zip([0, *cuts], [*cuts, len(data)], strict=True)]
+    return [data[start:end] for start, end in zip([0, *cuts], [*cuts, len(data)])]
 
 
 def some_response(draw: random.Random) -> tuple[bytes, bytes, str]:

@@ -36,8 +36,9 @@ class Tasks(WithCluster, unittest.TestCase):
                     self.force(lock)
                     await asyncio.Event().wait()
             with self.assertRaises(palisade.LockLost):
-                async with contextlib.aclosing(rows()) as locks:
-                    self.force(await anext(locks))
+                async with contextlib.AsyncExitStack() as stack:
+                    stack.push_async_callback((locks := rows()).aclose)
+                    self.force(await locks.__anext__())
                     await asyncio.Event().wait()
 
         self.run_with(main, ttl=3)

@@ -257,7 +257,7 @@ class Transport(Programs, unittest.TestCase):
         self.assertTrue(palisade.Client(by_name, authorities=folder / "crt").get(large) == large)
         self.assertTrue(asyncio.run(palisade.aio.Client(by_name, authorities=folder / "crt").get(large)) == large)
         for start, encoding in [("# für uns\n", "utf-8"), ("\ufeff\n\ufeff", "utf-8"), ("\ufeff", "utf-16-le")]:
-            (folder / "saved").write_text(start + (folder / "crt").read_text(), encoding, newline="\r\n")
+            (folder / "saved").write_text(start + (folder / "crt").read_text().replace("\n", "\r\n"), encoding)
             self.assertEqual(palisade.Client(by_name, authorities=folder / "saved").get("k"), "k")
         for client in (palisade.Client(by_name), palisade.Client(by_address, authorities=folder / "crt")):
             with self.assertRaisesRegex(palisade.Unavailable, "not trusted"):

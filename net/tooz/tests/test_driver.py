@@ -1,60 +1,20 @@
 """What the suite of tooz does not cover: fences, losses, races, names and options."""
 
-import os
 import re
 import socket
 import subprocess
 import sys
-import time
-import uuid
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import palisade
 import pytest
 import tooz
+from support import PAGE, PATIENCE, evict, until
 from tooz import coordination
-
-# Far longer than anything takes. It only turns a hang into a failure.
-PATIENCE = 60
-
-
-def until(condition):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, "it never happened"
-        time.sleep(0.01)
-
-
-def evict(session_id):
-    command = [os.environ.get("PALISADE_BIN", "palisade"), "evict", session_id, "--reason", "a test"]
-    subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE)
-
-
-@pytest.fixture
-def namespace():
-    return uuid.uuid4().hex
-
-
-@pytest.fixture
-def start(url, namespace):
-    """Starts a member. Its TTL is an hour, so whatever is freed during a test was released."""
-    started = []
-
-    def start(member_id=b"a", url=url, **options):
-        driver = coordination.get_coordinator(url, member_id, **{"namespace": namespace, "timeout": 3600, **options})
-        driver.start()
-        started.append(driver)
-        return driver
-
-    yield start
-    with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda driver: driver.is_started and driver.stop(), started))
 
 
 def test_the_example_of_the_manual_runs(url):
-    page = (Path(__file__).parents[3] / "docs/clients/tooz.md").read_text()
-    source = re.search(r"```python\n(.*?)```", page, re.DOTALL)[1].replace("palisade://127.0.0.1:7701", url)
+    source = re.search(r"```python\n(.*?)```", PAGE, re.DOTALL)[1].replace("palisade://127.0.0.1:7701", url)
     printed = subprocess.check_output([sys.executable, "-c", source], text=True, timeout=PATIENCE)
     assert re.fullmatch(r"write with fence tooz/locks/volume-17@\d+/\d+\n\{b'host-1'\}\n", printed)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 import psycopg2
 import pytest
-from support import until
+from support import PATIENCE, until
 
 # The shortest that Patroni accepts.
 TIMES = {"ttl": 20, "loop_wait": 1, "retry_timeout": 8}
@@ -108,12 +108,19 @@ def hosts(palisade_cluster):
         yield hosts
 
 
-def test_the_primary_outlives_a_restart_of_patroni_and_is_replaced_after_its_death(hosts, palisade_client):
+def test_the_primary_outlives_a_restart_and_a_reload_and_is_replaced_after_its_death(hosts, palisade_client):
     a, b = hosts
 
     def leader():
         return palisade_client.get_item("/service/{test}/leader")
 
+    def renewed_in_a_new_session(before):
+        return until(lambda: (item := leader()) and item.session_id != before.session_id and item)
+
+    # On a busy machine, a restart takes longer than the shortest TTL.
+    config = json.loads(a.config.read_text())
+    config["bootstrap"]["dcs"].update(ttl=3600, retry_timeout=PATIENCE)
+    a.config.write_text(json.dumps(config))
     a.start()
     first = until(leader)
     b.start()
@@ -123,12 +130,17 @@ def test_the_primary_outlives_a_restart_of_patroni_and_is_replaced_after_its_dea
 
     a.kill_patroni()
     a.start()
-    second = until(lambda: (item := leader()).session_id != first.session_id and item)
-    assert (second.value, second.created) == ("a", first.created)
+    second = renewed_in_a_new_session(first)
+    a.config.write_text(json.dumps({**config, "palisade": {"url": [config["palisade"]["url"]]}}))
+    a.patroni.send_signal(signal.SIGHUP)
+    third = renewed_in_a_new_session(second)
+    assert (third.value, third.created) == ("a", first.created)
     assert a.query("SELECT pg_postmaster_start_time() WHERE NOT pg_is_in_recovery()") == started
     assert b.query("SELECT pg_is_in_recovery()") == (True,)
 
+    palisade_client.set("/service/{test}/config", json.dumps(TIMES))
+    renewed_in_a_new_session(third)
     a.kill()
     until(lambda: b.query("INSERT INTO t VALUES (2) RETURNING n"))
-    assert leader().value == "b"
+    assert until(leader).value == "b"
     assert b.query("SELECT array_agg(DISTINCT n) FROM t") == ([1, 2],)

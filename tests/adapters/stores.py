@@ -99,6 +99,15 @@ class Etcd(Store):
     def ctl(self, *arguments):
         return self.run("etcdctl", "--command-timeout=60s", *arguments)
 
+    def add_user(self, name, password):
+        """The first user turns authentication on."""
+        if "ETCDCTL_USER" not in self.environment:
+            self.ctl("user", "add", "root:root")
+            self.ctl("auth", "enable")
+            self.environment["ETCDCTL_USER"] = "root:root"
+        self.ctl("user", "add", f"{name}:{password}")
+        self.ctl("user", "grant-role", name, "root")
+
     def leader(self):
         """The leading node, or None."""
         states = zip(self.hosts, json.loads(self.ctl("endpoint", "status", "--write-out=json")), strict=True)
@@ -137,6 +146,26 @@ class Palisade(Store):
     def ctl(self, *arguments):
         endpoints = ",".join(f"{host}:{PEER_PORT}" for host in self.hosts.values())
         return self.run(PALISADE, f"--endpoints={endpoints}", "--credentials=ops", *arguments)
+
+    def leader(self):
+        """The leading node, or None."""
+        return json.loads(self.ctl("--json", "status").splitlines()[0])["leader"]
+
+    def add_token(self, name):
+        """Returns a new token, once every node accepts it."""
+        file = self.folder / "token.new"
+        line = self.run(PALISADE, "certs", "token", name, file)
+        token = file.read_text().strip()
+        self.tokens[token] = line
+        self._save_tokens()
+        for host in self.hosts.values():
+            self.run(PALISADE, f"--endpoints={host}:{PEER_PORT}", "--authorities=ca.crt", f"--token-file={file}", "ls")
+        file.unlink()
+        return token
+
+    def revoke_token(self, token):
+        del self.tokens[token]
+        self._save_tokens()
 
     def _save_tokens(self):
         (self.folder / "tokens.new").write_text("".join(self.tokens.values()))

@@ -13,6 +13,7 @@ coordinator.start(start_heart=True)
 lock = coordinator.get_lock(name.encode())
 lock.acquire()
 coordinator.join_partitioned_group(group.encode())
+print("ready", flush=True)
 while True:
     with suppress(tooz.ToozError):
         coordinator.run_watchers()

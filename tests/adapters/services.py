@@ -5,6 +5,7 @@ clean-up on the given `ExitStack`.
 """
 
 import json
+import select
 import shutil
 import signal
 import subprocess
@@ -44,8 +45,9 @@ class Tooz:
         self.url, self.group = f"{self.backend()}&timeout={TTL}", uuid.uuid4().hex
         for name in (f"{self.group}-{n}" for n in range(3)):
             command = [sys.executable, Path(__file__).with_name("agent.py"), self.url, self.group, name]
-            self.agents[name] = subprocess.Popen(command, stderr=self.log)
-        until(lambda: self.measure() == {"locks kept": 3, "members present": 3})
+            self.agents[name] = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=self.log)
+        until(lambda: all(select.select([agent.stdout], [], [], 0)[0] for agent in self.agents.values()))
+        assert self.measure() == {"locks kept": 3, "members present": 3}
 
     def member(self):
         return next(iter(self.agents.values()))
@@ -137,7 +139,7 @@ class Patroni:
         return [host for host in self.hosts if host.query("SELECT 1 WHERE NOT pg_is_in_recovery()")]
 
     def _count_primaries(self, ended):
-        while not ended.wait(0.5):
+        while not ended.wait(1):
             # A failover between two queries would look like two primaries, but not twice in a row.
             if (count := len(self._primaries())) < 2 or len(self._primaries()) == 2:
                 self.counts.add(count)

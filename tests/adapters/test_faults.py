@@ -4,7 +4,7 @@ import signal
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -27,6 +27,15 @@ def outlast_the_ttl():
     time.sleep(TTL + 10)
 
 
+@contextmanager
+def paused(*processes):
+    for process in processes:
+        process.send_signal(signal.SIGSTOP)
+    yield
+    for process in processes:
+        process.send_signal(signal.SIGCONT)
+
+
 def killed_leader(service):
     service.store.kill(until(service.store.leader))
     outlast_the_ttl()
@@ -34,10 +43,9 @@ def killed_leader(service):
 
 
 def short_outage(service):
-    service.store.kill()
-    # Longer than one cycle of Patroni, and far shorter than its `retry_timeout`.
-    time.sleep(3)
-    service.store.start()
+    # The nodes are paused, because a restart on a busy machine can outlast Patroni's `retry_timeout`.
+    with paused(*service.store.processes.values()):
+        time.sleep(5)
     outlast_the_ttl()
 
 
@@ -54,10 +62,9 @@ def changed_credentials(service):
 
 
 def paused_member(service):
-    member = service.member()
-    member.send_signal(signal.SIGSTOP)
-    until(service.is_member_replaced)
-    member.send_signal(signal.SIGCONT)
+    with paused(service.member()):
+        outlast_the_ttl()
+        until(service.is_member_replaced)
     outlast_the_ttl()
 
 

@@ -124,4 +124,5 @@ def test_palisade_is_never_worse_than_etcd(pairs, capsys):
             for host, pair in pairs.items():
                 for row in compare(*pair):
                     show(fault.__name__.replace("_", " "), host, *row)
-    assert not [row for row in rows if "WORSE" in row]
+            # The next fault needs services that have recovered.
+            assert not [row for row in rows if "WORSE" in row]

@@ -22,7 +22,9 @@ config.read("cinder.conf")
 host, url = Path.cwd().name, config["coordination"]["backend_url"]
 coordinator = coordination.get_coordinator(url, host.encode(), timeout=3600)
 coordinator.start(start_heart=True)
-coordinator.join_partitioned_group(b"workers")
+# No hash ring: on any backend, tooz's ring can miss a member that joins concurrently, and raises when that one leaves.
+coordinator.join_group_create(b"workers")
+coordinator.watch_leave_group(b"workers", lambda _: None)
 # The etcd driver has no elections, so a service's leader is the holder of a lock.
 leader, leads = coordinator.get_lock(b"leader"), False
 while not stopped.is_set():

@@ -1,8 +1,8 @@
 // Package palisadelock lets a Kubernetes controller elect its leader in Palisade instead of in a Kubernetes Lease. The
 // package provides a resource lock for client-go's leaderelection package, which controller-runtime also uses.
 //
-// Create a lock with [New], and pass the lock to client-go's leader elector. Candidates wait in Palisade's queue
-// instead of polling. The leader gets a fencing token from [Lock.Leadership].
+// Create a lock with [New], and pass the lock to client-go's leader elector. Candidates watch the election,
+// and compete as soon as it has no leader. The leader gets a fencing token from [Lock.Leadership].
 //
 // Do the leader's work under [Lock.Context], which ends when the leader's lease does. The context that the elector
 // provides ends later, possibly after another candidate has become the leader.
@@ -28,10 +28,12 @@ const othersLeaseSeconds = 365 * 24 * 60 * 60
 type Lock struct {
 	client        *palisade.Client
 	key, identity string
+	recheck       time.Duration // How often a standby asks without news, because a watch can lag or skip a short term.
 
 	mu       sync.Mutex
 	campaign *campaign // Nil unless the elector waits to lead.
 	term     *term     // The latest, or the first before it has begun.
+	upcoming *term     // The next to begin.
 }
 
 var _ resourcelock.Interface = (*Lock)(nil)
@@ -46,7 +48,8 @@ func New(client *palisade.Client, key, identity string) (*Lock, error) {
 		return nil, errors.New("palisadelock: the client, the election's key and the identity are required; " +
 			"hint: use the pod's name as the identity")
 	}
-	return &Lock{client: client, key: key, identity: identity, term: newTerm()}, nil
+	first := newTerm()
+	return &Lock{client: client, key: key, identity: identity, recheck: 4 * time.Second, term: first, upcoming: first}, nil
 }
 
 // Leadership returns this candidate's most recent leadership, or nil if the candidate has never led. Use the result to
@@ -61,9 +64,19 @@ func (l *Lock) Leadership() *palisade.Leadership {
 //
 // The context checks the clock on every call of Done or Err. If a paused process resumes after its lease has run out,
 // the context has therefore already ended. After a loss, [context.Cause] returns an error that matches
-// [palisade.ErrLost].
+// [palisade.ErrLost]. It is also a loss if the elector fails to renew the leadership.
+//
+// To campaign again, run each elector under a new context from this method. When the elector and your work have
+// returned, call that context's cancel function. Only then does Context move on from an ended leadership to the next,
+// so that the old leader's work cannot get a live context.
 func (l *Lock) Context(parent context.Context) (context.Context, context.CancelFunc) {
-	return l.latest().context(parent)
+	l.mu.Lock()
+	t := l.term
+	if t.isFinished() {
+		t = l.upcoming
+	}
+	l.mu.Unlock()
+	return t.context(parent)
 }
 
 func (l *Lock) latest() *term {
@@ -74,8 +87,8 @@ func (l *Lock) latest() *term {
 
 // Get returns the election record. The elector calls this method.
 //
-// If this candidate is not the leader, Get joins the queue, and blocks until this candidate is elected or there is a
-// new leader to report. The elector therefore learns that it has won without waiting for its RetryPeriod.
+// If this candidate is not the leader, Get blocks until this candidate is elected or there is a new leader to report.
+// The elector therefore takes over without waiting for its RetryPeriod.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	record, err := l.next(ctx)
 	if err != nil {
@@ -90,43 +103,31 @@ func (l *Lock) next(ctx context.Context) (record resourcelock.LeaderElectionReco
 	if c == nil {
 		return record, err
 	}
-	select {
-	case leader := <-c.leaders:
-		record.HolderIdentity, record.LeaseDurationSeconds = leader.Value, othersLeaseSeconds
-		if record.LeaderTransitions = int(leader.Epoch); leader.Value == "" {
-			record.HolderIdentity = leader.Owner + "/" + leader.SessionID // An empty identity would mean a vacancy.
-		}
-		return record, nil
-	case <-c.elected:
-		return record, nil // The elector takes a vacancy by Update.
-	case <-c.ctx.Done():
-		return record, context.Cause(c.ctx)
-	case <-ctx.Done():
-		return record, context.Cause(ctx)
+	leader, err := l.await(ctx, c)
+	if leader == nil {
+		return record, err // The elector takes a vacancy by Update.
 	}
+	record.HolderIdentity, record.LeaseDurationSeconds = leader.Value, othersLeaseSeconds
+	if record.LeaderTransitions = int(leader.Epoch); leader.Value == "" {
+		record.HolderIdentity = leader.Owner + "/" + leader.SessionID // An empty identity would mean a vacancy.
+	}
+	return record, nil
 }
 
-// join returns the campaign to wait for. To an elector that leads, it returns its record or its loss instead.
-func (l *Lock) join(ctx context.Context) (_ *campaign, own resourcelock.LeaderElectionRecord, _ error) {
+// join returns the campaign to wait for. To an elector that has won, it returns its record or its loss instead.
+func (l *Lock) join(ctx context.Context) (_ *campaign, vacancy resourcelock.LeaderElectionRecord, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if ctx.Err() != nil {
-		return nil, own, context.Cause(ctx)
-	}
-	if leadership := l.term.leadership.Load(); leadership != nil {
-		err := leadership.Err()
-		if err == nil {
-			return nil, l.term.record, nil
-		}
-		// Only a renewal has so near a deadline. If it won a new leadership, the elector would not restart its work.
-		if deadline, has := ctx.Deadline(); has && time.Until(deadline) <= l.term.patience() {
-			return nil, own, err
-		}
+	if leads, err := l.term.leads(ctx); leads || err != nil {
+		return nil, l.term.record, err
 	}
 	if l.campaign == nil || l.campaign.ctx.Err() != nil {
 		l.campaign = l.startCampaign(ctx)
 	}
-	return l.campaign, own, nil
+	if l.campaign.leadership != nil {
+		return nil, vacancy, nil
+	}
+	return l.campaign, vacancy, nil
 }
 
 // Create passes the record to [Lock.Update]. Create exists only to implement [resourcelock.Interface]: the elector does
@@ -142,24 +143,19 @@ func (l *Lock) Create(ctx context.Context, record resourcelock.LeaderElectionRec
 // background.
 func (l *Lock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	if record.HolderIdentity == "" {
-		if leadership := l.Leadership(); leadership != nil {
-			return leadership.Resign(ctx)
-		}
-		return nil
+		return l.latest().release(ctx)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if c := l.campaign; c != nil {
-		return l.begin(c, record)
+		return l.accept(ctx, c, record)
 	}
-	return l.term.renew(record)
+	return l.term.renew(ctx, record)
 }
 
-// begin starts a term with what the campaign has won.
-func (l *Lock) begin(c *campaign, record resourcelock.LeaderElectionRecord) error {
-	select {
-	case <-c.elected:
-	default:
+// accept starts a term with what the campaign has won.
+func (l *Lock) accept(ctx context.Context, c *campaign, record resourcelock.LeaderElectionRecord) error {
+	if c.leadership == nil {
 		return fmt.Errorf("palisadelock: %s is not the leader of %q", l.identity, l.key)
 	}
 	// Unless the campaign is told that the leadership is taken, its end resigns, so that the next candidate can lead.
@@ -171,11 +167,13 @@ func (l *Lock) begin(c *campaign, record resourcelock.LeaderElectionRecord) erro
 	if !c.keep() {
 		return context.Cause(c.ctx)
 	}
-	if l.term.leadership.Load() != nil {
-		l.term = newTerm()
-	}
-	l.term.begin(c.leadership, record)
+	l.beginTerm(ctx, c.leadership, record)
 	return nil
+}
+
+func (l *Lock) beginTerm(ctx context.Context, won *palisade.Leadership, record resourcelock.LeaderElectionRecord) {
+	l.term, l.upcoming = l.upcoming, newTerm()
+	l.term.begin(ctx, won, record)
 }
 
 // RecordEvent does nothing, because the election has no Kubernetes object to record events on.

@@ -30,22 +30,18 @@ func check(t testing.TB, err error) {
 
 func program() string { return cmp.Or(os.Getenv("PALISADE_BIN"), "palisade") }
 
-func start(t testing.TB) *palisadetest.Cluster {
-	if _, err := exec.LookPath(program()); err != nil {
-		fmt.Println("SKIPPED", t.Name()+": PALISADE_BIN names no program")
-		t.SkipNow()
-	}
-	return palisadetest.Start(t)
-}
-
-func awaitWaiters(t testing.TB, cluster *palisadetest.Cluster, want int) {
-	t.Helper()
-	for {
-		state, err := cluster.Client.Describe(background, key)
-		if check(t, err); state.Waiting == want {
-			return
+func need(t testing.TB, programs ...string) {
+	for _, name := range programs {
+		if _, err := exec.LookPath(name); err != nil {
+			fmt.Println("SKIPPED", t.Name()+":", name, "is not installed")
+			t.SkipNow()
 		}
 	}
+}
+
+func start(t testing.TB) *palisadetest.Cluster {
+	need(t, program())
+	return palisadetest.Start(t)
 }
 
 // An elector is client-go's, running in this process.
@@ -60,7 +56,12 @@ type elector struct {
 func newLock(t *testing.T, cluster *palisadetest.Cluster, identity string) *Lock {
 	lock, err := New(cluster.NewClient(t, palisade.Config{TTL: time.Hour}), key, identity)
 	check(t, err)
+	lock.recheck = time.Hour // Only the watch can tell of a vacancy.
 	return lock
+}
+
+func heldBy(identity string) resourcelock.LeaderElectionRecord {
+	return resourcelock.LeaderElectionRecord{HolderIdentity: identity, LeaseDurationSeconds: 1800}
 }
 
 // patient has times that no test can wait out.
@@ -102,6 +103,13 @@ func (e *elector) sees(t *testing.T, want string) {
 	}
 }
 
+func isLost(t *testing.T, ctx context.Context) {
+	t.Helper()
+	if cause := context.Cause(ctx); !errors.Is(cause, palisade.ErrLost) {
+		t.Fatal("the context does not report a loss:", cause)
+	}
+}
+
 func TestReleaseOnCancelEndsTheContextAndThenPassesTheLeadOn(t *testing.T) {
 	cluster, config := start(t), patient
 	config.ReleaseOnCancel = true
@@ -111,9 +119,7 @@ func TestReleaseOnCancelEndsTheContextAndThenPassesTheLeadOn(t *testing.T) {
 	a := run(t, lock, config)
 	leading := <-a.led
 	b := run(t, newLock(t, cluster, "b"), config)
-	awaitWaiters(t, cluster, 1)
 	c := run(t, newLock(t, cluster, "c"), config)
-	awaitWaiters(t, cluster, 2)
 	b.sees(t, "a")
 	c.sees(t, "a")
 	if leading.Err() != nil || early.Err() != nil || b.Leadership() != nil {
@@ -121,18 +127,20 @@ func TestReleaseOnCancelEndsTheContextAndThenPassesTheLeadOn(t *testing.T) {
 	}
 
 	a.cancel()
-	<-b.led
+	select {
+	case <-b.led:
+	case <-c.led:
+		b, c = c, b
+	}
 	for _, ctx := range []context.Context{leading, early} {
-		if cause := context.Cause(ctx); !errors.Is(cause, palisade.ErrReleased) {
+		if cause := context.Cause(ctx); cause != palisade.ErrReleased {
 			t.Fatal("the context of the old leader:", cause)
 		}
 	}
 	if b.Leadership().Epoch <= a.Leadership().Epoch {
 		t.Fatal("the fence has not risen")
 	}
-	c.sees(t, "b")
-	c.stop()
-	awaitWaiters(t, cluster, 0)
+	c.sees(t, b.identity)
 }
 
 func TestAnElectorThatStopsWithoutAReleaseLeadsOnlyForItsLeaseDuration(t *testing.T) {
@@ -141,9 +149,7 @@ func TestAnElectorThatStopsWithoutAReleaseLeadsOnlyForItsLeaseDuration(t *testin
 	leading := <-a.led
 	a.stop()
 	<-run(t, newLock(t, cluster, "b"), patient).led
-	if leading.Err() == nil {
-		t.Fatal("the context of the old leader has not ended")
-	}
+	isLost(t, leading)
 }
 
 func TestALostLeaderStopsBeforeItLeadsAgain(t *testing.T) {
@@ -164,12 +170,84 @@ func TestALostLeaderStopsBeforeItLeadsAgain(t *testing.T) {
 	}
 }
 
+func TestAnElectorCampaignsAgainOnceItsContextIsCanceled(t *testing.T) {
+	cluster := start(t)
+	for _, releases := range []bool{false, true} {
+		lock, config, led := newLock(t, cluster, "a"), patient, make(chan *palisade.Leadership, 1)
+		config.Lock, config.ReleaseOnCancel = lock, releases
+		config.Callbacks.OnStoppedLeading = func() {}
+		config.Callbacks.OnStartedLeading = func(context.Context) {
+			leadership := lock.Leadership()
+			led <- leadership
+			resign(leadership)
+		}
+		reused, err := leaderelection.NewLeaderElector(config)
+		check(t, err)
+		var previous *palisade.Leadership
+		for round := range 3 {
+			ctx, cancel := lock.Context(background)
+			if check(t, ctx.Err()); lock.Leadership() != previous {
+				t.Fatal("the most recent leadership is forgotten")
+			}
+			reused.Run(ctx)
+			previous = <-led
+			for range 2 {
+				late, cancelLate := lock.Context(background)
+				if late.Err() == nil {
+					t.Fatal("the old leader's work gets a live context in round", round)
+				}
+				cancelLate()
+			}
+			cancel()
+		}
+	}
+}
+
+func TestAReleaseIsALossOnlyIfTheLatestRenewalFailed(t *testing.T) {
+	cluster := start(t)
+	for _, recovers := range []bool{true, false} {
+		lock := newLock(t, cluster, "a")
+		ctx, cancel := lock.Context(background)
+		defer cancel()
+		_, _, err := lock.Get(ctx)
+		check(t, err)
+		check(t, lock.Update(ctx, heldBy("a")))
+		if lock.Update(ctx, resourcelock.LeaderElectionRecord{HolderIdentity: "a", LeaseDurationSeconds: 3600}) == nil {
+			t.Fatal("a renewal outlasts the session")
+		}
+		if recovers {
+			check(t, lock.Update(ctx, heldBy("a")))
+		}
+		_ = lock.Update(ctx, heldBy(""))
+		if cause := context.Cause(ctx); cause == nil || errors.Is(cause, palisade.ErrLost) == recovers {
+			t.Fatal("recovers:", recovers, "cause:", cause)
+		}
+	}
+}
+
+func TestAStandbyTakesAVacancyThatItsWatchHasMissed(t *testing.T) {
+	cluster := start(t)
+	old, err := cluster.Client.Campaign(background, key, "old")
+	check(t, err)
+	lock, unwatched := newLock(t, cluster, "a"), &campaign{ctx: background}
+	lock.recheck = 10 * time.Millisecond
+	time.AfterFunc(time.Second, func() { resign(old) })
+	_, err = lock.await(background, unwatched)
+	check(t, err)
+	check(t, unwatched.leadership.Err())
+}
+
 func TestANamesakeOfTheLeaderWaitsForItsTurn(t *testing.T) {
 	cluster := start(t)
 	old, err := cluster.Client.Campaign(background, key, "a")
 	check(t, err)
-	a := run(t, newLock(t, cluster, "a"), patient)
-	awaitWaiters(t, cluster, 1)
+	lock := newLock(t, cluster, "a")
+	brief, cancel := context.WithTimeout(background, time.Second)
+	defer cancel()
+	if record, _, err := lock.Get(brief); err == nil {
+		t.Fatal("the elector is told of", record)
+	}
+	a := run(t, lock, patient)
 	check(t, old.Proclaim(background, "renamed"))
 	a.sees(t, "renamed")
 	check(t, old.Resign(background))

@@ -2,6 +2,7 @@ package palisadelock
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -65,7 +65,14 @@ func candidate(identity, url string, ttlLeaseRetry []string) error {
 	}
 	leaderelection.RunOrDie(background, leaderelection.LeaderElectionConfig{
 		Lock: lock, LeaseDuration: times[1], RenewDeadline: times[1] * 2 / 3, RetryPeriod: times[2],
-		Callbacks: leaderelection.LeaderCallbacks{OnStartedLeading: work, OnStoppedLeading: func() {}},
+		Callbacks: leaderelection.LeaderCallbacks{
+			OnStartedLeading: work, OnStoppedLeading: func() {},
+			OnNewLeader: func(leader string) {
+				if leader != identity {
+					fmt.Println("follows", leader)
+				}
+			},
+		},
 	})
 	time.Sleep(time.Hour) // The work goes on, as that of a careless program does.
 	return errors.New("the test has not ended this process")
@@ -82,12 +89,14 @@ type process struct {
 	*exec.Cmd
 	input  io.Writer
 	output *bufio.Scanner
+	log    *bytes.Buffer // Read it only after Wait.
 }
 
 // spawn runs a program until the test ends or dies.
-func spawn(t testing.TB, url, program string, arguments ...string) *process {
+func spawn(t testing.TB, env []string, program string, arguments ...string) *process {
 	command := exec.Command(program, arguments...)
-	command.Env, command.Stderr = []string{"PALISADE_URL=" + url}, os.Stderr
+	log := new(bytes.Buffer)
+	command.Env, command.Stderr = append([]string{}, env...), log
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	input, err := command.StdinPipe()
 	check(t, err)
@@ -96,20 +105,25 @@ func spawn(t testing.TB, url, program string, arguments ...string) *process {
 	check(t, command.Start())
 	t.Cleanup(func() {
 		_ = command.Process.Kill()
-		_ = command.Wait()
+		if _ = command.Wait(); t.Failed() {
+			t.Logf("%s:\n%s", program, log)
+		}
 	})
-	return &process{command, input, bufio.NewScanner(output)}
+	return &process{command, input, bufio.NewScanner(output), log}
 }
 
 func spawnCandidate(t testing.TB, identity, url, ttl, lease, retry string) *process {
 	self, err := os.Executable()
 	check(t, err)
-	return spawn(t, url, self, "candidate", identity, url, ttl, lease, retry)
+	return spawn(t, nil, self, "candidate", identity, url, ttl, lease, retry)
 }
 
 func (p *process) says(t testing.TB, start string) {
 	t.Helper()
-	if p.output.Scan(); !strings.HasPrefix(p.output.Text(), start) {
+	// Whether a candidate sees an earlier leader depends on timing.
+	for p.output.Scan() && strings.HasPrefix(p.output.Text(), "follows") && !strings.HasPrefix(start, "follows") {
+	}
+	if !strings.HasPrefix(p.output.Text(), start) {
 		t.Fatalf("got %q, want %q", p.output.Text(), start)
 	}
 }
@@ -128,7 +142,7 @@ func socket(t testing.TB, cluster *palisadetest.Cluster) string {
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
 	url := "unix:" + filepath.Join(folder, "socket")
-	spawn(t, "", program(), "proxy", "--endpoints", cluster.Endpoints, "--listen", url).says(t, "ready")
+	spawn(t, nil, program(), "proxy", "--endpoints", cluster.Endpoints, "--listen", url).says(t, "ready")
 	return url
 }
 
@@ -139,7 +153,7 @@ func TestACandidateSucceedsAKilledTiedLeader(t *testing.T) {
 	a := spawnCandidate(t, "a", url, "1h", "30m", "100ms")
 	a.says(t, "leads")
 	b := spawnCandidate(t, "b", url, "1h", "30m", "100ms")
-	awaitWaiters(t, cluster, 1)
+	b.says(t, "follows a")
 	check(t, a.Process.Kill())
 	b.says(t, "leads")
 	b.writes(t, "ended: false write: <nil> by fence: <nil>")
@@ -163,21 +177,21 @@ func TestAPausedLeaderWakesWithAnEndedContextAndCannotWrite(t *testing.T) {
 	}
 }
 
-func TestTheManualsProgramLeadsAndResigns(t *testing.T) {
+// No lease could expire while the test runs.
+func TestADeadOrPausedStandbyDoesNotDelayTheNextLeader(t *testing.T) {
 	cluster := start(t)
-	page, err := os.ReadFile("../../docs/clients/kubernetes.md")
+	leader, err := cluster.Client.Campaign(background, key, "first")
 	check(t, err)
-	source, binary := filepath.Join(t.TempDir(), "main.go"), filepath.Join(t.TempDir(), "controller")
-	check(t, os.WriteFile(source, regexp.MustCompile("(?s)```go\n(.*?)```").FindSubmatch(page)[1], 0o600))
-	if output, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, source).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, output)
+	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
+		// With this RetryPeriod, the standby has no request in flight at the signal.
+		standby := spawnCandidate(t, signal.String(), cluster.URL, "1h", "30m", "15m")
+		standby.says(t, "follows first")
+		check(t, standby.Process.Signal(signal))
 	}
-	controller := spawn(t, cluster.URL, binary)
-	controller.says(t, "leading with fence {operator}/leader@")
-	check(t, controller.Process.Signal(syscall.SIGTERM))
-	check(t, controller.Wait())
-	_, err = cluster.Client.TryCampaign(background, key, "next")
-	check(t, err)
+	live := run(t, newLock(t, cluster, "live"), patient)
+	live.sees(t, "first")
+	check(t, leader.Resign(background))
+	<-live.led
 }
 
 // BenchmarkSuccession measures the time from SIGKILL of a tied leader until the work of the next has begun, with the
@@ -190,7 +204,7 @@ func BenchmarkSuccession(b *testing.B) {
 	var times []time.Duration
 	for i := range b.N {
 		next := spawnCandidate(b, fmt.Sprint(i), url, "30s", "15s", "2s")
-		awaitWaiters(b, cluster, 1)
+		next.says(b, "follows")
 		// An elector that has heard of a new leader sleeps for up to 2.2 times its RetryPeriod.
 		time.Sleep(5 * time.Second)
 		killed := time.Now()

@@ -14,12 +14,15 @@ import (
 // A term is one leadership, as the elector uses it. Contexts can be tied to it before it begins.
 type term struct {
 	leadership atomic.Pointer[palisade.Leadership] // Nil until the term begins.
+	failure    atomic.Pointer[error]               // Why the latest renewal failed, if it did.
+	loss       atomic.Pointer[error]               // Set before a resignation that the program has not asked for.
 	ended      context.Context
 	end        context.CancelFunc
 
 	// Under the lock's mutex.
 	record    resourcelock.LeaderElectionRecord
-	abandoned *time.Timer // Resigns for an elector that has stopped, whose session the client would go on renewing.
+	abandoned *time.Timer  // Resigns for an elector that has stopped, whose session the client would go on renewing.
+	canceled  *atomic.Bool // If the elector runs under a context of this term: whether the program has canceled it.
 }
 
 func newTerm() *term {
@@ -28,24 +31,83 @@ func newTerm() *term {
 	return t
 }
 
-func (t *term) begin(leadership *palisade.Leadership, record resourcelock.LeaderElectionRecord) {
-	t.record = record
-	t.abandoned = time.AfterFunc(t.patience(), func() { resign(leadership) })
+func (t *term) begin(ctx context.Context, leadership *palisade.Leadership, record resourcelock.LeaderElectionRecord) {
+	t.remember(ctx, record)
 	t.leadership.Store(leadership)
+	t.abandoned = time.AfterFunc(t.patience(), func() { t.lose(errors.New("the LeaseDuration has passed")) })
 	context.AfterFunc(leadership.Context(), t.end)
 }
 
-func (t *term) renew(record resourcelock.LeaderElectionRecord) error {
+func (t *term) renew(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	leadership := t.leadership.Load()
 	if leadership == nil {
 		return errors.New("palisadelock: this candidate has not campaigned yet; hint: call Get first")
 	}
 	if err := outlasts(leadership, record); err != nil {
+		t.failure.Store(&err)
 		return err
 	}
-	t.record = record
+	t.failure.Store(nil)
+	t.remember(ctx, record)
 	t.abandoned.Reset(t.patience())
 	return nil
+}
+
+func (t *term) remember(elector context.Context, record resourcelock.LeaderElectionRecord) {
+	t.record = record
+	t.canceled, _ = elector.Value(t).(*atomic.Bool)
+}
+
+// release serves ReleaseOnCancel, which the elector also applies when it gives up on renewing.
+func (t *term) release(ctx context.Context) error {
+	if failure := t.failure.Load(); failure != nil {
+		t.lose(*failure) // Waiting for a cluster that is down would keep the program from exiting.
+		return t.err()
+	}
+	if leadership := t.leadership.Load(); leadership != nil {
+		return leadership.Resign(ctx)
+	}
+	return nil
+}
+
+// lose resigns for an elector that has not renewed the leadership.
+func (t *term) lose(why error) {
+	if leadership := t.leadership.Load(); leadership.Err() == nil {
+		loss := fmt.Errorf("%w: the elector did not renew %q (%v)", palisade.ErrLost, leadership.Key, why)
+		t.loss.Store(&loss)
+		resign(leadership)
+	}
+}
+
+// err is nil until the term has ended.
+func (t *term) err() error {
+	leadership := t.leadership.Load()
+	if leadership == nil {
+		return nil
+	}
+	err := leadership.Err()
+	if loss := t.loss.Load(); err != nil && loss != nil {
+		return fmt.Errorf("%w; %w", *loss, err)
+	}
+	return err
+}
+
+// leads tells whether the term is running. If it is not, the elector may campaign unless there is an error.
+func (t *term) leads(elector context.Context) (bool, error) {
+	if elector.Err() != nil || t.leadership.Load() == nil {
+		return false, context.Cause(elector)
+	}
+	err := t.err()
+	// Only a renewal has so near a deadline. If it won a new leadership, the elector would not restart its work.
+	if deadline, has := elector.Deadline(); has && time.Until(deadline) <= t.patience() {
+		return err == nil, err
+	}
+	return err == nil, nil
+}
+
+// isFinished tells whether the term has ended, and the program has no further use for it.
+func (t *term) isFinished() bool {
+	return t.canceled != nil && t.canceled.Load() && t.err() != nil
 }
 
 // patience is at least the elector's LeaseDuration, which a record rounds down to seconds.
@@ -65,14 +127,16 @@ func outlasts(leadership *palisade.Leadership, record resourcelock.LeaderElectio
 }
 
 func (t *term) context(parent context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(parent)
+	canceled := new(atomic.Bool)
+	ctx, cancel := context.WithCancelCause(context.WithValue(parent, t, canceled))
 	check := func() {
-		if leadership := t.leadership.Load(); leadership != nil && leadership.Err() != nil {
-			cancel(leadership.Err())
+		if err := t.err(); err != nil {
+			cancel(err)
 		}
 	}
 	stop := context.AfterFunc(t.ended, check)
 	return checkedContext{ctx, check}, func() {
+		canceled.Store(true)
 		stop()
 		cancel(nil)
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"os"
 	"syscall"
 	"time"
@@ -20,9 +19,11 @@ func work(ctx context.Context, _ any) error {
 		return err
 	}
 	defer witness.Close()
-	if err := syscall.Flock(int(witness.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		_, failure := witness.WriteString(os.Getenv("POD") + " is a second leader\n")
-		return errors.Join(err, failure)
+	if syscall.Flock(int(witness.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+		// The pod keeps running, so that the rollout ends and the test can report this.
+		if _, err := witness.WriteString(os.Getenv("POD") + " is a second leader\n"); err != nil {
+			return err
+		}
 	}
 	config, err := clientcmd.BuildConfigFromFlags("", os.Getenv("KUBECONFIG"))
 	if err != nil {

@@ -17,7 +17,7 @@ use core::fmt;
 /// | 5 | client names, the access policy, and snapshots of format 3 |
 /// | 6 | force-released locks that are kept on record until released, changeable limits, pools, offers and stops of job runs, dates, and snapshots of format 4 |
 /// | 7 | digests of finished writes, reusable tokens of unused sessions, a record of the longest TTL, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
-/// | 8 | acquires that register their resource, budgets for the records of free keys, a record of pauses and drains, details for the history, and snapshots of format 6 |
+/// | 8 | acquires that register their resource, budgets for the records of free keys, a record of pauses and drains, details for the history, tags in the access policy, and snapshots of format 6 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -55,6 +55,8 @@ impl ClusterVersion {
     /// The first version that records pauses and drains, a release after the maximum hold time, and the outage in which a
     /// session expired.
     pub const DETAILS: ClusterVersion = ClusterVersion::REGISTERING;
+    /// The first version in which a key prefix in the access policy can contain a tag.
+    pub const TAGGED_PREFIXES: ClusterVersion = ClusterVersion::REGISTERING;
     /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::REGISTERING;
 }

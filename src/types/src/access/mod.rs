@@ -98,8 +98,8 @@ pub struct Rule {
     pub who: Vec<String>,
     /// The actions that these clients are allowed.
     pub may: Vec<Verb>,
-    /// The key prefixes that the rule covers. A prefix can use the `{part}` placeholders of `who`. The empty prefix
-    /// covers all keys.
+    /// The key prefixes that the rule covers. A prefix can use the `{part}` placeholders of `who`. Any other text in
+    /// braces is a tag of the key. The empty prefix covers all keys.
     pub keys: Vec<String>,
 }
 
@@ -187,8 +187,9 @@ impl Document {
         for (at, rule) in rules.iter().enumerate() {
             pattern::check_rule(rule).map_err(|why| DocumentError::Rule(at + 1, why))?;
         }
+        let defined = pattern::parts_of(rules.iter().flat_map(|rule| &rule.who));
         for (at, limit) in limits.iter().enumerate() {
-            pattern::check_limit(limit).map_err(|why| DocumentError::Limit(at + 1, why))?;
+            pattern::check_limit(limit, &defined).map_err(|why| DocumentError::Limit(at + 1, why))?;
         }
         let document = Document { rules, limits };
         match document.to_bytes().len() {
@@ -197,9 +198,13 @@ impl Document {
         }
     }
 
-    /// The lowest cluster version that accepts this policy. A name with several placeholders needs a later version than
-    /// a name with one.
+    /// The lowest cluster version that accepts this policy. A name with several placeholders, and a prefix with a tag,
+    /// need later versions than other policies.
     pub fn version(&self) -> ClusterVersion {
+        let mut limited = self.limits.iter().filter_map(|limit| limit.prefix.as_ref());
+        if self.rules.iter().any(pattern::names_a_tag) || limited.any(|prefix| prefix.contains('{')) {
+            return ClusterVersion::TAGGED_PREFIXES;
+        }
         let (rules, limits) =
             (self.rules.iter().map(|rule| &rule.who), self.limits.iter().map(|limit| &limit.who));
         match rules.chain(limits).flatten().any(|name| pattern::has_several_holes(name)) {

@@ -1,5 +1,6 @@
 //! Patterns of names, prefixes that use a part of a name, and what makes either wrong.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -58,15 +59,47 @@ pub(super) fn fit<'a>(pattern: &'a str, name: &'a str) -> Option<Filling<'a>> {
     (pattern == rest).then_some(filling)
 }
 
-/// A prefix with its parts filled in.
-pub(super) fn fill(mut prefix: &str, filling: &Filling<'_>) -> String {
-    let mut filled = String::new();
-    while let Some((before, part, after)) = around_part(prefix) {
-        filled.push_str(before);
-        filled.extend(filling.iter().find(|(hole, _)| *hole == part).map(|(_, text)| *text));
-        prefix = after;
+/// The `{part}` placeholders that any of these name patterns defines.
+pub(super) fn parts_of<'a>(who: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a str> {
+    let holes = who.into_iter().flat_map(|pattern| pieces(pattern).0);
+    holes.map(|(_, hole)| hole).filter(|hole| *hole != "*").collect()
+}
+
+/// Splits a key prefix at its placeholders, as [`pieces`] splits a pattern. All other braces belong to the key's tag.
+fn placeholders(prefix: &str, is_defined: impl Fn(&str) -> bool) -> (Vec<(&str, &str)>, &str) {
+    let (mut parts, mut from) = (Vec::new(), 0);
+    for (at, _) in prefix.match_indices('{') {
+        if let Some((_, part, _)) = around_part(&prefix[at..])
+            && at >= from
+            && is_defined(part)
+        {
+            parts.push((&prefix[from..at], part));
+            from = at + part.len();
+        }
     }
-    filled + prefix
+    (parts, &prefix[from..])
+}
+
+/// A prefix with its parts filled in.
+pub(super) fn fill(prefix: &str, filling: &Filling<'_>) -> String {
+    let text_of = |part: &str| filling.iter().find(|(hole, _)| *hole == part).map(|(_, text)| *text);
+    let (parts, end) = placeholders(prefix, |part| text_of(part).is_some());
+    parts
+        .iter()
+        .flat_map(|(before, part)| [*before, text_of(part).unwrap_or_default()])
+        .chain([end])
+        .collect()
+}
+
+/// A prefix with a `*` for each placeholder.
+fn outline(prefix: &str, defined: &BTreeSet<&str>) -> String {
+    let (parts, end) = placeholders(prefix, |part| defined.contains(part));
+    parts.iter().flat_map(|(before, _)| [*before, "*"]).chain([end]).collect()
+}
+
+pub(super) fn names_a_tag(rule: &Rule) -> bool {
+    let defined = parts_of(&rule.who);
+    rule.keys.iter().any(|prefix| outline(prefix, &defined).contains('{'))
 }
 
 pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
@@ -86,10 +119,12 @@ pub(super) fn check_rule(rule: &Rule) -> Result<(), String> {
              to a rule without `keys`"
         ));
     }
-    rule.keys.iter().try_for_each(|prefix| check_prefix(prefix, &rule.who))
+    let defined = parts_of(&rule.who);
+    rule.keys.iter().try_for_each(|prefix| check_prefix(prefix, &rule.who, &defined))
 }
 
-pub(super) fn check_limit(limit: &Limit) -> Result<(), String> {
+/// `defined` has the placeholders of all rules. A limit that took one of them for a tag would silently limit nothing.
+pub(super) fn check_limit(limit: &Limit, defined: &BTreeSet<&str>) -> Result<(), String> {
     if limit.who.is_empty() == limit.prefix.is_none() {
         return Err("a limit needs either `who` or `prefix`, but not both".into());
     }
@@ -109,11 +144,11 @@ pub(super) fn check_limit(limit: &Limit) -> Result<(), String> {
         Some(_) if limit.bounds.sessions.is_some() => {
             Err("`sessions` cannot be limited by `prefix`; hint: limit sessions with `who`".into())
         }
-        Some(prefix) if around_part(prefix).is_some() => Err(format!(
+        Some(prefix) if outline(prefix, defined) != *prefix => Err(format!(
             "the limit prefix {prefix:?} cannot contain a {{part}} placeholder; hint: write one limit for \
              each prefix, or limit by `who`"
         )),
-        Some(prefix) => check_prefix(prefix, &[]),
+        Some(prefix) => check_prefix(prefix, &[], &BTreeSet::new()),
         None => limit.who.iter().try_for_each(|pattern| check_pattern(pattern)),
     }
 }
@@ -147,7 +182,7 @@ fn check_pattern(pattern: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn check_prefix(prefix: &str, who: &[String]) -> Result<(), String> {
+fn check_prefix(prefix: &str, who: &[String], defined: &BTreeSet<&str>) -> Result<(), String> {
     if !prefix.is_empty() {
         name::check(prefix).map_err(|error| format!("invalid key prefix {prefix:?}: {error}"))?;
     }
@@ -157,16 +192,25 @@ fn check_prefix(prefix: &str, who: &[String]) -> Result<(), String> {
              that starts with it"
         ));
     }
-    let (parts, end) = pieces(prefix);
-    if parts.iter().map(|(before, _)| *before).chain([end]).any(|fixed| fixed.contains(['{', '}'])) {
+    let (parts, end) = placeholders(prefix, |part| defined.contains(part));
+    let outline = outline(prefix, defined);
+    if outline.matches(['{', '}']).collect::<Vec<_>>().chunks(2).any(|pair| pair != ["{", "}"]) {
         return Err(format!(
-            "the key prefix {prefix:?} has braces that do not enclose a {{part}} placeholder"
+            "the key prefix {prefix:?} has braces that enclose neither a tag nor a placeholder; hint: write a \
+             tag as it stands in the key, such as {{orders}}"
+        ));
+    }
+    // A misspelled placeholder must not pass for a tag, which all clients of the rule would share.
+    if let (Some((_, tag, _)), Some(part), true) = (around_part(prefix), defined.first(), parts.is_empty()) {
+        return Err(format!(
+            "the key prefix {prefix:?} uses {tag}, but `who` does not define it; hint: write {part}, or if {tag} \
+             is a tag, move the prefix to a rule that has * in place of {part}"
         ));
     }
     check_parts_differ(prefix, &parts)?;
     let behind = parts.iter().skip(1).map(|(before, _)| *before).chain([end]);
     for ((_, part), after) in parts.iter().zip(behind) {
-        if !after.starts_with('/') {
+        if !after.starts_with('/') && !after.starts_with("}/") {
             return Err(format!(
                 "the key prefix {prefix:?} needs a / after {part}, or else client \"a\" could use the keys \
                  of client \"ab\""

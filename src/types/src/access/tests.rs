@@ -31,6 +31,17 @@ fn a_name_gets_its_own_folder_and_no_other() {
         ("uri:s://*/ns/{t}-live/{s}", "{s}/in/{t}/", &["uri:s://x/ns/a-live/job"], "job/in/a/x", true),
         ("uri:s://*/ns/{t}-live/{s}", "{s}/in/{t}/", &["uri:s://x/ns/a-test/job"], "job/in/a/x", false),
         ("cn:{t}/{s}", "{t}/{s}/", &["cn:{s}/a"], "a/a/x", false),
+        ("cn:{{t}", "{{t}/", &["cn:a"], "a/x", true),
+        ("cn:{t}", "{t}/", &["cn:a"], "{t}/x", false),
+        ("cn:*", "/service/{orders}/", &["cn:a"], "/service/{orders}/leader", true),
+        ("cn:*", "/service/{orders}/", &["cn:a"], "/service/{billing}/leader", false),
+        ("cn:*", "/service/{orders}/", &["cn:a"], "/service//leader", false),
+        ("cn:a", "{orders}", &["cn:a"], "{orders}.x", true),
+        ("cn:{t}", "s/{{t}}/", &["cn:a"], "s/{a}/x", true),
+        ("cn:{t}", "s/{{t}}/", &["cn:a"], "s/{ab}/x", false),
+        ("cn:{t}", "s/{{t}}/", &["cn:a}"], "s/{a}/x", false),
+        ("cn:{t}", "{db-{t}}/", &["cn:a"], "{db-a}/x", true),
+        ("cn:{t}", "{orders}/{t}/", &["cn:a"], "{orders}/a/x", true),
         ("token:nightly", "", &["cn:token:nightly"], "x", false),
         ("cn:a", "", &["cn:ab"], "x", false),
         ("*", "", &["cn:a"], "x", true),
@@ -58,7 +69,10 @@ fn a_rule_that_would_not_do_what_it_seems_to_is_refused() {
         ("cn:a", "a/*", "write \"a/\""),
         ("cn:{t}", "{t}", "needs a / after"),
         ("cn:{t}", "{t/", "braces"),
-        ("cn:*", "{t}/", "does not define"),
+        ("cn:{team}", "{taem}/", "does not define"),
+        ("cn:{t}", "{{t}}", "needs a / after"),
+        ("cn:{t}", "{t}}/", "braces"),
+        ("cn:a", "{{orders}}/", "braces"),
     ] {
         let error = lets_lock(who, prefix).unwrap_err().to_string();
         assert!(error.contains(advice), "{error}");
@@ -69,7 +83,31 @@ fn a_rule_that_would_not_do_what_it_seems_to_is_refused() {
 }
 
 #[test]
-fn only_a_name_with_several_holes_needs_the_newer_version() {
+fn a_placeholder_of_one_name_is_not_a_tag_for_another() {
+    let rule = Rule::new(&["cn:{t}", "token:a"], &[Verb::Lock], &["{t}/"]);
+    assert!(Document::new(vec![rule], vec![]).unwrap_err().to_string().contains("does not define"));
+}
+
+#[test]
+fn a_limit_can_name_a_tag_but_not_a_placeholder() {
+    let limiting = |prefix: &str| {
+        let bounds = Bounds { keys: Some(3), ..Bounds::default() };
+        let limit = Limit { who: vec![], prefix: Some(prefix.into()), bounds };
+        Document::new(vec![Rule::new(&["cn:{t}"], &[Verb::Lock], &["{t}/"])], vec![limit])
+    };
+    let document = limiting("{orders}/").unwrap();
+    assert_eq!(["{orders}/a", "{billing}/a"].map(|key| document.limits_over(key).count()), [1, 0]);
+    assert_eq!(document.version(), ClusterVersion::TAGGED_PREFIXES);
+    for prefix in ["{t}/", "{{t}}/"] {
+        assert!(limiting(prefix).unwrap_err().to_string().contains("cannot contain a {part} placeholder"));
+    }
+}
+
+#[test]
+fn a_policy_needs_a_newer_version_only_for_several_holes_or_a_tag() {
+    let of_prefix = |prefix| lets_lock("cn:{t}", prefix).unwrap().version();
+    assert_eq!(of_prefix("{t}/"), ClusterVersion::ACCESS);
+    assert_eq!(["{{t}}/", "{t}/{a}"].map(of_prefix), [ClusterVersion::TAGGED_PREFIXES; 2]);
     let version = |who| lets_lock(who, "a/").unwrap().version();
     assert_eq!(["cn:a", "cn:{t}", "*"].map(version), [ClusterVersion::ACCESS; 3]);
     assert_eq!(["cn:{t}/*", "cn:*/*"].map(version), [ClusterVersion::LIMITS; 2]);

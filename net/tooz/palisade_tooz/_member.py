@@ -26,6 +26,8 @@ class Member:
         self._interval = interval
         # Each group and the serialized capabilities, by the member's key.
         self._joined: dict[str, tuple[Group, bytes]] = {}
+        # The keys of failed leaves, which the session would keep alive.
+        self._leaving: set[str] = set()
         # Keeps a review from undoing a leave or an update.
         self._mutex = threading.Lock()
         self._stopped = threading.Event()
@@ -52,10 +54,13 @@ class Member:
             self._put(group, capabilities, self._find(group, group.member_key(self._id) in self._joined), {})
 
     def leave(self, group: Group) -> None:
+        key = group.member_key(self._id)
         with self._mutex:
-            has_joined = self._joined.pop(group.member_key(self._id), None) is not None
-            if found := self._find(group, has_joined):
-                self._clients.current().delete(found.key, if_revision=found.modified)
+            if self._joined.pop(key, None):
+                self._leaving.add(key)
+            if found := self._find(group, key in self._leaving):
+                self._clients.current().delete(key, if_revision=found.modified)
+            self._leaving.discard(key)
 
     def _find(self, group: Group, has_joined: bool) -> palisade.Item | None:
         """A member that is about to rejoin counts as a member, although it has no key."""
@@ -71,15 +76,17 @@ class Member:
             if_revision={key: found.modified if found else 0, **guards},
         )
         self._joined[key] = group, capabilities
+        self._leaving.discard(key)
 
     def review(self) -> bool:
-        """Puts each membership into a current session, and returns whether that has succeeded."""
+        """Puts each membership into a current session, finishes failed leaves, and returns whether all went well."""
         with self._mutex:
             # From here on, no call can add a membership to these clients.
             earlier, has_succeeded = self._clients.earlier(), True
-        for key in self._joined.copy():
+            steps = dict.fromkeys(self._joined, self._restore) | dict.fromkeys(self._leaving, self._finish_leave)
+        for key, step in steps.items():
             try:
-                self._restore(key)
+                step(key)
             except palisade.Error as error:
                 # The client has already logged an outage.
                 level = logging.WARNING if isinstance(error, palisade.Refused) else logging.DEBUG
@@ -88,6 +95,13 @@ class Member:
         for client in earlier if has_succeeded else ():
             self._clients.close_if_idle(client)
         return has_succeeded
+
+    def _finish_leave(self, key: str) -> None:
+        with self._mutex:
+            client = self._clients.current()
+            if key in self._leaving and (found := client.get_item(key)) and self._clients.owns(found):
+                client.delete(key, if_revision=found.modified)
+            self._leaving.discard(key)
 
     def _restore(self, key: str) -> None:
         client = self._clients.current()

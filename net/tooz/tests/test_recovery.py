@@ -144,6 +144,22 @@ def test_a_member_creates_its_group_again(start, item):
     assert (member.get_groups().get(), member.get_members(b"g").get()) == ([b"g"], {b"a"})
 
 
+@pytest.mark.parametrize("call", ["get_item", "delete"])
+def test_a_failed_leave_is_finished_later_unless_the_member_joins_again(start, item, monkeypatch, call):
+    def fail(*_, **__):
+        raise palisade.Error("outage")
+
+    member = start()
+    for group in (b"g", b"again"):
+        member.join_group_create(group)
+        with monkeypatch.context() as patch, pytest.raises(tooz.ToozError):
+            patch.setattr(member._client, call, fail)
+            member.leave_group(group).get()
+    member.join_group(b"again").get()
+    until(member._member().review)
+    assert item("again") and not item()
+
+
 def test_a_member_that_leaves_while_it_is_absent_stays_away(start, item):
     member = start()
     member.join_group_create(b"g")

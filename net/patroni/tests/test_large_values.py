@@ -82,6 +82,12 @@ def test_the_position_of_the_leader_is_published_even_if_the_slots_do_not_fit(me
     assert "omitting the positions of the slots" in caplog.text
 
 
+def test_the_position_of_the_leader_is_published_even_if_the_retained_slots_do_not_fit(member):
+    a, names = member("a"), [f"s{random.Random(n).getrandbits(120)}" for n in range(3000)]
+    assert a.take_leader() and a._write_status(json.dumps({"optime": 7, "retain_slots": names}))
+    assert a.get_cluster().status.last_lsn == 7
+
+
 def test_nothing_is_written_that_a_member_with_an_older_store_cannot_read(member, caplog):
     a, largest = member("a"), json.dumps(noise(16_000)).ljust(16_384)
     palisade.write(ephemeral={a.members_path + "b": '{"state":"running"}'})

@@ -4,6 +4,7 @@ import logging
 import os
 import shutil
 import socket
+import threading
 from urllib.parse import urlsplit
 from urllib.request import urlopen
 
@@ -93,6 +94,17 @@ def test_a_token_that_cannot_write_is_used_only_once_it_can(member, secured, rel
     assert creations(a) == before
     allow(secured, new="put read")
     assert creations(a) == before
+
+
+def test_an_invalid_section_withdraws_the_section_that_is_being_tried(member, secured, reload, caplog):
+    allow(secured, old="put read", new="read")
+    a, earlier = lead(member("a", login(secured, "old"))), set(threading.enumerate())
+    reload(a, login(secured, "new"), "cannot use the new")
+    (trial,) = (thread for thread in set(threading.enumerate()) - earlier if thread.name == "palisade-reload")
+    reload(a, {**login(secured, "old"), "tokn": "x"}, "ignoring the invalid")
+    allow(secured, old="put read", new="put read")
+    until(lambda: not trial.is_alive())
+    assert ADOPTED not in caplog.text
 
 
 @pytest.mark.parametrize("is_writing", [False, True])

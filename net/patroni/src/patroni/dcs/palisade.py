@@ -253,6 +253,10 @@ class Palisade(AbstractDCS):
                 return
             client = palisade.Client(owner=self._name, **options)
         except (TypeError, ValueError, OSError) as error:
+            # A section that is still being tried has been withdrawn.
+            with self._switching:
+                self._reloaded.set()
+                self._wanted = self._options
             logger.error("ignoring the invalid `palisade` section: %s", error)
             return
         with self._switching:
@@ -467,7 +471,7 @@ class Palisade(AbstractDCS):
                     raise
                 # Without the leader's current position, a replica that lags far behind could be promoted.
                 logger.error("omitting the positions of the slots from %s: %s", key, error)
-                text = self._pack(client, left, _text({**json.loads(value), "slots": None}))
+                text = self._pack(client, left, _text({**json.loads(value), "slots": None, "retain_slots": []}))
             return session.write(set={key: text}, if_revision=guards, timeout=left())
 
         return self._try(key, write, part)

@@ -55,7 +55,7 @@ from ._sync import (
 from ._sync import DefaultClient as _DefaultClient
 from .sql import fenced
 
-__version__ = "0.1.1"
+__version__ = "0.1.2"
 
 # Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [

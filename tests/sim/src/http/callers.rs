@@ -1,4 +1,4 @@
-//! A caller that keeps the rules of `docs/clients/write-a-client.md`. At each step it asks again for whatever it still lacks.
+//! A caller that keeps the rules of `docs/internals/write-a-client.md`. At each step it asks again for whatever it still lacks.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

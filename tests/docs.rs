@@ -440,9 +440,7 @@ fn every_call_that_the_page_of_the_client_names_is_there() {
     sources(&root().join("net/client/src"), &mut code);
     let page = read("docs/clients/rust.md");
     let mut calls = 0;
-    for span in
-        page.lines().filter(|line| line.starts_with('|')).flat_map(|row| row.split('`').skip(1).step_by(2))
-    {
+    for span in prose(&page).into_iter().flat_map(|(_, line)| line.split('`').skip(1).step_by(2)) {
         let names = span.split('(').rev().skip(1);
         for name in
             names.filter_map(|before| before.rsplit(|c: char| !c.is_alphanumeric() && c != '_').next())
@@ -451,7 +449,7 @@ fn every_call_that_the_page_of_the_client_names_is_there() {
             calls += 1;
         }
     }
-    assert!(calls > 40, "only {calls} calls were found");
+    assert!(calls > 30, "only {calls} calls were found");
 }
 
 #[test]

@@ -19,6 +19,13 @@
 // The context that you pass to a call limits only that call. For example, canceling the context of [Client.Lock] ends
 // the wait, but does not release a lock that the call has already returned.
 //
+// A call returns on time when its context ends, and a release then continues in the background. Only [Client.Once] and
+// [Client.Lead] wait up to 2 s longer. After a deadline, the error matches [context.DeadlineExceeded]. The error also
+// matches [ErrBusy] if the key was held, or [ErrUnavailable] if the cluster has been failing.
+//
+// If a proxy or a load balancer sends a Retry-After header, the client pauses as requested, but for at most a minute.
+// The pause is shorter if a renewal is due.
+//
 // # Errors
 //
 // Use [errors.Is] to compare an error with [ErrBusy], [ErrLost], [ErrUnavailable] and the other variables of this

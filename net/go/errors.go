@@ -28,6 +28,9 @@ var (
 	ErrUnavailable = errors.New("palisade: the cluster is unavailable")
 	// ErrUnknownOutcome means that a write was sent but not confirmed. The write may have been applied, and can still
 	// arrive until a later write of this client to the same shard has been confirmed.
+	//
+	// [Grant.SetNote], [Leadership.Proclaim] and [Registration.Set] report this error too. Check for it first, because
+	// the error of these calls can match [ErrLost] as well.
 	ErrUnknownOutcome = errors.New("palisade: the write was not confirmed but may have been applied")
 	// ErrUnauthenticated means that the bearer token is missing or invalid.
 	ErrUnauthenticated = errors.New("palisade: unauthenticated")

@@ -25,7 +25,20 @@ import java.util.regex.Pattern;
 
 /**
  * A minimal Palisade client in one file. Each object takes one exclusive lock with a fencing token, in its own session,
- * through the HTTP API. See docs/clients/java.md for the settings and limitations.
+ * through the HTTP API. The class reads {@code PALISADE_URL}, {@code PALISADE_TOKEN_FILE} and
+ * {@code PALISADE_CLUSTER_ID}. To try it, run {@code java FencedLock.java report s3://reports/daily 2}, which holds a
+ * lock for 2 s.
+ *
+ * <p>The class verifies that responses come from Palisade, and fails over between URLs. It has these limitations:
+ *
+ * <ul>
+ * <li>Only the first address of a host name is used.
+ * <li>No SNI is sent for a host name without a dot.
+ * <li>The {@code Retry-After} header is ignored, and nothing is logged.
+ * <li>The CAs come from {@code -Djavax.net.ssl.trustStore}, and are not reloaded.
+ * <li>If the session ends during a wait, or the cluster is restored from a backup, you must create a new object.
+ * <li>{@code PALISADE_CLUSTER_ID} has no effect with a proxy that does not send the {@code Palisade-Cluster} header.
+ * </ul>
  */
 public final class FencedLock {
     /** Holds the lock KEY for SECONDS. Exits with 64 for bad usage, 84 for a lost lock, and 69 for other errors. */

@@ -55,6 +55,16 @@ function checkLock(options: types.LockOptions<unknown, unknown>, known = LOCK_OP
  * A call throws `TypeError` for an invalid argument, and throws the signal's reason if its `signal` aborts. All of the
  * client's other errors extend {@link PalisadeError}. A read throws {@link UnavailableError} if the cluster does not
  * respond for 10 s.
+ *
+ * A wait for a key ends within 250 ms after its signal aborts. If an operator evicts the session during the wait, the
+ * call throws `LostError`. A generator cannot be a callback, because its body would run after the release.
+ *
+ * To detect deadlocks, the client reads the async stack trace of a call that has waited for a second or two. The trace
+ * follows `await`, `then`, `Promise.all`, `Promise.allSettled` and `Promise.race`. It ends at a promise that has
+ * several consumers, at an event or a queue, and in code that was compiled for a target older than ES2017. A deadlock
+ * through such code is reported at most as possible.
+ *
+ * The client ignores fake timers. A fake date affects only the slots `day`, `hour` and `week`, and a `schedule`.
  */
 export class Client implements AsyncDisposable {
   readonly #proxies: Proxies;
@@ -256,6 +266,9 @@ export class Client implements AsyncDisposable {
    * Takes part in an election repeatedly. Each time the caller becomes the leader, `lead` calls `onElected`. When
    * `onElected` finishes, `lead` resigns and campaigns again. `lead` keeps retrying during an outage, and resolves only
    * when the client is closed.
+   *
+   * `onElected` runs in an `AsyncLocalStorage`, so that the work can call {@link Client.close} itself. Before Node 24,
+   * this slows down the process's promises while the process leads.
    *
    * @throws The reason of `signal` if the signal aborts, or the error that a callback throws. An error from
    *   `onElected` is only logged if the leadership was lost, or if Palisade was unavailable.

@@ -12,6 +12,9 @@ const EARLIER_CALL_MS = 1000;
  * Identifies one caller, such as one request to your service, so that the caller can lock a key again. Create a holder
  * with {@link Client.holder}, and pass it as the `holder` option at every level. Calls with the same holder do not
  * exclude each other, so never share a holder between requests.
+ *
+ * After a loss, the holder's calls for that key throw `LostError` while a callback of the lost grant is still running.
+ * Otherwise, the next call acquires a new grant. The old levels stay lost.
  */
 export class LockHolder {
   readonly #client: object;

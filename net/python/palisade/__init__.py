@@ -10,6 +10,9 @@ use. To change these settings, call `configure`. The function `palisade.set` exi
 All durations are in seconds. Keys are `str`. You can write a value as `str` or `bytes`, and reads return `str`. To get
 the original bytes, use `value.encode(errors="surrogateescape")`.
 
+Events and other records are named tuples. Some fields, such as `Event.modified` and `Event.coalesced`, are only
+attributes: unpacking, comparisons and `_asdict()` leave them out.
+
 Related modules:
 
 - `palisade.aio` provides this API for asyncio.

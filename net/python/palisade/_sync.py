@@ -135,7 +135,13 @@ class _Held(_Handle):
             raise
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Decorates a function so that each call holds the key."""
+        """Decorates a function so that each call holds the key.
+
+        A generator or coroutine function would do its work after the release, so it raises `TypeError`. If the function
+        returns a `concurrent.futures.Future`, the call holds the key until that future is done, so the future must not
+        need the same key. If the function returns an asyncio task, the call cancels the task and raises `TypeError`.
+        Use `palisade.aio` for coroutines and tasks.
+        """
         check_function(function, is_async=False)
 
         @functools.wraps(function)
@@ -175,6 +181,21 @@ class Lock(_Held, _Noting, BaseLock):
 
     `with` and `acquire` return a *handle*: a `Lock` that refers to only one grant. Pass the handle, not the original
     object, to other threads. `with` raises `Busy` at the timeout, and `LockLost` at the end if the lock was lost.
+
+    A handle is truthy, but is not a `bool`. A lock from `acquire` stays held even if you discard the handle.
+
+    If threads share the original object, each thread sees the grant that it acquired itself. A thread without a grant
+    can use the grant that another thread got from `acquire`. The call raises `RuntimeError` if several grants could be
+    meant, or if it would release a lock that another thread holds in a `with` block.
+
+    Re-entering a lost lock raises `LockLost` until all holds have ended. However, if the lock has exceeded `max_hold`
+    outside any `with` block, the next call gets a new grant. A caller that holds several places of a pool re-enters the
+    newest place.
+
+    A release waits for the client's `patience`, but at most 10 s, and then continues in the background. After an
+    exception in the block, the release waits only 0.5 s.
+
+    A blocking call on an event loop raises `RuntimeError` if a task of that loop holds the requested key.
     """
 
 
@@ -248,6 +269,9 @@ class Job(BaseJob):
     Use the job as a decorator, or call `run`. The function receives a `Run` as its first argument (after `self` in a
     method). A decorated function returns its result, or `None` if the slot is already done. An exception from the
     function counts as a failed attempt, and propagates. A call can also raise `Busy`, `GivenUp` or `NotRecorded`.
+
+    If the function returns a future, the run lasts until that future is done, and a failed future counts as an
+    exception. If the function returns after the run has exceeded `max_hold`, the call raises `NotRecorded`.
     """
 
     def run(self, function: Callable[Concatenate[Run, P], object], /, *args: P.args, **kwargs: P.kwargs) -> bool:
@@ -395,6 +419,9 @@ class Client(BaseClient):
         self, key: Name, *, resource: Name | None = None, skip_if_busy: bool = False, **options: Any
     ) -> Locked[Any]:
         """Creates a decorator that locks a key during each call. In the function, `current_lock` returns the lock.
+
+        A call raises `TypeError` if the key would differ between processes, as it does for an object that prints its
+        memory address, or for a set in a format string.
 
         Args:
             key: A format string that refers to the function's parameters, such as `"account/{account.id}"`, or a

@@ -6,6 +6,19 @@
 If a lock is lost, the task inside the block is cancelled, and the block raises `LockLost`. A background thread renews
 the session, so a blocked event loop does not lose its locks.
 
+`on_lost` callbacks run on the event loop, and must not block it. A loss has two special cases:
+
+- If the lock outlives the task that acquired it, as with `gather(stack.enter_async_context(...))`, a loss cancels the
+  task that called `gather`. If there is no such task, the client logs a warning, and you must check `lock.lost`.
+- If an async generator holds the lock across a `yield`, a loss cancels the generator's consumer. To get `LockLost`
+  instead of `CancelledError`, wrap the generator in `contextlib.aclosing`.
+
+Several event loops and threads can share one client. While a loop is stopped, its tasks keep their locks and their
+queue positions. If you close a loop, the client withdraws the waits of its tasks, at the latest after the next renewal.
+
+For deadlock detection, a block also counts as waiting while it awaits a child task with `await`, `gather`, `wait_for`
+or a `TaskGroup`.
+
 Functions such as `lock` are the methods of a default `Client`, which shares its session with the functions of
 `palisade`. The function `palisade.aio.set` exists too, but `import *` omits it. The exceptions are in `palisade`.
 """

@@ -105,6 +105,7 @@ fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
     let mut wrong = Vec::new();
     let mut pages = manual();
     pages.push(root().join("ARCHITECTURE.md"));
+    pages.push(root().join("tests/GUARANTEES.md"));
     let is_path = |word: &str| {
         word.ends_with(".rs") && word.split('/').next().is_some_and(|top| root().join(top).is_dir())
     };

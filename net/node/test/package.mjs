@@ -32,7 +32,7 @@ async function install(t, project, source) {
     ["palisade-client"],
   );
   const files = readdirSync(join(project, "node_modules/palisade-client"), { recursive: true });
-  const own = /^(package\.json|README\.md|LICENSE-\w+|docs(\/clients(\/node\.md)?)?|net(\/node(\/dist(\/.*)?)?)?)$/;
+  const own = /^(package\.json|README\.md|LICENSE-\w+|docs(\/clients(\/(node|contract)\.md)?)?|net(\/node(\/dist(\/.*)?)?)?)$/;
   assert.deepEqual(
     files.filter((file) => !own.test(file)),
     [],
@@ -163,7 +163,7 @@ async function fencesPostgres(t, project) {
 
 test("the tarball of a fresh clone holds only the client, and works from modules and CommonJS", async (t) => {
   const [clone, project] = [folder(t), folder(t)];
-  for (const path of ["package.json", "package-lock.json", "docs/clients/node.md", "net/node"]) {
+  for (const path of ["package.json", "package-lock.json", "docs/clients", "net/node"]) {
     cpSync(join(ROOT, path), join(clone, path), { recursive: true, filter: (from) => !from.endsWith("/dist") });
   }
   const pack = ["pack", "--silent", "--prefer-offline", "--pack-destination", project];

@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use palisade_client::upstream::Failure;
 use palisade_types::write::{FailedGuard, Guard};
-use palisade_types::{Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Ticket};
+use palisade_types::{BadRequestKind, Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Ticket};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
@@ -221,9 +221,26 @@ impl Problem {
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })
     }
 
-    /// What the cluster calls a bad request, where it is the state and not the form that is in the way.
-    pub(crate) fn conflict(self, code: Code) -> Problem {
-        Problem::new(code, self.detail.trim_start_matches("bad request: "))
+    /// A request that is well formed, but that the caller's permissions or the state of its key do not allow.
+    fn of_kind(kind: BadRequestKind, reason: &str) -> Problem {
+        use BadRequestKind::*;
+        match kind {
+            NotAllowed => Problem::new(Code::NotAllowed, reason),
+            Paused => Problem::new(Code::Paused, reason),
+            OtherKind | IsJob | IsPlace | IsPool | IsNotPool | PlaceNameTaken => {
+                Problem::new(Code::ClassMismatch, [reason, kind.hint()].concat())
+            }
+            NoSuchGrant | StillWaiting | NotExclusive => Problem::new(
+                Code::TicketMismatch,
+                format!("the ticket in `holds` does not allow this request: {reason}"),
+            ),
+            _ => Problem::new(Code::BadRequest, reason),
+        }
+    }
+
+    /// Whether the ticket that a request names as its grant is the cause. The refusal does not repeat that ticket.
+    pub(crate) fn is_about_holds(&self) -> bool {
+        self.code == Code::TicketMismatch && self.facts.ticket.is_none()
     }
 
     /// Sets the next step, in place of any hint that the detail has.
@@ -274,10 +291,8 @@ impl From<Refusal> for Problem {
             Refusal::Busy { retry_after_ms } => {
                 return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy");
             }
-            _ if refusal.is_not_allowed() => (Code::NotAllowed, none),
-            _ if refusal.is_paused() => (Code::Paused, none),
-            _ if refusal.is_other_kind() => {
-                return Problem::new(Code::BadRequest, detail).conflict(Code::ClassMismatch);
+            Refusal::BadRequest { ref reason } if let Some(kind) = refusal.bad_request_kind() => {
+                return Problem::of_kind(kind, reason);
             }
             // A snapshot soon makes room, and the ticket is still good.
             _ if refusal.limit_kind() == Some(LimitKind::Log) => (Code::Unavailable, none),

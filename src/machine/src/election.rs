@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::{Class, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, Value};
+use palisade_types::{BadRequestKind, Class, Mutant, Outcome, Refusal, Reply, SessionId, Ticket, Value};
 
 use crate::claims::State;
 use crate::garbage::Garbage;
@@ -191,16 +191,12 @@ impl Machine {
         let record = &self.sessions.records[owner];
         let Some(claim) = record.open.find(ticket) else {
             if ticket.0 == 0 || !record.tickets.is_finished(ticket) {
-                return Err(Refusal::BadRequest {
-                    reason: "the session holds no lock with this ticket".into(),
-                });
+                return Err(BadRequestKind::NoSuchGrant.into());
             }
             return Err(Refusal::TicketFinished { ticket, outcome: record.tickets.outcome(ticket) });
         };
         if self.claims.records[claim].state == State::Queued {
-            return Err(Refusal::BadRequest {
-                reason: "the request with this ticket is still waiting for the lock".into(),
-            });
+            return Err(BadRequestKind::StillWaiting.into());
         }
         Ok(claim)
     }

@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{KEY_COST, NOTE_COST, NOTES_MAX};
 use palisade_types::{
-    Key, LimitKind, Mutant, Note, NoteEvent, NoteRow, Outcome, Refusal, Reply, SessionId, Ticket, Value,
+    BadRequestKind, Key, LimitKind, Mutant, Note, NoteEvent, NoteRow, Outcome, Refusal, Reply, SessionId,
+    Ticket, Value,
 };
 
 use crate::access::Use;
@@ -121,9 +122,7 @@ impl Machine {
     fn no_note(&self, claim: Slot, value: &[u8]) -> Option<Refusal> {
         let claim = &self.claims.records[claim];
         if claim.is_shared() && !self.mutants.has(Mutant::SharedHolderWritesNote) {
-            return Some(Refusal::BadRequest {
-                reason: "only an exclusive holder can write the note".into(),
-            });
+            return Some(BadRequestKind::NotExclusive.into());
         }
         let key = &self.locks.records[claim.lock].key;
         let before = self.notes.by_key.get(key).map_or(0, |note| note.value.len());

@@ -15,7 +15,8 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{JOB_COST, JOBS_MAX, KEY_COST, SLOT_COST, STOPS_MAX};
 use palisade_types::{
-    ClusterVersion, Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState, SlotRun, Ticket,
+    BadRequestKind, ClusterVersion, Epoch, Key, LimitKind, Mutant, Name, Outcome, Refusal, Reply, RunState,
+    SlotRun, Ticket,
 };
 
 use crate::access::Use;
@@ -38,9 +39,7 @@ pub(crate) struct SlotWish {
 
 /// What a lock or a campaign gets for the key of a job.
 pub(crate) fn key_is_a_job() -> Refusal {
-    Refusal::BadRequest {
-        reason: "the key is a job; hint: run it with `once`, use another key, or retire the key".into(),
-    }
+    BadRequestKind::IsJob.refusal("hint: run it with `once`, use another key, or retire the key")
 }
 
 /// How the ticket of a claim ends that does not get to run.

@@ -5,15 +5,14 @@
 //! the floor, whatever becomes of the pool.
 
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use palisade_types::access::{Need, Verb};
 use palisade_types::limits::{POOLS_MAX, SHARED_GRANTS_PER_ENTRY};
 use palisade_types::pool::{PLACE_MARK, place_key, place_of};
 use palisade_types::{
-    Caller, Epoch, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, Mutant, Name, PoolRow, PoolSize,
-    Refusal, SessionId, Standing,
+    BadRequestKind, Caller, Epoch, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, Mutant, Name, PoolRow,
+    PoolSize, Refusal, SessionId, Standing,
 };
 
 use crate::access::Use;
@@ -37,26 +36,17 @@ pub(crate) enum Misfit<'a> {
 
 impl Misfit<'_> {
     pub(crate) fn refusal(self) -> Refusal {
-        let reason: String = match self {
-            Misfit::IsPlace => {
-                "the key is a place in a pool, and cannot be requested directly; hint: request a free place \
-                 from the pool"
-                    .into()
-            }
-            Misfit::IsPool => {
-                "the key is a pool; hint: request a place from the pool, use another key, or retire the key"
-                    .into()
-            }
-            Misfit::IsNoPool => "the key is not a pool; hint: use another key, or retire the key".into(),
-            Misfit::TooLong => "the key of a pool can be at most 507 bytes".into(),
-            Misfit::InTheWay(key) => {
-                format!(
-                    "the existing key {key} has the name of a place in this pool; hint: choose another name \
-                     for the pool, or retire {key}"
-                )
-            }
-        };
-        Refusal::BadRequest { reason }
+        match self {
+            Misfit::IsPlace => BadRequestKind::IsPlace
+                .refusal("and cannot be requested directly; hint: request a free place from the pool"),
+            Misfit::IsPool => BadRequestKind::IsPool
+                .refusal("hint: request a place from the pool, use another key, or retire the key"),
+            Misfit::IsNoPool => BadRequestKind::IsNotPool.refusal("hint: use another key, or retire the key"),
+            Misfit::TooLong => Refusal::BadRequest { reason: "the key of a pool can be at most 507 bytes".into() },
+            Misfit::InTheWay(key) => BadRequestKind::PlaceNameTaken.refusal(&format!(
+                "{key} has the name of a place in this pool; hint: choose another name for the pool, or retire {key}"
+            )),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
+use crate::bad_request::BadRequestKind;
 use crate::cause::Cause;
 use crate::ids::{Epoch, LogIndex, NodeId, SessionId, Term, Ticket};
 use crate::limit_kind::LimitKind;
@@ -165,30 +166,18 @@ pub enum Refusal {
          hint: open a new session, and start watches again without a cursor"
     )]
     ClusterReset,
-    /// The request is invalid, or the caller lacks a permission (see [`Refusal::is_not_allowed`]). Do not retry the
-    /// request.
-    #[error("{}{reason}{}", label(reason), kind_hint(reason))]
+    /// The request is invalid, conflicts with the state of its key, or needs a permission that the caller lacks.
+    /// [`Refusal::bad_request_kind`] tells you which. Do not retry the request.
+    #[error("{}{reason}{}", label(reason), BadRequestKind::of(reason).map_or("", BadRequestKind::hint))]
     BadRequest { reason: String },
 }
 
-/// Begins the reason of a refusal for lack of a right, which has no variant of its own because programs match on all
-/// variants. It never changes: before version 7 of the protocol nothing else tells of a missing right.
-const NOT_ALLOWED: &str = "not allowed: ";
-
-/// Begins the reason of [`Refusal::other_kind`], and never changes either.
-const OTHER_KIND: &str = "a key keeps its kind, and ";
-
-/// Begins the reason of [`Refusal::paused`], and never changes either.
-const PAUSED: &str = "the job is paused by ";
-
 /// The text that goes before the reason of a bad request, unless the reason has a label of its own.
 fn label(reason: &str) -> &'static str {
-    if reason.starts_with(NOT_ALLOWED) || reason.starts_with(PAUSED) { "" } else { "bad request: " }
-}
-
-/// The hint for [`Refusal::other_kind`], and nothing for other reasons.
-fn kind_hint(reason: &str) -> &'static str {
-    if reason.starts_with(OTHER_KIND) { "; hint: use another key, or delete this key first" } else { "" }
+    match BadRequestKind::of(reason) {
+        Some(BadRequestKind::NotAllowed | BadRequestKind::Paused) => "",
+        _ => "bad request: ",
+    }
 }
 
 /// The hint for a limit on lasting keys. Unlike locks and sessions, lasting keys never free their space automatically.
@@ -263,45 +252,6 @@ impl fmt::Display for Gone {
 }
 
 impl Refusal {
-    /// Creates the refusal for a write that would turn an ephemeral key into a lasting key, or the reverse.
-    pub fn other_kind(key: &str, is_lasting: bool) -> Refusal {
-        let kind = if is_lasting { "lasting" } else { "ephemeral" };
-        Refusal::BadRequest { reason: alloc::format!("{OTHER_KIND}{key} is {kind}") }
-    }
-
-    /// Whether this refusal was created by [`Refusal::other_kind`].
-    pub fn is_other_kind(&self) -> bool {
-        matches!(self, Refusal::BadRequest { reason } if reason.starts_with(OTHER_KIND))
-    }
-
-    /// Creates the refusal for a request to run a job that an operator has paused.
-    pub fn paused(by: &str, reason: &str) -> Refusal {
-        Refusal::BadRequest { reason: alloc::format!("{PAUSED}{by}: {reason}") }
-    }
-
-    /// Whether this refusal was created by [`Refusal::paused`]. If so, the slot did not run and no attempt was used.
-    pub fn is_paused(&self) -> bool {
-        matches!(self, Refusal::BadRequest { reason } if reason.starts_with(PAUSED))
-    }
-
-    /// Creates the refusal for a caller that lacks a permission.
-    pub fn not_allowed(why: &str) -> Refusal {
-        Refusal::BadRequest { reason: [NOT_ALLOWED, why].concat() }
-    }
-
-    /// Whether the caller lacks a permission. A retry needs other credentials or a changed access policy.
-    pub fn is_not_allowed(&self) -> bool {
-        self.why_not_allowed().is_some()
-    }
-
-    /// A human-readable description of the missing permission, if the caller lacks one.
-    pub fn why_not_allowed(&self) -> Option<&str> {
-        match self {
-            Refusal::BadRequest { reason } => reason.strip_prefix(NOT_ALLOWED),
-            _ => None,
-        }
-    }
-
     /// Whether a retry of the same request can never succeed, at this node or at any other.
     pub fn is_final(&self) -> bool {
         !matches!(

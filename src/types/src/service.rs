@@ -1,5 +1,6 @@
 //! Taking a place of a pool or a job out of service, and returning it (`docs/on-call.md`).
 
+use crate::bad_request::BadRequestKind;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::ids::LogIndex;
 use crate::name::{Key, Name};
@@ -40,11 +41,9 @@ pub struct ServiceOrder {
 }
 
 impl ServiceOrder {
-    /// The refusal of an order that might undo one that came after its `as_of`. Clients compare with it, so it never
-    /// changes.
+    /// The refusal of an order that might undo one that came after its `as_of`.
     pub fn overtaken() -> Refusal {
-        let reason = "a later order has overtaken this one: check the present state, and try again";
-        Refusal::BadRequest { reason: reason.into() }
+        BadRequestKind::Overtaken.into()
     }
 
     /// Appends the order. Its bytes are the same in the protocol and in the log.

@@ -278,10 +278,6 @@ impl Claim {
         };
         let state = match answer {
             Err(problem) if is_job && problem.is_done(ticket) => State::Done { run: None },
-            // The fields are checked, so this is how the cluster says that the key is a job's, or is or is not a pool.
-            Err(problem) if problem.code == Code::BadRequest => {
-                return Err(problem.conflict(Code::ClassMismatch));
-            }
             answer => State::of(answer?)?,
         };
         untold.into_iter().for_each(Untold::told);

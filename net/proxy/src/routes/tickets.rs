@@ -48,7 +48,7 @@ async fn spend(
         || entry.call(with_token(token, Request::FinishRun { session, ticket, holds: ticket, status: 0 }));
     let answer = match ask().await {
         // A released node reports the outcome only to a repeat.
-        Err(problem) if problem.code == Code::BadRequest => ask().await,
+        Err(problem) if problem.is_about_holds() => ask().await,
         answer => answer,
     };
     let Err(problem) = answer else { return Err(Problem::unexpected()) };

@@ -79,7 +79,7 @@ async fn write_key(
     written(ticket, answer.map(|answer| answer.reply))
 }
 
-/// A write under a grant. Its fields are checked, so what the cluster calls a bad request is a conflict with that grant.
+/// A write under the grant that has the ticket `holds`.
 async fn write_under(
     call: Call,
     (session, ticket): (Session, Ticket),
@@ -88,9 +88,7 @@ async fn write_under(
 ) -> Written {
     let ticket = palisade_types::Ticket(ticket.0);
     match written(ticket, ask_all(&call.entry, &session, ticket, |part| request(part, ticket)).await) {
-        Err(problem) if problem.code == Code::BadRequest => {
-            let mut problem = problem.conflict(Code::TicketMismatch);
-            problem.detail.insert_str(0, "the ticket in `holds` does not allow this request: ");
+        Err(mut problem) if problem.is_about_holds() => {
             problem.facts.ticket = Some(holds.0);
             Err(problem)
         }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use palisade_types::limits::DESCRIBE_WAITERS_MAX;
-use palisade_types::{Actor, Caller, Key, Refusal, Reply, SessionId, SessionToken};
+use palisade_types::{Actor, BadRequestKind, Caller, Key, Refusal, Reply, SessionId, SessionToken};
 
 use crate::machine::Machine;
 use crate::slab::Slot;
@@ -28,7 +28,7 @@ impl Machine {
     pub fn tie(&self, caller: &Caller, session: SessionId, token: SessionToken) -> Result<Tie, Refusal> {
         let slot = self.find_session(session).ok_or_else(|| self.gone(session))?;
         if self.sessions.records[slot].token != token {
-            return Err(Refusal::BadRequest { reason: "the token does not belong to this session".into() });
+            return Err(BadRequestKind::WrongToken.into());
         }
         let owner = self.access.caller_of(slot);
         let holds_all = |a: &Caller, b: &Caller| b.names().iter().all(|name| a.holds(name));

@@ -14,7 +14,7 @@ use palisade_types::{
     LockRow, LogIndex, NoteRow, PoolRow, Refusal, Reply, ResourceRow, SessionId, SessionRow, ShardId,
     SlotRun, ValueRow, shard_of,
 };
-use palisade_wire::Query;
+use palisade_wire::{Query, Shards};
 
 /// The shards to ask, at least one and in rising order, and what to ask each. What any shard can say of itself, such as
 /// its members, is asked of shard 0.
@@ -26,54 +26,20 @@ pub fn split(query: &Query, shards: u32) -> Option<Vec<(ShardId, Query)>> {
     if shards <= 1 {
         return Some(one(ShardId(0)));
     }
-    Some(match query {
-        Query::Describe { key }
-        | Query::Get { key }
-        | Query::GetNote { key }
-        | Query::ListRuns { key, .. }
-        | Query::Pool { key }
-        | Query::KeyActors { key } => one(shard_of(key, shards)),
-        Query::RecentHolders { key } | Query::TakenBy { key, .. } => one(shard_of(key, shards)),
-        Query::History(history) => one(shard_of(&history.key, shards)),
-        Query::ListValues { prefix, .. }
-        | Query::ListNotes { prefix, .. }
-        | Query::ListJobs { prefix, .. }
-        | Query::ListPools { prefix, .. }
-        | Query::ListJobResults { prefix, .. }
-        | Query::FindLocks { prefix, .. } => {
-            shard_of_prefix(prefix.as_deref().unwrap_or_default(), shards).map_or_else(all, one)
-        }
-        Query::Search(search) => {
-            shard_of_prefix(search.prefix.as_deref().unwrap_or_default(), shards).map_or_else(all, one)
-        }
-        // Also the shards before a page of sessions, so that the revisions of all pages are sums of the same shards.
-        Query::ListLocks { .. } | Query::ListResources { .. } | Query::ListSessions { .. } => all(),
-        Query::DescribeSession { session } | Query::PartById { session } => {
-            one(shard_of_session(*session, shards))
-        }
-        Query::SessionActors { sessions } if !sessions.is_empty() => {
+    Some(match query.shards() {
+        Shards::Key(key) => one(shard_of(key, shards)),
+        Shards::Prefix(prefix) => shard_of_prefix(prefix, shards).map_or_else(all, one),
+        Shards::All => all(),
+        Shards::Session(session) => one(shard_of_session(session, shards)),
+        Shards::Any | Shards::Sessions([]) => one(ShardId(0)),
+        Shards::Sessions(sessions) => {
             let mut by_shard = BTreeMap::<ShardId, Vec<SessionId>>::new();
             for session in sessions {
                 by_shard.entry(shard_of_session(*session, shards)).or_default().push(*session);
             }
             by_shard.into_iter().map(|(shard, sessions)| (shard, Query::SessionActors { sessions })).collect()
         }
-        Query::SessionActors { .. }
-        | Query::Overview
-        | Query::Members
-        | Query::Host
-        | Query::Health
-        | Query::Limits
-        | Query::Access
-        | Query::WhoAmI => one(ShardId(0)),
-        Query::ListOperatorActs { .. }
-        | Query::ListActions { .. }
-        | Query::Audit { .. }
-        | Query::PartByToken { .. }
-        | Query::ListWaits { .. }
-        | Query::PlanBackup
-        | Query::ReadSnapshot { .. }
-        | Query::ReadBlocks { .. } => return None,
+        Shards::Named => return None,
     })
 }
 

@@ -1,5 +1,6 @@
-//! The kinds of frames and their numbers.
+//! The kinds of frames and their numbers. Those of requests come from `table.rs`.
 
+use crate::table::with_requests;
 use crate::{BODY_BYTES_MAX, EVENTS_BODY_BYTES_MAX, REQUEST_BODY_BYTES_MAX};
 
 /// Who sends a kind of frame, and what for.
@@ -18,6 +19,19 @@ pub enum Group {
 }
 
 macro_rules! kinds {
+    (
+        requests { $($request:ident $_fields:tt = $number:literal { wire: $version:literal, $($_rest:tt)* })* }
+        reads { $($query:ident $_query:tt as $read:ident = $at:literal { wire: $since:literal, $($_more:tt)* })* }
+        $($others:tt)*
+    ) => {
+        kinds! {
+            $(#[doc = concat!("`Request::", stringify!($request), "`.")]
+            $request = $number, Request, since $version;)*
+            $(#[doc = concat!("`Query::", stringify!($query), "`.")]
+            $read = $at, Request, since $since;)*
+            $($others)*
+        }
+    };
     ($($(#[$doc:meta])* $name:ident = $number:literal, $group:ident, since $version:literal;)*) => {
         /// What a frame holds. The numbers are part of the protocol and never change their meaning.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,10 +42,19 @@ macro_rules! kinds {
 
         impl Kind {
             /// All kinds, in the order of their numbers.
-            pub const ALL: &'static [Kind] = &[$(Kind::$name),*];
+            pub const ALL: &'static [Kind] = &{
+                let (mut all, mut found, mut number) = ([$(Kind::$name),*], 0, 0);
+                while found < all.len() {
+                    if let Some(kind) = Kind::from_number(number) {
+                        (all[found], found) = (kind, found + 1);
+                    }
+                    number += 1;
+                }
+                all
+            };
 
             /// The kind with this number.
-            pub fn from_number(number: u16) -> Option<Kind> {
+            pub const fn from_number(number: u16) -> Option<Kind> {
                 match number {
                     $($number => Some(Kind::$name),)*
                     _ => None,
@@ -55,7 +78,7 @@ macro_rules! kinds {
     };
 }
 
-kinds! {
+with_requests!(kinds {
     /// A client's first frame.
     ClientHello = 0x0001, Handshake, since 1;
     /// The answer to it.
@@ -66,159 +89,6 @@ kinds! {
     HelloRefused = 0x0004, Handshake, since 1;
     /// What the other side sent is not this protocol; the connection is closed after it.
     ProtocolError = 0x0005, Handshake, since 1;
-
-    /// [`crate::Request::OpenSession`].
-    OpenSession = 0x0101, Request, since 1;
-    /// [`crate::Request::Attach`].
-    Attach = 0x0102, Request, since 1;
-    /// [`crate::Request::Renew`].
-    Renew = 0x0103, Request, since 1;
-    /// [`crate::Request::CloseSession`].
-    CloseSession = 0x0104, Request, since 1;
-    /// [`crate::Request::Acquire`].
-    Acquire = 0x0110, Request, since 1;
-    /// [`crate::Request::Release`].
-    Release = 0x0111, Request, since 1;
-    /// [`crate::Request::Cancel`].
-    Cancel = 0x0112, Request, since 1;
-    /// Turns an exclusive grant into a shared one.
-    Downgrade = 0x0113, Request, since 1;
-    /// Asks to lead an election.
-    Campaign = 0x0114, Request, since 1;
-    /// Changes the value of a leader.
-    Proclaim = 0x0115, Request, since 1;
-    /// [`crate::Request::Describe`].
-    Describe = 0x0120, Request, since 1;
-    /// [`crate::Request::ListLocks`].
-    ListLocks = 0x0121, Request, since 1;
-    /// [`crate::Request::ListSessions`].
-    ListSessions = 0x0122, Request, since 1;
-    /// [`crate::Request::Status`].
-    Status = 0x0123, Request, since 1;
-    /// [`crate::Request::Operate`].
-    Operate = 0x0130, Request, since 1;
-    /// [`crate::Request::ListOperatorActs`].
-    ListOperatorActs = 0x0131, Request, since 1;
-    /// [`crate::Request::Put`].
-    Put = 0x0140, Request, since 1;
-    /// [`crate::Request::Delete`].
-    Delete = 0x0141, Request, since 1;
-    /// [`crate::Request::Get`].
-    Get = 0x0142, Request, since 1;
-    /// [`crate::Request::ListValues`].
-    ListValues = 0x0143, Request, since 1;
-    /// [`crate::Request::Write`].
-    Write = 0x0144, Request, since 8;
-
-    /// [`crate::Request::Watch`].
-    Watch = 0x0150, Request, since 1;
-    /// [`crate::Request::Unwatch`].
-    Unwatch = 0x0151, Request, since 1;
-
-    /// [`crate::Request::ClaimResource`].
-    ClaimResource = 0x0160, Request, since 1;
-    /// [`crate::Query::ListResources`].
-    ListResources = 0x0161, Request, since 1;
-
-    /// [`crate::Query::PlanBackup`].
-    PlanBackup = 0x0170, Request, since 1;
-    /// [`crate::Query::ReadSnapshot`].
-    ReadSnapshot = 0x0171, Request, since 1;
-    /// [`crate::Query::ReadBlocks`].
-    ReadBlocks = 0x0172, Request, since 1;
-    /// [`crate::Query::Members`].
-    ListMembers = 0x0180, Request, since 1;
-
-    /// [`crate::Request::SetNote`].
-    SetNote = 0x0190, Request, since 5;
-    /// [`crate::Query::GetNote`].
-    GetNote = 0x0191, Request, since 5;
-    /// [`crate::Query::ListNotes`].
-    ListNotes = 0x0192, Request, since 5;
-    /// [`crate::Request::Once`].
-    Once = 0x0193, Request, since 5;
-    /// [`crate::Request::FinishRun`].
-    FinishRun = 0x0194, Request, since 5;
-    /// [`crate::Query::ListRuns`].
-    ListRuns = 0x0195, Request, since 5;
-    /// [`crate::Query::ListJobs`].
-    ListJobs = 0x0196, Request, since 5;
-    /// [`crate::Query::Host`].
-    Host = 0x0197, Request, since 5;
-    /// [`crate::Request::OpenSessionFor`].
-    OpenSessionFor = 0x01a0, Request, since 6;
-    /// [`crate::Request::AttachMany`].
-    AttachMany = 0x01a1, Request, since 6;
-    /// [`crate::Request::SetAccess`].
-    SetAccess = 0x01a2, Request, since 6;
-    /// [`crate::Query::Access`].
-    Access = 0x01a3, Request, since 6;
-    /// [`crate::Query::WhoAmI`].
-    WhoAmI = 0x01a4, Request, since 6;
-    /// [`crate::Query::KeyActors`].
-    KeyActors = 0x01a5, Request, since 6;
-    /// [`crate::Query::SessionActors`].
-    SessionActors = 0x01a6, Request, since 6;
-    /// [`crate::Query::Audit`].
-    Audit = 0x01a7, Request, since 6;
-    /// [`crate::Query::History`].
-    History = 0x01a8, Request, since 8;
-    /// [`crate::Query::RecentHolders`].
-    RecentHolders = 0x01a9, Request, since 8;
-    /// [`crate::Query::TakenBy`].
-    TakenBy = 0x01aa, Request, since 8;
-    /// [`crate::Query::Health`].
-    Health = 0x01b0, Request, since 7;
-    /// [`crate::Request::WithToken`].
-    WithToken = 0x01c0, Request, since 7;
-    /// [`crate::Request::RenewWithTokens`].
-    RenewWithTokens = 0x01c1, Request, since 7;
-    /// [`crate::Request::Await`].
-    Await = 0x01c2, Request, since 8;
-    /// [`crate::Query::ListWaits`].
-    ListWaits = 0x01c8, Request, since 8;
-    /// [`crate::Request::ExplainWait`].
-    ExplainWait = 0x01c9, Request, since 8;
-    /// [`crate::Request::SetLimits`].
-    SetLimits = 0x01d0, Request, since 7;
-    /// [`crate::Query::Limits`].
-    Limits = 0x01d1, Request, since 7;
-    /// [`crate::Query::Search`].
-    Search = 0x01d8, Request, since 8;
-    /// [`crate::Request::StandBy`].
-    StandBy = 0x01e0, Request, since 7;
-    /// [`crate::Request::Unreached`].
-    Unreached = 0x01e1, Request, since 7;
-    /// [`crate::Request::SetService`].
-    SetService = 0x01e8, Request, since 8;
-    /// [`crate::Query::ListActions`].
-    ListActions = 0x01e9, Request, since 9;
-    /// [`crate::Request::ReleaseOverheld`].
-    ReleaseOverheld = 0x01ea, Request, since 9;
-    /// [`crate::Request::OnceOnOffer`].
-    OnceOnOffer = 0x01f0, Request, since 7;
-    /// [`crate::Request::StopRun`].
-    StopRun = 0x01f1, Request, since 7;
-    /// [`crate::Request::AcquirePlace`].
-    AcquirePlace = 0x01f2, Request, since 7;
-    /// [`crate::Request::ResizePool`].
-    ResizePool = 0x01f3, Request, since 7;
-    /// [`crate::Query::Pool`].
-    Pool = 0x01f4, Request, since 7;
-    /// [`crate::Query::ListPools`].
-    ListPools = 0x01f5, Request, since 7;
-    /// [`crate::Query::Overview`].
-    Overview = 0x01f8, Request, since 7;
-    /// [`crate::Query::FindLocks`].
-    FindLocks = 0x01f9, Request, since 7;
-    /// [`crate::Query::ListJobResults`].
-    ListJobResults = 0x01fa, Request, since 7;
-    /// [`crate::Query::DescribeSession`].
-    DescribeSession = 0x01fb, Request, since 7;
-    /// [`crate::Query::PartById`].
-    PartById = 0x01fc, Request, since 7;
-    /// [`crate::Query::PartByToken`].
-    PartByToken = 0x01fd, Request, since 7;
 
     /// `Reply::Opened`.
     Opened = 0x0201, Reply, since 1;
@@ -372,40 +242,12 @@ kinds! {
 
     /// Traffic between nodes; the body is theirs.
     Peer = 0x0401, Peer, since 1;
-}
+});
 
 impl Kind {
     /// Its number on the wire.
     pub fn number(self) -> u16 {
         self as u16
-    }
-
-    /// Whether a [`crate::Request::WithToken`] may hold a request of this kind.
-    pub fn goes_with_token(self) -> bool {
-        matches!(
-            self,
-            Kind::OpenSession
-                | Kind::OpenSessionFor
-                | Kind::CloseSession
-                | Kind::Await
-                | Kind::ExplainWait
-                | Kind::Acquire
-                | Kind::Release
-                | Kind::ReleaseOverheld
-                | Kind::Cancel
-                | Kind::Downgrade
-                | Kind::Campaign
-                | Kind::Proclaim
-                | Kind::Put
-                | Kind::Delete
-                | Kind::Write
-                | Kind::SetNote
-                | Kind::Once
-                | Kind::FinishRun
-                | Kind::OnceOnOffer
-                | Kind::StopRun
-                | Kind::AcquirePlace
-        )
     }
 
     /// The longest body it may have, in bytes.

@@ -17,16 +17,17 @@ mod kind;
 mod members;
 mod once;
 mod parts;
+mod properties;
 mod push;
 mod query;
 mod refusal;
 mod reply;
 mod request;
-mod route;
 mod rows;
 mod search;
 mod service;
 mod signed;
+mod table;
 mod waits;
 
 pub use findings::{overview, put_overview};
@@ -40,6 +41,7 @@ pub use hello::{
 };
 pub use history::{history_page, history_query, put_history_page, put_history_query};
 pub use kind::{Group, Kind};
+pub use properties::{Log, Permission, Shards};
 pub use push::{ClaimConflict, Push, WatchEnd};
 pub use query::Query;
 pub use reply::{decode_reply, encode_reply, encode_reply_in};

@@ -1,6 +1,5 @@
 //! What a read asks for. A read's body is its consistency and then one of these, whose kind is that
-//! of the frame. Another read is another variant here: on its way through client, shard and rounds
-//! nobody looks inside but who encodes it and who answers it.
+//! of the frame. Another read is another variant here, and a row in `table.rs`.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -194,92 +193,6 @@ pub enum Query {
 }
 
 impl Query {
-    /// The rows asked for, where the answer is a page.
-    pub fn rows(&self) -> Option<u32> {
-        match self {
-            Query::Describe { .. }
-            | Query::Get { .. }
-            | Query::GetNote { .. }
-            | Query::Pool { .. }
-            | Query::Overview
-            | Query::ListWaits { .. }
-            | Query::DescribeSession { .. }
-            | Query::PartById { .. }
-            | Query::PartByToken { .. }
-            | Query::Members
-            | Query::Limits
-            | Query::Access
-            | Query::WhoAmI
-            | Query::KeyActors { .. }
-            | Query::RecentHolders { .. }
-            | Query::TakenBy { .. }
-            | Query::Host
-            | Query::Health
-            | Query::PlanBackup
-            | Query::ReadSnapshot { .. }
-            | Query::ReadBlocks { .. } => None,
-            Query::ListLocks { rows, .. }
-            | Query::ListSessions { rows, .. }
-            | Query::ListOperatorActs { rows, .. }
-            | Query::ListActions { rows, .. }
-            | Query::ListValues { rows, .. }
-            | Query::ListNotes { rows, .. }
-            | Query::ListRuns { rows, .. }
-            | Query::ListJobs { rows, .. }
-            | Query::ListPools { rows, .. }
-            | Query::FindLocks { rows, .. }
-            | Query::ListJobResults { rows, .. }
-            | Query::Audit { rows, .. }
-            | Query::ListResources { rows, .. } => Some(*rows),
-            Query::History(query) => Some(query.rows),
-            Query::Search(search) => Some(search.rows),
-            Query::SessionActors { sessions } => Some(sessions.len() as u32),
-        }
-    }
-
-    /// The kind of frame that asks for it.
-    pub(crate) fn kind(&self) -> Kind {
-        match self {
-            Query::Describe { .. } => Kind::Describe,
-            Query::ListLocks { .. } => Kind::ListLocks,
-            Query::Search(_) => Kind::Search,
-            Query::ListSessions { .. } => Kind::ListSessions,
-            Query::ListOperatorActs { .. } => Kind::ListOperatorActs,
-            Query::ListActions { .. } => Kind::ListActions,
-            Query::Get { .. } => Kind::Get,
-            Query::ListValues { .. } => Kind::ListValues,
-            Query::ListResources { .. } => Kind::ListResources,
-            Query::GetNote { .. } => Kind::GetNote,
-            Query::ListNotes { .. } => Kind::ListNotes,
-            Query::ListRuns { .. } => Kind::ListRuns,
-            Query::ListJobs { .. } => Kind::ListJobs,
-            Query::Pool { .. } => Kind::Pool,
-            Query::ListPools { .. } => Kind::ListPools,
-            Query::Overview => Kind::Overview,
-            Query::FindLocks { .. } => Kind::FindLocks,
-            Query::ListJobResults { .. } => Kind::ListJobResults,
-            Query::ListWaits { .. } => Kind::ListWaits,
-            Query::DescribeSession { .. } => Kind::DescribeSession,
-            Query::PartById { .. } => Kind::PartById,
-            Query::PartByToken { .. } => Kind::PartByToken,
-            Query::Host => Kind::Host,
-            Query::Health => Kind::Health,
-            Query::Limits => Kind::Limits,
-            Query::Access => Kind::Access,
-            Query::WhoAmI => Kind::WhoAmI,
-            Query::KeyActors { .. } => Kind::KeyActors,
-            Query::SessionActors { .. } => Kind::SessionActors,
-            Query::Audit { .. } => Kind::Audit,
-            Query::History(_) => Kind::History,
-            Query::RecentHolders { .. } => Kind::RecentHolders,
-            Query::TakenBy { .. } => Kind::TakenBy,
-            Query::Members => Kind::ListMembers,
-            Query::PlanBackup => Kind::PlanBackup,
-            Query::ReadSnapshot { .. } => Kind::ReadSnapshot,
-            Query::ReadBlocks { .. } => Kind::ReadBlocks,
-        }
-    }
-
     pub(crate) fn encode(&self, w: &mut Writer<'_>) {
         match self {
             Query::Describe { key } => w.name(key),

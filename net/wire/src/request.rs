@@ -14,7 +14,7 @@ use palisade_types::{
     ServiceOrder, SessionId, SessionToken, Ticket, Value,
 };
 
-use crate::{Kind, Query};
+use crate::Query;
 
 /// How long an acquire waits for a key that is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -242,7 +242,7 @@ pub enum Request {
     WithToken {
         /// The token that the session was opened with. An open has the same inside.
         token: SessionToken,
-        /// Of a kind that [goes with a token](Kind::goes_with_token).
+        /// Of a kind that [goes with a token](crate::Kind::goes_with_token).
         request: Box<Request>,
     },
     /// Renews at most [`crate::ATTACH_SESSIONS_MAX`] sessions, wherever they are attached.
@@ -301,50 +301,6 @@ pub enum Request {
 }
 
 impl Request {
-    /// The kind of frame that carries it.
-    pub fn kind(&self) -> Kind {
-        match self {
-            Request::OpenSession { .. } => Kind::OpenSession,
-            Request::Attach { .. } => Kind::Attach,
-            Request::Renew { .. } => Kind::Renew,
-            Request::CloseSession { .. } => Kind::CloseSession,
-            Request::Acquire { .. } => Kind::Acquire,
-            Request::Release { .. } => Kind::Release,
-            Request::ReleaseOverheld { .. } => Kind::ReleaseOverheld,
-            Request::Cancel { .. } => Kind::Cancel,
-            Request::Read { query, .. } => query.kind(),
-            Request::Status => Kind::Status,
-            Request::Operate { .. } => Kind::Operate,
-            Request::Downgrade { .. } => Kind::Downgrade,
-            Request::Campaign { .. } => Kind::Campaign,
-            Request::Proclaim { .. } => Kind::Proclaim,
-            Request::Put { .. } => Kind::Put,
-            Request::Delete { .. } => Kind::Delete,
-            Request::ClaimResource { .. } => Kind::ClaimResource,
-            Request::SetNote { .. } => Kind::SetNote,
-            Request::Once { .. } => Kind::Once,
-            Request::FinishRun { .. } => Kind::FinishRun,
-            Request::Watch { .. } => Kind::Watch,
-            Request::Unwatch { .. } => Kind::Unwatch,
-            Request::OpenSessionFor { .. } => Kind::OpenSessionFor,
-            Request::AttachMany { .. } => Kind::AttachMany,
-            Request::SetLimits { .. } => Kind::SetLimits,
-            Request::SetAccess { .. } => Kind::SetAccess,
-            Request::WithToken { .. } => Kind::WithToken,
-            Request::RenewWithTokens { .. } => Kind::RenewWithTokens,
-            Request::Write { .. } => Kind::Write,
-            Request::ExplainWait { .. } => Kind::ExplainWait,
-            Request::Await { .. } => Kind::Await,
-            Request::StandBy => Kind::StandBy,
-            Request::Unreached { .. } => Kind::Unreached,
-            Request::OnceOnOffer { .. } => Kind::OnceOnOffer,
-            Request::StopRun { .. } => Kind::StopRun,
-            Request::AcquirePlace { .. } => Kind::AcquirePlace,
-            Request::ResizePool { .. } => Kind::ResizePool,
-            Request::SetService(_) => Kind::SetService,
-        }
-    }
-
     /// What comes nearest to it in a version of the protocol that lacks its kind, if anything does.
     pub fn in_version(self, version: u16) -> Request {
         match self {
@@ -370,32 +326,6 @@ impl Request {
         match self {
             Request::WithToken { request, .. } => request,
             request => request,
-        }
-    }
-
-    /// The one session that it acts for, also inside a [`Request::WithToken`].
-    pub fn session(&self) -> Option<SessionId> {
-        match *self.inner() {
-            Request::CloseSession { session }
-            | Request::ExplainWait { session, .. }
-            | Request::Await { session, .. }
-            | Request::Acquire { session, .. }
-            | Request::Release { session, .. }
-            | Request::ReleaseOverheld { session, .. }
-            | Request::Cancel { session, .. }
-            | Request::Downgrade { session, .. }
-            | Request::Campaign { session, .. }
-            | Request::Proclaim { session, .. }
-            | Request::Put { session, .. }
-            | Request::Delete { session, .. }
-            | Request::Write { session, .. }
-            | Request::SetNote { session, .. }
-            | Request::Once { session, .. }
-            | Request::OnceOnOffer { session, .. }
-            | Request::StopRun { session, .. }
-            | Request::AcquirePlace { session, .. }
-            | Request::FinishRun { session, .. } => Some(session),
-            _ => None,
         }
     }
 

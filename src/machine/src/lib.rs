@@ -145,7 +145,7 @@ mod waits;
 mod wish;
 mod write;
 
-pub use access::{Ask, Deed, InForce, Named, Party, Tie};
+pub use access::{Deed, InForce, Named, Party, Tie};
 pub use command::{Command, CommandRef};
 pub use garbage::Garbage;
 pub use index::Index;
@@ -153,6 +153,7 @@ pub use machine::{
     Applied, ApplyError, ClaimView, Counts, Effect, LastingCounts, Machine, NoteAndJobCounts, SessionView,
 };
 pub use news::Place;
+pub use palisade_types::access::Ask;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored, Share};
 pub use roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
 pub use service::ServiceCounts;

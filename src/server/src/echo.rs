@@ -123,37 +123,7 @@ impl Echo {
             Request::Release { session, ticket } | Request::Cancel { session, ticket } => {
                 Reply::Finished { session, ticket, outcome: Outcome::Released }
             }
-            Request::Read { .. }
-            | Request::Downgrade { .. }
-            | Request::Campaign { .. }
-            | Request::Proclaim { .. }
-            | Request::SetNote { .. }
-            | Request::Once { .. }
-            | Request::OnceOnOffer { .. }
-            | Request::StopRun { .. }
-            | Request::ReleaseOverheld { .. }
-            | Request::AcquirePlace { .. }
-            | Request::ResizePool { .. }
-            | Request::SetService(_)
-            | Request::FinishRun { .. }
-            | Request::Put { .. }
-            | Request::Delete { .. }
-            | Request::Write { .. }
-            | Request::Operate { .. }
-            | Request::Watch { .. }
-            | Request::ClaimResource { .. }
-            | Request::Unwatch { .. }
-            | Request::OpenSessionFor { .. }
-            | Request::AttachMany { .. }
-            | Request::WithToken { .. }
-            | Request::RenewWithTokens { .. }
-            | Request::Await { .. }
-            | Request::ExplainWait { .. }
-            | Request::SetAccess { .. }
-            | Request::SetLimits { .. }
-            | Request::StandBy
-            | Request::Unreached { .. }
-            | Request::Status => Reply::Refused(Refusal::BadRequest {
+            _ => Reply::Refused(Refusal::BadRequest {
                 reason: "an echo server has no state to read".to_owned(),
             }),
         }

@@ -3,13 +3,12 @@
 use alloc::boxed::Box;
 
 use palisade_types::{ConnId, Refusal, Reply, RequestId, Time};
-use palisade_wire::Request;
+use palisade_wire::{Permission, Request};
 
 use crate::action::Actions;
 use crate::foreign;
 use crate::lead::Proof;
 use crate::refusals::bad;
-use crate::replica::access::need_of_watch;
 use crate::replica::queries::Read;
 use crate::shard::Shard;
 use crate::watch::{Visibility, Wish};
@@ -51,11 +50,8 @@ impl Shard {
             (Request::Read { consistency, query }, _) => {
                 self.take_read(now, consistency, Read { conn, id, query, arrived: now }, out)
             }
-            (Request::WithToken { token, request }, Some(lead)) => {
-                lead.take_with_token(&mut self.replica, now, (conn, id), token, *request)
-            }
-            (Request::RenewWithTokens { sessions }, Some(lead)) => {
-                lead.take_renewals(&self.replica, now, (conn, id), sessions)
+            (request @ (Request::WithToken { .. } | Request::RenewWithTokens { .. }), Some(lead)) => {
+                lead.take_by_token(&mut self.replica, now, (conn, id), request)
             }
             (request, Some(lead)) => {
                 lead.take_request(&mut self.replica, now, conn, id, Proof::Attachment, request)
@@ -85,24 +81,24 @@ impl Shard {
 
     /// Watches are served by every node, from what it applies.
     fn take_watch(&mut self, now: Time, conn: ConnId, request: Request) -> Reply {
-        match request {
-            // Whatever it told could be old for ever.
-            Request::Watch { .. }
-                if self.leader().is_none()
-                    || self.replica.shows_nothing()
-                    || !self.replica.has_caught_up()
-                    || self.replica.is_left_behind()
-                    || self.replica.has_old_rights() =>
+        if let Permission::OfCaller(need) = request.permission() {
+            // What such a node told could stay out of date permanently.
+            if self.leader().is_none()
+                || self.replica.shows_nothing()
+                || !self.replica.has_caught_up()
+                || self.replica.is_left_behind()
+                || self.replica.has_old_rights()
             {
-                Reply::Refused(Refusal::NotLeader { leader: self.leader() })
+                return Reply::Refused(Refusal::NotLeader { leader: self.leader() });
             }
+            if let Err(refusal) =
+                self.replica.must(conn, need).and_then(|()| self.replica.count_read(conn, need))
+            {
+                return Reply::Refused(refusal);
+            }
+        }
+        match request {
             Request::Watch { watch, selector, present, cursor } => {
-                let allowed = self.replica.must(conn, need_of_watch(&selector));
-                if let Err(refusal) =
-                    allowed.and_then(|()| self.replica.count_read(conn, need_of_watch(&selector)))
-                {
-                    return Reply::Refused(refusal);
-                }
                 let visibility =
                     Visibility::of(&mut self.replica.clients, conn, self.replica.machine.access(), &selector);
                 let wish = Wish { watch, selector, present, cursor, visibility };

@@ -17,7 +17,7 @@ use crate::retry::{Attempts, cluster_is_full, is_hopeless};
 /// A call that is not answered yet.
 #[derive(Debug)]
 pub(super) struct Call {
-    request: Request,
+    pub(super) request: Request,
     pub(super) needs_leader: bool,
     /// It is not sent, and only waits for the layout.
     is_greeting: bool,
@@ -51,11 +51,7 @@ impl Call {
 
     /// The shard that is named, or else that of its key or session, or else the first.
     pub(super) fn route(&self, cluster: &Cluster) -> Result<ShardId, Refusal> {
-        let of_session = match &self.request {
-            Request::Read { query: Query::DescribeSession { session }, .. } => Some(session.shard),
-            Request::Operate { act, .. } => act.ends().map(|session| session.shard),
-            _ => None,
-        };
+        let of_session = self.request.find_session(|_| true).map(|session| session.shard);
         let Some(shards) = cluster.shards() else {
             return cluster.check(self.shard.unwrap_or(cluster.home()));
         };
@@ -63,59 +59,6 @@ impl Call {
         // Whichever shard is asked for a session that cannot exist says that it does not.
         cluster
             .check(self.shard.or(of_key).or(of_session.filter(|shard| shard.0 < shards)).unwrap_or_default())
-    }
-
-    /// Whether an operator waits for it: who looks after a cluster gets in where it is full.
-    pub(super) fn is_operators(&self) -> bool {
-        match &self.request {
-            Request::SetAccess { .. }
-            | Request::SetLimits { .. }
-            | Request::ResizePool { .. }
-            | Request::SetService(_)
-            | Request::Operate { .. }
-            | Request::Status => true,
-            Request::Read { query, .. } => match query {
-                // What programs read at work, perhaps many of them: they must not go ahead of those who renew.
-                Query::Get { .. }
-                | Query::GetNote { .. }
-                | Query::ListNotes { .. }
-                | Query::ListRuns { .. }
-                | Query::ListJobs { .. }
-                | Query::Pool { .. }
-                | Query::Overview
-                | Query::FindLocks { .. }
-                | Query::ListJobResults { .. }
-                | Query::DescribeSession { .. }
-                | Query::ListWaits { .. }
-                | Query::ListPools { .. }
-                | Query::ListValues { .. }
-                | Query::Describe { .. }
-                | Query::KeyActors { .. }
-                | Query::History(_)
-                | Query::RecentHolders { .. }
-                | Query::TakenBy { .. }
-                | Query::ListLocks { .. }
-                | Query::Search(_)
-                | Query::ListResources { .. } => false,
-                Query::ListSessions { .. }
-                | Query::ListOperatorActs { .. }
-                | Query::ListActions { .. }
-                | Query::Members
-                | Query::Host
-                | Query::Health
-                | Query::Limits
-                | Query::Access
-                | Query::WhoAmI
-                | Query::SessionActors { .. }
-                | Query::PartById { .. }
-                | Query::PartByToken { .. }
-                | Query::Audit { .. }
-                | Query::PlanBackup
-                | Query::ReadSnapshot { .. }
-                | Query::ReadBlocks { .. } => true,
-            },
-            _ => false,
-        }
     }
 }
 

@@ -49,7 +49,7 @@ impl Owner for Router {
     fn demand(&self, ConnectionId { shard, .. }: ConnectionId) -> Demand {
         let left = self.sessions.parts.time_left(shard, self.out.now());
         let errand = match left {
-            Duration::MAX if self.calls.in_shard(shard).any(|(_, call)| call.is_operators()) => {
+            Duration::MAX if self.calls.in_shard(shard).any(|(_, call)| call.request.is_of_operator()) => {
                 Errand::Operate
             }
             Duration::MAX => Errand::Visit,
@@ -74,7 +74,7 @@ impl Owner for Router {
     fn keeps_link(&self, id: ConnectionId) -> bool {
         self.calls
             .in_shard(id.shard)
-            .any(|(_, call)| call.attempts.in_flight.is_some() && call.is_operators())
+            .any(|(_, call)| call.attempts.in_flight.is_some() && call.request.is_of_operator())
     }
 
     fn next_timer(&self) -> Time {

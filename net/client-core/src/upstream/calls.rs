@@ -15,9 +15,10 @@ use ::core::time::Duration;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use palisade_types::access::Ask;
 use palisade_types::reply::Consistency;
 use palisade_types::{Mutant, Refusal, Reply, RequestId, SessionId, SessionToken, Signature, Ticket, Time};
-use palisade_wire::{Push, Request};
+use palisade_wire::{Log, Permission, Push, Request};
 
 use super::types::{Action, Answer, Awaited, CallId, Channel, Failure, Subject, Timeout};
 use crate::channel::ConnectionId;
@@ -76,24 +77,21 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn new(now: Time, request: Request, wait: Duration) -> Call {
-        let (rank, claim) = match *request.inner() {
-            Request::Status | Request::Read { consistency: Consistency::Stale, .. } => (Rank::AnyNode, None),
-            Request::Release { .. }
-            | Request::ReleaseOverheld { .. }
-            | Request::CloseSession { .. }
-            | Request::Delete { .. }
-            | Request::StopRun { .. }
-            | Request::FinishRun { .. } => (Rank::Frees, None),
-            Request::Acquire { session, ticket, .. }
-            | Request::Campaign { session, ticket, .. }
-            | Request::AcquirePlace { session, ticket, .. }
-            | Request::OnceOnOffer { session, ticket, .. }
-            | Request::Once { session, ticket, .. } => (Rank::Usual, Some((session, WaitsFor::One(ticket)))),
-            Request::Await { session, .. } => (Rank::Usual, Some((session, WaitsFor::Several))),
-            _ => (Rank::Usual, None),
+        let inner = request.inner();
+        let rank = match (inner, inner.log()) {
+            (Request::Status | Request::Read { consistency: Consistency::Stale, .. }, _) => Rank::AnyNode,
+            (_, Log::Frees | Log::Ends(..)) => Rank::Frees,
+            _ => Rank::Usual,
+        };
+        let claim = match (inner, inner.permission()) {
+            (Request::Await { session, .. }, _) => Some((*session, WaitsFor::Several)),
+            (_, Permission::OfSession(session, ticket, Ask::Lock(_))) => {
+                Some((session, WaitsFor::One(ticket)))
+            }
+            _ => None,
         };
         let (stage, timeout, wait_until) = (Stage::Unsent, Timeout::new(now), now + wait);
-        let awaited = matches!(request.inner(), Request::Await { .. }).then(Box::default);
+        let awaited = matches!(inner, Request::Await { .. }).then(Box::default);
         Call {
             request,
             rank,
@@ -124,17 +122,7 @@ impl Call {
 
     /// Whether it is a write with an attempt that has no answer so far.
     fn may_have_written(&self) -> bool {
-        let is_write = matches!(
-            self.request.inner(),
-            Request::Write { .. }
-                | Request::Put { .. }
-                | Request::Delete { .. }
-                | Request::Proclaim { .. }
-                | Request::SetNote { .. }
-                | Request::FinishRun { .. }
-                | Request::StopRun { .. }
-        );
-        self.is_in_doubt || is_write && matches!(self.stage, Stage::Sent(..))
+        self.is_in_doubt || self.request.is_write() && matches!(self.stage, Stage::Sent(..))
     }
 
     /// Of a command, the token of its session.

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::access::{Need, Rights, Verb};
+use palisade_types::access::{Ask, Need, Rights, Verb};
 use palisade_types::write::{Guard, WriteRef};
 use palisade_types::{Caller, Mutant, OperatorAct, Outcome, Refusal, Reply, SessionId, Ticket};
 
@@ -12,21 +12,6 @@ use crate::machine::{Effect, Machine};
 use crate::repeats::Purpose;
 use crate::slab::Slot;
 use crate::wish::Wanted;
-
-/// What a session asks for.
-#[derive(Clone, Copy, Debug)]
-pub enum Ask<'a> {
-    /// To claim this key.
-    Lock(&'a str),
-    /// To put this ephemeral key.
-    Put(&'a str),
-    /// To delete it. Unless it is the session's own, the answer would tell whether it exists.
-    Delete(&'a str),
-    /// To change something as the holder under this ticket.
-    AsHolder(Ticket),
-    /// To make a guarded write.
-    Write(WriteRef<'a>),
-}
 
 impl Access {
     /// Whether a session may claim a key. Every acquire asks this.

@@ -16,7 +16,6 @@ use alloc::vec::Vec;
 use palisade_types::access::{Document, Need, Rights};
 use palisade_types::{Actor, AuditRow, Caller, LogIndex, Refusal};
 
-pub use judge::Ask;
 pub use named::{Deed, Named};
 pub use owners::Tie;
 use tally::Tally;

@@ -1,10 +1,10 @@
 //! What a leader refuses for lack of a right before it costs a log entry. The state machine has the last word.
 
-use palisade_machine::Ask;
-use palisade_types::access::{Need, Verb};
+use palisade_machine::Party;
+use palisade_types::access::{Ask, Need, Verb};
 use palisade_types::limits::WRITE_CHANGES_MAX;
 use palisade_types::{ConnId, Refusal, Reply, SessionId, Ticket};
-use palisade_wire::Request;
+use palisade_wire::{Permission, Request};
 
 use crate::lead::Lead;
 use crate::lead::callers::delegated;
@@ -66,69 +66,38 @@ impl Lead {
         proof: Proof,
         request: &Request,
     ) -> Result<(), Refusal> {
-        let mut of_session =
-            |session, ticket, ask| self.precheck_session(replica, conn, proof, session, ticket, ask);
-        let counted = match *request {
-            Request::Acquire { session, ticket, ref key, .. }
-            | Request::Campaign { session, ticket, ref key, .. }
-            | Request::AcquirePlace { session, ticket, ref key, .. }
-            | Request::OnceOnOffer { session, ticket, ref key, .. }
-            | Request::Once { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Lock(key))?,
-            Request::Put { session, ticket, ref key, .. } => of_session(session, ticket, Ask::Put(key))?,
-            Request::Delete { session, ticket, ref key } => of_session(session, ticket, Ask::Delete(key))?,
-            Request::Write { session, ticket, ref write } => {
-                of_session(session, ticket, Ask::Write(write.as_ref()))?
+        let Some(in_force) = replica.machine.access() else { return Ok(()) };
+        let (machine, party) = (&replica.machine, &mut replica.clients.get(conn).party);
+        let mut counted = Counted::default();
+        // Retries of requests that have succeeded pass, as they do in the state machine.
+        match request.permission() {
+            Permission::None => return Ok(()),
+            Permission::RateOnly => {}
+            Permission::OfSession(session, ticket, ask) => {
+                counted = self.precheck_session(replica, conn, proof, session, ticket, ask)?;
             }
-            Request::Downgrade { session, ticket, holds }
-            | Request::Proclaim { session, ticket, leads: holds, .. }
-            | Request::SetNote { session, ticket, holds, .. } => {
-                of_session(session, ticket, Ask::AsHolder(holds))?
-            }
-            Request::Release { session, ticket }
-            | Request::ReleaseOverheld { session, ticket }
-            | Request::Cancel { session, ticket }
-            | Request::StopRun { session, holds: ticket, .. }
-            | Request::FinishRun { session, holds: ticket, .. } => {
-                match replica.machine.claim(session, ticket) {
-                    Some(_) => return Ok(()),
-                    None => Counted::default(),
+            Permission::ToEnd(session, ticket) if machine.claim(session, ticket).is_some() => return Ok(()),
+            Permission::ToEnd(..) => {}
+            Permission::OfCaller(need) => {
+                party.must(in_force, need)?;
+                if let Need::Key(Verb::Lock, key) = need {
+                    counted = Counted::of([key]);
                 }
             }
-            Request::ClaimResource { ref key, .. } => {
-                replica.must(conn, Need::Key(Verb::Lock, key)).map(|()| Counted::of([key.as_str()]))?
+            Permission::ToOpen(token, _) if machine.session_by_token(token).is_some() => {}
+            Permission::ToOpen(_, None) => party.must(in_force, Need::Session)?,
+            Permission::ToOpen(_, Some(name)) => {
+                party.must(in_force, Need::All(Verb::Delegate))?;
+                Party::new(delegated(party.caller(), name)?).must(in_force, Need::Session)?;
             }
-            Request::SetService(ref order) => {
-                replica.must(conn, Need::Key(Verb::Operate, &order.key)).map(|()| Counted::default())?
-            }
-            Request::ResizePool { ref key, .. } => {
-                replica.must(conn, Need::Key(Verb::Operate, key)).map(|()| Counted::default())?
-            }
-            Request::OpenSession { .. } | Request::OpenSessionFor { .. } | Request::Operate { .. } => {
-                precheck_deed(replica, conn, request).map(|()| Counted::default())?
-            }
-            Request::Await { .. } | Request::ExplainWait { .. } => Counted::default(),
-            // No rate may keep an administrator from lifting it.
-            Request::SetAccess { .. } | Request::SetLimits { .. } => {
-                return precheck_deed(replica, conn, request);
-            }
-            // These keep or end a session, which is its owner's business.
-            Request::Attach { .. }
-            | Request::AttachMany { .. }
-            | Request::Renew { .. }
-            | Request::RenewWithTokens { .. }
-            | Request::CloseSession { .. } => return Ok(()),
-            // What is inside comes here by itself, once its token is known to be good.
-            Request::WithToken { .. } => return Ok(()),
-            // Every node judges these.
-            Request::Status
-            | Request::StandBy
-            | Request::Unreached { .. }
-            | Request::Read { .. }
-            | Request::Watch { .. }
-            | Request::Unwatch { .. } => {
+            Permission::ToAct(act) => party.must(in_force, machine.need_of_act(party.caller(), act))?,
+            Permission::ToAdminister(Some(policy))
+                if machine.applied_by(party.caller(), policy).is_some() =>
+            {
                 return Ok(());
             }
-        };
+            Permission::ToAdminister(_) => return party.must(in_force, Need::All(Verb::Access)),
+        }
         replica.count_request(conn, &counted.keys[..counted.len])
     }
 
@@ -154,31 +123,6 @@ impl Lead {
             (None, Ask::Write(write)) => Ok(Counted::of(write.changes().map(|change| change.key()))),
             (None, Ask::AsHolder(_)) => Ok(Counted::default()),
         }
-    }
-}
-
-/// Judges a request that belongs to no session. Repetitions pass, as they do in the state machine.
-fn precheck_deed(replica: &mut Replica, conn: ConnId, request: &Request) -> Result<(), Refusal> {
-    let Replica { machine, clients, .. } = replica;
-    let (Some(in_force), party) = (machine.access(), &mut clients.get(conn).party) else { return Ok(()) };
-    match request {
-        Request::OpenSession { token, .. } | Request::OpenSessionFor { token, .. }
-            if machine.session_by_token(*token).is_some() =>
-        {
-            Ok(())
-        }
-        Request::OpenSessionFor { name, .. } => {
-            party.must(in_force, Need::All(Verb::Delegate))?;
-            palisade_machine::Party::new(delegated(party.caller(), name)?).must(in_force, Need::Session)
-        }
-        Request::Operate { act, .. } => party.must(in_force, machine.need_of_act(party.caller(), act)),
-        Request::SetAccess { document, .. } if machine.applied_by(party.caller(), document).is_some() => {
-            Ok(())
-        }
-        Request::SetAccess { .. } | Request::SetLimits { .. } => {
-            party.must(in_force, Need::All(Verb::Access))
-        }
-        _ => party.must(in_force, Need::Session),
     }
 }
 

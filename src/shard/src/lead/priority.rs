@@ -1,7 +1,7 @@
 //! How requests compete for the log, and how much memory they take while they wait for it.
 
 use palisade_types::{Name, OperatorAct, SessionId, Ticket};
-use palisade_wire::{REQUEST_BODY_BYTES_MAX, Request};
+use palisade_wire::{Log, REQUEST_BODY_BYTES_MAX, Request};
 
 use crate::replica::Replica;
 
@@ -20,46 +20,13 @@ impl Priority {
     /// The priority of a request's command. A request that has no command never waits for the log.
     #[inline]
     pub(crate) fn of(replica: &Replica, request: &Request) -> Option<Priority> {
-        Some(match *request {
-            Request::Campaign { .. }
-            | Request::Proclaim { .. }
-            | Request::Put { .. }
-            | Request::SetNote { .. }
-            | Request::Write { .. } => Priority::Value,
-            Request::OpenSession { .. }
-            | Request::OpenSessionFor { .. }
-            | Request::Acquire { .. }
-            | Request::AcquirePlace { .. }
-            | Request::Downgrade { .. }
-            | Request::Once { .. }
-            | Request::OnceOnOffer { .. }
-            | Request::ExplainWait { .. }
-            | Request::ClaimResource { .. }
-            | Request::ResizePool { .. }
-            | Request::SetService(_) => Priority::Growth,
-            Request::CloseSession { .. } | Request::Delete { .. } => Priority::Release,
-            // These are how an operator stops a tenant that fills the log.
-            Request::SetAccess { .. } | Request::SetLimits { .. } => Priority::Release,
-            // If the end of a successful run were refused, the slot would run again.
-            Request::FinishRun { session, holds: ticket, .. }
-            | Request::StopRun { session, holds: ticket, .. }
-            | Request::Release { session, ticket }
-            | Request::ReleaseOverheld { session, ticket }
-            | Request::Cancel { session, ticket } => Priority::of_end(replica, session, ticket),
-            Request::Operate { ref act, .. } => Priority::of_act(replica, act),
-            Request::Attach { .. }
-            | Request::AttachMany { .. }
-            | Request::Await { .. }
-            | Request::Renew { .. }
-            | Request::RenewWithTokens { .. }
-            | Request::Read { .. }
-            | Request::Watch { .. }
-            | Request::Unwatch { .. }
-            | Request::Status
-            | Request::StandBy
-            | Request::Unreached { .. } => return None,
-            // The request inside comes here once its token is known to be good.
-            Request::WithToken { .. } => return None,
+        Some(match request.log() {
+            Log::None => return None,
+            Log::Value => Priority::Value,
+            Log::Grows => Priority::Growth,
+            Log::Frees => Priority::Release,
+            Log::Ends(session, ticket) => Priority::of_end(replica, session, ticket),
+            Log::Act(act) => Priority::of_act(replica, act),
         })
     }
 

@@ -23,6 +23,25 @@ use crate::replica::Replica;
 const NO_RESOURCE: &str = "a fenced acquire must name the resource that it protects";
 
 impl Lead {
+    /// Checks what a request's row of properties demands: its permission, its cluster version and its session.
+    #[inline]
+    fn check_request(
+        &self,
+        replica: &mut Replica,
+        conn: ConnId,
+        proof: Proof,
+        request: &Request,
+    ) -> Result<(), Refusal> {
+        self.precheck(replica, conn, proof, request)?;
+        match request.cluster_version() {
+            None => {}
+            // Notes and jobs are so old that their requests do not wait for a raise that may be under way.
+            Some(ClusterVersion::NOTES) => replica.requires(ClusterVersion::NOTES)?,
+            Some(needed) => self.requires(replica, needed)?,
+        }
+        request.session().map_or(Ok(()), |session| self.must_own(replica, conn, proof, session))
+    }
+
     /// Takes a request that needs no log entry. These keep sessions alive, so they always pass.
     pub(super) fn take_for_round(
         &mut self,
@@ -32,15 +51,12 @@ impl Lead {
         proof: Proof,
         request: Request,
     ) -> Result<(), Refusal> {
-        self.precheck(replica, conn, proof, &request)?;
+        self.check_request(replica, conn, proof, &request)?;
         let item = match request {
             Request::Renew { sessions } => return self.take_renewal(replica, now, conn, id, &sessions),
             Request::Attach { token, session } => Item::Attach { conn, id, token, session },
             Request::AttachMany { sessions } => Item::AttachMany { conn, id, sessions },
-            Request::Await { session, tickets } => {
-                self.must_own(replica, conn, proof, session)?;
-                Item::Await { conn, id, session, tickets }
-            }
+            Request::Await { session, tickets } => Item::Await { conn, id, session, tickets },
             _ => return Err(bad("this request is not handled by the leader (any node can answer it)")),
         };
         self.rounds.join(item);
@@ -57,21 +73,7 @@ impl Lead {
         priority: Priority,
         request: Request,
     ) -> Result<(), Refusal> {
-        self.precheck(replica, conn, proof, &request)?;
-        // Members of older builds could not apply the command.
-        match request {
-            Request::SetNote { .. }
-            | Request::Once { .. }
-            | Request::OnceOnOffer { .. }
-            | Request::FinishRun { .. }
-            | Request::StopRun { .. } => replica.requires(ClusterVersion::NOTES)?,
-            Request::AcquirePlace { .. } => self.requires(replica, ClusterVersion::POOLS)?,
-            Request::Write { .. } => self.requires(replica, ClusterVersion::WRITES)?,
-            _ => {}
-        }
-        if let Some(session) = request.session() {
-            self.must_own(replica, conn, proof, session)?;
-        }
+        self.check_request(replica, conn, proof, &request)?;
         let origin = Origin::Client { conn, id, wait_until: None, proof };
         match request {
             Request::CloseSession { session } => {
@@ -144,14 +146,8 @@ impl Lead {
                 self.submit(replica, command, origin, priority)
             }
             Request::ExplainWait { session, ticket, holding } => {
-                self.requires(replica, ClusterVersion::EXPLAINED_WAITS)?;
-                self.submit_deed(
-                    replica,
-                    conn,
-                    Deed::ExplainWait { session, ticket, holding },
-                    origin,
-                    priority,
-                )
+                let deed = Deed::ExplainWait { session, ticket, holding };
+                self.submit_deed(replica, conn, deed, origin, priority)
             }
             request if request.session().is_some() => {
                 self.take_kept(replica, arrived, (conn, id), proof, priority, &request)
@@ -175,7 +171,6 @@ impl Lead {
                 self.submit_deed(replica, conn, open(token, ttl_ms, &[owner, incarnation])?, origin, priority)
             }
             Request::OpenSessionFor { name, token, ttl_ms, tags } => {
-                self.requires(replica, ClusterVersion::ACCESS)?;
                 let named = Named {
                     caller: delegated(replica.clients.caller(conn), &name)?,
                     deed: open(token, ttl_ms, &tags)?,
@@ -185,19 +180,15 @@ impl Lead {
                 Ok(())
             }
             Request::SetAccess { document, if_revision } => {
-                self.requires(replica, document.version())?;
                 self.submit_deed(replica, conn, Deed::SetAccess { document, if_revision }, origin, priority)
             }
             Request::SetLimits { changes, if_revision } => {
-                self.requires(replica, changes.min_version())?;
                 self.submit_deed(replica, conn, Deed::SetLimits { changes, if_revision }, origin, priority)
             }
             Request::ResizePool { key, from, to } => {
-                self.requires(replica, ClusterVersion::POOLS)?;
                 self.submit_deed(replica, conn, Deed::ResizePool { key, from, to }, origin, priority)
             }
             Request::SetService(mut order) => {
-                self.requires(replica, ClusterVersion::SERVICE)?;
                 order.by = Name::new(&on_record(replica.clients.caller(conn), &order.by)).unwrap_or(order.by);
                 self.submit_deed(replica, conn, Deed::SetService(*order), origin, priority)
             }

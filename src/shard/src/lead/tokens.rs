@@ -11,7 +11,7 @@ use core::mem::take;
 
 use palisade_machine::{Deed, Tie};
 use palisade_types::{
-    Caller, Cause, ClusterVersion, ConnId, Mutant, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
+    BadRequestKind, Caller, Cause, ConnId, Mutant, Refusal, Reply, RequestId, SessionId, SessionToken, Time,
 };
 use palisade_wire::Request;
 
@@ -77,9 +77,33 @@ impl Renewals {
 }
 
 impl Lead {
-    /// Takes the request inside a [`Request::WithToken`].
+    /// Takes a request that carries session tokens. It needs a cluster that keeps lost claims, because otherwise a
+    /// caller that gets no pushes would never hear of a loss.
     #[inline(never)]
-    pub(crate) fn take_with_token(
+    pub(crate) fn take_by_token(
+        &mut self,
+        replica: &mut Replica,
+        now: Time,
+        asker: (ConnId, RequestId),
+        request: Request,
+    ) -> Result<(), Refusal> {
+        if let Some(Err(not_yet)) = request.cluster_version().map(|needed| replica.requires(needed)) {
+            return Err(if !self.serving || self.raising { BUSY } else { not_yet });
+        }
+        match request {
+            Request::WithToken { token, request } => {
+                self.take_with_token(replica, now, asker, token, *request)
+            }
+            Request::RenewWithTokens { sessions } => {
+                self.take_renewals(replica, now, asker, sessions);
+                Ok(())
+            }
+            _ => Err(bad("expected a request with session tokens")),
+        }
+    }
+
+    /// Takes the request inside a [`Request::WithToken`].
+    fn take_with_token(
         &mut self,
         replica: &mut Replica,
         now: Time,
@@ -87,7 +111,6 @@ impl Lead {
         token: SessionToken,
         request: Request,
     ) -> Result<(), Refusal> {
-        self.requires_tokens(replica)?;
         if let Request::OpenSession { token: inside, .. } | Request::OpenSessionFor { token: inside, .. } =
             request
         {
@@ -164,15 +187,13 @@ impl Lead {
     }
 
     /// Takes a [`Request::RenewWithTokens`]. Like any renewal it always passes.
-    #[inline(never)]
-    pub(crate) fn take_renewals(
+    fn take_renewals(
         &mut self,
         replica: &Replica,
         now: Time,
         (conn, id): (ConnId, RequestId),
         sessions: Vec<(SessionToken, SessionId)>,
-    ) -> Result<(), Refusal> {
-        self.requires_tokens(replica)?;
+    ) {
         let mut renewals = Renewals {
             conn,
             id,
@@ -191,7 +212,6 @@ impl Lead {
             self.tokens.keepers.insert(conn);
         }
         self.hear(replica, Item::RenewWithTokens(Box::new(renewals)));
-        Ok(())
     }
 
     /// Holds the clocks of those whose tokens are good. Returns the others, with what the applied state has against them.
@@ -279,12 +299,6 @@ impl Lead {
         }
         out.replies.push((conn, id, Reply::RenewedWithTokens { refused, lost }));
     }
-
-    /// Whether the cluster keeps lost claims: without them a caller that gets no pushes would never hear of a loss.
-    fn requires_tokens(&self, replica: &Replica) -> Result<(), Refusal> {
-        let is_unsure = !self.serving || self.raising;
-        replica.requires(ClusterVersion::LIMITS).map_err(|not_yet| if is_unsure { BUSY } else { not_yet })
-    }
 }
 
 /// How a caller stands to a session. To one with a wrong token there is no such session.
@@ -293,10 +307,8 @@ fn tie(replica: &Replica, caller: &Caller, token: SessionToken, session: Session
     if replica.config.mutants.has(Mutant::TokenNotChecked) && replica.machine.session(session).is_some() {
         return Ok(Tie::Same);
     }
-    replica.machine.tie(caller, session, token).map_err(|refusal| match refusal {
-        Refusal::BadRequest { .. } if !refusal.is_not_allowed() => {
-            Refusal::SessionEnded { session, cause: Cause::Forgotten }
-        }
-        refusal => refusal,
+    replica.machine.tie(caller, session, token).map_err(|refusal| match refusal.bad_request_kind() {
+        Some(BadRequestKind::WrongToken) => Refusal::SessionEnded { session, cause: Cause::Forgotten },
+        _ => refusal,
     })
 }

@@ -17,7 +17,6 @@ use palisade_wire::Query;
 use self::queue::Via;
 use crate::action::Actions;
 use crate::refusals::{BUSY, bad};
-use crate::replica::access::need_of_query;
 use crate::replica::queries::Read;
 use crate::shard::Shard;
 
@@ -35,7 +34,7 @@ impl Shard {
         if read.query.rows() == Some(0) {
             return Err(bad("the page size must be at least 1"));
         }
-        let need = need_of_query(&read.query);
+        let need = read.query.need();
         let is_about_data = need.is_some_and(|need| need != Need::Status);
         // Without a leader no other node is known to be better.
         let is_behind = self.replica.is_left_behind() && self.leader().is_some();
@@ -79,7 +78,7 @@ impl Shard {
     fn answer_read(&mut self, now: Time, consistency: Consistency, read: &Read, out: &mut Actions) {
         self.replica.counters.reads += 1;
         let mark = ReadMark { consistency, revision: self.replica.applied };
-        let allowed = match need_of_query(&read.query) {
+        let allowed = match read.query.need() {
             _ if read.query == Query::Limits && self.replica.may_set_limits(read.conn) => Ok(()),
             // Who asks for a place may learn that the pool has another size.
             _ if matches!(&read.query, Query::Pool { key } if self.replica.may(read.conn, Need::Key(Verb::Lock, key))) => {

@@ -13,7 +13,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
-pub use rights::{Need, Prefixes, Rights};
+pub use rights::{Ask, Need, Prefixes, Rights};
 
 use crate::audit::Actor;
 use crate::caller::Caller;

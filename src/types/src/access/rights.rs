@@ -9,8 +9,10 @@ use core::fmt;
 use super::pattern::{Filling, fill, fit};
 use super::{Bounds, Document, Verb};
 use crate::caller::Caller;
+use crate::ids::Ticket;
 use crate::name::Name;
 use crate::refusal::Refusal;
+use crate::write::WriteRef;
 
 /// A set of keys, described by sorted prefixes. No prefix in the set covers another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,6 +81,21 @@ fn begins_with(key: &[u8], prefix: &[u8]) -> bool {
         4..8 => ends_equal::<4>(key, prefix),
         _ => key == prefix,
     }
+}
+
+/// What a session asks for. The permission that it needs can depend on the state.
+#[derive(Clone, Copy, Debug)]
+pub enum Ask<'a> {
+    /// To claim this key.
+    Lock(&'a str),
+    /// To put this ephemeral key.
+    Put(&'a str),
+    /// To delete this ephemeral key. Unless the key is the session's own, the answer would reveal whether it exists.
+    Delete(&'a str),
+    /// To change something as the holder under this ticket.
+    AsHolder(Ticket),
+    /// To make a guarded write.
+    Write(WriteRef<'a>),
 }
 
 /// The permission that a request needs.

@@ -10,8 +10,7 @@ use alloc::vec::Vec;
 
 use palisade_machine::{InForce, Party};
 use palisade_types::access::{Document, Need, Rights, Verb};
-use palisade_types::{Caller, ConnId, Refusal, Selector};
-use palisade_wire::Query;
+use palisade_types::{Caller, ConnId, Refusal};
 
 pub(crate) use self::rates::Rates;
 pub use self::staleness::REVOKED_WITHIN;
@@ -119,50 +118,5 @@ impl Replica {
             return Err(Refusal::NotLeader { leader: None });
         }
         self.status_document().map_or(Ok(()), |document| document.allows(caller, Need::Status))
-    }
-}
-
-/// The right that a read needs. A listing shows only the keys that may be read.
-pub(crate) fn need_of_query(query: &Query) -> Option<Need<'_>> {
-    Some(match query {
-        Query::WhoAmI | Query::Health => return None,
-        Query::Describe { key }
-        | Query::ListWaits { also: Some(key), .. }
-        | Query::Get { key }
-        | Query::GetNote { key }
-        | Query::Pool { key }
-        | Query::ListRuns { key, .. }
-        | Query::KeyActors { key } => Need::Key(Verb::Read, key),
-        Query::RecentHolders { key } | Query::TakenBy { key, .. } => Need::Key(Verb::Read, key),
-        Query::History(query) => Need::Key(Verb::Read, &query.key),
-        Query::ListLocks { .. } | Query::ListWaits { also: None, .. } => Need::Some(Verb::Read, ""),
-        Query::Search(search) => Need::Some(Verb::Read, search.prefix.as_deref().unwrap_or_default()),
-        Query::ListValues { prefix, .. }
-        | Query::ListNotes { prefix, .. }
-        | Query::ListPools { prefix, .. }
-        | Query::FindLocks { prefix, .. }
-        | Query::ListJobResults { prefix, .. }
-        | Query::ListJobs { prefix, .. } => Need::Some(Verb::Read, prefix.as_deref().unwrap_or_default()),
-        Query::ListSessions { .. }
-        | Query::SessionActors { .. }
-        | Query::DescribeSession { .. }
-        | Query::ListOperatorActs { .. }
-        | Query::ListActions { .. }
-        | Query::ListResources { .. }
-        | Query::Audit { .. } => Need::All(Verb::Read),
-        Query::PartById { .. } | Query::PartByToken { .. } => Need::All(Verb::Operate),
-        Query::Members | Query::Overview | Query::Host | Query::Limits => Need::Status,
-        Query::PlanBackup | Query::ReadSnapshot { .. } | Query::ReadBlocks { .. } => Need::All(Verb::Backup),
-        Query::Access => Need::All(Verb::Access),
-    })
-}
-
-/// The right that a watch needs.
-pub(crate) fn need_of_watch(selector: &Selector) -> Need<'_> {
-    match selector {
-        Selector::Key(key) => Need::Key(Verb::Read, key),
-        Selector::Prefix(prefix) => Need::Some(Verb::Read, prefix),
-        Selector::Keys => Need::Some(Verb::Read, ""),
-        Selector::Sessions => Need::All(Verb::Read),
     }
 }

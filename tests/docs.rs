@@ -218,21 +218,6 @@ fn template() -> String {
 }
 
 #[test]
-fn every_key_of_the_configuration_has_its_row_with_its_default() {
-    let page = read("docs/reference/configuration.md");
-    let template = template();
-    let mut keys = 0;
-    for line in template.lines().take_while(|line| *line != "[peers]") {
-        let Some((key, default)) = line.trim_start_matches("# ").split_once(" = ") else { continue };
-        let default = if key == "listen" { "required".to_owned() } else { format!("`{default}`") };
-        assert!(page.contains(&format!("\n| `{key}` | {default} |")), "`{key}` with its default {default}");
-        keys += 1;
-    }
-    assert_eq!(keys, 46);
-    assert!(page.contains("\n| `[peers]` | required |"));
-}
-
-#[test]
 fn every_metric_has_its_row() {
     let page = read("docs/reference/metrics.md");
     let mut names = Vec::new();

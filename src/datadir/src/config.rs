@@ -1,5 +1,7 @@
 //! A node's configuration: `palisade.toml` in its directory, and variables. What all nodes must agree on (limits,
 //! members, shards) is not here but in the directory's identity; see [`crate::format`].
+//!
+//! `config/settings.rs` declares every key. This module and its parts convert the values into the types that a node uses.
 
 mod cores;
 mod history;
@@ -7,7 +9,10 @@ mod http;
 #[doc(hidden)]
 pub mod inherit;
 mod keys;
+#[cfg(test)]
+mod manual;
 mod security;
+mod settings;
 mod shards;
 mod sources;
 mod template;
@@ -24,12 +29,13 @@ pub use self::http::{HttpAddress, HttpLimits};
 pub use palisade_tuning::Io;
 pub use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterVersion, NodeId, address};
-use serde::Deserialize;
 
-#[doc(hidden)]
-pub use self::keys::key_names;
+use self::keys::Refusal;
 pub use self::keys::{environment, flag, peers};
 pub use self::security::{Security, TlsFiles, TlsMode};
+use self::settings::Settings;
+#[doc(hidden)]
+pub use self::settings::key_names;
 pub(crate) use self::shards::check_ports;
 pub(crate) use self::sources::FORMED_FILE;
 use self::sources::{Sources, Variables};
@@ -153,70 +159,6 @@ pub struct Config {
     pub hold_version: Option<ClusterVersion>,
 }
 
-#[derive(Deserialize)]
-#[serde(default)]
-struct Raw {
-    listen: String,
-    peers: BTreeMap<String, String>,
-    cores: cores::Cpus,
-    io: String,
-    insecure: bool,
-    log: String,
-    log_bytes_max: u64,
-    segment_bytes: u64,
-    snapshot_bytes: u64,
-    heartbeat_ms: u64,
-    election_min_ms: u64,
-    election_max_ms: u64,
-    suspect_after_ms: u64,
-    lease_reads: bool,
-    connections_max: usize,
-    inflight_max: usize,
-    hello_timeout_ms: u64,
-    scrub_interval_s: u64,
-    clients_per_turn: usize,
-    batch_gap_us: u64,
-    batch_commands: usize,
-    watches_max: usize,
-    watches_per_connection: usize,
-    watch_history: usize,
-    fence_signing_key: String,
-    hold_version: u64,
-}
-
-impl Default for Raw {
-    fn default() -> Raw {
-        Raw {
-            listen: String::new(),
-            peers: BTreeMap::new(),
-            cores: cores::Cpus::default(),
-            io: "auto".to_owned(),
-            insecure: false,
-            log: "info".to_owned(),
-            log_bytes_max: 8 << 30,
-            segment_bytes: 32 << 20,
-            snapshot_bytes: 64 << 20,
-            heartbeat_ms: 100,
-            election_min_ms: 1_000,
-            election_max_ms: 2_000,
-            suspect_after_ms: 0,
-            lease_reads: false,
-            connections_max: 100_000,
-            inflight_max: 1_024,
-            hello_timeout_ms: 5_000,
-            scrub_interval_s: 86_400,
-            clients_per_turn: 48,
-            batch_gap_us: 2_500,
-            batch_commands: 512,
-            watches_max: 200_000,
-            watches_per_connection: 1_000,
-            watch_history: 100_000,
-            fence_signing_key: String::new(),
-            hold_version: 0,
-        }
-    }
-}
-
 impl Config {
     /// Reads and checks `DIR/palisade.toml`.
     ///
@@ -232,6 +174,45 @@ impl Config {
     /// See [`ConfigError`].
     pub fn parse(file: &Path, text: &str) -> Result<Config, ConfigError> {
         NodeConfig::parse(file, text, &|_| None).map(|all| all.base)
+    }
+
+    fn of(settings: &Settings, listen: SocketAddr) -> Result<Config, Refusal> {
+        if settings.log_bytes_max < 4 * settings.segment_bytes {
+            return Err(("log_bytes_max", "must be at least four times `segment_bytes`".into()));
+        }
+        let (held, newest) = (settings.hold_version, ClusterVersion::NEWEST);
+        if held > newest.0.into() {
+            let why = format!("is {held}, but this build supports only up to version {newest}");
+            return Err(("hold_version", why));
+        }
+        check_times(settings)?;
+        Ok(Config {
+            listen,
+            peers: peer_addresses(&settings.peers).map_err(|why| ("peers", why))?,
+            cores: settings.cores.listed().to_vec(),
+            insecure: settings.insecure,
+            log: settings.log.clone(),
+            log_bytes_max: settings.log_bytes_max,
+            segment_bytes: settings.segment_bytes,
+            snapshot_bytes: settings.snapshot_bytes,
+            heartbeat: Duration::from_millis(settings.heartbeat_ms),
+            election_min: Duration::from_millis(settings.election_min_ms),
+            election_max: Duration::from_millis(settings.election_max_ms),
+            suspect_after: Some(Duration::from_millis(settings.suspect_after_ms)).filter(|it| !it.is_zero()),
+            lease_reads: settings.lease_reads,
+            connections_max: settings.connections_max,
+            inflight_max: settings.inflight_max,
+            hello_timeout: Duration::from_millis(settings.hello_timeout_ms),
+            scrub_interval: Duration::from_secs(settings.scrub_interval_s),
+            clients_per_turn: settings.clients_per_turn,
+            batch_gap: Duration::from_micros(settings.batch_gap_us),
+            batch_commands: settings.batch_commands as u32,
+            watches_max: settings.watches_max,
+            watches_per_connection: settings.watches_per_connection,
+            watch_history: settings.watch_history,
+            fence_signing_key: security::path(&settings.fence_signing_key),
+            hold_version: Some(ClusterVersion(held as u16)).filter(|v| v.0 > 0),
+        })
     }
 }
 
@@ -296,8 +277,9 @@ impl NodeConfig {
     /// The peers of a file that lies in a directory before it is formatted, as [`peers`] reads them.
     pub fn peers_of_new(dir: &Path) -> Option<String> {
         let file = dir.join(FILE);
-        let raw: Raw = Sources::new(&file).and_file(&file, true).ok()?.part().ok()?;
-        let list: Vec<String> = raw.peers.iter().map(|(node, address)| format!("{node}={address}")).collect();
+        let mut table = Sources::new(&file).and_file(&file, true).ok()?.table;
+        let peers: BTreeMap<String, String> = table.remove("peers")?.try_into().ok()?;
+        let list: Vec<String> = peers.iter().map(|(node, address)| format!("{node}={address}")).collect();
         let is_formatted_by_hand =
             dir.join(palisade_wal::IDENTITY_FILE).exists() && !dir.join(FORMED_FILE).exists();
         (!list.is_empty() && !is_formatted_by_hand).then(|| list.join(","))
@@ -308,181 +290,84 @@ impl NodeConfig {
     }
 
     fn of(sources: &Sources) -> Result<NodeConfig, ConfigError> {
-        let check = |file: &Path| {
-            let raw: Raw = sources.part()?;
-            let io =
-                raw.io.parse().map_err(|why| ConfigError::Value { file: file.to_owned(), key: "io", why })?;
-            let security: security::Raw = sources.part()?;
-            let (warnings, security) = (security.unused().into_iter().collect(), security.check(file)?);
-            let cores = sources.part::<cores::Raw>()?.check(file)?;
-            let base = raw.check(file, security.tls)?;
-            let http: http::Raw = sources.part()?;
-            let (http_endpoints, http_limits) = (http.endpoints(file)?, http.limits(file)?);
-            let http = http.check(file, base.insecure || security.tls == TlsMode::Require)?;
-            Ok(NodeConfig {
-                base,
-                io,
-                security,
-                cores,
-                history: sources.part::<HistoryLimits>()?.check(file)?,
-                http,
-                http_endpoints,
-                http_limits,
-                warnings,
-                has_all_variables: true,
-                portable: inherit::text_of(&sources.table),
-            })
-        };
-        check(&sources.file).map_err(|error| sources.blame(error))
+        let settings = &sources.settings()?;
+        let blame = |refusal| sources.blame(refusal);
+        let io = settings.io.parse().map_err(|why| blame(("io", why)))?;
+        let security = Security::of(settings).map_err(blame)?;
+        let listen = listen_address(&settings.listen).map_err(|why| blame(("listen", why)))?;
+        let may_expose = settings.insecure || security.tls == TlsMode::Require;
+        if !listen.ip().is_loopback() && !may_expose {
+            return Err(ConfigError::Exposed { file: sources.origin("listen"), listen });
+        }
+        // The conversions below rely on the bounds.
+        sources.check_bounds().map_err(blame)?;
+        Ok(NodeConfig {
+            io,
+            security,
+            cores: Cores::of(settings).map_err(blame)?,
+            base: Config::of(settings, listen).map_err(blame)?,
+            history: HistoryLimits::of(settings),
+            http_endpoints: http::endpoints(settings).map_err(blame)?,
+            http_limits: HttpLimits::of(settings),
+            http: http::addresses(settings, may_expose).map_err(blame)?,
+            warnings: security::unused_files(settings, sources).into_iter().collect(),
+            has_all_variables: true,
+            portable: inherit::text_of(&sources.table),
+        })
     }
 }
 
-impl Raw {
-    /// Sizes of the log and of what goes with it.
-    fn check_sizes(&self) -> Result<(), (&'static str, String)> {
-        if self.segment_bytes < 1 << 20
-            || self.segment_bytes > 1 << 30
-            || !self.segment_bytes.is_multiple_of(1 << 20)
-        {
-            let why =
-                format!("is {}, but must be a multiple of 1 MiB, from 1 MiB to 1 GiB", self.segment_bytes);
-            return Err(("segment_bytes", why));
-        }
-        if !(64 << 10..=1 << 40).contains(&self.snapshot_bytes) {
-            let why = format!("is {}, but must be from 64 KiB to 1 TiB", self.snapshot_bytes);
-            return Err(("snapshot_bytes", why));
-        }
-        if self.log_bytes_max < 4 * self.segment_bytes {
-            return Err(("log_bytes_max", "must be at least four times `segment_bytes`".into()));
-        }
-        Ok(())
+fn listen_address(text: &str) -> Result<SocketAddr, String> {
+    if text.is_empty() {
+        return Err("is missing; hint: set it to an IP address and a port, such as \"127.0.0.1:7401\"".into());
     }
+    let listen: SocketAddr =
+        text.trim().parse().map_err(|_| format!("is \"{text}\", but must be an IP address and a port"))?;
+    let port = listen.port();
+    if port == 0 || port.checked_add(ADMIN_PORT_OFFSET).is_none() {
+        return Err(format!(
+            "has port {port}, but the port must be from 1 to 65435, because the admin port is 100 higher"
+        ));
+    }
+    Ok(listen)
+}
 
-    fn check_times(&self) -> Result<(), (&'static str, String)> {
-        if self.heartbeat_ms < 10 || self.election_min_ms < self.heartbeat_ms.saturating_mul(5) {
-            let why = "must be at least five times `heartbeat_ms`, and `heartbeat_ms` must be at least 10";
-            return Err(("election_min_ms", why.into()));
-        }
-        let (least, most) = (self.election_min_ms.saturating_add(self.heartbeat_ms), self.election_max_ms);
-        if most < least || most > 600_000 {
-            let why = "must be at least `election_min_ms` plus `heartbeat_ms`, and at most 600000";
-            return Err(("election_max_ms", why.into()));
-        }
-        let least = 2 * self.heartbeat_ms;
-        if self.suspect_after_ms != 0 && !(least..=most).contains(&self.suspect_after_ms) {
-            let why = format!(
-                "must be from {least} (twice `heartbeat_ms`) to {most} (`election_max_ms`), or 0 for the default"
-            );
-            return Err(("suspect_after_ms", why));
-        }
-        Ok(())
+fn peer_addresses(table: &BTreeMap<String, String>) -> Result<BTreeMap<NodeId, String>, String> {
+    if table.is_empty() {
+        return Err("is missing; hint: list the address of every member under `[peers]`".into());
     }
+    let mut peers = BTreeMap::new();
+    for (id, address) in table {
+        let number = id.parse::<u32>().ok().filter(|n| *n > 0);
+        let node =
+            number.ok_or_else(|| format!("has the key `{id}`, but node IDs must be numbers from 1"))?;
+        let address = address.trim();
+        check_address(address)
+            .map_err(|why| format!("has the invalid address \"{address}\" for node {id}: {why}"))?;
+        peers.insert(NodeId(node), address.to_owned());
+    }
+    Ok(peers)
+}
 
-    fn check_version(&self) -> Result<(), (&'static str, String)> {
-        let (held, newest) = (self.hold_version, ClusterVersion::NEWEST);
-        if held > newest.0.into() {
-            return Err((
-                "hold_version",
-                format!("is {held}, but this build supports only up to version {newest}"),
-            ));
-        }
-        Ok(())
+fn check_times(settings: &Settings) -> Result<(), Refusal> {
+    if settings.heartbeat_ms < 10 || settings.election_min_ms < settings.heartbeat_ms.saturating_mul(5) {
+        let why = "must be at least five times `heartbeat_ms`, and `heartbeat_ms` must be at least 10";
+        return Err(("election_min_ms", why.into()));
     }
-
-    fn check(self, file: &Path, tls: TlsMode) -> Result<Config, ConfigError> {
-        let value = |key: &'static str, why: String| ConfigError::Value { file: file.to_owned(), key, why };
-        if self.listen.is_empty() {
-            return Err(value(
-                "listen",
-                "is missing; hint: set it to an IP address and a port, such as \"127.0.0.1:7401\"".into(),
-            ));
-        }
-        let listen: SocketAddr = self.listen.trim().parse().map_err(|_| {
-            value("listen", format!("is \"{}\", but must be an IP address and a port", self.listen))
-        })?;
-        if listen.port() == 0 || listen.port().checked_add(ADMIN_PORT_OFFSET).is_none() {
-            let why = format!(
-                "has port {}, but the port must be from 1 to 65435, because the admin port is 100 higher",
-                listen.port()
-            );
-            return Err(value("listen", why));
-        }
-        if !listen.ip().is_loopback() && !self.insecure && tls != TlsMode::Require {
-            return Err(ConfigError::Exposed { file: file.to_owned(), listen });
-        }
-        self.check_sizes().and_then(|()| self.check_version()).map_err(|(key, why)| value(key, why))?;
-        self.check_times().map_err(|(key, why)| value(key, why))?;
-        let mut peers = BTreeMap::new();
-        for (id, address) in self.peers {
-            let number = id.parse::<u32>().ok().filter(|n| *n > 0);
-            let node = number.ok_or_else(|| {
-                value("peers", format!("has the key `{id}`, but node IDs must be numbers from 1"))
-            })?;
-            let address = address.trim();
-            check_address(address).map_err(|why| {
-                value("peers", format!("has the invalid address \"{address}\" for node {id}: {why}"))
-            })?;
-            peers.insert(NodeId(node), address.to_owned());
-        }
-        if peers.is_empty() {
-            return Err(value(
-                "peers",
-                "is missing; hint: list the address of every member under `[peers]`".into(),
-            ));
-        }
-        for (key, n, max) in [
-            ("connections_max", self.connections_max, 1_000_000),
-            ("inflight_max", self.inflight_max, 65_536),
-            ("clients_per_turn", self.clients_per_turn, 1_024),
-            ("batch_commands", self.batch_commands, palisade_types::block::COMMANDS_MAX),
-            ("watches_max", self.watches_max, 10_000_000),
-            ("watches_per_connection", self.watches_per_connection, 1_000_000),
-            ("watch_history", self.watch_history, 100_000_000),
-        ] {
-            if n == 0 || n > max {
-                return Err(value(key, format!("is {n}, but must be from 1 to {max}")));
-            }
-        }
-        if !(10..=600_000).contains(&self.hello_timeout_ms) {
-            return Err(value("hello_timeout_ms", "must be from 10 to 600000".into()));
-        }
-        if self.scrub_interval_s > 31_536_000 {
-            return Err(value("scrub_interval_s", "must be from 0 to 31536000".into()));
-        }
-        if self.batch_gap_us > 100_000 {
-            return Err(value("batch_gap_us", "must be from 0 to 100000".into()));
-        }
-        Ok(Config {
-            listen,
-            peers,
-            cores: self.cores.listed().to_vec(),
-            insecure: self.insecure,
-            log: self.log,
-            log_bytes_max: self.log_bytes_max,
-            segment_bytes: self.segment_bytes,
-            snapshot_bytes: self.snapshot_bytes,
-            heartbeat: Duration::from_millis(self.heartbeat_ms),
-            election_min: Duration::from_millis(self.election_min_ms),
-            election_max: Duration::from_millis(self.election_max_ms),
-            suspect_after: Some(Duration::from_millis(self.suspect_after_ms))
-                .filter(|after| !after.is_zero()),
-            lease_reads: self.lease_reads,
-            connections_max: self.connections_max,
-            inflight_max: self.inflight_max,
-            hello_timeout: Duration::from_millis(self.hello_timeout_ms),
-            scrub_interval: Duration::from_secs(self.scrub_interval_s),
-            clients_per_turn: self.clients_per_turn,
-            batch_gap: Duration::from_micros(self.batch_gap_us),
-            // Bounded above.
-            batch_commands: self.batch_commands as u32,
-            watches_max: self.watches_max,
-            watches_per_connection: self.watches_per_connection,
-            watch_history: self.watch_history,
-            fence_signing_key: Some(PathBuf::from(self.fence_signing_key))
-                .filter(|p| !p.as_os_str().is_empty()),
-            hold_version: Some(ClusterVersion(self.hold_version as u16)).filter(|v| v.0 > 0),
-        })
+    let (least, most) =
+        (settings.election_min_ms.saturating_add(settings.heartbeat_ms), settings.election_max_ms);
+    if most < least || most > 600_000 {
+        let why = "must be at least `election_min_ms` plus `heartbeat_ms`, and at most 600000";
+        return Err(("election_max_ms", why.into()));
     }
+    let least = 2 * settings.heartbeat_ms;
+    if settings.suspect_after_ms != 0 && !(least..=most).contains(&settings.suspect_after_ms) {
+        let why = format!(
+            "must be from {least} (twice `heartbeat_ms`) to {most} (`election_max_ms`), or 0 for the default"
+        );
+        return Err(("suspect_after_ms", why));
+    }
+    Ok(())
 }
 
 /// Checks the form of `host:port`.

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
-use super::keys::{KEYS, environment};
+use super::keys::{Allowed, Scope, Section, environment, spelled};
+use super::settings::{KEYS, declared, key_names};
 use super::sources::Sources;
 use super::{ConfigError, FILE, NodeConfig};
 use crate::directory::{remove, write_new};
@@ -17,15 +18,7 @@ use crate::format::FormatError;
 /// The name of the file.
 pub const INHERITED_FILE: &str = "inherited.toml";
 
-/// The command that makes a node sets these.
-const OF_THE_COMMAND: [&str; 3] = ["listen", "peers", "insecure"];
-/// These depend on a host, or are meant for a short time.
-const OF_THE_HOST: [&str; 7] =
-    ["cores", "socket_cores", "http_threads", "spin_us", "io", "log", "hold_version"];
 const SIGNING_KEY: &str = "fence_signing_key";
-/// These name files.
-const FILES: [&str; 6] =
-    ["tls_certificate", "tls_key", "tls_authorities", "tls_peer_authorities", "tokens", SIGNING_KEY];
 
 /// The settings of another node.
 #[derive(Clone, Debug)]
@@ -87,9 +80,8 @@ impl Inherited {
     pub fn adopt_unattended(self, dir: &Path) -> Result<Adopted, FormatError> {
         let is_safe = |key: &str, value: &Value| match key {
             SIGNING_KEY => value.as_str().is_some_and(|path| dir.join(path).is_file()),
-            // It has set up who may connect before it has asked the cluster.
-            "client_certificates" | "tokens" | "admins" | "admin_port_values" => false,
-            _ => !key.starts_with("tls"),
+            // The node has set up TLS and tokens before it has asked the cluster.
+            _ => declared(key).is_some_and(|key| key.section != Section::Tls),
         };
         let adopted = self.clone().adopt_only(dir, is_safe)?;
         if NodeConfig::read(dir).is_ok() { Ok(adopted) } else { self.adopt_only(dir, |_, _| false) }
@@ -107,10 +99,11 @@ impl Inherited {
         let move_between = listen(&self.0).zip(listen(&own));
         let (mut taken, mut adopted) = (Table::new(), Adopted::default());
         for (key, value) in self.0 {
-            if OF_THE_COMMAND.contains(&key.as_str()) || own.contains_key(&key) {
+            let scope = declared(&key).map(|key| key.scope);
+            if scope == Some(Scope::Command) || own.contains_key(&key) {
                 continue;
             }
-            if OF_THE_HOST.contains(&key.as_str()) || !wants(&key, &value) {
+            if scope == Some(Scope::Host) || !wants(&key, &value) {
                 adopted.left.push(key);
                 continue;
             }
@@ -134,32 +127,15 @@ impl Inherited {
 pub(super) fn text_of(table: &Table) -> String {
     // Earlier releases cannot parse `cores = "auto"`, and no node inherits that key.
     let is_auto = |key: &str| key == "cores" && table.get(key).is_some_and(Value::is_str);
-    let keys = KEYS.iter().map(|(key, _)| *key).filter(|key| *key != "peers" && !is_auto(key));
+    let keys = key_names().filter(|key| *key != "peers" && !is_auto(key));
     keys.filter_map(|key| Some(format!("{key} = {}\n", spelled(table.get(key)?)?))).collect()
-}
-
-/// A value as TOML, if it is of a type that a key takes.
-fn spelled(value: &Value) -> Option<String> {
-    let escaped = |c: char| match c {
-        '"' | '\\' => format!("\\{c}"),
-        _ if c.is_control() => format!("\\u{:04x}", u32::from(c)),
-        _ => c.to_string(),
-    };
-    Some(match value {
-        Value::String(text) => format!("\"{}\"", text.chars().map(escaped).collect::<String>()),
-        Value::Integer(number) => number.to_string(),
-        Value::Boolean(flag) => flag.to_string(),
-        Value::Array(items) => {
-            format!("[{}]", items.iter().map(spelled).collect::<Option<Vec<_>>>()?.join(", "))
-        }
-        _ => return None,
-    })
 }
 
 fn missing_files(dir: &Path, settings: &Table) -> Vec<(&'static str, PathBuf)> {
     let text = |key: &str| settings.get(key)?.as_str().filter(|text| !text.is_empty());
     let has_tls = text("tls").is_some_and(|mode| mode != "off");
-    let used = FILES.into_iter().filter(|key| has_tls || !key.starts_with("tls"));
+    let files = KEYS.iter().filter(|key| matches!(key.allowed, Allowed::File(_))).map(|key| key.name);
+    let used = files.filter(|key| has_tls || !key.starts_with("tls"));
     used.filter_map(|key| Some((key, dir.join(text(key)?)))).filter(|(_, file)| !file.exists()).collect()
 }
 

@@ -1,76 +1,141 @@
-//! The keys of the configuration, and how a variable spells the value of each.
+//! What a declaration says about a key, and how a file or a variable spells the key's value.
 
 use std::collections::BTreeMap;
 
 use palisade_types::NodeId;
+use serde::{Deserialize, Serialize};
 use toml::Value;
 
-use super::cores::AUTO;
 use crate::duration::in_units;
 
-#[derive(Clone, Copy)]
-pub(super) enum Kind {
-    Text,
-    Number,
-    Flag,
-    Texts,
-    Cpus,
-    Peers,
+/// The value of `cores` that places the threads by the host's topology.
+pub(super) const AUTO: &str = "auto";
+
+/// A key, and what is wrong with its value.
+pub(super) type Refusal = (&'static str, String);
+
+pub(super) struct Key {
+    pub(super) name: &'static str,
+    /// The type of the default also decides how the key's variable is read.
+    pub(super) default: Value,
+    pub(super) section: Section,
+    pub(super) scope: Scope,
+    pub(super) allowed: Allowed,
+    /// The lines that precede the key in the template.
+    pub(super) comment: &'static [&'static str],
+    #[cfg(test)]
+    pub(super) description: &'static str,
 }
 
-pub(super) const KEYS: [(&str, Kind); 47] = [
-    ("listen", Kind::Text),
-    ("http", Kind::Text),
-    ("http_endpoints", Kind::Texts),
-    ("http_connections_max", Kind::Number),
-    ("http_requests_max", Kind::Number),
-    ("http_rate_max", Kind::Number),
-    ("http_tokens_max", Kind::Number),
-    ("peers", Kind::Peers),
-    ("cores", Kind::Cpus),
-    ("socket_cores", Kind::Number),
-    ("http_threads", Kind::Number),
-    ("spin_us", Kind::Number),
-    ("io", Kind::Text),
-    ("insecure", Kind::Flag),
-    ("tls", Kind::Text),
-    ("tls_certificate", Kind::Text),
-    ("tls_key", Kind::Text),
-    ("tls_authorities", Kind::Text),
-    ("tls_peer_authorities", Kind::Text),
-    ("tls_peer_authorities_only", Kind::Flag),
-    ("client_certificates", Kind::Text),
-    ("tokens", Kind::Text),
-    ("admins", Kind::Texts),
-    ("admin_port_values", Kind::Flag),
-    ("log", Kind::Text),
-    ("log_bytes_max", Kind::Number),
-    ("segment_bytes", Kind::Number),
-    ("snapshot_bytes", Kind::Number),
-    ("heartbeat_ms", Kind::Number),
-    ("election_min_ms", Kind::Number),
-    ("election_max_ms", Kind::Number),
-    ("suspect_after_ms", Kind::Number),
-    ("lease_reads", Kind::Flag),
-    ("connections_max", Kind::Number),
-    ("inflight_max", Kind::Number),
-    ("hello_timeout_ms", Kind::Number),
-    ("scrub_interval_s", Kind::Number),
-    ("clients_per_turn", Kind::Number),
-    ("batch_gap_us", Kind::Number),
-    ("batch_commands", Kind::Number),
-    ("watches_max", Kind::Number),
-    ("watches_per_connection", Kind::Number),
-    ("watch_history", Kind::Number),
-    ("history_bytes", Kind::Number),
-    ("history_days", Kind::Number),
-    ("fence_signing_key", Kind::Text),
-    ("hold_version", Kind::Number),
-];
+/// A section of the manual's page.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Section {
+    Network,
+    Http,
+    Tls,
+    Log,
+    Elections,
+    Latency,
+    Watches,
+    History,
+    Fences,
+}
 
-/// The names of all keys.
-pub fn key_names() -> impl Iterator<Item = &'static str> {
-    KEYS.iter().map(|(key, _)| *key)
+/// Where a node that joins or is restored gets the key from.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Scope {
+    /// The node inherits the key.
+    Cluster,
+    /// The key depends on the host or is meant for a short time, so the node does not inherit it.
+    Host,
+    /// The command that creates the node sets the key.
+    Command,
+}
+
+/// The values that a key takes. The kinds of ranges differ in the wording of their errors. All bounds are inclusive.
+#[cfg_attr(not(test), expect(dead_code, reason = "some texts are only for the manual"))]
+pub(super) enum Allowed {
+    Flag,
+    Range(i64, i64),
+    Time(i64, i64),
+    UpTo(i64),
+    AtLeast(i64),
+    /// A number of bytes, with the rule in words and as a function.
+    Size(&'static str, fn(i64) -> bool),
+    /// The path of such a file. A node that inherits the key is told to provide the file.
+    File(&'static str),
+    /// A rule that is checked where the value is converted, because it needs a parser or other keys.
+    Words(&'static str),
+}
+
+impl Key {
+    /// Checks a number against the declared bounds.
+    pub(super) fn check(&self, n: i64) -> Result<(), Refusal> {
+        let why = match self.allowed {
+            Allowed::Range(min, max) if n < min || n > max => {
+                format!("is {n}, but must be from {min} to {max}")
+            }
+            Allowed::Time(min, max) if n < min || n > max => format!("must be from {min} to {max}"),
+            Allowed::UpTo(max) if n > max => format!("must be a number from 0 to {max}"),
+            Allowed::AtLeast(min) if n < min => format!("is {n}, but must be at least {min}"),
+            Allowed::Size(rule, allows) if !allows(n) => format!("is {n}, but must be {rule}"),
+            _ => return Ok(()),
+        };
+        Err((self.name, why))
+    }
+
+    /// The value that a variable's text stands for, or else what the text must be.
+    pub(super) fn read(&self, text: &str) -> Result<Value, String> {
+        let items =
+            text.trim_matches(['[', ']']).split(',').map(|item| item.trim().trim_matches(['"', '\'']));
+        let items = items.filter(|item| !item.is_empty());
+        match self.default {
+            Value::Integer(_) => number(self.name, text).map(Value::from),
+            Value::Boolean(_) => flag(text).map(Value::from).ok_or_else(|| "expected yes or no".to_owned()),
+            Value::Array(_) if self.name != "cores" => Ok(Value::Array(items.map(Value::from).collect())),
+            Value::Array(_) if text.eq_ignore_ascii_case(AUTO) => Ok(AUTO.into()),
+            Value::Array(_) => {
+                let cpus: Result<Vec<i64>, _> = items.map(|item| number(self.name, item)).collect();
+                cpus.map(Value::from).map_err(|_| "expected auto, or CPU numbers such as 1,2".to_owned())
+            }
+            Value::Table(_) => Ok(Value::Table(
+                peers(text)?.into_iter().map(|(node, at)| (node.to_string(), at.into())).collect(),
+            )),
+            _ => Ok(text.into()),
+        }
+    }
+}
+
+/// The value of the key `cores`.
+#[derive(Deserialize, Serialize)]
+#[serde(untagged, expecting = "expected \"auto\" or a list of CPU numbers, such as [1, 2]")]
+pub(super) enum Cpus {
+    Listed(Vec<usize>),
+    Word(String),
+}
+
+impl Cpus {
+    pub(super) fn listed(&self) -> &[usize] {
+        if let Cpus::Listed(cpus) = self { cpus } else { &[] }
+    }
+}
+
+/// A value as TOML, if it is of a type that a key takes.
+pub(super) fn spelled(value: &Value) -> Option<String> {
+    let escaped = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        _ if c.is_control() => format!("\\u{:04x}", u32::from(c)),
+        _ => c.to_string(),
+    };
+    Some(match value {
+        Value::String(text) => format!("\"{}\"", text.chars().map(escaped).collect::<String>()),
+        Value::Integer(number) => number.to_string(),
+        Value::Boolean(flag) => flag.to_string(),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(spelled).collect::<Option<Vec<_>>>()?.join(", "))
+        }
+        _ => return None,
+    })
 }
 
 /// Reads a number that is given as text. A key whose name ends with a unit of time also takes a duration.
@@ -97,34 +162,6 @@ pub(super) fn variable_of(key: &str) -> String {
 pub fn environment(name: &str) -> Option<String> {
     let value = std::env::var_os(name)?.to_string_lossy().trim().trim_matches(['"', '\'']).to_owned();
     Some(value).filter(|value| !value.is_empty())
-}
-
-impl Kind {
-    /// The value that a variable's text stands for, or else what the text must be.
-    pub(super) fn read(self, key: &str, text: &str) -> Result<Value, String> {
-        let list = |kind: Kind| {
-            let items =
-                text.trim_matches(['[', ']']).split(',').map(|item| item.trim().trim_matches(['"', '\'']));
-            items
-                .filter(|item| !item.is_empty())
-                .map(|item| kind.read(key, item))
-                .collect::<Result<_, _>>()
-                .map(Value::Array)
-        };
-        match self {
-            Kind::Text => Ok(text.into()),
-            Kind::Number => number(key, text).map(Value::from),
-            Kind::Flag => flag(text).map(Value::from).ok_or_else(|| "expected yes or no".to_owned()),
-            Kind::Texts => list(Kind::Text),
-            Kind::Cpus if text.eq_ignore_ascii_case(AUTO) => Ok(AUTO.into()),
-            Kind::Cpus => {
-                list(Kind::Number).map_err(|_| "expected auto, or CPU numbers such as 1,2".to_owned())
-            }
-            Kind::Peers => Ok(Value::Table(
-                peers(text)?.into_iter().map(|(node, at)| (node.to_string(), at.into())).collect(),
-            )),
-        }
-    }
 }
 
 /// Reads yes or no, in the ways that people write them.

@@ -1,38 +1,14 @@
 //! The keys that say who may connect to a node, and how.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use palisade_types::Name;
 use palisade_types::caller::NAME_KINDS;
-use serde::Deserialize;
 
 use super::ConfigError;
-use super::keys::{environment, variable_of};
+use super::keys::{Refusal, environment, variable_of};
+use super::settings::Settings;
 use super::sources::Sources;
-
-/// These keys in the file that `format` writes.
-pub(super) const TEMPLATE: &str = r#"# TLS on all ports: off, accept (with or without TLS) or require.
-# `palisade certs` creates the certificate, key and CA files. The node reloads the
-# files when they change. Relative paths start at this directory.
-# tls = "off"
-# tls_certificate = ""
-# tls_key = ""
-# tls_authorities = ""
-# A file of CAs that issue certificates only to nodes.
-# tls_peer_authorities = ""
-# Whether members must have certificates from those CAs.
-# tls_peer_authorities_only = false
-# With "optional", a TLS client can connect anonymously, without a certificate
-# or a token.
-# client_certificates = "required"
-# A file of `NAME sha256:HEX` lines, for clients that authenticate with a token.
-# tokens = ""
-# Clients that may always replace the access policy, such as "cn:alice".
-# admins = []
-# Whether the admin port shows values and notes. Set this key to false if your
-# monitoring should not read them.
-# admin_port_values = true
-"#;
 
 /// Whether a node speaks TLS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,81 +80,67 @@ impl Security {
     /// When a variable has a bad value, or one is missing.
     pub fn of_environment() -> Result<Security, ConfigError> {
         let sources = Sources::new("the environment".as_ref()).and_variables(&environment)?;
-        sources.part::<Raw>()?.check(&sources.file).map_err(|error| sources.blame(error))
-    }
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Raw {
-    tls: Option<String>,
-    tls_certificate: String,
-    tls_key: String,
-    tls_authorities: String,
-    tls_peer_authorities: String,
-    tls_peer_authorities_only: bool,
-    client_certificates: Option<String>,
-    tokens: String,
-    admins: Vec<String>,
-    admin_port_values: Option<bool>,
-}
-
-impl Raw {
-    /// What to say of files for TLS if the key `tls` is forgotten.
-    pub(super) fn unused(&self) -> Option<String> {
-        let has_files =
-            [&self.tls_certificate, &self.tls_key, &self.tls_authorities].iter().any(|path| !path.is_empty());
-        let text = "TLS files are configured, but TLS is off; hint: set `tls` to \"require\" or \"accept\", \
-            or to \"off\" to silence this warning";
-        (has_files && self.tls.is_none()).then(|| text.to_owned())
+        Security::of(&sources.settings()?).map_err(|refusal| sources.blame(refusal))
     }
 
-    pub(super) fn check(self, file: &Path) -> Result<Security, ConfigError> {
-        let refuse = |key, why| ConfigError::Value { file: file.to_owned(), key, why };
-        let tls = match self.tls.as_deref() {
-            None | Some("off") => TlsMode::Off,
-            Some("accept") => TlsMode::Accept,
-            Some("require") => TlsMode::Require,
-            Some(other) => {
-                return Err(refuse("tls", format!("is {other:?}, but must be off, accept or require")));
+    pub(super) fn of(settings: &Settings) -> Result<Security, Refusal> {
+        let tls = match settings.tls.as_str() {
+            "off" => TlsMode::Off,
+            "accept" => TlsMode::Accept,
+            "require" => TlsMode::Require,
+            other => return Err(("tls", format!("is {other:?}, but must be off, accept or require"))),
+        };
+        let allows_anonymous = match settings.client_certificates.as_str() {
+            "required" => false,
+            "optional" => true,
+            other => {
+                return Err((
+                    "client_certificates",
+                    format!("is {other:?}, but must be required or optional"),
+                ));
             }
         };
-        let key = "client_certificates";
-        let allows_anonymous = match self.client_certificates.as_deref() {
-            None | Some("required") => false,
-            Some("optional") => true,
-            Some(other) => {
-                return Err(refuse(key, format!("is {other:?}, but must be required or optional")));
-            }
-        };
-        let path = |path: String| Some(path).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let needed = |key, own| {
+        let needed = |key, own: &str| {
             let why = || {
                 format!(
                     "is required when TLS is on; hint: set this key or {} (`palisade certs` creates the files)",
                     variable_of(key)
                 )
             };
-            path(own).ok_or_else(|| refuse(key, why()))
+            path(own).ok_or_else(|| (key, why()))
         };
         let files = match tls {
             TlsMode::Off => None,
             TlsMode::Accept | TlsMode::Require => Some(TlsFiles {
-                certificate: needed("tls_certificate", self.tls_certificate)?,
-                key: needed("tls_key", self.tls_key)?,
-                authorities: needed("tls_authorities", self.tls_authorities)?,
-                peer_authorities: match self.tls_peer_authorities_only {
-                    true => Some(needed("tls_peer_authorities", self.tls_peer_authorities)?),
-                    false => path(self.tls_peer_authorities),
+                certificate: needed("tls_certificate", &settings.tls_certificate)?,
+                key: needed("tls_key", &settings.tls_key)?,
+                authorities: needed("tls_authorities", &settings.tls_authorities)?,
+                peer_authorities: match settings.tls_peer_authorities_only {
+                    true => Some(needed("tls_peer_authorities", &settings.tls_peer_authorities)?),
+                    false => path(&settings.tls_peer_authorities),
                 },
-                peer_authorities_only: self.tls_peer_authorities_only,
+                peer_authorities_only: settings.tls_peer_authorities_only,
             }),
         };
-        let admins = self.admins.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).map(admin);
-        let admins = admins.collect::<Result<_, _>>().map_err(|why| refuse("admins", why))?;
-        let hides_values = self.admin_port_values == Some(false);
-        Ok(Security { tls, files, allows_anonymous, tokens: path(self.tokens), admins, hides_values })
+        let admins =
+            settings.admins.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).map(admin);
+        let admins = admins.collect::<Result<_, _>>().map_err(|why| ("admins", why))?;
+        let hides_values = !settings.admin_port_values;
+        Ok(Security { tls, files, allows_anonymous, tokens: path(&settings.tokens), admins, hides_values })
     }
+}
+
+/// What to say of files for TLS if the key `tls` is forgotten.
+pub(super) fn unused_files(settings: &Settings, sources: &Sources) -> Option<String> {
+    let files = [&settings.tls_certificate, &settings.tls_key, &settings.tls_authorities];
+    let text = "TLS files are configured, but TLS is off; hint: set `tls` to \"require\" or \"accept\", \
+        or to \"off\" to silence this warning";
+    (files.iter().any(|path| !path.is_empty()) && !sources.table.contains_key("tls")).then(|| text.to_owned())
+}
+
+/// The file that a key names, unless the key is empty.
+pub(super) fn path(text: &str) -> Option<PathBuf> {
+    (!text.is_empty()).then(|| text.into())
 }
 
 fn admin(name: &str) -> Result<Name, String> {

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use toml::de::DeTable;
+use serde::Deserialize;
+use toml::de::{DeTable, Deserializer};
 use toml::{Table, Value};
 
 use super::inherit::INHERITED_FILE;
-use super::keys::{KEYS, Kind, number, variable_of};
-use super::{ConfigError, FILE, Raw, cores, http, security};
+use super::keys::{Refusal, number, variable_of};
+use super::settings::{KEYS, Settings, declared, key_names};
+use super::{ConfigError, FILE, cores};
 use crate::{directory, format};
 
 /// Has what a format would have written into [`FILE`], if that was there already.
@@ -55,37 +57,29 @@ impl Sources {
         };
         let text = &with_numbers(file, text, DeTable::parse(text).map_err(syntax)?.get_ref())?;
         let table: Table = toml::from_str(text).map_err(syntax)?;
-        if let Some(key) = table.keys().find(|key| !KEYS.iter().any(|(known, _)| known == key)) {
+        if let Some(key) = table.keys().find(|key| declared(key).is_none()) {
             return Err(ConfigError::UnknownKey { file: file.to_owned(), key: key.clone() });
         }
         let peers = table.get("peers").and_then(Value::as_table);
-        if let Some((key, _)) =
-            KEYS.iter().find(|(key, _)| peers.is_some_and(|peers| peers.contains_key(*key)))
-        {
+        if let Some(key) = key_names().find(|key| peers.is_some_and(|peers| peers.contains_key(*key))) {
             let why =
                 "is inside the `[peers]` table, which can contain only nodes; hint: move the key above the \
                  `[peers]` line"
                     .to_owned();
             return Err(ConfigError::Value { file: file.to_owned(), key, why });
         }
-        // From the text again, so that a wrong type is reported with its line.
-        toml::from_str::<Raw>(text).map_err(syntax)?;
-        toml::from_str::<security::Raw>(text).map_err(syntax)?;
-        toml::from_str::<cores::Raw>(text).map_err(syntax)?;
-        toml::from_str::<http::Raw>(text).map_err(syntax)?;
+        check_types(text).map_err(syntax)?;
         table.into_iter().for_each(|(key, value)| self.set(key, value, file));
         Ok(self)
     }
 
     pub(super) fn and_variables(mut self, variables: Variables<'_>) -> Result<Sources, ConfigError> {
-        let default = (!self.table.contains_key("cores"))
-            .then(|| ("cores", Kind::Cpus, cores::DEFAULT_VARIABLE.to_owned()));
-        for (key, kind, name) in
-            default.into_iter().chain(KEYS.map(|(key, kind)| (key, kind, variable_of(key))))
-        {
+        let default = declared("cores").filter(|key| !self.table.contains_key(key.name));
+        let default = default.map(|key| (key, cores::DEFAULT_VARIABLE.to_owned()));
+        for (key, name) in default.into_iter().chain(KEYS.iter().map(|key| (key, variable_of(key.name)))) {
             let Some(text) = variables(&name) else { continue };
-            let value = kind.read(key, &text).map_err(|why| invalid(name.as_ref(), key, &text, &why))?;
-            self.set(key.to_owned(), value, name.as_ref());
+            let value = key.read(&text).map_err(|why| invalid(name.as_ref(), key.name, &text, &why))?;
+            self.set(key.name.to_owned(), value, name.as_ref());
         }
         Ok(self)
     }
@@ -134,8 +128,8 @@ impl Sources {
         }
     }
 
-    /// The keys that one part of the configuration reads.
-    pub(super) fn part<T: serde::de::DeserializeOwned>(&self) -> Result<T, ConfigError> {
+    /// The values of these sources, and the defaults of all other keys.
+    pub(super) fn settings(&self) -> Result<Settings, ConfigError> {
         let syntax = |e: toml::de::Error| ConfigError::Syntax {
             file: self.file.clone(),
             message: e.to_string().replace('\n', " "),
@@ -143,25 +137,42 @@ impl Sources {
         self.table.clone().try_into().map_err(syntax)
     }
 
-    /// Makes an error name the source of its key.
-    pub(super) fn blame(&self, error: ConfigError) -> ConfigError {
-        let origin = |key: &str, file| self.origins.get(key).cloned().unwrap_or(file);
-        match error {
-            ConfigError::Value { file, key, why } => ConfigError::Value { file: origin(key, file), key, why },
-            ConfigError::Exposed { file, listen } => {
-                ConfigError::Exposed { file: origin("listen", file), listen }
-            }
-            other => other,
-        }
+    /// Checks the numbers that are set against their declared bounds.
+    pub(super) fn check_bounds(&self) -> Result<(), Refusal> {
+        let mut numbers = KEYS.iter().filter_map(|key| Some((key, self.table.get(key.name)?.as_integer()?)));
+        numbers.try_for_each(|(key, number)| key.check(number))
     }
+
+    /// The file or variable that sets a key, or else the file where the key belongs.
+    pub(super) fn origin(&self, key: &str) -> PathBuf {
+        self.origins.get(key).unwrap_or(&self.file).clone()
+    }
+
+    /// An error that names the source of its key.
+    pub(super) fn blame(&self, (key, why): Refusal) -> ConfigError {
+        ConfigError::Value { file: self.origin(key), key, why }
+    }
+}
+
+/// Checks the types in the text of one file, so that an error can show its line.
+fn check_types(text: &str) -> Result<(), toml::de::Error> {
+    let mut table = DeTable::parse(text)?;
+    // These two are checked only after all sources are merged, so a later source can override a wrong type.
+    for key in ["history_bytes", "history_days"] {
+        table.get_mut().remove(key);
+    }
+    Settings::deserialize(Deserializer::from(table)).map(drop).map_err(|mut error| {
+        error.set_input(Some(text));
+        error
+    })
 }
 
 /// Replaces each string that stands for a number, such as `"2s"`, with that number. Nodes pass their settings on, and
 /// earlier releases read only numbers.
 fn with_numbers(file: &Path, text: &str, table: &DeTable<'_>) -> Result<String, ConfigError> {
     let mut numbers = Vec::new();
-    for (key, kind) in KEYS {
-        if let (Kind::Number, Some(value)) = (kind, table.get(key))
+    for key in KEYS.iter().filter(|key| key.default.is_integer()).map(|key| key.name) {
+        if let Some(value) = table.get(key)
             && let Some(typed) = value.get_ref().as_str()
         {
             numbers.push((value.span(), number(key, typed).map_err(|why| invalid(file, key, typed, &why))?));

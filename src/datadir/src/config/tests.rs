@@ -1,4 +1,4 @@
-use super::keys::{KEYS, variable_of};
+use super::keys::variable_of;
 use super::*;
 
 const GOOD: &str = "listen = \"127.0.0.1:7401\"\n[peers]\n1 = \"127.0.0.1:7401\"\n2 = \"db2.example:7401\"\n";
@@ -27,7 +27,7 @@ fn every_default_in_the_template_is_the_default() {
         .collect();
     assert_ne!(text, spelled);
     assert_eq!(parse(&text).unwrap(), parse(&spelled).unwrap());
-    for (key, _) in KEYS {
+    for key in key_names() {
         assert!(spelled.contains(&format!("\n{key} = ")) || key == "peers", "{key} is not in the template");
     }
 }

@@ -218,31 +218,6 @@ fn template() -> String {
 }
 
 #[test]
-fn every_metric_has_its_row() {
-    let page = read("docs/reference/metrics.md");
-    let mut names = Vec::new();
-    for source in [
-        "src/server/src/metrics.rs",
-        "src/server/src/admin.rs",
-        "src/server/src/admin/reads.rs",
-        "net/listener/src/report.rs",
-        "net/proxy/src/metrics.rs",
-    ] {
-        let text = read(source);
-        let words = text.split('"').filter(|word| word.starts_with("palisade_"));
-        let is_name = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
-        names.extend(words.filter(is_name).map(str::to_owned));
-    }
-    assert!(names.len() > 70, "{names:?}");
-    let gate = read("net/gate/src/metrics.rs");
-    let (_, counters) = gate.split_once("\nmetrics! {").expect("the counters of the gate");
-    let counters = counters.lines().filter_map(|line| line.trim().strip_suffix(';'));
-    names.extend(counters.map(|counter| format!("palisade_gate_{counter}_total")));
-    let missing: Vec<_> = names.iter().filter(|name| !page.contains(&format!("\n| `{name}` |"))).collect();
-    assert!(missing.is_empty(), "{missing:#?}");
-}
-
-#[test]
 fn every_command_is_in_the_table_of_commands() {
     let page = read("docs/reference/cli.md");
     let (_, rest) = page.split_once("\n## Commands").expect("the commands");

@@ -1,68 +1,55 @@
 //! What the gate counts.
 
-use std::fmt::Write;
-use std::sync::atomic::{AtomicU64, Ordering};
+use palisade_listener::families;
+use palisade_listener::metrics::{Family, Metric, one, render};
 
-/// One counter.
-#[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
-
-impl Counter {
-    pub(crate) fn add(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Its value.
-    pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-macro_rules! metrics {
-    ($($(#[doc = $doc:literal])* $name:ident;)*) => {
+macro_rules! counters {
+    ($($(#[doc = $doc:literal])+ $field:ident: $name:literal;)+) => {
         /// The counters of a gate.
         #[derive(Debug, Default)]
         pub struct Metrics {
-            $($(#[doc = $doc])* pub $name: Counter,)*
+            $($(#[doc = $doc])+ pub $field: Metric,)+
         }
 
         impl Metrics {
-            /// As Prometheus reads them.
-            pub fn render(&self) -> String {
-                let mut text = String::new();
-                $(
-                    let name = concat!("palisade_gate_", stringify!($name), "_total");
-                    let help = concat!($($doc),*);
-                    // Writing to a string cannot fail.
-                    let _ = writeln!(text, "# HELP {name}{help}\n# TYPE {name} counter\n{name} {}", self.$name.get());
-                )*
-                text
-            }
+            /// The declarations of the counters.
+            pub const METRICS: &[Family<Metrics>] = families! {
+                $($(#[doc = $doc])+ counter $name in gate = |metrics| one(metrics.$field.get());)+
+            };
         }
     };
 }
 
-metrics! {
+counters! {
     /// Read requests forwarded to the upstream.
-    reads;
+    reads: "palisade_gate_reads_total";
     /// Writes that the upstream confirmed with a complete 2xx response other than 202.
-    written;
+    written: "palisade_gate_written_total";
     /// Writes that the upstream rejected.
-    rejected;
+    rejected: "palisade_gate_rejected_total";
     /// Writes rejected because their fence was superseded.
-    superseded;
+    superseded: "palisade_gate_superseded_total";
     /// Requests rejected for a missing, invalid or wrong fence, an invalid path, or an oversized body.
-    refused;
+    refused: "palisade_gate_refused_total";
     /// Writes rejected because the signature of their fence was missing or invalid.
-    unverified;
+    unverified: "palisade_gate_unverified_total";
     /// Writes blocked because a write with an earlier epoch has an unknown outcome.
-    held_back;
+    held_back: "palisade_gate_held_back_total";
     /// Writes with an unknown outcome.
-    unknown;
+    unknown: "palisade_gate_unknown_total";
     /// Requests that failed because the upstream was unreachable.
-    unreachable;
+    unreachable: "palisade_gate_unreachable_total";
     /// Requests rejected because too many requests were in progress.
-    busy;
+    busy: "palisade_gate_busy_total";
     /// Failed ledger operations.
-    ledger_failed;
+    ledger_failed: "palisade_gate_ledger_failed_total";
+}
+
+impl Metrics {
+    /// As Prometheus reads them.
+    pub fn render(&self) -> String {
+        let mut text = String::new();
+        render(Self::METRICS, self, &mut text);
+        text
+    }
 }

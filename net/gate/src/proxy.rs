@@ -129,7 +129,7 @@ impl Proxy {
         room: OwnedSemaphorePermit,
     ) -> Response {
         let Some(mut turn) = self.turns.wait(fence.key()).await else {
-            self.metrics.busy.add();
+            self.metrics.busy.one();
             return answers::busy();
         };
         let held_back = turn.held_back(fence.epoch());
@@ -143,18 +143,18 @@ impl Proxy {
         match admitted.await {
             Ok(Ok(())) => {}
             Ok(Err(Failed::Refused(refused))) => {
-                self.metrics.superseded.add();
+                self.metrics.superseded.one();
                 return answers::superseded(&fence, refused);
             }
             failed => {
                 // Whether the mark is durable is not known, but nothing was forwarded.
-                self.metrics.ledger_failed.add();
+                self.metrics.ledger_failed.one();
                 tracing::error!(?failed, "cannot update the gate's ledger");
                 return answers::no_ledger();
             }
         }
         if let Some((epoch, left)) = held_back {
-            self.metrics.held_back.add();
+            self.metrics.held_back.one();
             return answers::held_back(&fence, epoch, left);
         }
         if reads {
@@ -167,14 +167,14 @@ impl Proxy {
 
     /// Forwards what changes nothing.
     async fn read(&self, request: Request) -> Response {
-        self.metrics.reads.add();
+        self.metrics.reads.one();
         self.resource.read(&self.config, request).await.unwrap_or_else(|why| self.no_answer(&why))
     }
 
     fn no_answer(&self, why: &NoAnswer) -> Response {
         match why {
             NoAnswer::NotSent(why) => {
-                self.metrics.unreachable.add();
+                self.metrics.unreachable.one();
                 answers::unreachable(why)
             }
             NoAnswer::Broken(why) => answers::unknown(why),
@@ -223,11 +223,11 @@ impl Proxy {
         let whole = relay.pass(&passage.pulse, patience).await;
         let turn = match if whole { Outcome::of(status) } else { Outcome::Unknown } {
             Outcome::Done => {
-                self.metrics.written.add();
+                self.metrics.written.one();
                 Some(turn)
             }
             Outcome::Rejected => {
-                self.metrics.rejected.add();
+                self.metrics.rejected.one();
                 Some(turn)
             }
             Outcome::Unknown => {
@@ -249,7 +249,7 @@ impl Proxy {
 
     /// The outcome of a write is unknown, which its turn remembers when it is dropped.
     fn lost(&self, turn: Turn, fence: &Fence) {
-        self.metrics.unknown.add();
+        self.metrics.unknown.one();
         tracing::warn!(%fence, "the outcome of a write is unknown");
         drop(turn);
     }
@@ -262,7 +262,7 @@ impl Proxy {
         let (ledger, key) = (Arc::clone(&self.ledger), key.clone());
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || ledger.arrive(&key)).await {
             // The mark stays: after a restart the gate will be more careful than it would have to.
-            self.metrics.ledger_failed.add();
+            self.metrics.ledger_failed.one();
             tracing::error!(%error, "cannot update the gate's ledger");
         }
     }
@@ -288,13 +288,13 @@ pub(crate) async fn handle(gate: &Arc<Proxy>, front: Front, mut request: Request
 
 async fn answer(gate: Arc<Proxy>, request: Request) -> Response {
     let Ok(room) = Arc::clone(&gate.room).try_acquire_owned() else {
-        gate.metrics.busy.add();
+        gate.metrics.busy.one();
         return answers::busy();
     };
     let length = request.headers().get(header::CONTENT_LENGTH);
     let length = length.and_then(|l| l.to_str().ok()?.parse::<u64>().ok());
     if length.is_some_and(|length| length > gate.config.body_max as u64) {
-        gate.metrics.refused.add();
+        gate.metrics.refused.one();
         return answers::too_long(gate.config.body_max);
     }
     let reads = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
@@ -307,7 +307,7 @@ async fn answer(gate: Arc<Proxy>, request: Request) -> Response {
     let fence = match gate.fence(&request) {
         Ok(fence) => fence,
         Err(refused) => {
-            gate.metrics.refused.add();
+            gate.metrics.refused.one();
             return *refused;
         }
     };
@@ -315,7 +315,7 @@ async fn answer(gate: Arc<Proxy>, request: Request) -> Response {
     let fence = match gate.verified(fence, &request) {
         Ok(fence) => fence,
         Err(refused) => {
-            gate.metrics.unverified.add();
+            gate.metrics.unverified.one();
             return *refused;
         }
     };

@@ -3,7 +3,8 @@
 //!
 //! `server.rs` accepts, `conversation.rs` serves one connection, `link.rs` records what each connection is doing, and
 //! `connections.rs` chooses those to close. `certificates.rs` reads and reloads the certificate of a proxy or a gate,
-//! and `report.rs` has the metrics of credentials. `threads.rs` lets a server use several cores.
+//! and `report.rs` has the metrics of credentials. `threads.rs` lets a server use several cores. [`metrics`] writes what
+//! every port serves at `/metrics`.
 
 mod address;
 mod certificates;
@@ -11,6 +12,7 @@ mod connections;
 mod conversation;
 mod link;
 mod loan;
+pub mod metrics;
 mod report;
 mod server;
 mod socket;

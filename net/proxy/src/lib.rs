@@ -34,6 +34,7 @@ mod upstreams;
 mod watch;
 
 pub use config::{Config, Limits, StartError, TlsFiles};
+pub use metrics::metric_descriptions;
 pub use palisade_listener::Address;
 pub use serve::Proxy;
 #[expect(deprecated, reason = "it was released")]

@@ -1,13 +1,13 @@
 //! What a proxy counts. Labels come from the table of routes and the list of problems, never from a caller.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use axum::http::StatusCode;
 use palisade_client::upstream::Counters;
-use palisade_listener::{Counts, PerThread, Threads};
+use palisade_listener::metrics::{Description, Family, Metric, each, one, render};
+use palisade_listener::{Counts, PerThread, Threads, families};
 
 use crate::problem::Code;
 use crate::sync::lock;
@@ -36,19 +36,6 @@ impl Drop for Counted {
     }
 }
 
-#[derive(Default)]
-pub(crate) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(crate) fn add(&self, count: usize) {
-        self.0.fetch_add(count as u64, Ordering::Relaxed);
-    }
-
-    fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
 /// A counter for each label. Each thread counts separately, and a scrape adds the counts up.
 struct Labeled<L>(PerThread<Mutex<BTreeMap<L, u64>>>);
 
@@ -70,7 +57,7 @@ pub(crate) struct Metrics {
     answers: Labeled<(&'static str, u16)>,
     refusals: Labeled<&'static str>,
     pub(crate) ties: Gauge,
-    pub(crate) ties_broken: Counter,
+    pub(crate) ties_broken: Metric,
     pub(crate) watchers: Gauge,
     pub(crate) upstream_watches: Gauge,
 }
@@ -89,7 +76,7 @@ impl Metrics {
             answers: Labeled(threads.each(Mutex::default)),
             refusals: Labeled(threads.each(Mutex::default)),
             ties: Gauge::default(),
-            ties_broken: Counter::default(),
+            ties_broken: Metric::default(),
             watchers: Gauge::default(),
             upstream_watches: Gauge::default(),
         }
@@ -104,76 +91,70 @@ impl Metrics {
     }
 
     /// The text format of Prometheus.
-    pub(crate) fn render(&self, Levels { connections, upstreams, totals, conflicts }: Levels) -> String {
+    pub(crate) fn render(&self, levels: Levels) -> String {
         let mut out = String::new();
-        let answers = self.answers.sums().into_iter();
-        let answers =
-            answers.map(|((route, status), n)| (format!(r#"{{route="{route}",status="{status}"}}"#), n));
-        family(
-            &mut out,
-            "palisade_proxy_requests_total",
-            "Requests answered, by route and HTTP status.",
-            answers,
-        );
-        let refusals = self.refusals.sums().into_iter();
-        let refusals = refusals.map(|(code, n)| (format!(r#"{{code="{code}"}}"#), n));
-        family(&mut out, "palisade_proxy_refusals_total", "Requests that failed, by error code.", refusals);
-        let mut one = |name, help, value| family(&mut out, name, help, [("", value)]);
-        one("palisade_proxy_connections", "Open client connections.", connections.open as u64);
-        one(
-            "palisade_proxy_connections_max",
-            "Maximum number of client connections.",
-            connections.max as u64,
-        );
-        one(
-            "palisade_proxy_connections_overdue_total",
-            "Client connections closed because they were idle or too slow.",
-            connections.overdue,
-        );
-        one(
-            "palisade_proxy_connections_displaced_total",
-            "Client connections closed because the proxy was at capacity.",
-            connections.displaced,
-        );
-        one(
-            "palisade_proxy_upstreams",
-            "Client identities for which the proxy has connections to the cluster.",
-            upstreams as u64,
-        );
-        one("palisade_proxy_upstream_links_total", "Connections opened to nodes.", totals.links);
-        one("palisade_proxy_upstream_requests_total", "Requests sent to nodes.", totals.requests);
-        one("palisade_proxy_renewals_total", "Session renewals forwarded to nodes.", totals.renewals);
-        one(
-            "palisade_proxy_renewal_frames_total",
-            "Protocol frames that carried session renewals.",
-            totals.renewal_frames,
-        );
-        one(
-            "palisade_proxy_resource_conflicts_total",
-            "Times that a key was found to protect the same resource as another key.",
-            conflicts,
-        );
-        one("palisade_proxy_ties", "Sessions tied to a connection.", self.ties.get());
-        one(
-            "palisade_proxy_ties_broken_total",
-            "Tied connections that the client closed.",
-            self.ties_broken.get(),
-        );
-        one("palisade_proxy_watchers", "Open client watches.", self.watchers.get());
-        one(
-            "palisade_proxy_upstream_watches",
-            "Watches that the proxy has open on nodes.",
-            self.upstream_watches.get(),
-        );
+        render(Scrape::METRICS, &Scrape { metrics: self, levels }, &mut out);
         out
     }
 }
 
-fn family(out: &mut String, name: &str, help: &str, series: impl IntoIterator<Item = (impl Display, u64)>) {
-    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-    // Writing to a String cannot fail.
-    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    for (labels, value) in series {
-        let _ = writeln!(out, "{name}{labels} {value}");
-    }
+/// The metrics that a proxy exports, apart from those of its credentials.
+pub fn metric_descriptions() -> impl Iterator<Item = Description> {
+    Scrape::METRICS.iter().map(|family| family.description)
+}
+
+struct Scrape<'a> {
+    metrics: &'a Metrics,
+    levels: Levels,
+}
+
+impl<'a> Scrape<'a> {
+    const METRICS: &'a [Family<Self>] = families! {
+        /// Requests answered, by route and HTTP status.
+        ///
+        /// A batch counts as one request, and so does each call in the batch.
+        counter "palisade_proxy_requests_total" {route, status} in proxy = |it| {
+            let sums = it.metrics.answers.sums().into_iter();
+            each(sums.map(|((route, status), n)| ([route.to_owned(), status.to_string()], n)))
+        };
+        /// Requests that failed, by error code.
+        counter "palisade_proxy_refusals_total" {code} in proxy =
+            |it| each(it.metrics.refusals.sums().into_iter().map(|(code, n)| ([code], n)));
+        /// Open client connections.
+        gauge "palisade_proxy_connections" in proxy = |it| one(it.levels.connections.open);
+        /// Maximum number of client connections.
+        gauge "palisade_proxy_connections_max" in proxy = |it| one(it.levels.connections.max);
+        /// Client connections closed because they were idle or too slow.
+        counter "palisade_proxy_connections_overdue_total" in proxy = |it| one(it.levels.connections.overdue);
+        /// Client connections closed because the proxy was at capacity.
+        ///
+        /// If this counter rises, raise the [connection limit](limits.md#proxy).
+        counter "palisade_proxy_connections_displaced_total" in proxy = |it| one(it.levels.connections.displaced);
+        /// Client identities for which the proxy has connections to the cluster.
+        ///
+        /// Each token is an identity, and so are `anonymous` and the proxy itself.
+        gauge "palisade_proxy_upstreams" in proxy = |it| one(it.levels.upstreams);
+        /// Connections opened to nodes.
+        ///
+        /// Connections for watches are not counted.
+        counter "palisade_proxy_upstream_links_total" in proxy = |it| one(it.levels.totals.links);
+        /// Requests sent to nodes.
+        ///
+        /// Renewals are not counted.
+        counter "palisade_proxy_upstream_requests_total" in proxy = |it| one(it.levels.totals.requests);
+        /// Session renewals forwarded to nodes.
+        counter "palisade_proxy_renewals_total" in proxy = |it| one(it.levels.totals.renewals);
+        /// Protocol frames that carried session renewals.
+        counter "palisade_proxy_renewal_frames_total" in proxy = |it| one(it.levels.totals.renewal_frames);
+        /// Times that a key was found to protect the same resource as another key.
+        counter "palisade_proxy_resource_conflicts_total" in proxy = |it| one(it.levels.conflicts);
+        /// Sessions tied to a connection.
+        gauge "palisade_proxy_ties" in proxy = |it| one(it.metrics.ties.get());
+        /// Tied connections that the client closed.
+        counter "palisade_proxy_ties_broken_total" in proxy = |it| one(it.metrics.ties_broken.get());
+        /// Open client watches.
+        gauge "palisade_proxy_watchers" in proxy = |it| one(it.metrics.watchers.get());
+        /// Watches that the proxy has open on nodes.
+        gauge "palisade_proxy_upstream_watches" in proxy = |it| one(it.metrics.upstream_watches.get());
+    };
 }

@@ -6,8 +6,8 @@
 mod port;
 pub(crate) mod readiness;
 mod reads;
+mod scrape;
 
-use std::fmt::Write as _;
 use std::net::TcpListener;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -18,18 +18,15 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use palisade_listener::{Limits, Server};
-use palisade_os::{clock, stdio};
 use palisade_types::NodeId;
 use palisade_types::health::{Health, Reason, Trouble};
 use tokio::sync::oneshot::Sender;
 
 use self::port::{Admitted, Origin, Port};
 use self::readiness::NodeHealth;
-use crate::heartbeat::Heartbeat;
+use self::scrape::{STARTED_MS, Scrape};
 use crate::inbox::{Event, Report};
-use crate::metrics::{self, Metrics, escaped};
 use crate::status;
-use crate::tls::Guard;
 use crate::views::{CoreView, Cores};
 
 /// What waits for a core at most.
@@ -38,9 +35,6 @@ const INBOX_MAX: usize = 256;
 const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a core may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-
-/// When this process began to answer, in milliseconds since 1970.
-static STARTED_MS: LazyLock<u64> = LazyLock::new(clock::wall_ms);
 
 /// Starts the thread. It serves until the process ends: it must answer while a node is stopping.
 ///
@@ -67,7 +61,7 @@ fn router(cores: Cores) -> Router {
         .route("/readyz", get(readyz))
         .route("/readyz/traffic", get(takes_traffic))
         .route("/status", get(status))
-        .route("/metrics", get(render_metrics))
+        .route("/metrics", get(metrics))
         .fallback(reads::page)
         .with_state(cores)
 }
@@ -175,99 +169,9 @@ fn as_json(report: &Report) -> serde_json::Map<String, serde_json::Value> {
     all
 }
 
-async fn render_metrics(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
-    let mut out = String::new();
-    let node = NodeHealth::gather(&cores).await;
-    metrics::render_health(&node.whole(), &node.of_several(), &mut out);
-    let running: Vec<&CoreView> = node.each.iter().map(|shard| &shard.core).collect();
-    Metrics::render(&running.iter().map(|core| (core.shard, &*core.metrics)).collect::<Vec<_>>(), &mut out);
-    // The old state of a shard that is behind could show a deadlock that never was.
-    let current = node.each.iter().filter(|shard| shard.report.is_some() && shard.health.node.is_none());
-    reads::render_deadlocks(&current.map(|shard| &shard.core).collect::<Vec<_>>(), &mut out).await;
-    let answering = node.each.iter().filter(|shard| shard.report.is_some());
-    reads::render_jobs(answering.map(|shard| &shard.core).collect(), caller, &mut out).await;
-    heartbeats(&running, &mut out);
-    credentials(&cores[0].guard(), &mut out);
-    metrics::render_build(&mut out);
-    let lost = "palisade_stderr_lines_lost_total";
-    metrics::header(&mut out, lost, "counter", "Log lines dropped because stderr was not being read.");
-    // Writing to a String cannot fail.
-    let _ = writeln!(out, "{lost} {}", stdio::lost());
-    let started = "palisade_start_time_seconds";
-    metrics::header(
-        &mut out,
-        started,
-        "gauge",
-        "Start time of this process, in seconds since the Unix epoch.",
-    );
-    let _ = writeln!(out, "{started} {}", *STARTED_MS as f64 / 1e3);
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
-}
-
-fn credentials(guard: &Guard, out: &mut String) {
-    for (name, help, count) in [
-        ("palisade_tls_handshakes_total", "TLS handshakes completed.", &guard.handshakes),
-        (
-            "palisade_tls_handshakes_delayed_total",
-            "TLS handshakes that had to wait for others.",
-            &guard.put_off,
-        ),
-        (
-            "palisade_requests_not_allowed_total",
-            "Requests refused because the caller lacks a permission.",
-            &guard.not_allowed,
-        ),
-        (
-            "palisade_credentials_refused_total",
-            "Connections refused or closed because of their TLS settings, certificate or token.",
-            &guard.refusals,
-        ),
-        (
-            "palisade_credentials_reloads_total",
-            "Successful reloads of changed certificate or token files.",
-            &guard.reloads,
-        ),
-        (
-            "palisade_credentials_reloads_failed_total",
-            "Failed reloads of changed certificate or token files.",
-            &guard.bad_reloads,
-        ),
-    ] {
-        metrics::header(out, name, "counter", help);
-        // Writing to a String cannot fail.
-        let _ = writeln!(out, "{name} {}", count.get());
-    }
-    guard.report().render_metrics(out);
-    if guard.certificates().is_none() {
-        return;
-    }
-    let name = "palisade_certificate_connections";
-    metrics::header(out, name, "gauge", "Client connections with a certificate from this issuer.");
-    for one in guard.issuers.in_use() {
-        let _ = writeln!(out, r#"{name}{{issuer="{}"}} {}"#, escaped(&one.issuer), one.connections);
-    }
-}
-
-fn heartbeats(cores: &[&CoreView], out: &mut String) {
-    let mut one = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Heartbeat) -> f64| {
-        metrics::header(out, name, kind, help);
-        for (core, beat) in cores.iter().flat_map(|core| core.heartbeats()) {
-            // Writing to a String cannot fail.
-            let _ = writeln!(out, "{name}{{core=\"{core}\"}} {}", value(beat));
-        }
-    };
-    one(
-        "palisade_executor_longest_stall_seconds",
-        "gauge",
-        "Longest stall of the core's event loop since the process started.",
-        &|beat| beat.longest_stall().as_secs_f64(),
-    );
-    one(
-        "palisade_executor_heartbeat_age_seconds",
-        "gauge",
-        "Time since the last heartbeat of the core's event loop.",
-        &|beat| beat.age().map_or(f64::INFINITY, |age| age.as_secs_f64()),
-    );
+async fn metrics(State(cores): State<Cores>, Admitted(caller): Admitted) -> Response {
+    let text = Scrape::gather(&cores, &caller).await.render();
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
 
+use palisade_listener::metrics::Metric;
 use palisade_shard::history::{Job, Message, Search, Slice};
 use palisade_types::history::{HistoryStatus, HistoryStop};
 use palisade_types::{NodeId, Reply};
@@ -17,7 +18,7 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::store::Settings;
 use crate::inbox::{Event, Inbox};
-use crate::metrics::{Metric, Metrics};
+use crate::metrics::Metrics;
 use crate::views::CoreView;
 
 /// So many bytes may wait for the writer. Further slices are dropped, and become a gap.

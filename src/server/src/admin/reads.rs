@@ -1,7 +1,6 @@
 //! What the administration port reads of the state: the live page and the series of each job, with the rights of its
 //! caller, and the number of deadlocks.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -9,7 +8,6 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use palisade_client::upstream::read_waits;
-use palisade_os::clock;
 use palisade_proxy::page::{self, Access, Host, Unanswered};
 use palisade_types::findings::JobResult;
 use palisade_types::{Caller, Reply, ShardId};
@@ -18,7 +16,6 @@ use palisade_wire::Query;
 use super::port::Origin;
 use super::{CoreView, Cores, request};
 use crate::inbox::Event;
-use crate::metrics::{self, escaped};
 
 /// So many jobs of each shard have series of their own, the first by key.
 const JOBS_WITH_SERIES: u32 = 500;
@@ -59,30 +56,23 @@ pub(super) async fn page(
         .unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
 }
 
-/// Appends the numbers of deadlocks in these shards. Like the number of waiters, they cover all keys and name none, so
-/// they need no permission to read.
-pub(super) async fn render_deadlocks(cores: &[&CoreView], out: &mut String) {
-    let Some(first) = cores.first() else { return };
+/// The numbers of certain and of possible deadlocks in these shards. Like the number of waiters, they cover all keys and
+/// name none, so they need no permission to read.
+pub(super) async fn deadlocks(cores: &[&CoreView]) -> Option<(usize, usize)> {
+    let first = cores.first()?;
     let shards: Vec<ShardId> = cores.iter().map(|core| core.shard).collect();
     let ask = |shard, query| async move {
         let core = cores.iter().find(|core| core.shard == shard).ok_or(())?;
         let Query::ListWaits { from, .. } = query else { return Err(()) };
         request(core, |reply| Event::Waits(from, reply)).await.map_err(drop)
     };
-    let Ok(graph) = read_waits((&shards, first.shards), None, ask, |_| ()).await else { return };
+    let graph = read_waits((&shards, first.shards), None, ask, |_| ()).await.ok()?;
     let (certain, possible) = graph.value.certain_and_possible_deadlocks();
-    for (name, help, found) in [
-        ("palisade_deadlocks", "Certain deadlocks: cycles of holders that wait for each other.", certain),
-        ("palisade_possible_deadlocks", "Stalled cycles of waits whose holders may just be slow.", possible),
-    ] {
-        metrics::header(out, name, "gauge", help);
-        // Writing to a String cannot fail.
-        let _ = writeln!(out, "{name} {}", found.len());
-    }
+    Some((certain.len(), possible.len()))
 }
 
 /// The jobs of one shard that the caller may read.
-async fn jobs_of(core: &CoreView, caller: &Arc<Caller>) -> Vec<JobResult> {
+pub(super) async fn jobs_of(core: &CoreView, caller: &Arc<Caller>) -> Vec<JobResult> {
     let mut jobs: Vec<JobResult> = Vec::new();
     // A page ends with each prefix that may be read.
     while let left @ 1.. = JOBS_WITH_SERIES - jobs.len() as u32 {
@@ -97,34 +87,4 @@ async fn jobs_of(core: &CoreView, caller: &Arc<Caller>) -> Vec<JobResult> {
         }
     }
     jobs
-}
-
-/// Appends the series of the jobs that the caller may read.
-pub(super) async fn render_jobs(cores: Vec<&CoreView>, caller: Arc<Caller>, out: &mut String) {
-    let mut jobs = Vec::new();
-    for core in cores {
-        jobs.extend(jobs_of(core, &caller).await);
-    }
-    let mut series = |name: &str, help: &str, value: &dyn Fn(&JobResult) -> Option<u64>| {
-        metrics::header(out, name, "gauge", help);
-        for (job, value) in jobs.iter().filter_map(|job| Some((job, value(job)?))) {
-            // Writing to a String cannot fail.
-            let _ = writeln!(out, r#"{name}{{key="{}"}} {value}"#, escaped(&job.newest.key));
-        }
-    };
-    let now = clock::wall_ms();
-    series(
-        "palisade_job_failed",
-        "1 if the job counts as failed. A paused job never counts as failed.",
-        &|job| Some(job.has_failed().into()),
-    );
-    series("palisade_job_paused", "1 if the job is paused.", &|job| Some(job.paused.is_some().into()));
-    series(
-        "palisade_job_first_run_timestamp_seconds",
-        "Unix time of the first run of a job that has never succeeded.",
-        &|job| Some(now.saturating_sub(job.first_run_ago_ms?) / 1_000),
-    );
-    series("palisade_job_last_success_timestamp_seconds", "Unix time of the job's last success.", &|job| {
-        Some(now.saturating_sub(job.success.as_ref()?.ago_ms) / 1_000)
-    });
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use palisade_datadir::config::{ConfigError, Security, TlsMode};
+use palisade_listener::metrics::Metric;
 use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
@@ -22,7 +23,6 @@ use super::certificates::{Certificates, Proof};
 use super::issuers::{Issuers, Listed};
 use super::lock;
 use super::trials::{Place, Trial};
-use crate::metrics::Metric;
 
 /// Refusals logged in a second.
 const LINES_MAX: u32 = 10;

@@ -1,0 +1,186 @@
+//! One scrape of `/metrics`, and the metrics that a node works out for it. `metrics.rs` declares those of each shard.
+
+#[cfg(test)]
+mod manual;
+
+use std::sync::{Arc, LazyLock};
+
+use palisade_listener::families;
+use palisade_listener::metrics::{Family, Reading, each, each_if_any, one, render};
+use palisade_os::{build, clock, stdio};
+use palisade_types::Caller;
+use palisade_types::findings::JobResult;
+use palisade_types::health::{Health, Reason};
+use palisade_wire::VERSION_MAX;
+
+use super::readiness::NodeHealth;
+use super::reads;
+use crate::heartbeat::Heartbeat;
+use crate::metrics::{DERIVED, STORED};
+use crate::tls::Guard;
+use crate::views::Cores;
+
+/// When this process began to answer, in milliseconds since 1970.
+pub(super) static STARTED_MS: LazyLock<u64> = LazyLock::new(clock::wall_ms);
+
+/// What the cores have answered for one scrape.
+pub(super) struct Scrape {
+    node: NodeHealth,
+    health: Health,
+    /// The numbers of certain and of possible deadlocks, if a shard could tell.
+    deadlocks: Option<(usize, usize)>,
+    /// The jobs that the scraper may read.
+    jobs: Vec<JobResult>,
+    now_ms: u64,
+    guard: Arc<Guard>,
+}
+
+impl Scrape {
+    pub(super) async fn gather(cores: &Cores, caller: &Arc<Caller>) -> Scrape {
+        let node = NodeHealth::gather(cores).await;
+        let answering: Vec<_> = node.each.iter().filter(|shard| shard.report.is_some()).collect();
+        // The old state of a shard that is behind could show a deadlock that never was.
+        let current = answering.iter().filter(|shard| shard.health.node.is_none());
+        let deadlocks = reads::deadlocks(&current.map(|shard| &shard.core).collect::<Vec<_>>()).await;
+        let mut jobs = Vec::new();
+        for shard in answering {
+            jobs.extend(reads::jobs_of(&shard.core, caller).await);
+        }
+        Scrape {
+            health: node.whole(),
+            node,
+            deadlocks,
+            jobs,
+            now_ms: clock::wall_ms(),
+            guard: cores[0].guard(),
+        }
+    }
+
+    pub(super) fn render(&self) -> String {
+        let cores = self.node.each.iter().map(|shard| &shard.core);
+        let shards: Vec<_> = cores.map(|core| (core.shard, Arc::clone(&core.metrics))).collect();
+        let mut out = String::new();
+        render(HEALTH, self, &mut out);
+        render(STORED, &shards, &mut out);
+        render(DERIVED, &shards, &mut out);
+        render(ACTIVITY, self, &mut out);
+        self.guard.report().render_metrics(&mut out);
+        render(PROCESS, self, &mut out);
+        out
+    }
+
+    /// Every reason has a series, so that an alert ends with its cause.
+    fn troubles(&self) -> Reading {
+        let Health { node, cluster, warning, .. } = &self.health;
+        let scopes = [("node", node), ("cluster", cluster), ("warning", warning)];
+        each(scopes.into_iter().flat_map(|(scope, trouble)| {
+            let current = trouble.as_ref().map(|it| it.reason);
+            Reason::ALL.iter().map(move |&reason| ([scope, reason.word()], u8::from(current == Some(reason))))
+        }))
+    }
+
+    fn per_job(&self, value: impl Fn(&JobResult) -> Option<u64>) -> Reading {
+        each(self.jobs.iter().filter_map(|job| Some(([job.newest.key.as_str()], value(job)?))))
+    }
+
+    fn per_core(&self, value: fn(&Heartbeat) -> f64) -> Reading {
+        let beats = self.node.each.iter().flat_map(|shard| shard.core.heartbeats());
+        each(beats.map(|(core, beat)| ([core], value(beat))))
+    }
+}
+
+const HEALTH: &[Family<Scrape>] = families! {
+    /// 1 if locks can be acquired in this shard, as far as this node knows.
+    ///
+    /// Exported only if the cluster has several shards.
+    gauge "palisade_shard_ready" {core} in health = |it| {
+        let shards = it.node.of_several().into_iter();
+        each_if_any(shards.map(|(shard, health)| ([shard], u8::from(health.cluster.is_none()))))
+    };
+    /// 1 if clients can use this node.
+    gauge "palisade_node_ready" in health = |it| one(u8::from(it.health.node.is_none()));
+    /// 1 if locks can be acquired, as far as this node knows.
+    gauge "palisade_cluster_ready" in health = |it| one(u8::from(it.health.cluster.is_none()));
+    /// 1 for each reason that is currently in the health status, by scope.
+    gauge "palisade_trouble" {scope, reason} in health = Scrape::troubles;
+};
+
+const ACTIVITY: &[Family<Scrape>] = families! {
+    /// Certain deadlocks: cycles of holders that wait for each other.
+    ///
+    /// All keys in this node's shards count, even those that the scraper may not `read`. See
+    /// [what to do](../on-call.md#holders-wait-for-each-other).
+    gauge "palisade_deadlocks" in state = |it| one(it.deadlocks?.0);
+    /// Stalled cycles of waits whose holders may just be slow.
+    ///
+    /// The same keys count as for certain deadlocks. See [what to do](../on-call.md#possible-deadlocks).
+    gauge "palisade_possible_deadlocks" in state = |it| one(it.deadlocks?.1);
+    /// 1 if the job counts as failed. A paused job never counts as failed.
+    gauge "palisade_job_failed" {key} in jobs = |it| it.per_job(|job| Some(job.has_failed().into()));
+    /// 1 if the job is paused.
+    gauge "palisade_job_paused" {key} in jobs = |it| it.per_job(|job| Some(job.paused.is_some().into()));
+    /// Unix time of the first run of a job that has never succeeded.
+    gauge "palisade_job_first_run_timestamp_seconds" {key} in jobs =
+        |it| it.per_job(|job| Some(it.now_ms.saturating_sub(job.first_run_ago_ms?) / 1_000));
+    /// Unix time of the job's last success.
+    gauge "palisade_job_last_success_timestamp_seconds" {key} in jobs =
+        |it| it.per_job(|job| Some(it.now_ms.saturating_sub(job.success.as_ref()?.ago_ms) / 1_000));
+    /// Longest stall of the core's event loop since the process started.
+    gauge "palisade_executor_longest_stall_seconds" {core} in replication =
+        |it| it.per_core(|beat| beat.longest_stall().as_secs_f64());
+    /// Time since the last heartbeat of the core's event loop.
+    gauge "palisade_executor_heartbeat_age_seconds" {core} in replication =
+        |it| it.per_core(|beat| beat.age().map_or(f64::INFINITY, |age| age.as_secs_f64()));
+    /// TLS handshakes completed.
+    ///
+    /// Both the client port and the admin port count.
+    counter "palisade_tls_handshakes_total" in credentials = |it| one(it.guard.handshakes.get());
+    /// TLS handshakes that had to wait for others.
+    ///
+    /// A handshake counts if it waited more than 0.2 s for a thread. This happens when
+    /// [thousands of clients reconnect](limits.md#tls-handshakes) in a failover.
+    counter "palisade_tls_handshakes_delayed_total" in credentials = |it| one(it.guard.put_off.get());
+    /// Requests refused because the caller lacks a permission.
+    counter "palisade_requests_not_allowed_total" in credentials = |it| one(it.guard.not_allowed.get());
+    /// Connections refused or closed because of their TLS settings, certificate or token.
+    counter "palisade_credentials_refused_total" in credentials = |it| one(it.guard.refusals.get());
+    /// Successful reloads of changed certificate or token files.
+    counter "palisade_credentials_reloads_total" in credentials = |it| one(it.guard.reloads.get());
+    /// Failed reloads of changed certificate or token files.
+    counter "palisade_credentials_reloads_failed_total" in credentials = |it| one(it.guard.bad_reloads.get());
+};
+
+const PROCESS: &[Family<Scrape>] = families! {
+    /// Client connections with a certificate from this issuer.
+    gauge "palisade_certificate_connections" {issuer} in credentials = |it| {
+        let in_use = it.guard.certificates().map(|_| it.guard.issuers.in_use())?;
+        each(in_use.into_iter().map(|used| ([used.issuer], used.connections)))
+    };
+    /// Always 1. The labels give the version, the protocol version and the build.
+    ///
+    /// The build includes the commit.
+    gauge "palisade_build_info" {version, protocol, build} in health =
+        |_| each([([env!("CARGO_PKG_VERSION"), &VERSION_MAX.to_string(), build::version()], 1)]);
+    /// Log lines dropped because stderr was not being read.
+    counter "palisade_stderr_lines_lost_total" in health = |_| one(stdio::lost());
+    /// Start time of this process, in seconds since the Unix epoch.
+    gauge "palisade_start_time_seconds" in health = |_| one(*STARTED_MS as f64 / 1e3);
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn metrics_render_as_prometheus_text() {
+        let cores = Cores::new().unwrap();
+        cores[0].metrics.syncs.add(3);
+        let out = Scrape::gather(&cores, &Arc::new(Caller::anonymous())).await.render();
+        assert!(out.contains(
+            "# HELP palisade_device_syncs_total Disk syncs of any file, including synchronous writes.\n\
+             # TYPE palisade_device_syncs_total counter\npalisade_device_syncs_total{core=\"0\"} 3\n"
+        ));
+        let build = format!("palisade_build_info{{version=\"{}\",", env!("CARGO_PKG_VERSION"));
+        assert!(out.lines().any(|line| line.starts_with(&build) && line.ends_with("} 1")), "{out}");
+    }
+}

@@ -36,6 +36,8 @@ mod watch;
 pub use config::{Config, Limits, StartError, TlsFiles};
 pub use metrics::metric_descriptions;
 pub use palisade_listener::Address;
+#[doc(hidden)]
+pub use rows::{Drained, OutOfService, Outage, Pool};
 pub use serve::Proxy;
 #[expect(deprecated, reason = "it was released")]
 pub use serve::block_on;

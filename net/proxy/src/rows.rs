@@ -1,8 +1,8 @@
-//! The records that several answers share.
+//! The records that several answers share. The command line prints the public ones too, so a new field appears in both.
 
 use std::time::Duration;
 
-use palisade_types::{HolderInfo, Mode, SlotRun};
+use palisade_types::{HolderInfo, Mode, PoolRow, SlotRun};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -138,7 +138,7 @@ impl From<SlotRun> for Run {
 
 /// The operator action that drained a place or paused a job.
 #[derive(Serialize, JsonSchema)]
-pub(crate) struct OutOfService {
+pub struct OutOfService {
     /// The operator who performed the action.
     by: Name,
     /// The reason that the operator gave.
@@ -158,6 +158,44 @@ impl From<palisade_types::OutOfService> for OutOfService {
             time: time_ago(out.ago_ms),
         }
     }
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Pool {
+    key: Name,
+    /// The number of places.
+    size: u16,
+    /// The number of held places. This can exceed `size` after the pool has shrunk.
+    held: u16,
+    /// The number of waiters.
+    waiting: u32,
+    /// The drained places, in order. A drained place is not granted again, but its current holder can finish.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub drained: Vec<Drained>,
+}
+
+/// A drained place, with the operator who drained it and the reason.
+#[derive(Serialize, JsonSchema)]
+pub struct Drained {
+    place: u16,
+    #[serde(flatten)]
+    out: OutOfService,
+}
+
+impl From<PoolRow> for Pool {
+    fn from(PoolRow { key, size, held, waiting, drained, .. }: PoolRow) -> Pool {
+        let drained = drained.into_iter().map(|(place, out)| Drained { place, out: out.into() }).collect();
+        Pool { key: Name(key), size, held, waiting, drained }
+    }
+}
+
+/// The outage of the cluster in which the holder's session expired.
+#[derive(Serialize, JsonSchema)]
+pub struct Outage {
+    /// The last known sign of service, in milliseconds since the Unix epoch.
+    pub from_ms: u64,
+    /// When the cluster served clients again, in milliseconds since the Unix epoch.
+    pub until_ms: u64,
 }
 
 /// The time of day in UTC, by this host's clock.

@@ -3,6 +3,7 @@
 pub(crate) mod columns;
 pub(crate) mod names;
 pub(crate) mod progress;
+pub(crate) mod row;
 pub(crate) mod stored;
 pub(crate) mod table;
 pub(crate) mod tenure;
@@ -13,15 +14,16 @@ use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
 use palisade_client::{
-    Action, ActionRow, Cause, Consistency, Description, HolderInfo, LockRow, Mode, OperatorAct, ReadMark,
-    ResourceRow, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
+    Action, ActionRow, Cause, Consistency, Description, HolderInfo, LockRow, LogIndex, Mode, OperatorAct,
+    ReadMark, ResourceRow, SessionRow, Standing, Tenure, Transition, TransitionKind, ValueRow, WaiterInfo,
 };
 use palisade_os::stdio::{self, Stdout};
 use palisade_types::time::Span;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use self::names::Names;
-use self::stored::{Role, Stored, class_name};
+use self::names::{ActorJson, GranteeJson, Names};
+use self::row::{Brief, rows};
+use self::stored::{Role, Stored, StoredJson, class_name};
 use self::time::TimeOfDay;
 use crate::args::{Global, LogFormat};
 use crate::connect::credentials::quoted;
@@ -39,17 +41,13 @@ impl Output {
         Output { out: BufWriter::new(Stdout), json }
     }
 
-    /// Prints an object, or the line for people.
+    /// Prints a row as JSON, or the line for people.
     ///
     /// # Errors
     /// When stdout cannot be written. A reader that has gone is no error of ours: exit status 0 would
     /// be a lie and a message is noise, so it ends as SIGPIPE would end it.
-    pub(crate) fn line(
-        &mut self,
-        json: impl FnOnce() -> Value,
-        text: impl FnOnce() -> String,
-    ) -> Result<(), Failure> {
-        let line = if self.json { json().to_string() } else { text() };
+    pub(crate) fn line(&mut self, row: impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
+        let line = if self.json { row::json(row) } else { text() };
         writeln!(self.out, "{line}").map_err(|e| write_failure(&e))
     }
 
@@ -61,18 +59,34 @@ impl Output {
         lines.into_iter().try_for_each(|line| writeln!(self.out, "{line}")).map_err(|e| write_failure(&e))
     }
 
-    /// Prints bytes as they are.
-    ///
-    /// # Errors
-    /// As [`Output::line`].
-    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.out.write_all(bytes).map_err(|e| write_failure(&e))
-    }
-
     /// Sends everything on its way.
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         self.out.flush().map_err(|e| write_failure(&e))
     }
+}
+
+/// Prints one result immediately: the row as JSON, or the text for people.
+///
+/// # Errors
+/// As [`Output::line`].
+pub(crate) fn print(global: &Global, row: impl Serialize, text: impl Display) -> Result<(), Failure> {
+    print_bytes(global, row, format!("{text}\n").as_bytes())
+}
+
+/// Prints the one result of a command that has succeeded, and returns its exit status.
+pub(crate) fn conclude(global: &Global, row: impl Serialize, text: impl Display) -> Result<u8, Failure> {
+    print(global, row, text).map(|()| 0)
+}
+
+/// As [`print()`], but people get these bytes and nothing else.
+pub(crate) fn print_bytes(global: &Global, row: impl Serialize, bytes: &[u8]) -> Result<(), Failure> {
+    let json = global.json.then(|| row::json(row) + "\n");
+    write(json.as_ref().map_or(bytes, String::as_bytes))
+}
+
+/// Prints bytes as they are, also with `--json`.
+pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
+    Stdout.write_all(bytes).map_err(|e| write_failure(&e))
 }
 
 /// Tells people that a listing is empty, and not that it failed: on stderr, where no script looks. At a terminal also
@@ -103,7 +117,8 @@ pub(crate) fn warn(global: &Global, text: &str) {
     match global.log_format {
         LogFormat::Text => remark(&format!("warning: {text}")),
         LogFormat::Json => {
-            let line = json!({ "timestamp": TimeOfDay::ago(0).utc(), "level": "WARN", "message": text });
+            let line =
+                row::json(Brief::Log { timestamp: TimeOfDay::ago(0).utc(), level: "WARN", message: text });
             let _ = stdio::Stderr.write_all(format!("{line}\n").as_bytes());
         }
     }
@@ -127,21 +142,29 @@ pub(crate) async fn reader_gone() -> Failure {
     }
 }
 
+/// Runs a command that prints a stream, until the command ends or nobody reads the stream any more.
+pub(crate) async fn while_read(command: impl Future<Output = Result<u8, Failure>>) -> Result<u8, Failure> {
+    tokio::select! {
+        end = command => end,
+        gone = reader_gone() => Err(gone),
+    }
+}
+
 /// Milliseconds as people read them.
 pub(crate) fn span(ms: u64) -> String {
     Span(ms).to_string()
 }
 
-pub(crate) fn holder_json(h: &HolderInfo) -> Value {
-    json!({
-        "session": h.session.to_string(),
-        "owner": h.owner.as_deref(),
-        "incarnation": h.incarnation.as_deref(),
-        "epoch": h.epoch.0,
-        "mode": h.mode.to_string(),
-        "held_ms": h.held_ms,
-        "standing": h.standing.to_string(),
-    })
+rows! {
+    pub(crate) struct HolderJson(holder: &HolderInfo) {
+        session: String = holder.session.to_string(),
+        owner: Option<String> = holder.owner.as_deref().map(String::from),
+        incarnation: Option<String> = holder.incarnation.as_deref().map(String::from),
+        epoch: u64 = holder.epoch.0,
+        mode: String = holder.mode.to_string(),
+        held_ms: u64 = holder.held_ms,
+        standing: String = holder.standing.to_string(),
+    }
 }
 
 /// A holder in a line for people.
@@ -162,17 +185,8 @@ pub(crate) fn holder_text(h: &HolderInfo) -> String {
     format!("{owner}session {}, epoch {}{shared}, for {}{standing}", h.session, h.epoch, span(h.held_ms))
 }
 
-fn waiter_json(w: &WaiterInfo) -> Value {
-    json!({
-        "session": w.session.to_string(),
-        "owner": w.owner.as_deref(),
-        "mode": w.mode.to_string(),
-        "waited_ms": w.waited_ms,
-    })
-}
-
 /// A cause in one word.
-pub(crate) fn cause_name(cause: &Cause) -> &'static str {
+pub(crate) fn cause_name(cause: Cause) -> &'static str {
     match cause {
         Cause::Closed => "closed",
         Cause::Expired { .. } => "expired",
@@ -182,41 +196,46 @@ pub(crate) fn cause_name(cause: &Cause) -> &'static str {
     }
 }
 
-/// A transition in one word, and why its session has ended.
-pub(crate) fn transition_words(kind: TransitionKind) -> (&'static str, Option<Cause>) {
+/// A transition in one word.
+pub(crate) fn transition_name(kind: TransitionKind) -> &'static str {
     match kind {
-        TransitionKind::Granted => ("granted", None),
-        TransitionKind::Released => ("released", None),
-        TransitionKind::SessionEnded(cause) => ("session-ended", Some(cause)),
-        TransitionKind::Forced => ("forced", None),
-        TransitionKind::Downgraded => ("downgraded", None),
+        TransitionKind::Granted => "granted",
+        TransitionKind::Released => "released",
+        TransitionKind::SessionEnded(_) => "session-ended",
+        TransitionKind::Forced => "forced",
+        TransitionKind::Downgraded => "downgraded",
     }
 }
 
-fn transition_json(t: &Transition, holders: &[Tenure]) -> Value {
-    let (what, cause) = transition_words(t.kind);
-    let action = match cause {
+/// Why the session ended, if that is what the transition is.
+pub(crate) fn cause_of(kind: TransitionKind) -> Option<Cause> {
+    if let TransitionKind::SessionEnded(cause) = kind { Some(cause) } else { None }
+}
+
+/// The operator action that caused the transition at this revision.
+pub(crate) fn action_behind(kind: TransitionKind, revision: LogIndex) -> Option<u64> {
+    match cause_of(kind) {
         Some(Cause::ReportedDead { action } | Cause::Evicted { action }) => Some(action.0),
-        None if t.kind == TransitionKind::Forced => Some(t.revision.0),
-        _ => None,
-    };
-    let silent_ms = match cause {
-        Some(Cause::Expired { silent_ms }) => Some(silent_ms),
-        _ => None,
-    };
-    let object = json!({
-        "revision": t.revision.0,
-        "what": what,
-        "cause": cause.as_ref().map(cause_name),
-        "silent_ms": silent_ms,
-        "action": action,
-        "session": t.session.to_string(),
-        "epoch": t.epoch.0,
-        "ago_ms": t.ago_ms,
-        "time": TimeOfDay::ago(t.ago_ms).utc(),
-    });
-    let tenure = Tenure::of_transition(holders, t);
-    names::add_holder(object, tenure, tenure.is_some_and(|tenure| tenure.taken_at(t).is_some()))
+        _ => (kind == TransitionKind::Forced).then_some(revision.0),
+    }
+}
+
+rows! {
+    struct TransitionJson(t: &Transition, tenure: Option<&Tenure>) {
+        revision: u64 = t.revision.0,
+        what: &'static str = transition_name(t.kind),
+        cause: Option<&'static str> = cause_of(t.kind).map(cause_name),
+        silent_ms: Option<u64> = match cause_of(t.kind) {
+            Some(Cause::Expired { silent_ms }) => Some(silent_ms),
+            _ => None,
+        },
+        action: Option<u64> = action_behind(t.kind, t.revision),
+        session: String = t.session.to_string(),
+        epoch: u64 = t.epoch.0,
+        ago_ms: u64 = t.ago_ms,
+        time: String = TimeOfDay::ago(t.ago_ms).utc(),
+        ..grantee: GranteeJson = GranteeJson::new(tenure, tenure.and_then(|tenure| tenure.taken_at(t))),
+    }
 }
 
 fn transition_text(t: &Transition, holders: &[Tenure]) -> String {
@@ -241,9 +260,12 @@ fn transition_text(t: &Transition, holders: &[Tenure]) -> String {
     )
 }
 
-/// What a read's answer promises, as an object.
-pub(crate) fn mark_json(read: ReadMark) -> Value {
-    json!({ "consistency": read.consistency.to_string(), "revision": read.revision.0 })
+rows! {
+    /// What a read's answer promises.
+    pub(crate) struct MarkJson(read: ReadMark) {
+        consistency: String = read.consistency.to_string(),
+        revision: u64 = read.revision.0,
+    }
 }
 
 /// What a read's answer promises, for people.
@@ -259,31 +281,36 @@ pub(crate) fn mark_text(read: ReadMark) -> String {
     }
 }
 
-/// A description as an object.
-pub(crate) fn description_json(d: &Description, stored: &Stored, names: &Names, read: ReadMark) -> Value {
-    let holders = d.holders.iter().map(|h| {
-        let mut holder = names::add_to(holder_json(h), names.get(&h.session));
-        if let Some(place) = stored.place_of(h) {
-            holder["place"] = place.into();
-        }
-        holder
-    });
-    let waiters = d.waiters.iter().map(|w| names::add_to(waiter_json(w), names.get(&w.session)));
-    stored.add_to(json!({
-        "key": d.key.as_str(),
-        "class": d.class.map(|class| class_name(class, stored.role())),
-        "resource": d.resource.as_deref(),
-        "epoch": d.epoch.0,
-        "holding": d.holding,
-        "holders": holders.collect::<Vec<_>>(),
-        "value": d.value.as_deref().and_then(|value| std::str::from_utf8(value).ok()),
-        "hex": d.value.as_deref().and_then(hex_unless_text),
-        "waiting": d.waiting,
-        "waiters": waiters.collect::<Vec<_>>(),
-        "transitions": d.transitions.iter().map(|t| transition_json(t, &stored.holders)).collect::<Vec<_>>(),
-        "consistency": read.consistency.to_string(),
-        "revision": read.revision.0,
-    }))
+rows! {
+    pub(crate) struct DescriptionJson(d: &Description, stored: &Stored, names: &Names, read: ReadMark) {
+        key: String = d.key.to_string(),
+        class: Option<String> = d.class.map(|class| class_name(class, stored.role())),
+        resource: Option<String> = d.resource.as_deref().map(String::from),
+        epoch: u64 = d.epoch.0,
+        holding: u32 = d.holding,
+        holders: Vec<NamedHolderJson> = d.holders.iter().map(|h| NamedHolderJson::new(h, stored, names)).collect(),
+        waiting: u32 = d.waiting,
+        waiters: Vec<WaiterJson> = d.waiters.iter().map(|waiter| WaiterJson::new(waiter, names)).collect(),
+        transitions: Vec<TransitionJson> =
+            d.transitions.iter().map(|t| TransitionJson::new(t, Tenure::of_transition(&stored.holders, t))).collect(),
+        ..value: BytesJson = BytesJson::new(d.value.as_deref()),
+        ..stored: StoredJson = StoredJson::new(stored),
+        ..read: MarkJson = MarkJson::new(read),
+    }
+
+    struct NamedHolderJson(holder: &HolderInfo, stored: &Stored, names: &Names) {
+        ?place: Option<u16> = stored.place_of(holder),
+        ..holder: HolderJson = HolderJson::new(holder),
+        ..actor: Option<ActorJson> = names.get(&holder.session).map(ActorJson::new),
+    }
+
+    struct WaiterJson(waiter: &WaiterInfo, names: &Names) {
+        session: String = waiter.session.to_string(),
+        owner: Option<String> = waiter.owner.as_deref().map(String::from),
+        mode: String = waiter.mode.to_string(),
+        waited_ms: u64 = waiter.waited_ms,
+        ..actor: Option<ActorJson> = names.get(&waiter.session).map(ActorJson::new),
+    }
 }
 
 /// A description for people.
@@ -334,16 +361,15 @@ pub(crate) fn description_text(d: &Description, stored: &Stored, names: &Names, 
     lines.join("\n")
 }
 
-/// A key of a listing as an object.
-pub(crate) fn lock_json(row: &LockRow, role: Role) -> Value {
-    json!({
-        "key": row.key.as_str(),
-        "class": class_name(row.class, role),
-        "epoch": row.epoch.0,
-        "holding": row.holding,
-        "holder": row.holder.as_ref().map(holder_json),
-        "waiting": row.waiting,
-    })
+rows! {
+    pub(crate) struct LockJson(row: &LockRow, role: Role) {
+        key: String = row.key.to_string(),
+        class: String = class_name(row.class, role),
+        epoch: u64 = row.epoch.0,
+        holding: u32 = row.holding,
+        holder: Option<HolderJson> = row.holder.as_ref().map(HolderJson::new),
+        waiting: u32 = row.waiting,
+    }
 }
 
 /// A key of a listing for people.
@@ -362,18 +388,17 @@ pub(crate) fn lock_text(row: &LockRow, role: Role) -> String {
     )
 }
 
-/// A session of a listing as an object.
-pub(crate) fn session_json(row: &SessionRow) -> Value {
-    json!({
-        "session": row.session.to_string(),
-        "owner": row.owner.as_deref(),
-        "incarnation": row.incarnation.as_deref(),
-        "ttl_ms": row.ttl_ms,
-        "held": row.held,
-        "waiting": row.waiting,
-        "values": row.values,
-        "quarantined": row.quarantined,
-    })
+rows! {
+    pub(crate) struct SessionJson(row: &SessionRow) {
+        session: String = row.session.to_string(),
+        owner: Option<String> = row.owner.as_deref().map(String::from),
+        incarnation: Option<String> = row.incarnation.as_deref().map(String::from),
+        ttl_ms: u32 = row.ttl_ms,
+        held: u32 = row.held,
+        waiting: u32 = row.waiting,
+        values: u32 = row.values,
+        quarantined: bool = row.quarantined,
+    }
 }
 
 /// A session of a listing for people.
@@ -393,10 +418,13 @@ pub(crate) fn session_text(row: &SessionRow) -> String {
     )
 }
 
-/// A resource of a listing as an object; of many keys it names the first.
-pub(crate) fn resource_json(row: &ResourceRow) -> Value {
-    let keys: Vec<&str> = row.keys.iter().map(|key| key.as_str()).collect();
-    json!({ "resource": row.resource.as_str(), "count": row.count, "conflict": row.count > 1, "keys": keys })
+rows! {
+    pub(crate) struct ResourceJson(row: &ResourceRow) {
+        resource: String = row.resource.to_string(),
+        count: u32 = row.count,
+        conflict: bool = row.count > 1,
+        keys: Vec<String> = row.keys.iter().map(ToString::to_string).collect(),
+    }
 }
 
 /// A resource of a listing for people.
@@ -414,10 +442,14 @@ fn protectors(row: &ResourceRow) -> String {
     format!("{conflict}{}{more}", keys.join(", "))
 }
 
-/// Bytes that are no text, in hexadecimal.
-pub(crate) fn hex_unless_text(bytes: &[u8]) -> Option<String> {
-    let is_text = std::str::from_utf8(bytes).is_ok();
-    (!is_text).then(|| bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+rows! {
+    /// A value as text, or in hexadecimal if it is not UTF-8.
+    pub(crate) struct BytesJson(bytes: Option<&[u8]>) {
+        value: Option<String> = bytes.and_then(|bytes| str::from_utf8(bytes).ok()).map(String::from),
+        hex: Option<String> = bytes
+            .filter(|bytes| str::from_utf8(bytes).is_err())
+            .map(|bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect()),
+    }
 }
 
 /// Bytes in a line for people: what is no text of a line is escaped.
@@ -428,32 +460,18 @@ pub(crate) fn bytes_text(bytes: &[u8]) -> String {
     }
 }
 
-/// A key with a value as an object. A value that is no text is given in hexadecimal.
-pub(crate) fn value_json(row: &ValueRow) -> Value {
-    let text = std::str::from_utf8(&row.value).ok();
-    let mut object = json!({
-        "key": row.key.as_str(),
-        "value": text,
-        "hex": hex_unless_text(&row.value),
-        "session": row.session.to_string(),
-        "owner": row.owner.as_deref(),
-        "created": row.created.0,
-        "modified": row.modified.0,
-        "ending": row.ending,
-    });
-    if row.is_lasting() {
-        (object["lasting"], object["session"]) = (true.into(), Value::Null);
+rows! {
+    pub(crate) struct ValueJson(row: &ValueRow) {
+        key: String = row.key.to_string(),
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        lasting: bool = row.is_lasting(),
+        session: Option<String> = (!row.is_lasting()).then(|| row.session.to_string()),
+        owner: Option<String> = row.owner.as_deref().map(String::from),
+        created: u64 = row.created.0,
+        modified: u64 = row.modified.0,
+        ending: bool = row.ending,
+        ..value: BytesJson = BytesJson::new(Some(&row.value)),
     }
-    object
-}
-
-/// A key with a value as an object, with what its read promises.
-pub(crate) fn value_read_json(row: &ValueRow, read: ReadMark) -> Value {
-    let mut object = value_json(row);
-    if let (Value::Object(all), Value::Object(mark)) = (&mut object, mark_json(read)) {
-        all.extend(mark);
-    }
-    object
 }
 
 /// A key with a value for people. What is no text of a line is escaped.
@@ -467,39 +485,43 @@ pub(crate) fn value_text(row: &ValueRow) -> String {
     format!("{:<32} {value:<24} {owner}{life}", row.key.as_str())
 }
 
-/// An operator's action as an object.
-pub(crate) fn act_json(row: &ActionRow) -> Value {
-    let act = row.action.act();
-    let epoch = match act {
-        Some(OperatorAct::ForceRelease { epoch, .. } | OperatorAct::Retire { epoch, .. }) => Some(epoch.0),
-        Some(OperatorAct::Restore { floor }) => Some(floor.0),
-        _ => None,
-    };
-    let (term, to) = match act {
-        Some(OperatorAct::Transfer { term, to }) => (Some(term.0), to.map(|node| node.0)),
-        _ => (None, None),
-    };
-    let (come, go) = match act {
-        Some(OperatorAct::AddMember { node, .. }) => (Some(node.0), None),
-        Some(OperatorAct::ChangeVoters { come, go }) => (come.map(|node| node.0), go.map(|node| node.0)),
-        _ => (None, None),
-    };
-    json!({
-        "action": row.revision.0,
-        "what": row.action.verb(),
-        "session": act.and_then(OperatorAct::ends).map(|session| session.to_string()),
-        "key": row.action.key().map(|key| key.as_str()),
-        "place": row.action.place(),
-        "epoch": epoch,
-        "term": term,
-        "to": to,
-        "come": come,
-        "go": go,
-        "by": row.by.as_str(),
-        "reason": row.reason.as_str(),
-        "ago_ms": row.ago_ms,
-        "time": TimeOfDay::ago(row.ago_ms).utc(),
-    })
+rows! {
+    pub(crate) struct ActJson(row: &ActionRow) {
+        action: u64 = row.revision.0,
+        what: &'static str = row.action.verb(),
+        session: Option<String> = row.action.act().and_then(OperatorAct::ends).map(|id| id.to_string()),
+        key: Option<String> = row.action.key().map(ToString::to_string),
+        place: Option<u16> = row.action.place(),
+        by: String = row.by.to_string(),
+        reason: String = row.reason.to_string(),
+        ago_ms: u64 = row.ago_ms,
+        time: String = TimeOfDay::ago(row.ago_ms).utc(),
+        ..numbers: ActNumbers = row.action.act().map(act_numbers).unwrap_or_default(),
+    }
+}
+
+#[derive(Default, Serialize)]
+struct ActNumbers {
+    epoch: Option<u64>,
+    term: Option<u64>,
+    to: Option<u32>,
+    come: Option<u32>,
+    go: Option<u32>,
+}
+
+fn act_numbers(act: &OperatorAct) -> ActNumbers {
+    let mut it = ActNumbers::default();
+    match act {
+        OperatorAct::ForceRelease { epoch, .. } | OperatorAct::Retire { epoch, .. } => {
+            it.epoch = Some(epoch.0)
+        }
+        OperatorAct::Restore { floor } => it.epoch = Some(floor.0),
+        OperatorAct::Transfer { term, to } => (it.term, it.to) = (Some(term.0), to.map(|node| node.0)),
+        OperatorAct::AddMember { node, .. } => it.come = Some(node.0),
+        OperatorAct::ChangeVoters { come, go } => (it.come, it.go) = (come.map(|n| n.0), go.map(|n| n.0)),
+        OperatorAct::ReportDead { .. } | OperatorAct::Evict { .. } => {}
+    }
+    it
 }
 
 /// A key or a prefix as the end of a command that can be pasted into a shell.
@@ -555,7 +577,8 @@ fn act_object(action: &Action) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use palisade_types::{Class, Epoch, LogIndex, Name, SessionId, ShardId};
+    use palisade_types::{Class, Epoch, Name, SessionId, ShardId};
+    use serde_json::{Value, json};
 
     fn session() -> SessionId {
         SessionId { shard: ShardId(0), opened: LogIndex(17) }
@@ -583,7 +606,8 @@ mod tests {
             }],
         };
         let read = ReadMark { consistency: Consistency::Linearizable, revision: LogIndex(41) };
-        let json = description_json(&d, &Stored::default(), &Names::new(), read);
+        let json_at = |read| json!(DescriptionJson::new(&d, &Stored::default(), &Names::new(), read));
+        let json = json_at(read);
         assert_eq!(json["transitions"][0]["cause"], "expired");
         assert_eq!(json["transitions"][0]["silent_ms"], 30_300);
         assert_eq!(json["holder"], Value::Null);
@@ -593,7 +617,7 @@ mod tests {
         assert!(
             description_text(&d, &Stored::default(), &Names::new(), stale).contains("(stale, revision 41: ")
         );
-        assert_eq!(description_json(&d, &Stored::default(), &Names::new(), stale)["consistency"], "stale");
+        assert_eq!(json_at(stale)["consistency"], "stale");
         assert!(text.contains("nobody") && text.contains("expired after 30.3 s of silence"), "{text}");
     }
 
@@ -608,11 +632,12 @@ mod tests {
             modified: LogIndex(4),
             ending: true,
         };
-        assert_eq!(value_json(&row)["value"], "höst:80\n");
+        assert_eq!(json!(ValueJson::new(&row))["value"], "höst:80\n");
         assert!(value_text(&row).contains(r"höst:80\n"), "{}", value_text(&row));
         assert!(value_text(&row).ends_with("session 0-17, which has ended"));
         row.value = [0xff, 0x0a].into();
-        assert_eq!((&value_json(&row)["value"], &value_json(&row)["hex"]), (&Value::Null, &"ff0a".into()));
+        let json = json!(ValueJson::new(&row));
+        assert_eq!((&json["value"], &json["hex"]), (&Value::Null, &"ff0a".into()));
         assert!(value_text(&row).contains(r"\xff\n"), "{}", value_text(&row));
     }
 
@@ -652,7 +677,7 @@ mod tests {
             holder: Some(holder),
             waiting: 2,
         };
-        assert_eq!(lock_json(&row, Role::Lock)["holder"]["session"], "0-17");
+        assert_eq!(json!(LockJson::new(&row, Role::Lock))["holder"]["session"], "0-17");
         assert!(
             lock_text(&row, Role::Lock).ends_with("held by host:1, session 0-17, epoch 9, for 1 min 1 s")
         );

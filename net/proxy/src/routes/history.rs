@@ -13,6 +13,7 @@ use crate::fields::{Consistency, Date, Digits, Name, Position, SessionName, caus
 use crate::operation::Operation;
 use crate::problem::Problem;
 use crate::reader::Reader;
+use crate::rows::Outage;
 
 /// A description waits so long for the owners of earlier holders, which may come from a disk.
 const OWNERS_WITHIN: Duration = Duration::from_secs(1);
@@ -119,15 +120,6 @@ struct Quarantine {
     /// When the session ended, in milliseconds since the Unix epoch. Absent if the node no longer knows.
     #[serde(skip_serializing_if = "Option::is_none")]
     since_ms: Option<u64>,
-}
-
-/// The outage of the cluster in which the holder's session expired.
-#[derive(Serialize, JsonSchema)]
-struct Outage {
-    /// The last known sign of service, in milliseconds since the Unix epoch.
-    from_ms: u64,
-    /// When the cluster served clients again, in milliseconds since the Unix epoch.
-    until_ms: u64,
 }
 
 /// The operator who ended a grant or its session.

@@ -4,7 +4,7 @@ use palisade_types::history::Tenure;
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::reply::ReadMark;
 use palisade_types::{
-    Description, Epoch, LockRow, Mode, NoteRow, PoolRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
+    Description, Epoch, LockRow, Mode, NoteRow, Refusal, Reply, SessionRow, ValueRow, WaiterInfo,
 };
 use palisade_wire::Query;
 use schemars::JsonSchema;
@@ -17,7 +17,7 @@ use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, Shown
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 use crate::reader::Reader;
-use crate::rows::{Class, Holder, Note, OutOfService, Run, Standing};
+use crate::rows::{Class, Holder, Note, Pool, Run, Standing};
 
 const ROWS_DEFAULT: u32 = 100;
 
@@ -425,35 +425,6 @@ async fn list_jobs(reader: Reader, request: ListPrefix) -> Found<Page<Run>> {
 async fn list_runs(reader: Reader, request: ListRuns) -> Found<Page<Run>> {
     let (key, before) = (request.key.0, request.after.map(|epoch| Epoch(epoch.0)));
     runs(reader.read(request.consistency, Query::ListRuns { key, before, rows: rows(request.limit) }).await?)
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Pool {
-    key: Name,
-    /// The number of places.
-    size: u16,
-    /// The number of held places. This can exceed `size` after the pool has shrunk.
-    held: u16,
-    /// The number of waiters.
-    waiting: u32,
-    /// The drained places, in order. A drained place is not granted again, but its current holder can finish.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    drained: Vec<Drained>,
-}
-
-/// A drained place, with the operator who drained it and the reason.
-#[derive(Serialize, JsonSchema)]
-struct Drained {
-    place: u16,
-    #[serde(flatten)]
-    out: OutOfService,
-}
-
-impl From<PoolRow> for Pool {
-    fn from(PoolRow { key, size, held, waiting, drained, .. }: PoolRow) -> Pool {
-        let drained = drained.into_iter().map(|(place, out)| Drained { place, out: out.into() }).collect();
-        Pool { key: Name(key), size, held, waiting, drained }
-    }
 }
 
 async fn list_pools(reader: Reader, request: ListPrefix) -> Found<Page<Pool>> {

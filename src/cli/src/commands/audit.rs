@@ -1,29 +1,22 @@
 //! `palisade audit`: prints who changed what, one JSON object a line.
 
 use palisade_client::{Audit, AuditCursor, AuditError, AuditRow};
-use serde_json::{Value, json};
 
 use crate::args::{AuditArgs, Global};
 use crate::connect;
 use crate::exit::{self, Failure};
+use crate::output::Output;
+use crate::output::row::rows;
 use crate::output::time::TimeOfDay;
-use crate::output::{self, Output};
 
-/// Prints up to the present, or until signalled or until nobody reads it any more.
+/// Prints up to the present, or until signalled.
 pub(crate) async fn run(global: &Global, args: &AuditArgs) -> Result<u8, Failure> {
-    tokio::select! {
-        end = print(global, args) => end,
-        gone = output::reader_gone() => Err(gone),
-    }
-}
-
-async fn print(global: &Global, args: &AuditArgs) -> Result<u8, Failure> {
     let (mut audit, mut out) = (connect::client(global)?.audit(args.from), Output::new(true));
     // The first answer must come within the timeout, also with --follow.
     let mut next = audit.next().await;
     loop {
         match next.map_err(|error| failure(&error, &audit))? {
-            Some((row, cursor)) => out.line(|| row_json(&row, cursor), String::new)?,
+            Some((row, cursor)) => out.line(AuditJson::new(&row, cursor), String::new)?,
             None if args.follow => (),
             None => return Ok(0),
         }
@@ -52,22 +45,19 @@ fn failure(error: &AuditError, audit: &Audit) -> Failure {
     }
 }
 
-fn row_json(row: &AuditRow, cursor: AuditCursor) -> Value {
-    let mut line = json!({
-        "revision": row.revision.0,
-        "time": row.time.map(|seconds| TimeOfDay::of_seconds(seconds).utc()),
-        "what": row.what,
-        "owner": row.owner.as_deref(),
-        "name": row.by.as_ref().map(|by| by.name.as_str()),
-        "from": row.by.as_ref().and_then(|by| by.from.as_deref()),
-        "key": row.key.as_deref(),
-        "session": row.session.map(|session| session.to_string()),
-        "epoch": row.epoch.map(|epoch| epoch.0),
-        "detail": row.detail,
-        "cursor": cursor.to_string(),
-    });
-    if let Some(shard) = row.shard {
-        line["shard"] = shard.0.into();
+rows! {
+    struct AuditJson(row: &AuditRow, cursor: AuditCursor) {
+        revision: u64 = row.revision.0,
+        time: Option<String> = row.time.map(|seconds| TimeOfDay::of_seconds(seconds).utc()),
+        what: String = row.what.clone(),
+        owner: Option<String> = row.owner.as_deref().map(String::from),
+        name: Option<String> = row.by.as_ref().map(|by| by.name.to_string()),
+        from: Option<String> = row.by.as_ref().and_then(|by| by.from.as_deref()).map(String::from),
+        key: Option<String> = row.key.as_deref().map(String::from),
+        session: Option<String> = row.session.map(|session| session.to_string()),
+        epoch: Option<u64> = row.epoch.map(|epoch| epoch.0),
+        detail: String = row.detail.clone(),
+        cursor: String = cursor.to_string(),
+        ?shard: Option<u32> = row.shard.map(|shard| shard.0),
     }
-    line
 }

@@ -10,15 +10,16 @@ use palisade_backup::take::{
 use palisade_backup::tally::{READ, WRITTEN};
 use palisade_datadir::directory::{DirectoryError, peek_identity};
 use palisade_os::stdio;
-use palisade_types::ShardId;
-use serde_json::json;
+use palisade_types::LogIndex;
+use palisade_wal::BackupHeader;
 
 use super::each_shard::named;
 use crate::args::{BackupArgs, Global};
 use crate::connect;
 use crate::exit::{self, Failure};
-use crate::output::Output;
 use crate::output::progress::Progress;
+use crate::output::row::{self, Brief, merged, rows};
+use crate::output::{self, Output};
 
 /// How many blocks are named that were not known to be committed.
 const NAMED: usize = 20;
@@ -40,15 +41,12 @@ pub(crate) async fn backup(global: &Global, args: &BackupArgs) -> Result<u8, Fai
         Written::File(taken) => taken,
         Written::Directory(taken) => return say_shards(global, &args.file, &taken, text),
     };
-    if taken.to_stdout {
-        let (json, text) = (|| taken_json("stdout", &taken).to_string(), || text("stdout", &taken));
-        stdio::say(if global.json { json() } else { text() });
-        return Ok(0);
+    let file = if taken.to_stdout { "stdout".to_owned() } else { args.file.display().to_string() };
+    let (row, text) = (TakenJson::new(&file, &taken), text(&file, &taken));
+    match taken.to_stdout {
+        true => stdio::say(if global.json { row::json(row) } else { text }),
+        false => output::print(global, row, text)?,
     }
-    let mut out = Output::new(global.json);
-    let file = args.file.display().to_string();
-    out.line(|| taken_json(&file, &taken), || text(&file, &taken))?;
-    out.flush()?;
     Ok(0)
 }
 
@@ -95,9 +93,8 @@ fn say_shards(
     let mut out = Output::new(global.json);
     for (file, one) in &taken.files {
         let file = file.display().to_string();
-        let mut json = taken_json(&file, one);
-        json["shard"] = one.header.shard.0.into();
-        out.line(|| json, || text(&file, one))?;
+        let row = merged(TakenJson::new(&file, one), Brief::Shard { shard: one.header.shard.0 });
+        out.line(row, || text(&file, one))?;
     }
     let TakenShards { kept, behind, missing, .. } = taken;
     let dir = dir.display().to_string();
@@ -114,8 +111,8 @@ fn say_shards(
             named(kept)
         );
     }
-    let numbers = |shards: &[ShardId]| Vec::from_iter(shards.iter().map(|shard| shard.0));
-    out.line(|| json!({ "dir": dir, "kept": numbers(kept), "behind": numbers(behind), "missing": numbers(missing) }), || whole)?;
+    let [kept, late, missing] = [kept, behind, missing].map(|all| all.iter().map(|shard| shard.0).collect());
+    out.line(Brief::BackupDir { dir: &dir, kept, behind: late, missing }, || whole)?;
     out.flush()?;
     if behind.is_empty() {
         return Ok(0);
@@ -154,18 +151,32 @@ fn acknowledged_text(file: &str, taken: &Taken) -> String {
     )
 }
 
-fn taken_json(file: &str, taken: &Taken) -> serde_json::Value {
-    let h = &taken.header;
-    json!({
-        "file": file, "bytes": taken.bytes, "cluster": h.cluster.to_string(), "name": h.name.as_str(),
-        "node": taken.node.0, "index": h.end.index.0, "term": h.end.term.0,
-        "snapshot": h.snapshot.map(|id| id.last.0), "blocks": h.blocks,
-        "committed": h.committed.0, "taken_ms": h.taken_ms,
-        "unsure": taken.unsure.iter().map(|(first, last, term)| json!({
-            "first": first.0, "last": last.0, "term": term,
-        })).collect::<Vec<_>>(),
-        "notes": taken.notes.iter().map(ToString::to_string).collect::<Vec<_>>(),
-    })
+rows! {
+    struct TakenJson(file: &str, taken: &Taken) {
+        bytes: u64 = taken.bytes,
+        node: u32 = taken.node.0,
+        snapshot: Option<u64> = taken.header.snapshot.map(|id| id.last.0),
+        blocks: u64 = taken.header.blocks,
+        committed: u64 = taken.header.committed.0,
+        unsure: Vec<BlockJson> = taken.unsure.iter().map(|it| BlockJson::new(it.0, it.1, it.2)).collect(),
+        notes: Vec<String> = taken.notes.iter().map(ToString::to_string).collect(),
+        ..backup: BackupJson = BackupJson::new(file, &taken.header),
+    }
+
+    pub(super) struct BackupJson(file: &str, header: &BackupHeader) {
+        file: String = file.to_owned(),
+        cluster: String = header.cluster.to_string(),
+        name: String = header.name.to_string(),
+        index: u64 = header.end.index.0,
+        term: u64 = header.end.term.0,
+        taken_ms: u64 = header.taken_ms,
+    }
+
+    struct BlockJson(first: LogIndex, last: LogIndex, term: u64) {
+        first: u64 = first.0,
+        last: u64 = last.0,
+        term: u64 = term,
+    }
 }
 
 fn taken_text(file: &str, taken: &Taken) -> String {

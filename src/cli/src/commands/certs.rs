@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 use palisade_tls::issue::{AUTHORITY_KEY_FILE, Authority, IssueError, Subject, Validity, create_token};
 use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Certificate, KEY_FILE, token_name, unix_now};
 use palisade_types::NodeId;
-use serde_json::json;
 
 use crate::args::Global;
 use crate::connect::credentials::{absolute, assignment, quoted};
 use crate::exit::{self, Failure};
-use crate::output::{Output, remark};
+use crate::output::row::{self, Brief};
+use crate::output::{print, remark};
 
 /// How long an authority lasts by default.
 pub(crate) const AUTHORITY_DAYS: u32 = 3_650;
@@ -113,7 +113,6 @@ impl From<IssueError> for Failure {
 
 /// Makes the files, and says what to do with them.
 pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
-    let mut out = Output::new(global.json);
     match args.verb {
         CertsVerb::Init { days, dir } => {
             let authority = Authority::create(&dir, Validity::days(days))?;
@@ -122,7 +121,7 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
                 "keep {AUTHORITY_KEY_FILE} off the nodes, and issue a certificate for each node and client:\n\
                  palisade certs node --ca {ca} --id 1 --host HOST node-1/tls\npalisade certs client --ca {ca} NAME OUT"
             );
-            report(&mut out, &dir, authority.certificate(), &next)?;
+            report(global, &dir, authority.certificate(), &next)?;
         }
         CertsVerb::Node { id, hosts, order } => {
             let next = format!(
@@ -132,14 +131,14 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
                  {}",
                 node_settings(Path::new("tls"))
             );
-            order.issue(&mut out, &Subject::node(id.map(NodeId), &hosts.host)?, &next)?;
+            order.issue(global, &Subject::node(id.map(NodeId), &hosts.host)?, &next)?;
         }
         CertsVerb::Client { name, order } => {
             let next = format!(
                 "copy this directory to the client, and set this variable to its path there:\nexport {}",
                 assignment(&order.out)
             );
-            order.issue(&mut out, &Subject::client(&name)?, &next)?;
+            order.issue(global, &Subject::client(&name)?, &next)?;
         }
         CertsVerb::Gate { hosts, order } => {
             let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
@@ -148,11 +147,10 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
                 "start `palisade gate` with:\n\
                  --tls-certificate {own} --tls-key {key} --client-ca-file {trusted}"
             );
-            order.issue(&mut out, &Subject::server(&hosts.host)?, &next)?;
+            order.issue(global, &Subject::server(&hosts.host)?, &next)?;
         }
-        CertsVerb::Token { name, file } => token(&mut out, &name, &file)?,
+        CertsVerb::Token { name, file } => token(global, &name, &file)?,
     }
-    out.flush()?;
     Ok(0)
 }
 
@@ -160,12 +158,12 @@ pub(crate) fn run(global: &Global, args: CertsArgs) -> Result<u8, Failure> {
 pub(crate) fn node_settings(dir: &Path) -> String {
     // A string of JSON is one of TOML too.
     let [own, key, trusted] = [CERTIFICATE_FILE, KEY_FILE, AUTHORITIES_FILE]
-        .map(|name| json!(dir.join(name).display().to_string()));
+        .map(|name| row::json(dir.join(name).display().to_string()));
     format!("tls = \"require\"\ntls_certificate = {own}\ntls_key = {key}\ntls_authorities = {trusted}")
 }
 
 impl Order {
-    fn issue(&self, out: &mut Output, subject: &Subject, next: &str) -> Result<(), Failure> {
+    fn issue(&self, global: &Global, subject: &Subject, next: &str) -> Result<(), Failure> {
         let unfit = |why| {
             Failure::new(
                 exit::CONFIG,
@@ -198,22 +196,20 @@ impl Order {
             );
         }
         let renewed = "replace any copies of these files; running nodes and clients reload them in seconds";
-        report(out, &self.out, &certificate, if is_renewal { renewed } else { next })
+        report(global, &self.out, &certificate, if is_renewal { renewed } else { next })
     }
 }
 
-fn report(out: &mut Output, dir: &Path, certificate: &Certificate, next: &str) -> Result<(), Failure> {
+fn report(global: &Global, dir: &Path, certificate: &Certificate, next: &str) -> Result<(), Failure> {
     let names: Vec<&str> = certificate.names().iter().map(|name| name.as_str()).collect();
     let (dir, serial, end) = (dir.display().to_string(), certificate.serial(), certificate.not_after());
     let days = (end - unix_now() + 43_200) / 86_400;
     let what = if names.is_empty() { "a certificate".to_owned() } else { names.join(", ") };
-    out.line(
-        || json!({ "dir": dir, "names": names, "serial": serial, "not_after": end, "next": next }),
-        || format!("{dir}: {what}, valid for {days} days\nnext: {}", next.replace('\n', "\n  ")),
-    )
+    let text = format!("{dir}: {what}, valid for {days} days\nnext: {}", next.replace('\n', "\n  "));
+    print(global, Brief::Certificate { dir: &dir, names, serial, not_after: end, next }, text)
 }
 
-fn token(out: &mut Output, name: &str, file: &Path) -> Result<(), Failure> {
+fn token(global: &Global, name: &str, file: &Path) -> Result<(), Failure> {
     let name = name.strip_prefix("token:").unwrap_or(name);
     let known_as = token_name(name).ok_or_else(|| {
         Failure::usage(format!("invalid token name {name:?}; hint: use a single word without #"))
@@ -224,12 +220,9 @@ fn token(out: &mut Output, name: &str, file: &Path) -> Result<(), Failure> {
         "add the printed line to the `tokens` file of every node, and run the client with --token-file {}",
         quoted(&file)
     );
-    out.line(
-        || json!({ "file": file, "names": [known_as.as_str()], "line": line, "next": next }),
-        || {
-            // Only the line goes to stdout, so that it can be appended to the list.
-            remark(&format!("next: {next}"));
-            line.clone()
-        },
-    )
+    if !global.json {
+        // Only the line goes to stdout, so that it can be appended to the list.
+        remark(&format!("next: {next}"));
+    }
+    print(global, Brief::Token { file: &file, names: [known_as.as_str()], line: &line, next: &next }, &line)
 }

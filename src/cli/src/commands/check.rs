@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use palisade_client::{CallError, Client, Epoch, LogIndex, SessionId, Standing};
 use palisade_os::clock;
-use serde_json::json;
 
 use crate::args::{CheckArgs, Global, variable};
 use crate::connect;
 use crate::exec::answers::{self, Told};
 use crate::exit::{self, Failure};
-use crate::output::Output;
+use crate::output::{self, row::rows};
 
 /// Holds the id of the wrapper's cluster. It is not [`connect::CLUSTER`], because the command may use other clusters too.
 pub(crate) const CLUSTER: &str = "PALISADE_CHECK_CLUSTER";
@@ -44,11 +43,9 @@ pub(crate) async fn run(global: &Global, args: &CheckArgs) -> Result<u8, Failure
         return Err(given.lost("the cluster says that it is not held any more"));
     }
     let left = given.left(global).await?;
-    let mut out = Output::new(global.json);
     if global.json || args.remaining {
-        out.line(|| given.json(left), || seconds(left))?;
+        output::print(global, HeldJson::new(&given, left), seconds(left))?;
     }
-    out.flush()?;
     Ok(0)
 }
 
@@ -145,15 +142,15 @@ impl Given {
         let page = client.sessions(Some(before), 1).await?;
         Ok(page.rows.first().is_some_and(|row| row.session == self.session))
     }
+}
 
-    fn json(&self, left: Duration) -> serde_json::Value {
-        json!({
-            "held": true,
-            "key": self.key,
-            "epoch": self.epoch.map(|epoch| epoch.0),
-            "session": self.session.to_string(),
-            "remaining_ms": u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
-        })
+rows! {
+    struct HeldJson(given: &Given, left: Duration) {
+        held: bool = true,
+        key: String = given.key.clone(),
+        epoch: Option<u64> = given.epoch.map(|epoch| epoch.0),
+        session: String = given.session.to_string(),
+        remaining_ms: u64 = u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
     }
 }
 

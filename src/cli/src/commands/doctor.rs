@@ -1,14 +1,16 @@
 //! `doctor`: the host under a node, and who should run on which CPU of it.
 
+use std::path::Path;
+
 use palisade_datadir::config::{self, NodeConfig};
 use palisade_datadir::shards::shard_dirs;
-use palisade_tuning::{Io, Options, Placement, Topology};
-use serde_json::json;
+use palisade_tuning::{Io, Options, Placement, Report, Topology};
+use serde_json::Value;
 
 use crate::args::{DoctorArgs, Global};
 use crate::dev::layout;
 use crate::exit::Failure;
-use crate::output::Output;
+use crate::output::{self, row::rows};
 
 /// The host should not carry a node as it is.
 const NOT_FIT: u8 = 1;
@@ -29,18 +31,17 @@ pub(crate) fn run(global: &Global, args: &DoctorArgs) -> Result<u8, Failure> {
     // A core for each. Whether socket cores pay depends on the clients, not on the host.
     let placement =
         Topology::of_host().map(|host| palisade_tuning::plan(&host.cores, &host.siblings, shards, false));
-    let mut out = Output::new(global.json);
-    out.line(
-        || {
-            let mut all = report.to_json();
-            all["dir"] = dir.display().to_string().into();
-            all["placement"] = json!(placement);
-            all
-        },
-        || format!("{report}{}", placement.as_ref().map(cores).unwrap_or_default()),
-    )?;
-    out.flush()?;
+    let text = format!("{report}{}", placement.as_ref().map(cores).unwrap_or_default());
+    output::print(global, DoctorJson::new(&report, &dir, placement), text)?;
     Ok(if report.is_fit() { 0 } else { NOT_FIT })
+}
+
+rows! {
+    struct DoctorJson(report: &Report, dir: &Path, placement: Option<Placement>) {
+        dir: String = dir.display().to_string(),
+        placement: Option<Placement> = placement,
+        ..report: Value = report.to_json(),
+    }
 }
 
 fn cores(placement: &Placement) -> String {

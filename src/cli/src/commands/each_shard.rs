@@ -3,12 +3,12 @@
 use palisade_client::{Client, ClusterReport};
 use palisade_types::ShardId;
 use palisade_types::shards::all_shards;
-use serde_json::Value;
+use serde::Serialize;
 
 use crate::args::{Global, ShardsArg};
 use crate::connect;
 use crate::exit::Failure;
-use crate::output::{Output, remark};
+use crate::output::{self, remark, row};
 
 /// The shards that a command is about.
 pub(crate) struct Chosen<'a> {
@@ -76,18 +76,8 @@ impl<'a> Chosen<'a> {
     }
 
     /// Prints a line about a shard at once, so that an interrupted command has said how far it came.
-    pub(crate) fn say(&self, shard: ShardId, mut json: Value, text: String) -> Result<(), Failure> {
-        if self.count > 1 {
-            json["shard"] = shard.0.into();
-        }
-        self.conclude(json, self.label(shard, text))
-    }
-
-    /// The same for a line about all of them.
-    pub(crate) fn conclude(&self, json: Value, text: String) -> Result<(), Failure> {
-        let mut out = Output::new(self.global.json);
-        out.line(|| json, || text)?;
-        out.flush()
+    pub(crate) fn say(&self, shard: ShardId, row: impl Serialize, text: String) -> Result<(), Failure> {
+        output::print(self.global, row::in_shard(row, shard, self.count), self.label(shard, text))
     }
 }
 

@@ -9,7 +9,7 @@ use clap_mangen::roff::{Roff, roman};
 
 use crate::args::{self, CompletionsArgs, ManPagesArgs};
 use crate::exit::{self, Failure};
-use crate::output::Output;
+use crate::output;
 
 /// Prints the completion script of a shell.
 pub(crate) fn completions(args: &CompletionsArgs) -> Result<u8, Failure> {
@@ -22,9 +22,7 @@ pub(crate) fn completions(args: &CompletionsArgs) -> Result<u8, Failure> {
     // It panics if a write fails, so it must not write to a pipe itself.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut visible, "palisade", &mut script);
-    let mut out = Output::new(false);
-    out.bytes(&script)?;
-    out.flush()?;
+    output::write(&script)?;
     Ok(0)
 }
 

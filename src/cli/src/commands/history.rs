@@ -2,15 +2,14 @@
 
 use palisade_client::{GapCause, History, HistoryGap};
 use palisade_os::clock;
-use serde_json::json;
 
 use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
 use crate::args::{Global, HistoryArgs};
 use crate::connect;
 use crate::exit::Failure;
-use crate::output::tenure::{tenure_json, tenure_text};
-use crate::output::time::TimeOfDay;
+use crate::output::row::Brief;
+use crate::output::tenure::{TenureJson, tenure_text, time};
 use crate::output::{Output, remark, word};
 
 pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failure> {
@@ -36,24 +35,22 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
     for tenure in tenures {
-        out.line(|| tenure_json(tenure), || tenure_text(tenure, &args.key))?;
+        out.line(TenureJson::new(tenure), || tenure_text(tenure, &args.key))?;
     }
     if *more {
         let text =
             || "there are more: raise --limit, or give a shorter period, such as --at 03:00:15".to_owned();
-        out.line(|| json!({ "more": true }), text)?;
+        out.line(Brief::More { more: true }, text)?;
     }
     if *unlisted > 0 {
-        out.line(
-            || json!({ "unlisted": unlisted }),
-            || format!("{unlisted} current holders are not listed"),
-        )?;
+        out.line(Brief::Unlisted { unlisted: *unlisted }, || {
+            format!("{unlisted} current holders are not listed")
+        })?;
     }
     for gap in gaps {
-        let from = (gap.from_ms > 0).then(|| utc(gap.from_ms));
-        let object =
-            || json!({ "gap": gap.why.word(), "from": from, "until": utc(gap.until_ms), "node": node.0 });
-        out.line(object, || format!("GAP: {}", gap_text(gap, &format!("node {node}"))))?;
+        let from = (gap.from_ms > 0).then(|| time(gap.from_ms).utc());
+        let row = Brief::Gap { gap: gap.why.word(), from, until: time(gap.until_ms).utc(), node: node.0 };
+        out.line(row, || format!("GAP: {}", gap_text(gap, &format!("node {node}"))))?;
     }
     out.flush()?;
     if tenures.is_empty() && !global.json {
@@ -77,11 +74,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
 }
 
 fn local(ms: u64) -> String {
-    TimeOfDay::of_seconds(ms / 1_000).local()
-}
-
-fn utc(ms: u64) -> String {
-    TimeOfDay::of_seconds(ms / 1_000).utc()
+    time(ms).local()
 }
 
 fn gap_text(gap: &HistoryGap, node: &str) -> String {

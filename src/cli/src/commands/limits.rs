@@ -1,32 +1,30 @@
 //! `palisade limits`: shows and changes the limits of the cluster.
 
+use std::collections::BTreeMap;
+
 use palisade_client::{
     CallError, Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Refusal, ShardId,
 };
-use serde_json::{Map, Value, json};
 
 use crate::args::{Global, LimitsArgs, LimitsVerb};
 use crate::connect::{self, advice, shards};
 use crate::exit::{self, Failure};
-use crate::output::{Output, remark};
+use crate::output::row::{Brief, rows};
+use crate::output::{self, remark};
 
 pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let all = shards::limits(&client).await?;
     let report = fullest(&all);
-    let (object, text) = match args.verb {
-        None => show(&report, &all),
+    match args.verb {
+        None => show(global, &report, &all),
         Some(LimitsVerb::Set { values, if_revision }) => {
             let changes = LimitChanges::new(values).map_err(|error| Failure::usage(error.to_string()))?;
             let were_unlike = !shards::differing_limits(&all).is_empty();
-            set(&client, (&report, were_unlike), &changes, if_revision.map_or(report.revision, LogIndex))
-                .await?
+            let expected = if_revision.map_or(report.revision, LogIndex);
+            set(global, &client, (&report, were_unlike), &changes, expected).await
         }
-    };
-    let mut out = Output::new(global.json);
-    out.line(|| object, || text)?;
-    out.flush()?;
-    Ok(0)
+    }
 }
 
 /// The limits of shard 0, each with the highest use in any shard: they count in each by itself.
@@ -38,25 +36,26 @@ fn fullest(all: &[(ShardId, LimitsReport)]) -> LimitsReport {
     report
 }
 
-fn show(report: &LimitsReport, all: &[(ShardId, LimitsReport)]) -> (Value, String) {
-    let (mut object, mut text) = (to_json(report), table(report));
+fn show(global: &Global, report: &LimitsReport, all: &[(ShardId, LimitsReport)]) -> Result<u8, Failure> {
+    let (mut row, mut text) = (LimitsJson::new(report), table(report));
     if all.len() > 1 {
         shards::differing_limits(all).iter().for_each(|warning| remark(warning));
-        object["shards"] = all.iter().map(|(_, report)| to_json(report)).collect();
+        row.shards = all.iter().map(|(_, report)| LimitsJson::new(report)).collect();
         text += &format!(
             "\neach limit applies to each of the {} shards separately; IN USE shows the fullest shard",
             all.len()
         );
     }
-    (object, text)
+    output::conclude(global, row, text)
 }
 
 async fn set(
+    global: &Global,
     client: &Client,
     (before, were_unlike): (&LimitsReport, bool),
     changes: &LimitChanges,
     expected: LogIndex,
-) -> Result<(Value, String), Failure> {
+) -> Result<u8, Failure> {
     let revision = client.set_limits(changes.clone(), expected).await.map_err(|error| match &error {
         CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
             Failure::new(exit::REFUSED, reason)
@@ -78,16 +77,24 @@ async fn set(
     let changed = revision != before.revision || were_unlike;
     let verdict = if changed { "changed" } else { "unchanged" };
     let text = format!("{verdict}: {}; revision {revision}", values.join(", "));
-    Ok((json!({ "revision": revision.0, "changed": changed }), text))
+    output::conclude(global, Brief::Applied { revision: revision.0, changed }, text)
 }
 
-fn to_json(report: &LimitsReport) -> Value {
-    let entry = |row: &LimitRow| {
-        let (min, max) = row.limit.bounds().into_inner();
-        let fields = json!({ "value": row.value, "used": row.used, "min": min, "max": max });
-        (row.limit.word().replace('-', "_"), fields)
-    };
-    json!({ "revision": report.revision.0, "limits": report.rows.iter().map(entry).collect::<Map<_, _>>() })
+rows! {
+    struct LimitsJson(report: &LimitsReport) {
+        revision: u64 = report.revision.0,
+        limits: BTreeMap<String, LimitJson> =
+            report.rows.iter().map(|row| (row.limit.word().replace('-', "_"), LimitJson::new(row))).collect(),
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        shards: Vec<LimitsJson> = Vec::new(),
+    }
+
+    struct LimitJson(row: &LimitRow) {
+        value: u64 = row.value,
+        used: Option<u64> = row.used,
+        min: u64 = *row.limit.bounds().start(),
+        max: u64 = *row.limit.bounds().end(),
+    }
 }
 
 fn table(report: &LimitsReport) -> String {

@@ -3,13 +3,32 @@
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::inspect::{NodeView, inspect};
 use palisade_datadir::shards::{lacking, shard_dirs};
-use palisade_types::{LogIndex, ShardId, Term};
+use palisade_types::{ShardId, Term};
 use palisade_wal::{HardView, Note, RecoverError, SegmentView, ShardView, SnapshotView};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::args::{Global, LogArgs, LogVerb};
 use crate::exit::{self, Failure};
+use crate::output::row::{merged, rows};
 use crate::output::{Output, remark};
+
+/// The lines of `--json` that are only a few plain values.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Record<'a> {
+    Kind { record: &'a str },
+    HardState { shard: u32, term: u64, vote: Option<u32>, generation: u64, copies_whole: bool },
+    Start { shard: u32, refused: bool, snapshot: u64, log_begins_behind: u64, last: u64 },
+    Refusal { shard: u32, refused: bool, why: String },
+    Repair { shard: u32, refused: bool, repair: String },
+    Wrong { refused: bool, what: &'a str, r#do: &'a str },
+    Text { shard: u32, text: &'a str },
+}
+
+/// Adds the field `record`, which says what a line describes.
+fn record(record: &str, fields: Record<'_>) -> impl Serialize {
+    merged(Record::Kind { record }, fields)
+}
 
 /// Shows or checks a directory.
 pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
@@ -36,32 +55,35 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
         });
     }
     if code == 0 && matches!(args.verb, LogVerb::Verify(_)) {
-        out.line(|| json!({"record": "ok"}), || "everything was read and is intact".to_owned())?;
+        out.line(Record::Kind { record: "ok" }, || "everything was read and is intact".to_owned())?;
     }
     out.flush()?;
     Ok(code)
 }
 
+rows! {
+    struct NodeJson(view: &NodeView) {
+        record: &'static str = "node",
+        node: u32 = view.identity.node.0,
+        name: String = view.identity.cluster_name.to_string(),
+        cluster: String = view.identity.cluster.to_string(),
+        incarnation: String = view.identity.incarnation.to_string(),
+        shards: u32 = view.identity.shards,
+        voters: Vec<u32> = view.identity.voters.iter().map(|voter| voter.0).collect(),
+        boots: Option<u64> = view.boot.as_ref().ok().map(|boot| boot.boots),
+        members_met: usize = view.boot.as_ref().map_or(0, |boot| boot.members.len()),
+    }
+}
+
 fn show(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
-    let id = &view.identity;
-    let (boots, members) = view.boot.as_ref().map_or((None, 0), |b| (Some(b.boots), b.members.len()));
-    out.line(
-        || {
-            json!({
-                "record": "node", "node": id.node.0, "name": id.cluster_name.as_str(),
-                "cluster": id.cluster.to_string(), "incarnation": id.incarnation.to_string(),
-                "shards": id.shards, "voters": id.voters.iter().map(|v| v.0).collect::<Vec<_>>(),
-                "boots": boots, "members_met": members,
-            })
-        },
-        || {
-            let boots = boots.map_or("an unreadable number of".to_owned(), |b| b.to_string());
-            format!(
-                "node {} of {} (cluster {}, incarnation {}): {boots} starts, {members} members met",
-                id.node, id.cluster_name, id.cluster, id.incarnation
-            )
-        },
-    )?;
+    let row = NodeJson::new(view);
+    let boots = row.boots.map_or("an unreadable number of".to_owned(), |boots| boots.to_string());
+    out.line(&row, || {
+        format!(
+            "node {} of {} (cluster {}, incarnation {}): {boots} starts, {} members met",
+            row.node, row.name, row.cluster, row.incarnation, row.members_met
+        )
+    })?;
     let mut code = 0;
     for (shard, view) in &view.shards {
         code = code.max(show_shard(out, *shard, view)?);
@@ -71,29 +93,22 @@ fn show(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
 
 fn show_shard(out: &mut Output, shard: ShardId, view: &ShardView) -> Result<u8, Failure> {
     match &view.hard_state {
-        Ok(HardView { state, generation, incomplete }) => out.line(
-            || {
-                json!({
-                    "record": "hard_state", "shard": shard.0, "term": state.term.0,
-                    "vote": state.vote.map(|v| v.0), "generation": generation, "copies_whole": !incomplete,
-                })
-            },
-            || {
-                let vote = state.vote.map_or("nobody".to_owned(), |v| format!("node {v}"));
-                let copies = if *incomplete { ", one copy is incomplete" } else { "" };
-                format!(
-                    "shard {shard}: term {}, vote for {vote}, written {generation} times{copies}",
-                    state.term
-                )
-            },
-        )?,
+        &Ok(HardView { ref state, generation, incomplete }) => {
+            let (term, vote) = (state.term.0, state.vote.map(|node| node.0));
+            let row = Record::HardState { shard: shard.0, term, vote, generation, copies_whole: !incomplete };
+            let vote = vote.map_or("nobody".to_owned(), |node| format!("node {node}"));
+            let copies = if incomplete { ", one copy is incomplete" } else { "" };
+            out.line(record("hard_state", row), || {
+                format!("shard {shard}: term {term}, vote for {vote}, written {generation} times{copies}")
+            })?;
+        }
         Err(fault) => say(out, "fault", shard, &fault.to_string())?,
     }
     for snapshot in &view.snapshots {
-        out.line(|| snapshot_json(shard, snapshot), || snapshot_line(snapshot))?;
+        out.line(SnapshotJson::new(shard, snapshot), || snapshot_line(snapshot))?;
     }
     for segment in &view.segments {
-        out.line(|| segment_json(shard, segment), || segment_line(segment))?;
+        out.line(SegmentJson::new(shard, segment), || segment_line(segment))?;
     }
     match &view.start {
         Ok(start) => {
@@ -103,53 +118,52 @@ fn show_shard(out: &mut Output, shard: ShardId, view: &ShardView) -> Result<u8, 
             if let Some(repair) = &view.repair {
                 say(out, "repair", shard, &format!("in repair: {repair}"))?;
             }
-            let (snapshot, last) = (start.snapshot.map_or(LogIndex(0), |s| s.last), start.tail.last());
-            out.line(
-                || {
-                    json!({
-                        "record": "start", "shard": shard.0, "refused": false, "snapshot": snapshot.0,
-                        "log_begins_behind": start.base.index.0, "last": last.0,
-                    })
-                },
-                || {
-                    let from = match snapshot.0 {
-                        0 => "without a snapshot".to_owned(),
-                        index => format!("from the snapshot at {index}"),
-                    };
-                    format!("a start continues {from}; the log holds {} to {last}", start.base.index.next())
-                },
-            )?;
+            let (snapshot, last) = (start.snapshot.map_or(0, |id| id.last.0), start.tail.last().0);
+            let from = match snapshot {
+                0 => "without a snapshot".to_owned(),
+                index => format!("from the snapshot at {index}"),
+            };
+            let base = start.base.index;
+            let row =
+                Record::Start { shard: shard.0, refused: false, snapshot, log_begins_behind: base.0, last };
+            out.line(record("start", row), || {
+                format!("a start continues {from}; the log holds {} to {last}", base.next())
+            })?;
             Ok(0)
         }
         Err(fault) => {
             let Some(repair) = &view.repair else {
-                out.line(
-                    || json!({"record": "start", "shard": shard.0, "refused": true, "why": fault.to_string()}),
-                    || format!("a start is refused: {fault}"),
-                )?;
+                let row = Record::Refusal { shard: shard.0, refused: true, why: fault.to_string() };
+                out.line(record("start", row), || format!("a start is refused: {fault}"))?;
                 return Ok(exit::CONFIG);
             };
-            out.line(
-                || json!({"record": "start", "shard": shard.0, "refused": false, "repair": repair.to_string()}),
-                || format!("a start begins a repair from the other members: {repair}"),
-            )?;
+            let row = Record::Repair { shard: shard.0, refused: false, repair: repair.to_string() };
+            out.line(record("start", row), || {
+                format!("a start begins a repair from the other members: {repair}")
+            })?;
             Ok(exit::REFUSED)
         }
     }
 }
 
-fn say(out: &mut Output, record: &str, shard: ShardId, text: &str) -> Result<(), Failure> {
-    out.line(|| json!({"record": record, "shard": shard.0, "text": text}), || format!("{record}: {text}"))
+fn say(out: &mut Output, kind: &str, shard: ShardId, text: &str) -> Result<(), Failure> {
+    out.line(record(kind, Record::Text { shard: shard.0, text }), || format!("{kind}: {text}"))
 }
 
-fn snapshot_json(shard: ShardId, view: &SnapshotView) -> Value {
-    json!({
-        "record": "snapshot", "shard": shard.0, "file": view.file,
-        "last": view.id.map(|i| i.last.0), "term": view.id.map(|i| i.term.0),
-        "bytes": view.id.map(|i| i.bytes), "chunks": view.id.map(|i| i.chunks),
-        "digest": view.id.map(|i| format!("{:032x}", i.digest)), "first_segment": view.segment,
-        "readable": view.whole.is_ok(), "why": view.whole.as_ref().err().map(ToString::to_string),
-    })
+rows! {
+    struct SnapshotJson(shard: ShardId, view: &SnapshotView) {
+        record: &'static str = "snapshot",
+        shard: u32 = shard.0,
+        file: String = view.file.clone(),
+        last: Option<u64> = view.id.map(|id| id.last.0),
+        term: Option<u64> = view.id.map(|id| id.term.0),
+        bytes: Option<u64> = view.id.map(|id| id.bytes),
+        chunks: Option<u32> = view.id.map(|id| id.chunks),
+        digest: Option<String> = view.id.map(|id| format!("{:032x}", id.digest)),
+        first_segment: Option<u64> = view.segment,
+        readable: bool = view.whole.is_ok(),
+        why: Option<String> = view.whole.as_ref().err().map(ToString::to_string),
+    }
 }
 
 fn snapshot_line(view: &SnapshotView) -> String {
@@ -166,15 +180,26 @@ fn snapshot_line(view: &SnapshotView) -> String {
     }
 }
 
-fn segment_json(shard: ShardId, view: &SegmentView) -> Value {
-    json!({
-        "record": "segment", "shard": shard.0, "file": view.file, "number": view.number,
-        "salt": view.salt.map(|s| format!("{s:032x}")), "made_by_a_start": view.opening,
-        "bytes": view.bytes, "used": view.used, "first_batch": view.first_batch, "batches": view.batches,
-        "seals": view.seals, "durable_upto": view.durable_upto, "blocks": view.blocks,
-        "first": view.first.0, "last": view.last.0,
-        "terms": view.terms.iter().map(|t| t.0).collect::<Vec<_>>(), "fault": view.fault,
-    })
+rows! {
+    struct SegmentJson(shard: ShardId, view: &SegmentView) {
+        record: &'static str = "segment",
+        shard: u32 = shard.0,
+        file: String = view.file.clone(),
+        number: u64 = view.number,
+        salt: Option<String> = view.salt.map(|salt| format!("{salt:032x}")),
+        made_by_a_start: bool = view.opening,
+        bytes: u64 = view.bytes,
+        used: u64 = view.used,
+        first_batch: u64 = view.first_batch,
+        batches: u64 = view.batches,
+        seals: u64 = view.seals,
+        durable_upto: u64 = view.durable_upto,
+        blocks: u64 = view.blocks,
+        first: u64 = view.first.0,
+        last: u64 = view.last.0,
+        terms: Vec<u64> = view.terms.iter().map(|term| term.0).collect(),
+        fault: Option<String> = view.fault.clone(),
+    }
 }
 
 fn segment_line(view: &SegmentView) -> String {
@@ -207,10 +232,8 @@ fn verify(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
             Some((shard, _)) => format!("shard {shard}: {what}"),
             None => what,
         };
-        out.line(
-            || json!({"record": "wrong", "refused": severity == exit::CONFIG, "what": what, "do": todo}),
-            || format!("{what}\n  {todo}"),
-        )
+        let row = Record::Wrong { refused: severity == exit::CONFIG, what: &what, r#do: todo };
+        out.line(record("wrong", row), || format!("{what}\n  {todo}"))
     };
     if view.identity_damaged {
         wrong(out, exit::REFUSED, "IDENTITY: a copy is unreadable".into(), MENDED)?;

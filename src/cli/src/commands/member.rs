@@ -11,7 +11,6 @@ use clap::{Args, Subcommand};
 use palisade_client::{CallError, ClusterReport, MemberRow, MembersError, NodeId, Refusal, Suffrage};
 use palisade_types::shards::{node_address, shard_address};
 use palisade_types::{ShardId, address};
-use serde_json::json;
 
 use super::each_shard::Chosen;
 use super::inherit::SettingsArg;
@@ -20,6 +19,7 @@ use crate::args::{Global, ShardsArg, Why};
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::remark;
+use crate::output::row::{Brief, rows};
 
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
@@ -143,7 +143,7 @@ async fn list(chosen: &Chosen<'_>) -> Result<(), Failure> {
         let report = chosen.report(shard).await?;
         report.members.iter().try_for_each(|row| {
             let leads = report.leader == Some(row.member.node);
-            chosen.say(shard, row_json(row, leads), row_text(row, leads))
+            chosen.say(shard, MemberJson::new(row, leads), row_text(row, leads))
         })
     };
     chosen.each(list).await.map(drop)
@@ -158,16 +158,16 @@ fn votes(suffrage: Suffrage) -> &'static str {
     }
 }
 
-fn row_json(row: &MemberRow, leads: bool) -> serde_json::Value {
-    json!({
-        "node": row.member.node.0,
-        "address": row.member.address.as_str(),
-        "suffrage": votes(row.member.suffrage),
-        "leads": leads,
-        "behind": row.behind,
-        "answers": row.answers,
-        "incarnation": row.member.incarnation.to_string(),
-    })
+rows! {
+    struct MemberJson(row: &MemberRow, leads: bool) {
+        node: u32 = row.member.node.0,
+        address: String = row.member.address.to_string(),
+        suffrage: &'static str = votes(row.member.suffrage),
+        leads: bool = leads,
+        behind: Option<u64> = row.behind,
+        answers: bool = row.answers,
+        incarnation: String = row.member.incarnation.to_string(),
+    }
 }
 
 fn row_text(row: &MemberRow, leads: bool) -> String {
@@ -254,7 +254,7 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, why: &Why) -> Result<()
             );
             return Err(Failure::new(exit::REFUSED, why));
         }
-        let json = json!({ "action": action.0, "node": node.0, "address": address });
+        let json = Brief::Moved { action: action.0, node: node.0, address: &address };
         chosen
             .say(shard, json, format!("node {node} is reached at {address} (action {action})"))
             .map(|()| true)

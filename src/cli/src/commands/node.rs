@@ -9,14 +9,14 @@ use palisade_server::{ServeError, ServeOptions, Startup};
 use palisade_types::{Name, NodeId};
 use palisade_wal::Identity;
 use rustix::fs::Mode;
-use serde_json::json;
 
 use crate::args::{FormatArgs, Global, LogFormat, ServeArgs};
 use crate::connect::advice;
 use crate::dev::layout::format_failure;
 use crate::exit::Failure;
 use crate::forming;
-use crate::output::{Output, remark};
+use crate::output::row::{Brief, rows};
+use crate::output::{self, Output, remark};
 
 /// Makes the directory of one node.
 pub(crate) fn format(global: &Global, args: &FormatArgs) -> Result<u8, Failure> {
@@ -56,32 +56,26 @@ pub(crate) fn warn_unless_servable(dir: &Path) {
     }
 }
 
+rows! {
+    struct FormattedJson(dir: &Path, identity: &Identity) {
+        dir: String = dir.display().to_string(),
+        node: u32 = identity.node.0,
+        cluster: String = identity.cluster.to_string(),
+        name: String = identity.cluster_name.to_string(),
+        incarnation: String = identity.incarnation.to_string(),
+    }
+}
+
 /// Says whose a directory is that was made.
 pub(crate) fn said(out: &mut Output, args: &FormatArgs, identity: &Identity) -> Result<(), Failure> {
     warn_unless_servable(&args.dir);
     let shards =
         if identity.shards > 1 { format!(" with {} shards", identity.shards) } else { String::new() };
-    out.line(
-        || {
-            json!({
-                "dir": args.dir.display().to_string(),
-                "node": identity.node.0,
-                "cluster": identity.cluster.to_string(),
-                "name": identity.cluster_name.as_str(),
-                "incarnation": identity.incarnation.to_string(),
-            })
-        },
-        || {
-            format!(
-                "{}: node {} of {}{shards} (cluster {}, incarnation {})",
-                args.dir.display(),
-                identity.node,
-                identity.cluster_name,
-                identity.cluster,
-                identity.incarnation
-            )
-        },
-    )
+    let row @ FormattedJson { dir, node, cluster, name, incarnation } =
+        &FormattedJson::new(&args.dir, identity);
+    out.line(row, || {
+        format!("{dir}: node {node} of {name}{shards} (cluster {cluster}, incarnation {incarnation})")
+    })
 }
 
 /// Runs one node until a signal ends it.
@@ -109,13 +103,8 @@ fn check(global: &Global, dir: &Path) -> Result<u8, Failure> {
     let warnings = checked.map_err(serve_failure)?;
     warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
     let warnings = [global.warnings.clone(), warnings].concat();
-    let mut out = Output::new(global.json);
-    out.line(
-        || json!({ "dir": dir.display().to_string(), "warnings": warnings }),
-        || format!("{}: the node can start with this configuration and these credentials", dir.display()),
-    )?;
-    out.flush()?;
-    Ok(0)
+    let text = format!("{}: the node can start with this configuration and these credentials", dir.display());
+    output::conclude(global, Brief::Servable { dir: dir.display().to_string(), warnings }, text)
 }
 
 /// Why a node did not start, with its exit status.

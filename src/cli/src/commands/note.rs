@@ -5,8 +5,7 @@ use crate::args::{Global, How, NoteArgs, NoteVerb};
 use crate::connect;
 use crate::exec::note_socket::Wrapper;
 use crate::exit::Failure;
-use crate::output::Output;
-use crate::output::stored;
+use crate::output::{self, stored};
 
 pub(crate) async fn run(global: &Global, args: NoteArgs) -> Result<u8, Failure> {
     let (key, note) = match args.verb {
@@ -29,12 +28,7 @@ pub(crate) async fn run(global: &Global, args: NoteArgs) -> Result<u8, Failure> 
             (key, note)
         }
     };
-    let mut out = Output::new(global.json);
-    if global.json {
-        out.line(|| stored::keyed_note_json(&key, note.as_ref()), String::new)?;
-    } else if let Some(note) = note {
-        out.bytes(&note.value)?;
-    }
-    out.flush()?;
+    let row = stored::KeyNoteJson::new(&key, note.as_ref());
+    output::print_bytes(global, row, note.as_ref().map_or(&[], |note| &note.value))?;
     Ok(0)
 }

@@ -1,24 +1,17 @@
 //! `observe`: prints who leads an election and what the leader says, one line each, until it is signalled.
 
 use palisade_client::{Client, Cursor, Leader, Listing, ObserveError, Observed, Observer};
-use serde_json::{Value, json};
 
 use super::lookalikes::Lookalikes;
 use super::watch;
 use crate::args::{Global, How, ObserveArgs};
 use crate::connect;
 use crate::exit::{self, Failure};
-use crate::output::{self, Output, bytes_text, hex_unless_text};
+use crate::output::row::rows;
+use crate::output::{self, BytesJson, bytes_text};
 
-/// Observes until signalled, or until nobody reads it any more.
+/// Observes until signalled.
 pub(crate) async fn run(global: &Global, args: &ObserveArgs) -> Result<u8, Failure> {
-    tokio::select! {
-        end = observe(global, args) => end,
-        gone = output::reader_gone() => Err(gone),
-    }
-}
-
-async fn observe(global: &Global, args: &ObserveArgs) -> Result<u8, Failure> {
     let from = args.from.as_deref().map(str::parse::<Cursor>).transpose();
     let from = from.map_err(|e| Failure::usage(format!("--from: {e}")))?;
     let client = connect::client(global)?;
@@ -30,15 +23,13 @@ async fn observe(global: &Global, args: &ObserveArgs) -> Result<u8, Failure> {
         None => request,
     }
     .start();
-    let mut out = Output::new(global.json);
     let mut next = first(&client, &mut observer).await?;
     if next.as_ref().is_ok_and(|told| told.leader.is_none()) {
         Lookalikes::new(global, &client, How::default()).say_if_value(&args.name).await;
     }
     loop {
         let told = next.map_err(|e| failure(&e))?;
-        out.line(|| as_json(&args.name, &told), || as_text(&args.name, &told))?;
-        out.flush()?;
+        output::print(global, ObservedJson::new(&args.name, &told), as_text(&args.name, &told))?;
         next = observer.next().await;
     }
 }
@@ -65,29 +56,25 @@ fn failure(error: &ObserveError) -> Failure {
     }
 }
 
-fn as_json(name: &str, told: &Observed) -> Value {
-    let leader = told.leader.as_ref();
-    let mut line = json!({
-        "what": if leader.is_some() { "leader" } else { "vacant" },
-        "revision": told.revision.0,
-        "election": name,
-        "epoch": told.epoch.0,
-        "cursor": told.cursor.as_ref().map(ToString::to_string),
-    });
-    if let Some(Leader { value, session, owner, fence }) = leader {
-        line["session"] = session.to_string().into();
-        line["owner"] = owner.as_deref().into();
-        line["fence"] = fence.to_string().into();
-        line["value"] = std::str::from_utf8(value).ok().into();
-        line["hex"] = hex_unless_text(value).into();
+rows! {
+    struct ObservedJson(name: &str, told: &Observed) {
+        what: &'static str = if told.leader.is_some() { "leader" } else { "vacant" },
+        revision: u64 = told.revision.0,
+        election: String = name.to_owned(),
+        epoch: u64 = told.epoch.0,
+        cursor: Option<String> = told.cursor.as_ref().map(ToString::to_string),
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        coalesced: bool = told.coalesced,
+        ?present: Option<&'static str> = told.present.map(Listing::word),
+        ..leader: Option<LeaderJson> = told.leader.as_ref().map(LeaderJson::new),
     }
-    if let Some(why) = told.present {
-        line["present"] = why.word().into();
+
+    struct LeaderJson(leader: &Leader) {
+        session: String = leader.session.to_string(),
+        owner: Option<String> = leader.owner.as_deref().map(String::from),
+        fence: String = leader.fence.to_string(),
+        ..value: BytesJson = BytesJson::new(Some(&leader.value)),
     }
-    if told.coalesced {
-        line["coalesced"] = true.into();
-    }
-    line
 }
 
 fn as_text(name: &str, told: &Observed) -> String {

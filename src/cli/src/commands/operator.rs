@@ -8,7 +8,7 @@ use std::fmt;
 use palisade_client::{
     ActionRow, CallError, Client, Cursor, Epoch, LogIndex, Operator, Refusal, SessionId, SessionRow, ShardId,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::lookalikes::Lookalikes;
 use super::reads;
@@ -19,10 +19,10 @@ use crate::connect;
 use crate::connect::{advice, shards};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
-use crate::output::columns;
-use crate::output::stored::{self, Stored};
+use crate::output::row::{Brief, in_shard, rows};
+use crate::output::stored::{NoteJson, Stored};
 use crate::output::table::Table;
-use crate::output::{self, Output, remark};
+use crate::output::{self, ActJson, Output, columns, remark};
 
 const PAGE_ROWS: u32 = 1_000;
 
@@ -44,10 +44,7 @@ fn session_id(text: &str) -> Result<SessionId, Failure> {
 /// Says what was done, and under which revision it is on record.
 fn say_done(global: &Global, done: Result<LogIndex, CallError>, what: &str) -> Result<u8, Failure> {
     let action = done.map_err(|e| connect::failure(&e))?;
-    let mut out = Output::new(global.json);
-    out.line(|| json!({ "action": action.0 }), || format!("{what} (action {action})"))?;
-    out.flush()?;
-    Ok(0)
+    output::conclude(global, Brief::Action { action: action.0 }, format!("{what} (action {action})"))
 }
 
 /// Says that a session is ended, or else that some of its parts may be.
@@ -160,13 +157,12 @@ async fn report_owner(
     };
     let (count, mut out) = (ended.len(), Output::new(global.json));
     for session in &ended {
-        out.line(|| json!({ "ended": session.to_string() }), || format!("session {session} is ended"))?;
+        out.line(Brief::Ended { ended: session.to_string() }, || format!("session {session} is ended"))?;
     }
     if failed.is_none() {
-        out.line(
-            || json!({ "sessions": count, "as_of": as_of.json() }),
-            || format!("{count} sessions ended; to repeat this report, add --as-of {as_of}"),
-        )?;
+        out.line(Brief::Reported { sessions: count, as_of: as_of.json() }, || {
+            format!("{count} sessions ended; to repeat this report, add --as-of {as_of}")
+        })?;
     }
     out.flush()?;
     if ended.is_empty() && failed.is_none() {
@@ -290,26 +286,28 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
         _ => {}
     }
     let action = done.map_err(|e| connect::failure(&e))?;
-    let mut object = json!({ "action": action.0 });
     let mut text = format!(
         "{key} has no record any more, and claims no resource; the last epoch was {epoch} (action {action})"
     );
     if let Some(note) = &removed.note {
-        object["removed_note"] = stored::note_json(note);
         text += &format!("\nremoved its note: {}", output::bytes_text(&note.value));
     }
     if removed.is_job() {
-        object["removed_slots"] = removed.runs.len().into();
         text += &format!("\nremoved its slots, which can now run again: {}", removed.runs.len());
     }
     if removed.is_out_of_service() {
         text += "\nremoved its pause or its drained places: the next caller creates the job or pool again, \
             fully in service";
     }
-    let mut out = Output::new(global.json);
-    out.line(|| object, || text)?;
-    out.flush()?;
-    Ok(0)
+    output::conclude(global, RetiredJson::new(action, &removed), text)
+}
+
+rows! {
+    struct RetiredJson(action: LogIndex, removed: &Stored) {
+        action: u64 = action.0,
+        ?removed_note: Option<NoteJson> = removed.note.is_some().then(|| NoteJson::new(removed.note.as_ref())),
+        ?removed_slots: Option<usize> = removed.is_job().then_some(removed.runs.len()),
+    }
 }
 
 /// The epoch that is meant, and what is known to go with its record.
@@ -358,11 +356,8 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
         out.lines(Table::new(&columns::ACTS[skipped..]).lines(cells.collect()))?;
     } else {
         for (shard, row) in &all {
-            let (mut object, mut text) = (output::act_json(row), output::act_text(row));
-            if shards > 1 {
-                (object["shard"], text) = (shard.0.into(), format!("shard {shard}, {text}"));
-            }
-            out.line(|| object, || text)?;
+            let label = if shards > 1 { format!("shard {shard}, ") } else { String::new() };
+            out.line(in_shard(ActJson::new(row), *shard, shards), || label + &output::act_text(row))?;
         }
     }
     out.flush()?;

@@ -1,13 +1,12 @@
 //! `palisade pool`: lists pools, changes their sizes, and drains places.
 
 use palisade_client::{CallError, Client, Refusal};
-use serde_json::json;
 
 use super::{reads, service};
 use crate::args::{Global, PoolArgs, PoolVerb, ResizeArgs};
 use crate::connect::{self, advice};
 use crate::exit::{self, Failure};
-use crate::output::Output;
+use crate::output::{self, row::Brief};
 
 pub(crate) async fn run(global: &Global, args: &PoolArgs) -> Result<u8, Failure> {
     match &args.verb {
@@ -34,13 +33,8 @@ async fn resize(global: &Global, ResizeArgs { key, to, from }: &ResizeArgs) -> R
             connect::failure_saying(&error, format!("{}; hint: {hint}", advice::text(&error)))
         }
     })?;
-    let mut out = Output::new(global.json);
-    out.line(
-        || json!({ "key": key, "size": to, "from": from, "revision": revision.0 }),
-        || format!("{key} has the size {to}, which was {from} (revision {revision})"),
-    )?;
-    out.flush()?;
-    Ok(0)
+    let text = format!("{key} has the size {to}, which was {from} (revision {revision})");
+    output::conclude(global, Brief::Resized { key, size: *to, from, revision: revision.0 }, text)
 }
 
 async fn present_size(client: &Client, key: &str) -> Result<u16, Failure> {

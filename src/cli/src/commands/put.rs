@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use palisade_client::{LostReason, Renewals, Session};
 use palisade_types::limits::VALUE_BYTES_MAX;
-use serde_json::json;
 
 use crate::args::{Global, PutArgs};
 use crate::connect;
@@ -15,6 +14,7 @@ use crate::exec::launch::Launch;
 use crate::exec::run::run_command;
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure};
+use crate::output::row::{self, Brief};
 
 /// A key that was put, with the session it lives with.
 struct Present {
@@ -87,7 +87,7 @@ async fn keep(
     let session = present.session.id().to_string();
     let Some(launch) = launch else {
         let line = match global.json {
-            true => json!({ "key": present.key, "session": session }).to_string(),
+            true => row::json(Brief::Put { key: &present.key, session: &session }),
             false => format!("{} is there, session {session}", present.key),
         };
         let lasts = format!("{} exists", present.key);

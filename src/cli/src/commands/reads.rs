@@ -7,19 +7,21 @@ use palisade_client::{
     SessionClaim, SessionId, SessionKeys, SessionRow, Wait, shard_of,
 };
 use palisade_os::stdio;
-use serde_json::json;
+use serde::Serialize;
 
 use super::lookalikes::Lookalikes;
+use super::why::WaitJson;
 use crate::args::{
     DescribeArgs, GetArgs, Global, How, LocksArgs, LsArgs, Paging, ResourcesArgs, SessionsArgs,
 };
 use crate::connect::{self, shards};
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
-use crate::output::names;
+use crate::output::names::{self, ActorJson};
+use crate::output::row::{Brief, in_shard, merged, rows};
 use crate::output::stored::{self, Stored};
 use crate::output::table::Table;
-use crate::output::{self, Output, columns, remark};
+use crate::output::{self, MarkJson, Output, SessionJson, ValueJson, columns, remark};
 
 /// How many slots of a job `describe` shows.
 const SLOTS_SHOWN: u32 = 10;
@@ -55,16 +57,14 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
         stored.holders = holders.value;
     }
     let names = names::of(ask!(args.how, client, key_actors(&args.key)).map(|answer| answer.value))?;
-    let mut object = output::description_json(description, &stored, &names, read);
+    let shards = shards::count(&client).await?;
+    let shard = shard_of(&args.key, shards);
     let mut text = output::description_text(description, &stored, &names, read);
-    if let shards @ 2.. = shards::count(&client).await? {
-        let shard = shard_of(&args.key, shards);
-        object["shard"] = shard.0.into();
+    if shards > 1 {
         text = text.replacen('\n', &format!("\nshard     {shard}\n"), 1);
     }
-    let mut out = Output::new(global.json);
-    out.line(|| object, || text)?;
-    out.flush()?;
+    let row = output::DescriptionJson::new(description, &stored, &names, read);
+    output::print(global, in_shard(row, shard, shards), text)?;
     if description.class.is_none() {
         Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
     }
@@ -100,17 +100,17 @@ impl Listing {
     }
 
     /// Prints a page; whether there is more to show.
-    fn show<T>(
+    fn show<T, J: Serialize>(
         &mut self,
         page: &Page<T>,
-        json: impl Fn(&T) -> serde_json::Value,
+        json: impl Fn(&T) -> J,
         text: impl Fn(&T) -> String,
         cells: impl Fn(&T) -> Vec<String>,
     ) -> Result<bool, Failure> {
         say_how(&mut self.out, page.read, &mut self.said)?;
         match &mut self.table {
             Some(table) => self.out.lines(table.lines(page.rows.iter().map(cells).collect()))?,
-            None => page.rows.iter().try_for_each(|row| self.out.line(|| json(row), || text(row)))?,
+            None => page.rows.iter().try_for_each(|row| self.out.line(json(row), || text(row)))?,
         }
         self.out.flush()?;
         self.shown += page.rows.len() as u64;
@@ -121,7 +121,7 @@ impl Listing {
     fn say_next(mut self, after: Option<String>) -> Result<u8, Failure> {
         let after = after.unwrap_or_default();
         self.out
-            .line(|| json!({ "next": after }), || format!("there are more: go on with --after {after}"))?;
+            .line(Brief::Next { next: &after }, || format!("there are more: go on with --after {after}"))?;
         self.out.flush()?;
         Ok(0)
     }
@@ -157,7 +157,7 @@ pub(crate) fn say_how(out: &mut Output, read: ReadMark, said: &mut Option<ReadMa
     if read.consistency == Consistency::Linearizable || said.replace(read) == Some(read) {
         return Ok(());
     }
-    out.line(|| output::mark_json(read), || output::mark_text(read))
+    out.line(MarkJson::new(read), || output::mark_text(read))
 }
 
 /// The keys that have a record; of all, or of those that are asked for.
@@ -198,7 +198,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         } else {
             listing.show(
                 &Page { rows, more, read },
-                |row| output::lock_json(row, role(row)),
+                |row| output::LockJson::new(row, role(row)),
                 |row| output::lock_text(row, role(row)),
                 |row| columns::lock(row, role(row)),
             )?;
@@ -250,18 +250,18 @@ async fn page_of_locks(
 }
 
 /// A listing of something that a node of an older release may not have.
-struct Kind<T> {
+struct Kind<T, J> {
     plural: &'static str,
     headings: &'static [&'static str],
     cells: fn(&T) -> Vec<String>,
     /// Why there may be none.
     origin: &'static str,
     key: fn(&T) -> &str,
-    json: fn(&T) -> serde_json::Value,
+    json: fn(&T) -> J,
     text: fn(&T) -> String,
 }
 
-impl<T> Kind<T> {
+impl<T, J: Serialize> Kind<T, J> {
     async fn list(
         self,
         global: &Global,
@@ -272,13 +272,8 @@ impl<T> Kind<T> {
         let mut listing = Listing::new(global, paging, self.headings);
         while let Some(rows) = listing.ask() {
             let Some(page) = stored::if_supported(read(&client, after.as_deref(), rows).await)? else {
-                return listing
-                    .say_if_none(
-                        global,
-                        &client,
-                        &format!("the node's version does not support {}", self.plural),
-                    )
-                    .await;
+                let why = format!("the node's version does not support {}", self.plural);
+                return listing.say_if_none(global, &client, &why).await;
             };
             if !listing.show(&page, self.json, self.text, self.cells)? {
                 return listing.say_if_none(global, &client, &why_none(prefix, self.origin)).await;
@@ -291,13 +286,13 @@ impl<T> Kind<T> {
 
 /// The keys that have a note.
 async fn notes(global: &Global, args: &LocksArgs) -> Result<u8, Failure> {
-    let kind = Kind::<NoteRow> {
+    let kind = Kind::<NoteRow, _> {
         plural: "notes",
         headings: columns::NOTES,
         cells: columns::note,
         origin: "a holder writes a note with `palisade note set`",
         key: |row| &row.key,
-        json: |row| stored::keyed_note_json(&row.key, Some(&row.note)),
+        json: |row| stored::KeyNoteJson::new(&row.key, Some(&row.note)),
         text: stored::note_text,
     };
     let read = async |client: &Client, after: Option<&str>, rows| {
@@ -314,7 +309,7 @@ pub(crate) async fn jobs(global: &Global, args: &LsArgs) -> Result<u8, Failure> 
         cells: columns::job,
         origin: "a job is listed from its first `palisade once` until it is retired",
         key: |job: &JobResult| &job.newest.key,
-        json: stored::job_json,
+        json: stored::JobJson::new,
         text: stored::job_text,
     };
     let read = async |client: &Client, after: Option<&str>, rows| {
@@ -372,7 +367,7 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
         let names = names::of(ask!(args.how, client, session_actors(&sessions)))?;
         if !listing.show(
             &page,
-            |row| names::add_to(output::session_json(row), names.get(&row.session)),
+            |row| merged(SessionJson::new(row), names.get(&row.session).map(ActorJson::new)),
             |row| output::session_text(row) + &names::text(names.get(&row.session)),
             |row| columns::session(row, &names::text(names.get(&row.session))),
         )? {
@@ -385,13 +380,8 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
                     false => "run `palisade sessions SESSION` to see the keys of a session",
                 });
             }
-            return listing
-                .say_if_none(
-                    global,
-                    &client,
-                    "a session exists only while its client, such as `palisade lock`, is running",
-                )
-                .await;
+            let why = "a session exists only while its client, such as `palisade lock`, is running";
+            return listing.say_if_none(global, &client, why).await;
         }
         after = page.rows.last().map(|row| row.session);
     }
@@ -447,6 +437,21 @@ fn of_owner(keys: &SessionKeys) -> String {
     keys.owner.as_deref().map(|owner| format!(" of {owner}")).unwrap_or_default()
 }
 
+rows! {
+    struct PartJson(keys: &SessionKeys, row: &SessionRow, nested: &[Wait]) {
+        claims: Vec<ClaimJson> = keys.claims.iter().map(ClaimJson::new).collect(),
+        keys: Vec<String> = keys.values.iter().map(ToString::to_string).collect(),
+        nested_waits: Vec<WaitJson> = nested.iter().map(WaitJson::new).collect(),
+        ..session: SessionJson = SessionJson::new(row),
+    }
+
+    struct ClaimJson(claim: &SessionClaim) {
+        key: String = claim.key.to_string(),
+        epoch: Option<u64> = claim.epoch.map(|epoch| epoch.0),
+        for_ms: u64 = claim.for_ms,
+    }
+}
+
 fn show_part(
     out: &mut Output,
     (keys, row): (&SessionKeys, &SessionRow),
@@ -455,14 +460,6 @@ fn show_part(
 ) -> Result<(), Failure> {
     let (session, owner) = (keys.session, of_owner(keys));
     say_how(out, read, &mut None)?;
-    let object = || {
-        let claim = |it: &SessionClaim| json!({ "key": it.key.as_str(), "epoch": it.epoch.map(|it| it.0), "for_ms": it.for_ms });
-        let mut object = output::session_json(row);
-        object["claims"] = keys.claims.iter().map(claim).collect();
-        object["keys"] = keys.values.iter().map(|key| key.as_str()).collect();
-        object["nested_waits"] = nested.iter().map(super::why::wait_json).collect();
-        object
-    };
     let text = || {
         let life = if row.quarantined { "has ended, and its keys are in quarantine" } else { "lives" };
         let put = keys.values.iter().map(|key| vec![key.to_string(), "put".to_owned(), String::new()]);
@@ -475,7 +472,7 @@ fn show_part(
         let lines = table.into_iter().chain(nested);
         lines.fold(format!("session {session}{owner} {life}"), |text, line| text + "\n" + &line)
     };
-    out.line(object, text)
+    out.line(PartJson::new(keys, row, nested), text)
 }
 
 /// The resources that locks name, and the keys that protect them.
@@ -486,7 +483,7 @@ pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u
     while let Some(rows) = listing.ask() {
         let page = ask!(args.how, client, resources(args.conflicts, after.as_deref(), rows));
         let page = page.map_err(|e| connect::failure(&e))?;
-        if !listing.show(&page, output::resource_json, output::resource_text, columns::resource)? {
+        if !listing.show(&page, output::ResourceJson::new, output::resource_text, columns::resource)? {
             return listing
                 .say_if_none(global, &client, "a resource is listed once a lock names it with --resource")
                 .await;
@@ -504,11 +501,9 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
     if answer.read.consistency != Consistency::Linearizable {
         remark(&output::mark_text(answer.read));
     }
-    let mut out = Output::new(global.json);
     if args.revision {
         let modified = answer.value.map_or(0, |row| row.modified.0);
-        out.line(|| json!({ "key": args.key, "modified": modified }), || modified.to_string())?;
-        return out.flush().map(|()| 0);
+        return output::conclude(global, Brief::Modified { key: &args.key, modified }, modified);
     }
     let Some(row) = answer.value else {
         let other = Lookalikes::new(global, &client, args.how).of_value(&args.key).await;
@@ -518,12 +513,7 @@ pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> 
     if row.ending {
         remark(&format!("the session that owns {} has ended, so the key is about to be deleted", row.key));
     }
-    if global.json {
-        out.line(|| output::value_read_json(&row, answer.read), String::new)?;
-    } else {
-        out.bytes(&row.value)?;
-    }
-    out.flush()?;
+    output::print_bytes(global, merged(ValueJson::new(&row), MarkJson::new(answer.read)), &row.value)?;
     Ok(0)
 }
 
@@ -538,7 +528,7 @@ pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     if !list.is_one_moment {
         remark("this list may not show one moment, because the nodes rejected a watch");
     }
-    if listing.show(&list.page, output::value_json, output::value_text, columns::value)? {
+    if listing.show(&list.page, ValueJson::new, output::value_text, columns::value)? {
         return listing.say_next(list.page.rows.last().map(|row| row.key.to_string()));
     }
     if terminal::shows_stderr() {

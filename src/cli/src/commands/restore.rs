@@ -11,8 +11,8 @@ use palisade_shard::{FirstState, FirstStates, Restored};
 use palisade_tls::span;
 use palisade_types::Epoch;
 use palisade_types::time::Span;
-use serde_json::{Value, json};
 
+use super::backup::BackupJson;
 use super::each_shard::named;
 use super::inherit::Source;
 use super::node;
@@ -21,6 +21,7 @@ use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
 use crate::forming::shards_asked;
 use crate::output::progress::Progress;
+use crate::output::row::{in_shard, rows};
 use crate::output::{Output, remark};
 
 /// Files that were taken further apart than so many milliseconds may be of different backups.
@@ -32,16 +33,8 @@ pub(crate) fn verify(global: &Global, backup: &Path) -> Result<u8, Failure> {
     drop(progress);
     warn(&first);
     let (file, mut out) = (backup.display().to_string(), Output::new(global.json));
-    for FirstState { header: h, restored, .. } in &first.shards {
-        let mut json = json!({
-            "file": file, "cluster": h.cluster.to_string(), "name": h.name.as_str(), "index": h.end.index.0,
-            "term": h.end.term.0, "taken_ms": h.taken_ms, "sessions": restored.sessions,
-            "longest_ttl_ms": first.longest_ttl_ms, "settings": first.settings,
-        });
-        let mut of = h.name.to_string();
-        if h.shards > 1 {
-            (json["shard"], of) = (h.shard.0.into(), format!("shard {} of {of}", h.shard));
-        }
+    for state @ FirstState { header: h, restored, .. } in &first.shards {
+        let of = if h.shards > 1 { format!("shard {} of {}", h.shard, h.name) } else { h.name.to_string() };
         let text = format!(
             "{file}: can be restored: {of} up to index {} of term {}, with {} sessions, taken {} ago",
             h.end.index,
@@ -49,10 +42,19 @@ pub(crate) fn verify(global: &Global, backup: &Path) -> Result<u8, Failure> {
             restored.sessions,
             span(wall_ms().saturating_sub(h.taken_ms) / 1_000)
         );
-        out.line(|| json, || text)?;
+        out.line(in_shard(VerifiedJson::new(&file, state, &first), h.shard, h.shards), || text)?;
     }
     out.flush()?;
     Ok(0)
+}
+
+rows! {
+    struct VerifiedJson(file: &str, state: &FirstState, all: &FirstStates) {
+        sessions: u64 = state.restored.sessions,
+        longest_ttl_ms: u32 = all.longest_ttl_ms,
+        settings: Option<String> = all.settings.clone(),
+        ..backup: BackupJson = BackupJson::new(file, &state.header),
+    }
 }
 
 /// Makes the directory of one node of a new cluster.
@@ -77,7 +79,7 @@ pub(crate) fn restore(global: &Global, args: &RestoreArgs) -> Result<u8, Failure
     let mut out = Output::new(global.json);
     node::said(&mut out, &args.node, &identity)?;
     let total = total(&first);
-    out.line(|| made_json(&first, &total, start), || made_text(&first, &total, start))?;
+    out.line(RestoredJson::new(&first, &total, start), || made_text(&first, &total, start))?;
     out.flush()?;
     if args.epoch_floor > 0 {
         remark(
@@ -174,26 +176,34 @@ fn same_options(start: Start) -> String {
     format!("--as-of {}{}{}", start.as_of, floor.unwrap_or_default(), shards.unwrap_or_default())
 }
 
-/// `index`, `term` and `digest` are those of shard 0.
-fn made_json(first: &FirstStates, r: &Restored, start: Start) -> Value {
-    let FirstState { header: h, id, .. } = &first.shards[0];
-    let mut json = json!({
-        "from": h.cluster.to_string(), "from_name": h.name.as_str(), "index": h.end.index.0,
-        "term": h.end.term.0, "as_of": start.as_of, "epoch_floor": r.floor.0, "digest": format!("{:032x}", id.digest),
-        "sessions_ended": r.sessions, "released": r.released, "quarantined": r.quarantined,
-        "waits_dropped": r.waits, "ephemeral_dropped": r.values,
-    });
-    if first.shards.len() > 1 {
-        let shard = |(state, shard): (&FirstState, u32)| {
-            let FirstState { header: h, id, restored, .. } = state;
-            json!({
-                "shard": shard, "from_shard": h.shard.0, "index": h.end.index.0, "term": h.end.term.0,
-                "epoch_floor": restored.floor.0, "digest": format!("{:032x}", id.digest),
-            })
-        };
-        json["shards"] = first.shards.iter().zip(0..).map(shard).collect();
+rows! {
+    /// `index`, `term` and `digest` are those of shard 0.
+    struct RestoredJson(first: &FirstStates, total: &Restored, start: Start) {
+        from: String = first.shards[0].header.cluster.to_string(),
+        from_name: String = first.shards[0].header.name.to_string(),
+        as_of: u64 = start.as_of,
+        sessions_ended: u64 = total.sessions,
+        released: u64 = total.released,
+        quarantined: u64 = total.quarantined,
+        waits_dropped: u64 = total.waits,
+        ephemeral_dropped: u64 = total.values,
+        ?shards: Option<Vec<ShardJson>> = (first.shards.len() > 1)
+            .then(|| (0..).zip(&first.shards).map(|(shard, it)| ShardJson::new(shard, it)).collect()),
+        ..state: StateJson = StateJson::new(&first.shards[0], total.floor),
     }
-    json
+
+    struct ShardJson(shard: u32, state: &FirstState) {
+        shard: u32 = shard,
+        from_shard: u32 = state.header.shard.0,
+        ..state: StateJson = StateJson::new(state, state.restored.floor),
+    }
+
+    struct StateJson(state: &FirstState, floor: Epoch) {
+        index: u64 = state.header.end.index.0,
+        term: u64 = state.header.end.term.0,
+        epoch_floor: u64 = floor.0,
+        digest: String = format!("{:032x}", state.id.digest),
+    }
 }
 
 fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {

@@ -1,21 +1,22 @@
 //! The verbs that take something out of service and return it: `pool drain`, `pool undrain`, `job pause` and `job resume`.
 
-use palisade_client::{CallError, LogIndex, Refusal, Standing};
+use palisade_client::{CallError, HolderInfo, LogIndex, Refusal, Standing};
 use palisade_types::pool::{PLACE_MARK, place_of};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::operator::operator_of;
 use crate::args::{By, Global, JobArgs, JobVerb, PlaceArgs, Why};
 use crate::connect::{self, advice};
 use crate::exec::hold::holder_now;
 use crate::exit::{self, Failure};
-use crate::output::{Output, holder_json, holder_text};
+use crate::output::row::{Brief, merged, rows};
+use crate::output::{self, HolderJson, holder_text};
 
 pub(crate) async fn drain(global: &Global, args: &PlaceArgs, reason: &str, by: &By) -> Result<u8, Failure> {
     let ((pool, place), client) = (pool_and_place(args)?, connect::client(global)?);
     let key = format!("{pool}{PLACE_MARK}{place}");
     let revision = judged(&key, operator_of(&client, by)?.drain(pool, place, reason).await)?;
-    let mut object = json!({ "key": pool, "place": place, "drained": true });
+    let row = Brief::Drained { key: pool, place, drained: true, revision: revision.0 };
     // `operate` alone does not allow this read.
     let holder = client.describe(&key).await.map(|answer| answer.value.holders.into_iter().next());
     let rest = match &holder {
@@ -28,18 +29,16 @@ pub(crate) async fn drain(global: &Global, args: &PlaceArgs, reason: &str, by: &
             format!("any current holder keeps the place until it finishes. Cannot read the holder: {error}")
         }
     };
-    if let Ok(holder) = &holder {
-        object["holder"] = holder.as_ref().map(holder_json).into();
-    }
-    say(global, object, revision, &format!("{key} is drained"), &rest)
+    let row = merged(row, holder.ok().map(|holder| HeldJson::new(holder.as_ref())));
+    say(global, row, revision, &format!("{key} is drained"), &rest)
 }
 
 pub(crate) async fn undrain(global: &Global, args: &PlaceArgs, why: &Why) -> Result<u8, Failure> {
     let ((pool, place), client) = (pool_and_place(args)?, connect::client(global)?);
     let key = format!("{pool}{PLACE_MARK}{place}");
     let revision = judged(&key, operator_of(&client, &why.by)?.undrain(pool, place, &why.reason).await)?;
-    let object = json!({ "key": pool, "place": place, "drained": false });
-    say(global, object, revision, &format!("{key} is in service"), "")
+    let row = Brief::Drained { key: pool, place, drained: false, revision: revision.0 };
+    say(global, row, revision, &format!("{key} is in service"), "")
 }
 
 pub(crate) async fn job(global: &Global, args: &JobArgs) -> Result<u8, Failure> {
@@ -47,19 +46,24 @@ pub(crate) async fn job(global: &Global, args: &JobArgs) -> Result<u8, Failure> 
     match &args.verb {
         JobVerb::Pause { key, reason, by } => {
             let revision = judged(key, operator_of(&client, by)?.pause(key, reason).await)?;
-            let mut object = json!({ "key": key, "paused": true });
-            let mut rest = String::new();
-            if let Some(holder) = holder_now(global, &client, key).await {
-                object["holder"] = holder_json(&holder);
-                rest = format!("the run in progress continues: {}", holder_text(&holder));
-            }
-            say(global, object, revision, &format!("{key} is paused"), &rest)
+            let holder = holder_now(global, &client, key).await;
+            let rest =
+                holder.as_ref().map(|it| format!("the run in progress continues: {}", holder_text(it)));
+            let row = Brief::Paused { key, paused: true, revision: revision.0 };
+            let row = merged(row, holder.map(|holder| HeldJson::new(Some(&holder))));
+            say(global, row, revision, &format!("{key} is paused"), &rest.unwrap_or_default())
         }
         JobVerb::Resume { key, why } => {
             let revision = judged(key, operator_of(&client, &why.by)?.resume(key, &why.reason).await)?;
-            let object = json!({ "key": key, "paused": false });
-            say(global, object, revision, &format!("{key} is resumed"), "it runs when a host next starts it")
+            let row = Brief::Paused { key, paused: false, revision: revision.0 };
+            say(global, row, revision, &format!("{key} is resumed"), "it runs when a host next starts it")
         }
+    }
+}
+
+rows! {
+    struct HeldJson(holder: Option<&HolderInfo>) {
+        holder: Option<HolderJson> = holder.map(HolderJson::new),
     }
 }
 
@@ -91,15 +95,11 @@ fn judged(key: &str, done: Result<LogIndex, CallError>) -> Result<LogIndex, Fail
 /// Prints what is so now, and what else there is to know.
 fn say(
     global: &Global,
-    mut object: Value,
+    row: impl Serialize,
     revision: LogIndex,
     state: &str,
     rest: &str,
 ) -> Result<u8, Failure> {
-    object["revision"] = revision.0.into();
     let separator = if rest.is_empty() { "" } else { "; " };
-    let mut out = Output::new(global.json);
-    out.line(|| object, || format!("{state} (revision {revision}){separator}{rest}"))?;
-    out.flush()?;
-    Ok(0)
+    output::conclude(global, row, format!("{state} (revision {revision}){separator}{rest}"))
 }

@@ -4,13 +4,13 @@ mod spread;
 
 use palisade_client::{CallError, ClusterReport, MemberRow, NodeId, Refusal, Suffrage};
 use palisade_types::ShardId;
-use serde_json::json;
 
 use super::each_shard::Chosen;
 use super::operator::operator_of;
 use crate::args::{Global, TransferArgs, Why};
 use crate::connect;
 use crate::exit::{self, Failure};
+use crate::output::row::Brief;
 use spread::Seat;
 
 /// Hands leadership over and says who leads then.
@@ -70,7 +70,7 @@ async fn hand_over(
         None => format!("{leader} leads in term {}; no transfer was needed", done.term),
     };
     let (node, action) = (done.leader.map(|node| node.0), done.action.map(|action| action.0));
-    chosen.say(shard, json!({ "leader": node, "term": done.term.0, "action": action }), text)?;
+    chosen.say(shard, Brief::Transferred { leader: node, term: done.term.0, action }, text)?;
     match to {
         Some(to) if done.leader != Some(to) => {
             let message = format!(

@@ -4,28 +4,22 @@ use std::cell::Cell;
 use std::convert::Infallible;
 
 use palisade_client::{
-    CallError, Cause, Client, Cursor, Event, Happened, Listing, NoteEvent, NoteItem, Refusal, Selector,
-    SessionId, TransitionKind, Watch, WatchError, WatchItem, Watched,
+    CallError, Client, Cursor, Event, Happened, Listing, NoteEvent, NoteItem, Refusal, Selector, SessionId,
+    TransitionKind, Watch, WatchError, WatchItem, Watched,
 };
 use palisade_os::stdio;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::args::{Global, WatchArgs};
 use crate::connect;
 use crate::exit::{self, Failure};
-use crate::output::names;
-use crate::output::stored::keyed_note_json;
-use crate::output::{self, Output, bytes_text, cause_name, hex_unless_text};
+use crate::output::names::{self, ActorJson};
+use crate::output::row::{merged, rows};
+use crate::output::stored::KeyNoteJson;
+use crate::output::{BytesJson, Output, action_behind, bytes_text, cause_name};
 
-/// Watches until signalled, or until nobody reads it any more.
+/// Watches until signalled.
 pub(crate) async fn run(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
-    tokio::select! {
-        end = watch(global, args) => end,
-        gone = output::reader_gone() => Err(gone),
-    }
-}
-
-async fn watch(global: &Global, args: &WatchArgs) -> Result<u8, Failure> {
     let usage =
         |e: &dyn std::fmt::Display| Failure::usage(format!("invalid key or prefix {:?}: {e}", args.prefix));
     let selector = match (args.sessions, args.key) {
@@ -80,16 +74,16 @@ async fn print_all(
 ) -> Result<u8, Failure> {
     let mut next = first;
     loop {
-        let (actor, name) = (watch.actor(), names::text(watch.actor()));
+        let (actor, name) = (watch.actor().map(ActorJson::new), names::text(watch.actor()));
         if let Ok(Watched::Item(WatchItem::Listed { .. } | WatchItem::Progress { .. })) = next {
             stands.set(true);
         }
         match next.map_err(|e| failure(&e))? {
             Watched::Item(item) if progress || !matches!(item, WatchItem::Progress { .. }) => {
-                out.line(|| names::add_to(item_json(&item), actor), || item_text(&item, &name))?;
+                out.line(merged(item_json(&item), actor), || item_text(&item, &name))?;
             }
             Watched::Note(note) => {
-                out.line(|| names::add_to(note_json(&note), actor), || note_text(&note, &name))?
+                out.line(merged(NoteItemJson::new(&note), actor), || note_text(&note, &name))?
             }
             _ => (),
         }
@@ -118,95 +112,99 @@ fn why_text(why: Listing) -> &'static str {
     }
 }
 
-fn item_json(item: &WatchItem) -> Value {
+#[derive(Serialize)]
+#[serde(untagged)]
+enum ItemJson {
+    Listing { what: &'static str, why: &'static str },
+    Cursor { what: &'static str, cursor: String },
+    Event(Box<EventJson>),
+}
+
+fn item_json(item: &WatchItem) -> ItemJson {
     match item {
-        WatchItem::Listing(why) => json!({ "what": "listing", "why": why.word() }),
-        WatchItem::Row(event) => event_json(event, false, None),
-        WatchItem::Listed { cursor } => json!({ "what": "listed", "cursor": cursor.to_string() }),
-        WatchItem::Change { event, coalesced, cursor } => event_json(event, *coalesced, cursor.as_ref()),
-        WatchItem::Progress { cursor } => json!({ "what": "progress", "cursor": cursor.to_string() }),
+        WatchItem::Listing(why) => ItemJson::Listing { what: "listing", why: why.word() },
+        WatchItem::Row(event) => ItemJson::Event(EventJson::new(event, false, None).into()),
+        WatchItem::Listed { cursor } => ItemJson::Cursor { what: "listed", cursor: cursor.to_string() },
+        WatchItem::Change { event, coalesced, cursor } => {
+            ItemJson::Event(EventJson::new(event, *coalesced, cursor.as_ref()).into())
+        }
+        WatchItem::Progress { cursor } => ItemJson::Cursor { what: "progress", cursor: cursor.to_string() },
+    }
+}
+
+rows! {
+    struct EventJson(event: &Event, coalesced: bool, cursor: Option<&Cursor>) {
+        what: &'static str = event.what.word(),
+        revision: u64 = event.revision.0,
+        key: Option<String> = event.key.as_deref().map(String::from),
+        space: Option<&'static str> = event.key.as_ref().map(|_| event.space()),
+        session: Option<String> = (!event.is_lasting()).then(|| event.session.to_string()),
+        owner: Option<String> = event.owner.as_deref().map(String::from),
+        cause: Option<&'static str> = event.what.cause_word(cause_name),
+        action: Option<u64> = action_of(event),
+        ..value: Option<BytesJson> = event.what.value().map(|value| BytesJson::new(Some(value))),
+        ..details: Option<Details> = details(&event.what),
+        ..position: PositionJson = PositionJson::new(coalesced, cursor),
+    }
+
+    struct NoteItemJson(item: &NoteItem) {
+        what: &'static str = item.event.word(),
+        revision: u64 = item.event.revision.0,
+        space: &'static str = "note",
+        session: String = item.event.session.to_string(),
+        owner: Option<String> = item.event.owner.as_deref().map(String::from),
+        ..note: KeyNoteJson = KeyNoteJson::new(&item.event.key, Some(&item.event.note)),
+        ..position: PositionJson = PositionJson::new(item.coalesced, item.cursor.as_ref()),
+    }
+
+    /// Where in the stream a change stands.
+    struct PositionJson(coalesced: bool, cursor: Option<&Cursor>) {
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        coalesced: bool = coalesced,
+        ?cursor: Option<String> = cursor.map(ToString::to_string),
     }
 }
 
 /// The operator's action behind it, if there is one.
 fn action_of(event: &Event) -> Option<u64> {
-    let of_cause = |cause| match cause {
-        Cause::ReportedDead { action } | Cause::Evicted { action } => Some(action.0),
-        _ => None,
-    };
     match event.what {
-        Happened::Released { how: TransitionKind::Forced, .. } | Happened::Retired { .. } => {
-            Some(event.revision.0)
+        Happened::Retired { .. } => Some(event.revision.0),
+        Happened::Released { how, .. } => action_behind(how, event.revision),
+        Happened::Vanished { cause } | Happened::SessionEnded { cause } => {
+            action_behind(TransitionKind::SessionEnded(cause), event.revision)
         }
-        Happened::Released { how: TransitionKind::SessionEnded(cause), .. }
-        | Happened::Vanished { cause }
-        | Happened::SessionEnded { cause } => of_cause(cause),
         _ => None,
     }
 }
 
-fn event_json(event: &Event, coalesced: bool, cursor: Option<&Cursor>) -> Value {
-    let (what, cause) = (event.what.word(), event.what.cause_word(|cause| cause_name(&cause)));
-    let mut line = json!({
-        "what": what,
-        "revision": event.revision.0,
-        "key": event.key.as_deref(),
-        "space": event.key.as_ref().map(|_| event.space()),
-        "session": (!event.is_lasting()).then(|| event.session.to_string()),
-        "owner": event.owner.as_deref(),
-        "cause": cause,
-        "action": action_of(event),
-    });
-    fill(&mut line, &event.what);
-    with_place(line, coalesced, cursor)
+/// The fields that only some events have.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Details {
+    Free { epoch: u64 },
+    Grant { epoch: u64, barrier: u64 },
+    Held { epoch: u64, barrier: u64, ending: bool },
+    Put { created: u64 },
+    Stands { created: u64, modified: u64, ending: bool },
+    Session { ttl_ms: u32 },
 }
 
-/// Adds where in the stream a change stands.
-fn with_place(mut line: Value, coalesced: bool, cursor: Option<&Cursor>) -> Value {
-    if coalesced {
-        line["coalesced"] = true.into();
-    }
-    if let Some(cursor) = cursor {
-        line["cursor"] = cursor.to_string().into();
-    }
-    line
-}
-
-/// Adds what only some events have.
-fn fill(line: &mut Value, what: &Happened) {
-    if let Some((epoch, barrier)) = what.grant() {
-        line["epoch"] = epoch.0.into();
-        if !matches!(what, Happened::Free { .. } | Happened::Retired { .. }) {
-            line["barrier"] = barrier.0.into();
+fn details(what: &Happened) -> Option<Details> {
+    let grant = what.grant().map(|(epoch, barrier)| (epoch.0, barrier.0));
+    match *what {
+        Happened::Free { epoch } | Happened::Retired { epoch } => Some(Details::Free { epoch: epoch.0 }),
+        Happened::Held { ending, .. } | Happened::Leads { ending, .. } => {
+            grant.map(|(epoch, barrier)| Details::Held { epoch, barrier, ending })
         }
-    }
-    if let Some(value) = what.value() {
-        line["value"] = std::str::from_utf8(value).ok().into();
-        line["hex"] = hex_unless_text(value).into();
-    }
-    match what {
-        Happened::SessionLives { ttl_ms } | Happened::SessionOpened { ttl_ms } => {
-            line["ttl_ms"] = (*ttl_ms).into();
-        }
-        Happened::Held { ending, .. } | Happened::Leads { ending, .. } => line["ending"] = (*ending).into(),
+        Happened::Put { created, .. } => Some(Details::Put { created: created.0 }),
         Happened::Stands { created, modified, ending, .. } => {
-            line["created"] = created.0.into();
-            line["modified"] = modified.0.into();
-            line["ending"] = (*ending).into();
+            Some(Details::Stands { created: created.0, modified: modified.0, ending })
         }
-        Happened::Put { created, .. } => line["created"] = created.0.into(),
-        _ => {}
+        Happened::SessionLives { ttl_ms } | Happened::SessionOpened { ttl_ms } => {
+            Some(Details::Session { ttl_ms })
+        }
+        _ => grant.map(|(epoch, barrier)| Details::Grant { epoch, barrier }),
     }
-}
-
-fn note_json(NoteItem { event, coalesced, cursor, .. }: &NoteItem) -> Value {
-    let mut line = keyed_note_json(&event.key, Some(&event.note));
-    line["what"] = event.word().into();
-    line["revision"] = event.revision.0.into();
-    line["space"] = "note".into();
-    line["session"] = event.session.to_string().into();
-    line["owner"] = event.owner.as_deref().into();
-    with_place(line, *coalesced, cursor.as_ref())
 }
 
 fn note_text(item: &NoteItem, name: &str) -> String {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use palisade_client::{
     Client, Deadlock, DeadlockLink, Grant, Mode, ShardId, Standing, Wait, Why, WhyHolder, WhyStep,
 };
-use serde_json::{Value, json};
 
 use super::lookalikes::Lookalikes;
 use super::reads::{ask, say_how};
 use crate::args::{DescribeArgs, Global, How};
 use crate::connect;
 use crate::exit::Failure;
+use crate::output::row::rows;
 use crate::output::stored::Stored;
 use crate::output::{Output, span, word};
 
@@ -32,7 +32,7 @@ pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Fail
     }
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;
-    out.line(|| why_json(&answer.value), || why_text(&answer.value, notes))?;
+    out.line(WhyJson::new(&answer.value), || why_text(&answer.value, notes))?;
     out.flush()?;
     if answer.value.steps.iter().all(|step| step.holders.is_empty()) {
         Lookalikes::new(global, &client, args.how).say_if_value(&args.key).await;
@@ -214,48 +214,43 @@ fn grant_text(grant: &Grant) -> String {
     )
 }
 
-fn grant_json(grant: &Grant) -> Value {
-    json!({
-        "key": grant.key.as_str(),
-        "epoch": grant.epoch.0,
-        "mode": grant.mode.to_string(),
-        "session": grant.session.to_string(),
-        "owner": grant.owner.as_deref(),
-        "held_ms": grant.held_ms,
-        "standing": grant.standing.to_string(),
-    })
-}
+rows! {
+    struct WhyJson(why: &Why) {
+        steps: Vec<StepJson> = why.steps.iter().map(StepJson::new).collect(),
+        deadlock: Option<DeadlockJson> = why.deadlock.as_ref().map(DeadlockJson::new),
+        possible_deadlock: Option<DeadlockJson> = why.possible_deadlock.as_ref().map(DeadlockJson::new),
+        more: bool = why.more,
+    }
 
-pub(crate) fn wait_json(wait: &Wait) -> Value {
-    json!({
-        "key": wait.key.as_str(),
-        "session": wait.session.to_string(),
-        "owner": wait.owner.as_deref(),
-        "waited_ms": wait.waited_ms,
-        "blocks": wait.blocks,
-    })
-}
+    struct StepJson(step: &WhyStep) {
+        key: String = step.key.to_string(),
+        waiting: u32 = step.waiting,
+        holders: Vec<GrantJson> = step.holders.iter().map(|it| GrantJson::new(&it.grant, &it.waits)).collect(),
+    }
 
-fn why_json(why: &Why) -> Value {
-    let holder = |grant: &Grant, waits: &[Wait]| {
-        let mut object = grant_json(grant);
-        object["waits"] = waits.iter().map(wait_json).collect();
-        object
-    };
-    let step = |step: &WhyStep| {
-        let holders: Value = step.holders.iter().map(|it| holder(&it.grant, &it.waits)).collect();
-        json!({ "key": step.key.as_str(), "waiting": step.waiting, "holders": holders })
-    };
-    let deadlock = |deadlock: &Deadlock| {
-        let links: Value =
-            deadlock.links.iter().map(|it| holder(&it.grant, std::slice::from_ref(&it.wait))).collect();
-        let mut object = json!({ "for_ms": deadlock.for_ms(), "links": links });
-        if deadlock.is_certain {
-            object["command"] = deadlock.command().into();
-        }
-        object
-    };
-    let steps: Value = why.steps.iter().map(step).collect();
-    let [certain, possible] = [&why.deadlock, &why.possible_deadlock].map(|it| it.as_ref().map(deadlock));
-    json!({ "steps": steps, "deadlock": certain, "possible_deadlock": possible, "more": why.more })
+    struct DeadlockJson(deadlock: &Deadlock) {
+        for_ms: u64 = deadlock.for_ms(),
+        links: Vec<GrantJson> =
+            deadlock.links.iter().map(|it| GrantJson::new(&it.grant, std::slice::from_ref(&it.wait))).collect(),
+        ?command: Option<String> = deadlock.is_certain.then(|| deadlock.command()),
+    }
+
+    struct GrantJson(grant: &Grant, waits: &[Wait]) {
+        key: String = grant.key.to_string(),
+        epoch: u64 = grant.epoch.0,
+        mode: String = grant.mode.to_string(),
+        session: String = grant.session.to_string(),
+        owner: Option<String> = grant.owner.as_deref().map(String::from),
+        held_ms: u64 = grant.held_ms,
+        standing: String = grant.standing.to_string(),
+        waits: Vec<WaitJson> = waits.iter().map(WaitJson::new).collect(),
+    }
+
+    pub(super) struct WaitJson(wait: &Wait) {
+        key: String = wait.key.to_string(),
+        session: String = wait.session.to_string(),
+        owner: Option<String> = wait.owner.as_deref().map(String::from),
+        waited_ms: u64 = wait.waited_ms,
+        blocks: bool = wait.blocks,
+    }
 }

@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 
 use palisade_client::{CallError, Fence, LogIndex, Refusal, Session, WriteError, WriteRequest};
-use serde_json::json;
 
 use super::lookalikes::Lookalikes;
 use super::{check, value};
@@ -13,7 +12,8 @@ use crate::connect::{self, advice};
 use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name, unless_ended};
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure, with_hint};
-use crate::output::{Output, last_argument, remark};
+use crate::output::row::Brief;
+use crate::output::{self, last_argument, remark};
 
 const FENCE: &str = "PALISADE_FENCE";
 
@@ -72,9 +72,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
         };
     }
     let revision = commit(global, session, write).await?;
-    let mut out = Output::new(global.json);
-    out.line(|| json!({ "revision": revision.0 }), || revision.to_string())?;
-    out.flush()?;
+    output::print(global, Brief::Written { revision: revision.0 }, revision)?;
     warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
     Ok(0)
 }

@@ -31,7 +31,7 @@ pub(super) enum WriteOutcome {
 }
 
 /// A line of the books: who, under which epoch, has changed the balance by how much.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub(super) struct Entry {
     pub(super) worker: String,
     pub(super) epoch: u64,

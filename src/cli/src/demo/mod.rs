@@ -11,7 +11,6 @@ pub(crate) mod worker;
 
 use std::net::TcpListener;
 
-use serde_json::json;
 use tempfile::TempDir;
 
 use crate::args::Global;
@@ -22,7 +21,7 @@ use crate::exec::signals::Ends;
 use crate::exit::{self, Failure};
 use actor::PATIENCE;
 use story::Part;
-use tell::{Teller, Tone};
+use tell::{Event, Teller, Tone};
 
 /// The verb of a worker's process. Not for people.
 pub(crate) const WORKER: &str = "__demo-worker";
@@ -59,9 +58,8 @@ fn begin(teller: &mut Teller, dir: &TempDir) -> Result<(), Failure> {
                 uses three nodes, two worker processes and a SQLite database, and takes about ten seconds.";
     teller.say(Tone::Plain, text)?;
     teller.say(Tone::Plain, "")?;
-    let facts = json!({ "dir": dir.path().to_string_lossy() });
     let text = format!("Starting three nodes in {} ...", dir.path().display());
-    teller.step("", ("starting", facts), Tone::Plain, &text)
+    teller.step("", Event::Starting { dir: &dir.path().to_string_lossy() }, Tone::Plain, &text)
 }
 
 async fn tell(teller: &mut Teller, dir: &TempDir, layout: &Layout, nodes: &mut Nodes) -> Result<u8, Failure> {
@@ -74,8 +72,8 @@ async fn tell(teller: &mut Teller, dir: &TempDir, layout: &Layout, nodes: &mut N
         }
     }
     let endpoints = layout.endpoints();
-    let facts = json!({ "endpoints": endpoints });
-    teller.step("", ("ready", facts), Tone::Plain, &format!("Ready: {}", endpoints.join(", ")))?;
+    let event = Event::Ready { endpoints: &endpoints };
+    teller.step("", event, Tone::Plain, &format!("Ready: {}", endpoints.join(", ")))?;
     let told = async {
         let fenced = story::tell(teller, Part::WithFence, dir.path(), &endpoints).await?;
         let bare = story::tell(teller, Part::WithoutFence, dir.path(), &endpoints).await?;

@@ -3,12 +3,11 @@
 use std::path::Path;
 
 use palisade_fence::{Fence, sql};
-use serde_json::json;
 
 use super::actor::{Actor, Role};
-use super::books::{Books, Entry, START, WriteOutcome};
+use super::books::{Books, START, WriteOutcome};
 use super::judge::Case;
-use super::tell::{Teller, Tone};
+use super::tell::{Event, Teller, Tone};
 use super::worker::{KEY, Order, Said, TTL};
 use crate::exit::{self, Failure};
 
@@ -79,7 +78,7 @@ pub(super) async fn tell(
     let seen = read(teller, &mut a).await?;
     a.pause().await?;
     let text = "is PAUSED (SIGSTOP) just before it writes, and stops renewing its session.";
-    teller.step("A", ("paused", json!({})), Tone::Plain, text)?;
+    teller.step("A", Event::Paused, Tone::Plain, text)?;
 
     let mut b = Actor::start(&role("B", B))?;
     let (newer, _) = lock(teller, &mut b).await?;
@@ -94,16 +93,16 @@ pub(super) async fn tell(
     a.order(Order::Write)?;
     a.resume()?;
     let text = "is RESUMED (SIGCONT), and does not know that it has lost the lock.";
-    teller.step("A", ("continued", json!({})), Tone::Plain, text)?;
+    teller.step("A", Event::Continued, Tone::Plain, text)?;
     let told = written(teller, &mut a, (&stale, fenced), seen, A).await?;
     if told != WriteOutcome::Written {
         note(teller, &mut a, false).await?;
         let text = "discards its work because the write was refused, and starts again.";
-        teller.step("A", ("anew", json!({})), Tone::Plain, text)?;
+        teller.step("A", Event::Anew, Tone::Plain, text)?;
         let (fence, found) = lock(teller, &mut a).await?;
         let found = found.ok_or_else(|| a.broken(&"the grant has no note"))?;
         let text = format!("receives the note {found:?} with the lock.");
-        teller.step("A", ("note-found", json!({ "note": found })), Tone::Plain, &text)?;
+        teller.step("A", Event::NoteFound { note: &found }, Tone::Plain, &text)?;
         let seen = read(teller, &mut a).await?;
         write(teller, &mut a, (&fence, fenced), seen, A).await?;
     }
@@ -120,34 +119,34 @@ pub(super) async fn tell(
 async fn lock(teller: &mut Teller, actor: &mut Actor) -> Result<(Fence, Option<String>), Failure> {
     let mut said = actor.does(Order::Lock).await?;
     while let Said::Queued { holder } = said {
-        let facts = ("queued", json!({ "holder": holder }));
         let ttl = TTL.as_secs();
         let text = format!("waits for the lock, which {holder} holds until its {ttl} s TTL expires ...");
-        teller.step(actor.name, facts, Tone::Plain, &text)?;
+        teller.step(actor.name, Event::Queued { holder: &holder }, Tone::Plain, &text)?;
         said = actor.says().await?;
     }
     let Said::Granted { fence, note } = said else {
         return Err(actor.broken(&format!("expected a grant, but got {said:?}")));
     };
     let parsed: Fence = fence.parse().map_err(|e| actor.broken(&e))?;
-    let facts =
-        ("granted", json!({ "fence": fence, "epoch": parsed.epoch().0, "barrier": parsed.barrier().0 }));
-    teller.step(actor.name, facts, Tone::Plain, &format!("acquires the lock with fence {fence}."))?;
+    let event = Event::Granted { fence: &fence, epoch: parsed.epoch().0, barrier: parsed.barrier().0 };
+    teller.step(actor.name, event, Tone::Plain, &format!("acquires the lock with fence {fence}."))?;
     Ok((parsed, note))
 }
 
 /// Has a worker leave a note, which must be accepted exactly if the worker holds the lock.
 async fn note(teller: &mut Teller, actor: &mut Actor, holds: bool) -> Result<(), Failure> {
-    let note = match actor.does(Order::Note).await? {
+    let note = &match actor.does(Order::Note).await? {
         Said::Noted { note, accepted } if accepted == holds => note,
         other => return Err(actor.broken(&format!("unexpected result {other:?} after writing a note"))),
     };
     let (event, tone, outcome) = match holds {
-        true => ("noted", Tone::Plain, "accepted."),
-        false => ("note-refused", Tone::Good, "REFUSED. Only the current holder can write a note."),
+        true => (Event::Noted { note }, Tone::Plain, "accepted."),
+        false => {
+            (Event::NoteRefused { note }, Tone::Good, "REFUSED. Only the current holder can write a note.")
+        }
     };
     let text = format!("leaves the note {note:?} on the lock: {outcome}");
-    teller.step(actor.name, (event, json!({ "note": note })), tone, &text)
+    teller.step(actor.name, event, tone, &text)
 }
 
 /// Has a worker read the balance.
@@ -155,9 +154,8 @@ async fn read(teller: &mut Teller, actor: &mut Actor) -> Result<i64, Failure> {
     match actor.does(Order::Read).await? {
         Said::Read { balance, valid } => {
             let held = if valid { "still valid" } else { "NO LONGER valid" };
-            let facts = ("read", json!({ "balance": balance, "valid": valid }));
             let text = format!("reads the balance {balance}, and checks its lock: {held}.");
-            teller.step(actor.name, facts, Tone::Plain, &text)?;
+            teller.step(actor.name, Event::Read { balance, valid }, Tone::Plain, &text)?;
             Ok(balance)
         }
         other => Err(actor.broken(&format!("expected a balance, but got {other:?}"))),
@@ -195,21 +193,23 @@ async fn written(
         true => format!("writes {new} with fence {fence}"),
         false => format!("writes {new} without sending its fence {fence}"),
     };
-    let (event, verdict, tone, outcome) = match said {
-        Said::Written => ("written", WriteOutcome::Written, Tone::Plain, "accepted.".to_owned()),
+    let (verdict, tone, outcome) = match said {
+        Said::Written => (WriteOutcome::Written, Tone::Plain, "accepted.".to_owned()),
         Said::Refused { floor } => {
             let why = format!(
                 "REFUSED. Epoch {} is below the floor of {floor}, so the transaction is rolled back.",
                 fence.epoch()
             );
-            ("refused", WriteOutcome::Refused { floor }, Tone::Good, why)
+            (WriteOutcome::Refused { floor }, Tone::Good, why)
         }
         other => return Err(actor.broken(&format!("expected the result of a write, but got {other:?}"))),
     };
-    let floor = if let WriteOutcome::Refused { floor } = verdict { Some(floor) } else { None };
-    let shown = fenced.then(|| fence.to_string());
-    let facts = json!({ "balance": new, "fence": shown, "epoch": fence.epoch().0, "floor": floor });
-    teller.step(actor.name, (event, facts), tone, &format!("{attempt}: {outcome}"))?;
+    let (epoch, fence) = (fence.epoch().0, fenced.then(|| fence.to_string()));
+    let event = match verdict {
+        WriteOutcome::Written => Event::Written { balance: new, fence, epoch, floor: None },
+        WriteOutcome::Refused { floor } => Event::Refused { balance: new, fence, epoch, floor },
+    };
+    teller.step(actor.name, event, tone, &format!("{attempt}: {outcome}"))?;
     Ok(verdict)
 }
 
@@ -229,10 +229,8 @@ fn conclude(teller: &mut Teller, case: &Case) -> Result<(), Failure> {
             (Tone::Bad, text)
         }
     };
-    let entry = |e: &Entry| json!({ "worker": e.worker, "epoch": e.epoch, "amount": e.amount });
-    let entries: Vec<_> = page.entries.iter().map(entry).collect();
-    let facts = json!({ "balance": is, "should_be": right, "correct": is == right, "entries": entries });
-    teller.step("", ("found", facts), tone, &text)
+    let event = Event::Found { balance: is, should_be: right, correct: is == right, entries: &page.entries };
+    teller.step("", event, tone, &text)
 }
 
 fn database(error: &rusqlite::Error) -> Failure {

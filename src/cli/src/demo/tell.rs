@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use palisade_os::clock;
 use palisade_types::Time;
-use serde_json::{Value, json};
+use serde::Serialize;
 
+use super::books::Entry;
 use crate::exit::Failure;
 use crate::output::Output;
 
@@ -35,6 +36,39 @@ impl Tone {
             Tone::Bad => Some("\x1b[1;31m"),
         }
     }
+}
+
+/// What happens, with its figures.
+#[derive(Serialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub(super) enum Event<'a> {
+    Said,
+    Statement,
+    Starting { dir: &'a str },
+    Ready { endpoints: &'a [String] },
+    Queued { holder: &'a str },
+    Granted { fence: &'a str, epoch: u64, barrier: u64 },
+    Read { balance: i64, valid: bool },
+    Paused,
+    Continued,
+    Written { balance: i64, fence: Option<String>, epoch: u64, floor: Option<u64> },
+    Refused { balance: i64, fence: Option<String>, epoch: u64, floor: u64 },
+    Noted { note: &'a str },
+    NoteRefused { note: &'a str },
+    NoteFound { note: &'a str },
+    Anew,
+    Found { balance: i64, should_be: i64, correct: bool, entries: &'a [Entry] },
+}
+
+#[derive(Serialize)]
+struct EventJson<'a> {
+    at_ms: u64,
+    part: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    who: Option<&'a str>,
+    text: &'a str,
+    #[serde(flatten)]
+    event: Event<'a>,
 }
 
 /// Tells what happens, as it happens.
@@ -66,11 +100,7 @@ impl Teller {
     /// Something that is said and does not happen.
     pub(super) fn say(&mut self, tone: Tone, text: &str) -> Result<(), Failure> {
         if self.json {
-            return if text.is_empty() {
-                Ok(())
-            } else {
-                self.object(json!({ "event": "said", "text": text }))
-            };
+            return if text.is_empty() { Ok(()) } else { self.object(None, Event::Said, text) };
         }
         self.block(tone, "", text)
     }
@@ -78,7 +108,7 @@ impl Teller {
     /// A statement as it is given to the database.
     pub(super) fn statement(&mut self, text: &str) -> Result<(), Failure> {
         if self.json {
-            return self.object(json!({ "event": "statement", "text": text }));
+            return self.object(None, Event::Statement, text);
         }
         for line in text.lines() {
             self.block(Tone::Plain, &" ".repeat(INDENT), line)?;
@@ -90,28 +120,20 @@ impl Teller {
     pub(super) fn step(
         &mut self,
         who: &str,
-        (event, facts): (&str, Value),
+        event: Event<'_>,
         tone: Tone,
         text: &str,
     ) -> Result<(), Failure> {
         if self.json {
-            let mut object = json!({ "event": event, "who": who, "text": text });
-            if let (Value::Object(all), Value::Object(facts)) = (&mut object, facts) {
-                all.extend(facts);
-            }
-            return self.object(object);
+            return self.object(Some(who), event, text);
         }
         let head = format!("{:>6.1} s  {who:<2} ", self.at().as_secs_f64());
         self.block(tone, &head, text)
     }
 
-    fn object(&mut self, mut object: Value) -> Result<(), Failure> {
-        let at = u64::try_from(self.at().as_millis()).unwrap_or(u64::MAX);
-        if let Value::Object(all) = &mut object {
-            all.insert("at_ms".to_owned(), at.into());
-            all.insert("part".to_owned(), self.part.into());
-        }
-        self.out.line(|| object, String::new)?;
+    fn object(&mut self, who: Option<&str>, event: Event<'_>, text: &str) -> Result<(), Failure> {
+        let at_ms = u64::try_from(self.at().as_millis()).unwrap_or(u64::MAX);
+        self.out.line(EventJson { at_ms, part: self.part, who, text, event }, String::new)?;
         self.out.flush()
     }
 
@@ -127,7 +149,7 @@ impl Teller {
                 None => write!(block, "{separator}{}", format!("{head}{line}").trim_end()),
             };
         }
-        self.out.line(|| Value::Null, || block)?;
+        self.out.lines([block])?;
         self.out.flush()
     }
 }

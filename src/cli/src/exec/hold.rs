@@ -16,7 +16,6 @@ use palisade_types::limits::{TTL_MAX, TTL_MIN};
 use palisade_types::{Time, name};
 use rustix::process::Signal;
 use rustix::rand::{GetRandomFlags, getrandom};
-use serde_json::json;
 
 use super::launch::{AtEnd, Launch};
 use super::loss;
@@ -29,6 +28,7 @@ use crate::args::{Global, SessionArgs, WaitArgs};
 use crate::connect;
 use crate::connect::mixture::MixtureCheck;
 use crate::exit::{self, Failure, before_hints};
+use crate::output::row::{self, rows};
 use crate::output::{self, holder_text};
 
 /// How long release and close may take at the end; what they do not reach ends with the session.
@@ -143,7 +143,7 @@ pub(crate) async fn in_session<G: Granted>(
         Ok(Ok(Got::Grant(held))) => {
             let told = tokio::spawn(say_conflict(wanted.key.to_owned(), held.guard().conflicted()));
             let end = match notes.zip(launch.as_mut()) {
-                None => hold(&held, (grant_json(held.guard()), G::LASTS), signals).await,
+                None => hold(&held, (row::json(GrantJson::new(held.guard())), G::LASTS), signals).await,
                 Some((notes, launch)) => {
                     let mut environment = environment(global, held.guard());
                     environment.extend(mixture_check.for_check());
@@ -441,25 +441,19 @@ pub(crate) async fn farewell(global: &Global, what: &str, work: impl Future<Outp
     }
 }
 
-/// What `--hold` says.
-fn grant_json(guard: &Guard) -> String {
-    let fence = guard.fence();
-    let mut line = json!({
-        "key": fence.key().as_str(),
-        "class": guard.class().to_string(),
-        "mode": guard.mode().to_string(),
-        "epoch": fence.epoch().0,
-        "barrier": fence.barrier().0,
-        "fence": fence.to_string(),
-        "session": guard.session().to_string(),
-    });
-    if let Some(signature) = guard.signature() {
-        line["signature"] = signature.to_string().into();
+rows! {
+    /// What `--hold` says.
+    struct GrantJson(guard: &Guard) {
+        key: String = guard.fence().key().as_str().to_owned(),
+        class: String = guard.class().to_string(),
+        mode: String = guard.mode().to_string(),
+        epoch: u64 = guard.fence().epoch().0,
+        barrier: u64 = guard.fence().barrier().0,
+        fence: String = guard.fence().to_string(),
+        session: String = guard.session().to_string(),
+        ?signature: Option<String> = guard.signature().map(|signature| signature.to_string()),
+        ?place: Option<u16> = guard.place(),
     }
-    if let Some(place) = guard.place() {
-        line["place"] = place.into();
-    }
-    line.to_string()
 }
 
 /// Says what is held and waits for a signal, or until nobody can read any more what was said. `said`: the line for

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use palisade_client::{Actor, CallError, SessionId, TakenBy, Tenure};
-use serde_json::Value;
 
+use super::row::rows;
 use super::stored::if_supported;
 use crate::exit::Failure;
 use crate::output::word;
@@ -16,27 +16,25 @@ pub(crate) fn of(answer: Result<Vec<(SessionId, Actor)>, CallError>) -> Result<N
     Ok(if_supported(answer)?.into_iter().flatten().collect())
 }
 
-/// Adds a name and its address to an object.
-pub(crate) fn add_to(mut object: Value, actor: Option<&Actor>) -> Value {
-    if let Some(Actor { name, from, .. }) = actor {
-        object["name"] = name.as_str().into();
-        object["from"] = from.as_deref().into();
+rows! {
+    /// A name and its address.
+    pub(crate) struct ActorJson(actor: &Actor) {
+        name: String = actor.name.to_string(),
+        from: Option<String> = actor.from.as_deref().map(String::from),
     }
-    object
+
+    /// Who had a grant, and the operator who ended the grant.
+    pub(crate) struct GranteeJson(tenure: Option<&Tenure>, taken: Option<&TakenBy>) {
+        owner: Option<String> = tenure.and_then(|tenure| tenure.owner.as_deref()).map(String::from),
+        by: Option<String> = taken.map(|taken| taken.by.to_string()),
+        reason: Option<String> = taken.map(|taken| taken.reason.to_string()),
+        ..actor: Option<ActorJson> = tenure.and_then(|tenure| tenure.actor.as_ref()).map(ActorJson::new),
+    }
 }
 
-/// The same for people, to follow what is said of the session.
+/// A name for people, to follow what is said of the session.
 pub(crate) fn text(actor: Option<&Actor>) -> String {
     actor.map_or(String::new(), |actor| format!(", as {}", word(&actor.name)))
-}
-
-/// Adds the holder of a grant to an object, and if `with_operator` the operator who ended the grant.
-pub(crate) fn add_holder(mut object: Value, tenure: Option<&Tenure>, with_operator: bool) -> Value {
-    let taken = tenure.and_then(|tenure| tenure.taken_by.as_ref()).filter(|_| with_operator);
-    object["owner"] = tenure.and_then(|tenure| tenure.owner.as_deref()).into();
-    object["by"] = taken.map(|taken| taken.by.as_str()).into();
-    object["reason"] = taken.map(|taken| taken.reason.as_str()).into();
-    add_to(object, tenure.and_then(|tenure| tenure.actor.as_ref()))
 }
 
 /// Who took a lock away and why, to end a line.

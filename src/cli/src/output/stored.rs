@@ -8,14 +8,14 @@ use palisade_client::{
 };
 use palisade_types::limits::PAGE_ROWS_MAX;
 use palisade_types::pool::{PLACE_MARK, place_of};
-use serde_json::{Value, json};
 
 use crate::args::How;
 use crate::commands::reads::ask;
 use crate::connect;
 use crate::exit::Failure;
+use crate::output::row::rows;
 use crate::output::time::TimeOfDay;
-use crate::output::{bytes_text, hex_unless_text, span, word};
+use crate::output::{BytesJson, bytes_text, span, word};
 
 /// The answer, or none from a node of an older release. Its cluster has nothing of the kind.
 pub(crate) fn if_supported<T>(answer: Result<T, CallError>) -> Result<Option<T>, Failure> {
@@ -125,27 +125,6 @@ impl Stored {
         !self.runs.is_empty()
     }
 
-    /// Adds what there is to a description.
-    pub(crate) fn add_to(&self, mut description: Value) -> Value {
-        if let Some(note) = &self.note {
-            description["note"] = note_json(note);
-        }
-        if let Some(pool) = &self.pool {
-            description["size"] = pool.size.into();
-            add_drained(&mut description, pool);
-        }
-        if let Some(out) = &self.drained {
-            description["drained"] = out_json(out);
-        }
-        if let Some(job) = &self.job {
-            add_job_state(&mut description, job);
-        }
-        if self.is_job() {
-            description["slots"] = self.runs.iter().map(run_json).collect();
-        }
-        description
-    }
-
     /// What is drained or paused: that word, and then which place, by whom and why.
     pub(crate) fn out_of_service(&self) -> impl Iterator<Item = (&'static str, String)> {
         let of_pool = self.pool.iter().flat_map(|pool| &pool.drained);
@@ -154,7 +133,7 @@ impl Stored {
         drained.chain(self.job.iter().flat_map(|job| &job.paused).map(|out| ("paused", out_text(out))))
     }
 
-    /// The same for people.
+    /// What there is to add to a description, for people.
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
         let note = self
             .note
@@ -168,6 +147,21 @@ impl Stored {
         let failure = self.job.iter().filter_map(earlier_failure);
         let failure = failure.map(|run| format!("failure   slot {} {}", run.slot, run_text(run)));
         out.chain(failure).chain(note).chain(heading).chain(self.runs.iter().map(run))
+    }
+}
+
+rows! {
+    /// What there is to add to a description.
+    pub(crate) struct StoredJson(stored: &Stored) {
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        drained: Vec<palisade_proxy::Drained> = stored.pool.iter().flat_map(|pool| pool_json(pool).drained).collect(),
+        #[serde(rename = "drained", skip_serializing_if = "Option::is_none")]
+        drained_place: Option<palisade_proxy::OutOfService> = stored.drained.clone().map(Into::into),
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        slots: Vec<RunJson> = stored.runs.iter().map(RunJson::new).collect(),
+        ?note: Option<NoteJson> = stored.note.is_some().then(|| NoteJson::new(stored.note.as_ref())),
+        ?size: Option<u16> = stored.pool.as_ref().map(|pool| pool.size),
+        ..job: Option<JobStateJson> = stored.job.as_ref().map(JobStateJson::new),
     }
 }
 
@@ -252,16 +246,16 @@ pub(crate) fn class_name(class: Class, role: Role) -> String {
     }
 }
 
-/// A note as an object. Bytes that are no text are given in hexadecimal.
-pub(crate) fn note_json(note: &Note) -> Value {
-    let text = std::str::from_utf8(&note.value).ok();
-    json!({ "value": text, "hex": hex_unless_text(&note.value), "epoch": note.epoch.0 })
-}
+rows! {
+    pub(crate) struct NoteJson(note: Option<&Note>) {
+        epoch: Option<u64> = note.map(|note| note.epoch.0),
+        ..value: BytesJson = BytesJson::new(note.map(|note| &*note.value)),
+    }
 
-pub(crate) fn keyed_note_json(key: &str, note: Option<&Note>) -> Value {
-    let mut object = note.map_or_else(|| json!({ "value": null, "hex": null, "epoch": null }), note_json);
-    object["key"] = key.into();
-    object
+    pub(crate) struct KeyNoteJson(key: &str, note: Option<&Note>) {
+        key: String = key.to_owned(),
+        ..note: NoteJson = NoteJson::new(note),
+    }
 }
 
 pub(crate) fn note_text(row: &NoteRow) -> String {
@@ -282,19 +276,16 @@ pub(crate) fn job_text(job: &JobResult) -> String {
     text
 }
 
-pub(crate) fn job_json(job: &JobResult) -> Value {
-    let mut object = run_json(&job.newest);
-    object["key"] = job.newest.key.as_str().into();
-    add_job_state(&mut object, job);
-    object
-}
-
-fn add_job_state(object: &mut Value, job: &JobResult) {
-    if let Some(run) = &job.failure {
-        object["failure"] = run_json(run);
+rows! {
+    pub(crate) struct JobJson(job: &JobResult) {
+        key: String = job.newest.key.to_string(),
+        ..newest: RunJson = RunJson::new(&job.newest),
+        ..state: JobStateJson = JobStateJson::new(job),
     }
-    if let Some(out) = &job.paused {
-        object["paused"] = out_json(out);
+
+    struct JobStateJson(job: &JobResult) {
+        ?failure: Option<RunJson> = job.failure.as_ref().map(RunJson::new),
+        ?paused: Option<palisade_proxy::OutOfService> = job.paused.clone().map(Into::into),
     }
 }
 
@@ -303,37 +294,25 @@ fn out_text(out: &OutOfService) -> String {
     format!("for {}, by {}: {}", span(out.ago_ms), word(&out.by), out.reason)
 }
 
-fn out_json(out: &OutOfService) -> Value {
-    let time = TimeOfDay::ago(out.ago_ms).utc();
-    json!({ "by": out.by.as_str(), "reason": out.reason.as_str(), "ago_ms": out.ago_ms, "time": time })
-}
-
-fn add_drained(object: &mut Value, pool: &PoolRow) {
-    let of_place = |(place, out): &(u16, OutOfService)| {
-        let mut object = out_json(out);
-        object["place"] = (*place).into();
-        object
-    };
-    if !pool.drained.is_empty() {
-        object["drained"] = pool.drained.iter().map(of_place).collect();
-    }
-}
-
 pub(crate) fn drained_places(pool: &PoolRow) -> String {
     pool.drained.iter().map(|(place, _)| format!("#{place}")).collect::<Vec<_>>().join(", ")
 }
 
-fn run_json(run: &SlotRun) -> Value {
-    json!({
-        "slot": run.slot.as_str(),
-        "state": run.state.word(),
-        "status": run.state.status(),
-        "tries": run.tries,
-        "epoch": run.epoch.0,
-        "owner": run.owner.as_deref(),
-        "ago_ms": run.ago_ms,
-        "time": TimeOfDay::ago(run.ago_ms).utc(),
-    })
+rows! {
+    struct RunJson(run: &SlotRun) {
+        tries: u16 = run.tries,
+        epoch: u64 = run.epoch.0,
+        owner: Option<String> = run.owner.as_deref().map(String::from),
+        ago_ms: u64 = run.ago_ms,
+        time: String = TimeOfDay::ago(run.ago_ms).utc(),
+        ..slot: SlotJson = SlotJson::new(&run.slot, run.state),
+    }
+
+    pub(crate) struct SlotJson(slot: &str, state: RunState) {
+        slot: String = slot.to_owned(),
+        state: &'static str = state.word(),
+        status: Option<u8> = state.status(),
+    }
 }
 
 /// How, when and where a run went.
@@ -357,9 +336,6 @@ pub(crate) fn pool_text(pool: &PoolRow) -> String {
     )
 }
 
-pub(crate) fn pool_json(pool: &PoolRow) -> Value {
-    let mut object =
-        json!({ "key": pool.key.as_str(), "size": pool.size, "held": pool.held, "waiting": pool.waiting });
-    add_drained(&mut object, pool);
-    object
+pub(crate) fn pool_json(pool: &PoolRow) -> palisade_proxy::Pool {
+    pool.clone().into()
 }

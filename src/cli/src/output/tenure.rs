@@ -1,40 +1,45 @@
 //! A row of `palisade history`.
 
-use palisade_client::{Cause, Mode, RunState, Tenure, TenureRun, TransitionKind};
+use palisade_client::{Cause, Mode, Quarantine, RunState, Tenure, TenureRun, TransitionKind};
 use palisade_os::clock;
-use serde_json::{Value, json};
+use palisade_proxy::Outage;
 
+use super::names::{self, GranteeJson};
+use super::row::rows;
+use super::stored::SlotJson;
 use super::time::TimeOfDay;
-use super::{cause_name, names, span, transition_words, word};
+use super::{cause_name, cause_of, span, transition_name, word};
 use crate::exit;
 
-fn time(ms: u64) -> TimeOfDay {
+pub(crate) fn time(ms: u64) -> TimeOfDay {
     TimeOfDay::of_seconds(ms / 1_000)
 }
 
-pub(crate) fn tenure_json(tenure: &Tenure) -> Value {
-    let (ended, cause) = tenure.end.map(|end| transition_words(end.how)).unzip();
-    let details = &tenure.details;
-    let run = |TenureRun { slot, state }: &TenureRun| json!({ "slot": slot.as_str(), "state": state.word(), "status": state.status() });
-    let object = json!({
-        "key": tenure.key.as_str(),
-        "session": tenure.session.to_string(),
-        "epoch": tenure.epoch.0,
-        "mode": tenure.mode.to_string(),
-        "since": time(tenure.from_ms).utc(),
-        "since_ms": tenure.from_ms,
-        "until": tenure.end.map(|end| time(end.at_ms).utc()),
-        "until_ms": tenure.end.map(|end| end.at_ms),
-        "held_ms": tenure.held_until_ms().map(|until| until - tenure.from_ms),
-        "ended": ended,
-        "cause": cause.flatten().as_ref().map(cause_name),
-        "election": details.is_election,
-        "run": details.run.as_ref().map(run),
-        "overheld": details.is_overheld,
-        "quarantine": details.quarantine.map(|it| json!({ "cause": cause_name(&it.cause), "since_ms": it.since_ms })),
-        "outage": details.outage.map(|it| json!({ "from_ms": it.from_ms, "until_ms": it.until_ms })),
-    });
-    names::add_holder(object, Some(tenure), true)
+rows! {
+    pub(crate) struct TenureJson(tenure: &Tenure) {
+        key: String = tenure.key.to_string(),
+        session: String = tenure.session.to_string(),
+        epoch: u64 = tenure.epoch.0,
+        mode: String = tenure.mode.to_string(),
+        since: String = time(tenure.from_ms).utc(),
+        since_ms: u64 = tenure.from_ms,
+        until: Option<String> = tenure.end.map(|end| time(end.at_ms).utc()),
+        until_ms: Option<u64> = tenure.end.map(|end| end.at_ms),
+        held_ms: Option<u64> = tenure.held_until_ms().map(|until| until - tenure.from_ms),
+        ended: Option<&'static str> = tenure.end.map(|end| transition_name(end.how)),
+        cause: Option<&'static str> = tenure.end.and_then(|end| cause_of(end.how)).map(cause_name),
+        election: bool = tenure.details.is_election,
+        run: Option<SlotJson> = tenure.details.run.as_ref().map(|run| SlotJson::new(&run.slot, run.state)),
+        overheld: bool = tenure.details.is_overheld,
+        quarantine: Option<QuarantineJson> = tenure.details.quarantine.map(QuarantineJson::new),
+        outage: Option<Outage> = tenure.details.outage.map(|it| Outage { from_ms: it.from_ms, until_ms: it.until_ms }),
+        ..grantee: GranteeJson = GranteeJson::new(Some(tenure), tenure.taken_by.as_ref()),
+    }
+
+    struct QuarantineJson(quarantine: Quarantine) {
+        cause: &'static str = cause_name(quarantine.cause),
+        since_ms: Option<u64> = quarantine.since_ms,
+    }
 }
 
 /// Only the operator's reason is free text, and it ends the line.

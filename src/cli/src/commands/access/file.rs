@@ -11,6 +11,7 @@ use toml::Spanned;
 
 use crate::exit::{self, Failure};
 use crate::output::remark;
+use crate::output::row::rows;
 
 /// Leaves much room for comments.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -191,11 +192,12 @@ fn limit_fields(Limit { who, prefix, bounds, .. }: &Limit) -> Fields {
     ]
 }
 
-/// A document as an object with the keys of its file.
-pub(super) fn to_json(document: &Document) -> Value {
-    let allow: Value = document.rules().iter().map(rule_fields).map(Value::from_iter).collect();
-    let limit: Value = document.limits().iter().map(limit_fields).map(Value::from_iter).collect();
-    json!({ "allow": allow, "limit": limit })
+rows! {
+    /// A document with the keys of its file.
+    pub(super) struct DocumentJson(document: &Document) {
+        allow: Vec<Value> = document.rules().iter().map(rule_fields).map(Value::from_iter).collect(),
+        limit: Vec<Value> = document.limits().iter().map(limit_fields).map(Value::from_iter).collect(),
+    }
 }
 
 /// A document as [`read`] takes it.

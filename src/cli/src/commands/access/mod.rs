@@ -3,12 +3,11 @@
 mod file;
 
 use palisade_client::{
-    AccessReport, Actor, CallError, Caller, Client, Document, LogIndex, Need, Refusal, Rule, Verb,
+    AccessReport, CallError, Caller, Client, Document, LogIndex, Need, Refusal, Rule, Verb,
 };
 use palisade_types::Name;
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::shards::all_shards;
-use serde_json::{Value, json};
 
 use crate::args::{AccessArgs, AccessTestArgs, AccessVerb, Global};
 use crate::connect;
@@ -16,23 +15,17 @@ use crate::connect::advice;
 use crate::connect::shards::{self, Access};
 use crate::exec::hold::check_name;
 use crate::exit::{self, Failure};
-use crate::output::{Output, remark, word};
-
-/// What a subcommand prints, as an object and for people.
-type Printout = (Value, String);
+use crate::output::row::{Brief, rows};
+use crate::output::{conclude, print, remark, word};
 
 pub(crate) async fn run(global: &Global, args: AccessArgs) -> Result<u8, Failure> {
-    let (status, (object, text)) = match args.verb {
-        AccessVerb::Show => (0, show(&read(global).await?)),
-        AccessVerb::Check { file } => (0, summary(&file::read(&file)?)),
-        AccessVerb::Apply { file, if_revision } => (0, apply(global, file::read(&file)?, if_revision).await?),
-        AccessVerb::Test(args) => test(global, &args).await?,
-        AccessVerb::Whoami => (0, whoami(global).await?),
-    };
-    let mut out = Output::new(global.json);
-    out.line(|| object, || text)?;
-    out.flush()?;
-    Ok(status)
+    match args.verb {
+        AccessVerb::Show => show(global, &read(global).await?),
+        AccessVerb::Check { file } => summary(global, &file::read(&file)?),
+        AccessVerb::Apply { file, if_revision } => apply(global, file::read(&file)?, if_revision).await,
+        AccessVerb::Test(args) => test(global, &args).await,
+        AccessVerb::Whoami => whoami(global).await,
+    }
 }
 
 /// Says whether an access policy is in force. Scripts may match these words, so they still call it a document.
@@ -72,31 +65,34 @@ async fn warn_of_differences(client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-fn show(report: &AccessReport) -> Printout {
-    let heading = format!("# {}", in_force(report.revision));
-    let Some((document, Actor { name, from, .. })) = &report.document else {
-        return (json!({ "revision": 0, "name": null, "from": null, "document": null }), heading);
-    };
-    let object = json!({
-        "revision": report.revision.0,
-        "name": name.as_str(),
-        "from": from.as_deref(),
-        "document": file::to_json(document),
-    });
-    (object, format!("{heading}, applied by {}\n\n{}", word(name), file::to_toml(document)))
+rows! {
+    struct PolicyJson(report: &AccessReport) {
+        revision: u64 = report.document.as_ref().map_or(0, |_| report.revision.0),
+        name: Option<String> = report.document.as_ref().map(|(_, by)| by.name.to_string()),
+        from: Option<String> = report.document.as_ref().and_then(|(_, by)| by.from.as_deref()).map(String::from),
+        document: Option<file::DocumentJson> = report.document.as_ref().map(|(it, _)| file::DocumentJson::new(it)),
+    }
 }
 
-fn summary(document: &Document) -> Printout {
+fn show(global: &Global, report: &AccessReport) -> Result<u8, Failure> {
+    let mut text = format!("# {}", in_force(report.revision));
+    if let Some((document, by)) = &report.document {
+        text += &format!(", applied by {}\n\n{}", word(&by.name), file::to_toml(document));
+    }
+    conclude(global, PolicyJson::new(report), text)
+}
+
+fn summary(global: &Global, document: &Document) -> Result<u8, Failure> {
     let (rules, limits) = (document.rules().len(), document.limits().len());
     if !document.rules().iter().any(|rule| rule.may.contains(&Verb::Access)) {
         remark(
             "no rule grants the `access` permission, so only the `admins` in palisade.toml could replace this policy",
         );
     }
-    (json!({ "rules": rules, "limits": limits }), format!("valid; rules: {rules}, limits: {limits}"))
+    conclude(global, Brief::Policy { rules, limits }, format!("valid; rules: {rules}, limits: {limits}"))
 }
 
-async fn apply(global: &Global, document: Document, if_revision: Option<u64>) -> Result<Printout, Failure> {
+async fn apply(global: &Global, document: Document, if_revision: Option<u64>) -> Result<u8, Failure> {
     let client = connect::client(global)?;
     let before = client.whoami().await.map_err(|e| connect::failure(&e))?.value;
     if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
@@ -122,7 +118,7 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
     let changed = revision != before.revision;
     let all = if shards > 1 { format!("; all {shards} shards have it now") } else { String::new() };
     let text = format!("{}: {}{all}", if changed { "applied" } else { "unchanged" }, in_force(revision));
-    Ok((json!({ "revision": revision.0, "changed": changed }), text))
+    conclude(global, Brief::Applied { revision: revision.0, changed }, text)
 }
 
 /// The client that `--as` describes.
@@ -140,7 +136,7 @@ fn caller(names: &[String]) -> Result<Caller, Failure> {
     caller.map_err(|why| Failure::usage(format!("--as: {why}")))
 }
 
-async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Printout), Failure> {
+async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
     let (caller, verb) = (caller(&args.who)?, args.verb);
     let need = match &args.key {
         Some(key) if verb.has_keys() => check_name("KEY", key).map(|()| Need::Key(verb, key))?,
@@ -156,7 +152,8 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Printout), 
         None => read(global).await?.document.map(|(document, _)| document),
     };
     let verdict = |allowed: bool, rule: Option<usize>, text: String| {
-        Ok((if allowed { 0 } else { exit::NOT_ALLOWED }, (json!({ "allowed": allowed, "rule": rule }), text)))
+        print(global, Brief::Permission { allowed, rule }, text)?;
+        Ok(if allowed { 0 } else { exit::NOT_ALLOWED })
     };
     let Some(document) = document else {
         return verdict(true, None, format!("allowed: there is {}", in_force(LogIndex(0))));
@@ -172,7 +169,7 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<(u8, Printout), 
     verdict(false, None, format!("not allowed: no rule gives {caller} {need}{admins}"))
 }
 
-async fn whoami(global: &Global) -> Result<Printout, Failure> {
+async fn whoami(global: &Global) -> Result<u8, Failure> {
     let answer = connect::client(global)?.whoami().await.map_err(|e| connect::failure(&e))?;
     let AccessReport { caller, revision, .. } = answer.value;
     let names: Vec<&str> = caller.names().iter().map(|name| name.as_str()).collect();
@@ -180,6 +177,6 @@ async fn whoami(global: &Global) -> Result<Printout, Failure> {
     let mut lines: Vec<String> = names.iter().map(|name| format!("name   {name}")).collect();
     lines.extend(from.map(|from| format!("from   {from}")));
     lines.extend([format!("admin  {}", if caller.is_admin() { "yes" } else { "no" }), in_force(revision)]);
-    let object = json!({ "names": names, "from": from, "admin": caller.is_admin(), "revision": revision.0 });
-    Ok((object, lines.join("\n")))
+    let row = Brief::Caller { names, from, admin: caller.is_admin(), revision: revision.0 };
+    conclude(global, row, lines.join("\n"))
 }

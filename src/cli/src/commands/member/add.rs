@@ -7,7 +7,6 @@ use palisade_datadir::passed::Passed;
 use palisade_datadir::shards::shard_dirs;
 use palisade_types::ShardId;
 use palisade_wal::IDENTITY_FILE;
-use serde_json::json;
 
 use super::{MemberAddArgs, Place, find, first_port, refused, voters_but};
 use crate::commands::each_shard::{Chosen, named};
@@ -17,7 +16,8 @@ use crate::commands::operator::operator_of;
 use crate::connect;
 use crate::dev::layout::format_failure;
 use crate::exit::{self, Failure};
-use crate::output::remark;
+use crate::output::row::Brief;
+use crate::output::{self, remark};
 
 pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddArgs) -> Result<(), Failure> {
     let Place { node, address } = place;
@@ -37,13 +37,10 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
         let operator = operator_of(&chosen.client(shard), &args.why.by)?;
         let done = operator.add_member(node, incarnation, &address, &args.why.reason).await;
         let action = done.map_err(|e| connect::failure(&e))?;
-        let json = json!({ "action": action.0, "node": node.0, "dir": dir.to_string(), "incarnation": incarnation.to_string() });
+        let (dir, incarnation) = (dir.to_string(), incarnation.to_string());
+        let json = Brief::Added { action: action.0, node: node.0, dir, incarnation };
         if chosen.count > 1 {
-            chosen.say(
-                shard,
-                json.clone(),
-                format!("node {node} is a learner at {address} (action {action})"),
-            )?;
+            chosen.say(shard, &json, format!("node {node} is a learner at {address} (action {action})"))?;
         }
         Ok((json, action))
     };
@@ -57,7 +54,7 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
             let again =
                 if is_repeated { " (restart it if it is already running without these shards)" } else { "" };
             (
-                json!({ "node": node.0, "dir": dir.to_string(), "shards": shards }),
+                Brief::AddedToShards { node: node.0, dir: dir.to_string(), shards },
                 named(&chosen.shards),
                 again,
             )
@@ -69,7 +66,7 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
          {node}`",
         reports[0].charter.name
     );
-    chosen.conclude(json, text)
+    output::print(chosen.global, json, text)
 }
 
 /// What the node is to inherit. A repeated command leaves the settings of a node alone, unless it names others.

@@ -7,7 +7,6 @@ use palisade_client::{CallError, ClusterReport, LogIndex, MembersError, NodeId, 
 use palisade_os::clock;
 use palisade_types::ShardId;
 use palisade_types::time::Span;
-use serde_json::json;
 
 use super::history::HistoryWait;
 use super::{find, first_port, refused};
@@ -17,7 +16,8 @@ use crate::commands::operator::operator_of;
 use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::progress::Progress;
-use crate::output::remark;
+use crate::output::row::Brief;
+use crate::output::{self, remark};
 
 /// How often a learner that is behind is looked at …
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ impl Change {
         let change = async |shard| {
             let outcome = self.order(chosen, shard, why, &left).await?;
             if let (Ok(action), 2..) = (outcome, chosen.count) {
-                let json = json!({ "action": action.0, "come": come, "go": go });
+                let json = Brief::VotersOfShard { action: action.0, come, go };
                 chosen.say(shard, json, format!("{} (action {action})", self.in_a_shard()))?;
             }
             Ok(outcome)
@@ -66,8 +66,8 @@ impl Change {
             false => format!("\nclients that start from now on: PALISADE_ENDPOINTS={}", endpoints.join(",")),
         };
         if chosen.count == 1 {
-            let json = json!({ "action": action.0, "come": come, "go": go, "endpoints": endpoints });
-            return chosen.conclude(json, format!("{} (action {action}){later}", self.for_good()));
+            let json = Brief::Voters { action: action.0, come, go, endpoints: &endpoints };
+            return output::print(global, json, format!("{} (action {action}){later}", self.for_good()));
         }
         let stays = self.go.filter(|_| !reports.is_empty()).map(|go| shards_of(go, &reports));
         let text = match (self.go, stays.as_deref()) {
@@ -82,11 +82,8 @@ impl Change {
                 format!("node {go} may still be a member of other shards: check with `palisade member list`")
             }
         };
-        let stays = stays.map(|stays| Vec::from_iter(stays.iter().map(|shard| shard.0)));
-        chosen.conclude(
-            json!({ "come": come, "go": go, "stays_in": stays, "endpoints": endpoints }),
-            text + &later,
-        )
+        let stays_in = stays.map(|stays| Vec::from_iter(stays.iter().map(|shard| shard.0)));
+        output::print(global, Brief::VotersOfAll { come, go, stays_in, endpoints: &endpoints }, text + &later)
     }
 
     fn in_a_shard(self) -> String {

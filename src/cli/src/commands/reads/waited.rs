@@ -9,6 +9,7 @@ use super::{Listing, ask};
 use crate::args::{Global, LocksArgs};
 use crate::connect;
 use crate::exit::Failure;
+use crate::output::row::{Brief, merged};
 use crate::output::stored::{self, Role};
 use crate::output::{self, columns, remark, span};
 
@@ -61,9 +62,7 @@ pub(super) fn show(
 ) -> Result<bool, Failure> {
     let role = |row: &FoundLock| roles.get(row.lock.key.as_str()).copied().unwrap_or_default();
     let json = |row: &FoundLock| {
-        let mut object = output::lock_json(&row.lock, role(row));
-        object["waited_ms"] = row.waited_ms.into();
-        object
+        merged(output::LockJson::new(&row.lock, role(row)), Brief::Waited { waited_ms: row.waited_ms })
     };
     let text = |row: &FoundLock| {
         let wait = row.waited_ms.map(|ms| format!(" (longest wait {})", span(ms)));

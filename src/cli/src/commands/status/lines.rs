@@ -3,13 +3,14 @@
 use palisade_client::{HostStatus, NodeStatus, TlsStatus};
 use palisade_server::status;
 use palisade_tls::expiry;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 
 use crate::args::Global;
 use crate::commands::access;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
 use crate::exit::Failure;
 use crate::output::Output;
+use crate::output::row::{Brief, in_shard, merged, rows};
 
 /// What scripts read.
 pub(super) fn print(
@@ -19,53 +20,31 @@ pub(super) fn print(
     deadlocks: Option<[usize; 2]>,
 ) -> Result<(), Failure> {
     let mut out = Output::new(global.json);
-    let mut line = |json: &dyn Fn() -> Value, text: &dyn Fn() -> String| {
-        let object = || {
-            let mut all = json();
-            if shards > 1 {
-                all["shard"] = survey.shard.0.into();
-            }
-            all
-        };
-        out.line(
-            object,
-            || if shards > 1 { format!("shard {:<2}  {}", survey.shard.0, text()) } else { text() },
-        )
-    };
+    let shard = survey.shard;
+    let label = if shards > 1 { format!("shard {:<2}  ", shard.0) } else { String::new() };
     for seen in &survey.seen {
-        let EndpointStatus { endpoint, cluster_id, host, access, health, answer, .. } = seen;
+        let EndpointStatus { endpoint, host, access, answer, .. } = seen;
         match answer {
-            Ok(status) => line(
-                &|| {
-                    let mut all = as_json(endpoint, status);
-                    all["cluster_id"] = cluster_id.map(|id| id.to_string()).into();
-                    all["deadlocks"] = deadlocks.map(|[certain, _]| certain).into();
-                    all["possible_deadlocks"] = deadlocks.map(|[_, possible]| possible).into();
-                    all["access_revision"] = access.map(|revision| revision.0).into();
-                    let verdict = health.iter().flat_map(status::health_fields);
-                    for (name, value) in host.iter().flat_map(status::host_fields).chain(verdict) {
-                        all[name] = value;
-                    }
-                    all
-                },
-                &|| {
-                    host.iter()
-                        .flat_map(host_texts)
-                        .chain(access.map(access::in_force))
-                        .chain(seen.troubles())
-                        .chain(link_texts(seen))
-                        .chain(host.as_ref().and_then(|host| host.history).map(super::history::reach))
-                        .fold(as_text(endpoint, status), |line, text| line + "  " + &text)
-                },
-            )?,
-            Err(e) if e.is_not_allowed() => line(
-                &|| json!({ "endpoint": endpoint, "reachable": true, "allowed": false, "error": e.to_string() }),
-                &|| format!("{endpoint:<22} {}", endpoint_status::why(endpoint, e)),
-            )?,
-            Err(e) => line(
-                &|| json!({ "endpoint": endpoint, "reachable": false, "error": e.to_string() }),
-                &|| format!("{endpoint:<22} unreachable: {}", endpoint_status::why(endpoint, e)),
-            )?,
+            Ok(status) => {
+                let text = host
+                    .iter()
+                    .flat_map(host_texts)
+                    .chain(access.map(access::in_force))
+                    .chain(seen.troubles())
+                    .chain(link_texts(seen))
+                    .chain(host.as_ref().and_then(|host| host.history).map(super::history::reach))
+                    .fold(as_text(endpoint, status), |line, text| line + "  " + &text);
+                let row = merged(NodeJson::new(endpoint, status), SeenJson::new(seen, deadlocks));
+                out.line(in_shard(row, shard, shards), || format!("{label}{text}"))?;
+            }
+            Err(e) => {
+                let (error, why) = (e.to_string(), endpoint_status::why(endpoint, e));
+                let (row, state) = match e.is_not_allowed() {
+                    true => (Brief::Denied { endpoint, reachable: true, allowed: false, error }, ""),
+                    false => (Brief::Unreachable { endpoint, reachable: false, error }, "unreachable: "),
+                };
+                out.line(in_shard(row, shard, shards), || format!("{label}{endpoint:<22} {state}{why}"))?;
+            }
         }
     }
     out.flush()
@@ -91,13 +70,24 @@ pub(super) fn link_texts(seen: &EndpointStatus) -> impl Iterator<Item = String> 
     })
 }
 
-/// What a node says of itself, as an object.
-fn as_json(endpoint: &str, s: &NodeStatus) -> Value {
-    let mut all = status::fields(s);
-    all.insert("endpoint".to_owned(), endpoint.into());
-    all.insert("reachable".to_owned(), true.into());
-    all.insert("recovering".to_owned(), s.is_recovering().into());
-    Value::Object(all)
+rows! {
+    /// What a node says of itself.
+    struct NodeJson(endpoint: &str, node: &NodeStatus) {
+        endpoint: String = endpoint.to_owned(),
+        reachable: bool = true,
+        recovering: bool = node.is_recovering(),
+        ..node: Map<String, Value> = status::fields(node),
+    }
+
+    /// What else the survey has found at the node's endpoint.
+    struct SeenJson(seen: &EndpointStatus, deadlocks: Option<[usize; 2]>) {
+        cluster_id: Option<String> = seen.cluster_id.map(|id| id.to_string()),
+        deadlocks: Option<usize> = deadlocks.map(|[certain, _]| certain),
+        possible_deadlocks: Option<usize> = deadlocks.map(|[_, possible]| possible),
+        access_revision: Option<u64> = seen.access.map(|revision| revision.0),
+        ..host: Option<Map<String, Value>> = seen.host.as_ref().map(status::host_fields),
+        ..health: Option<Map<String, Value>> = seen.health.as_ref().map(status::health_fields),
+    }
 }
 
 /// What a node says of itself, for people.
@@ -155,7 +145,7 @@ mod tests {
         };
         let recovering = |s: &NodeStatus| {
             let text = as_text("a:1", s).contains("recovering");
-            assert_eq!(as_json("a:1", s)["recovering"], text);
+            assert_eq!(serde_json::json!(NodeJson::new("a:1", s))["recovering"], text);
             text
         };
         assert!(recovering(&status), "what is committed is not known yet");

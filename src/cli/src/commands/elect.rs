@@ -1,13 +1,12 @@
 //! `palisade elect`: campaigns, and leads while this process or a command runs.
 
 use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
 
-use palisade_client::{Guard, Leadership, LostReason, Renewals, Session};
+use palisade_client::{Guard, Leadership, LostReason, Session};
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{ElectArgs, Global};
-use crate::exec::hold::{Granted, Held, LastHolder, Wanted, acquire_and_hold, farewell};
+use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, farewell};
 use crate::exec::signals::Signals;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -34,37 +33,15 @@ pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure>
     .await
 }
 
-impl Held for Leadership {
-    async fn lost(&self) -> LostReason {
-        (**self).lost().await
-    }
-
-    fn is_valid(&self) -> bool {
-        (**self).is_valid()
-    }
-
-    fn remaining(&self) -> Duration {
-        (**self).remaining()
-    }
-
-    fn grace(&self) -> Duration {
-        (**self).grace()
-    }
-
-    fn renewals(&self) -> Renewals {
-        (**self).renewals()
-    }
-
-    fn failure(&self, reason: LostReason) -> Failure {
-        Failure::new(exit::LOST, format!("no longer the leader under {}: {reason}", self.fence()))
-    }
-}
-
 impl Granted for Leadership {
     const LASTS: &str = "this process is the leader";
 
     fn guard(&self) -> &Guard {
         self
+    }
+
+    fn loss(&self, reason: LostReason) -> Failure {
+        Failure::new(exit::LOST, format!("no longer the leader under {}: {reason}", self.fence()))
     }
 
     async fn give_up(self, global: &Global, _: u8, _: &mut Signals) -> Result<(), Failure> {

@@ -1,12 +1,10 @@
 //! `palisade lock`: holds a lock while a command runs, and ends the command if the lock is lost.
 
-use std::time::Duration;
-
-use palisade_client::{AcquireError, Guard, LostReason, Renewals, Session};
+use palisade_client::{AcquireError, Guard, LostReason, Session};
 use palisade_os::stdio;
 
 use crate::args::{Global, LockArgs};
-use crate::exec::hold::{Granted, Held, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
+use crate::exec::hold::{Granted, LastHolder, Wanted, acquire_and_hold, check_name, farewell};
 use crate::exec::signals::Signals;
 use crate::exec::terminal;
 use crate::exit::{self, Failure};
@@ -42,37 +40,15 @@ fn check(args: &LockArgs) -> Result<(), Failure> {
     args.session.check("KEY", &args.key)
 }
 
-impl Held for Guard {
-    async fn lost(&self) -> LostReason {
-        Guard::lost(self).await
-    }
-
-    fn is_valid(&self) -> bool {
-        Guard::is_valid(self)
-    }
-
-    fn remaining(&self) -> Duration {
-        Guard::remaining(self)
-    }
-
-    fn grace(&self) -> Duration {
-        Guard::grace(self)
-    }
-
-    fn renewals(&self) -> Renewals {
-        Guard::renewals(self)
-    }
-
-    fn failure(&self, reason: LostReason) -> Failure {
-        Failure::new(exit::LOST, format!("lost the lock {}: {reason}", self.fence()))
-    }
-}
-
 impl Granted for Guard {
     const LASTS: &str = "the lock is held";
 
     fn guard(&self) -> &Guard {
         self
+    }
+
+    fn loss(&self, reason: LostReason) -> Failure {
+        Failure::new(exit::LOST, format!("lost the lock {}: {reason}", self.fence()))
     }
 
     async fn give_up(self, global: &Global, _: u8, _: &mut Signals) -> Result<(), Failure> {

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::time::{Duration, SystemTime};
 
 use palisade_client::{
-    AcquireError, CallError, Cause, Client, Guard, LostReason, Refusal, Renewals, Run, RunState, Session,
-    SessionId, SlotRun, Turn,
+    AcquireError, CallError, Cause, Client, Guard, LostReason, Refusal, Run, RunState, Session, SessionId,
+    SlotRun, Turn,
 };
 use palisade_os::{clock, stdio};
 
@@ -13,7 +13,7 @@ use super::slot;
 use crate::args::{Global, OnceArgs, WaitArgs};
 use crate::connect;
 use crate::exec::hold::{
-    GOODBYE, Got, Granted, Held, LastHolder, Wanted, farewell, holder_now, in_session, unless_ended,
+    GOODBYE, Got, Granted, LastHolder, Wanted, farewell, holder_now, in_session, unless_ended,
 };
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure, before_hints};
@@ -191,37 +191,6 @@ struct Running {
     max_time: Option<Duration>,
 }
 
-impl Held for Running {
-    async fn lost(&self) -> LostReason {
-        self.run.lost().await
-    }
-
-    fn is_valid(&self) -> bool {
-        self.run.is_valid()
-    }
-
-    fn remaining(&self) -> Duration {
-        self.run.remaining()
-    }
-
-    fn grace(&self) -> Duration {
-        self.run.grace()
-    }
-
-    fn renewals(&self) -> Renewals {
-        self.run.renewals()
-    }
-
-    fn max_time(&self) -> Option<Duration> {
-        self.max_time
-    }
-
-    fn failure(&self, reason: LostReason) -> Failure {
-        let again = format!("; slot {} may run again", self.slot);
-        Failure::new(exit::LOST, before_hints(self.run.failure(reason), again))
-    }
-}
-
 impl Granted for Running {
     const LASTS: &str = "the slot runs";
 
@@ -231,6 +200,15 @@ impl Granted for Running {
 
     fn variable(&self) -> Option<(&'static str, String)> {
         Some(("PALISADE_SLOT", self.slot.clone()))
+    }
+
+    fn time_limit(&self) -> Option<Duration> {
+        self.max_time
+    }
+
+    fn loss(&self, reason: LostReason) -> Failure {
+        let again = format!("; slot {} may run again", self.slot);
+        Failure::new(exit::LOST, before_hints(self.run.loss(reason), again))
     }
 
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure> {

@@ -57,7 +57,7 @@ pub(crate) trait Held {
 }
 
 /// Something held that only one, or only those who share it, can have.
-pub(crate) trait Granted: Held {
+pub(crate) trait Granted {
     /// What is so as long as this process runs.
     const LASTS: &str;
     /// What the grant is.
@@ -66,8 +66,44 @@ pub(crate) trait Granted: Held {
     fn variable(&self) -> Option<(&'static str, String)> {
         None
     }
+    /// See [`Held::max_time`].
+    fn time_limit(&self) -> Option<Duration> {
+        None
+    }
+    /// See [`Held::failure`].
+    fn loss(&self, reason: LostReason) -> Failure;
     /// Gives it up before the exit with `status`. An error replaces that status.
     async fn give_up(self, global: &Global, status: u8, signals: &mut Signals) -> Result<(), Failure>;
+}
+
+impl<G: Granted> Held for G {
+    async fn lost(&self) -> LostReason {
+        self.guard().lost().await
+    }
+
+    fn is_valid(&self) -> bool {
+        self.guard().is_valid()
+    }
+
+    fn remaining(&self) -> Duration {
+        self.guard().remaining()
+    }
+
+    fn grace(&self) -> Duration {
+        self.guard().grace()
+    }
+
+    fn renewals(&self) -> Renewals {
+        self.guard().renewals()
+    }
+
+    fn max_time(&self) -> Option<Duration> {
+        self.time_limit()
+    }
+
+    fn failure(&self, reason: LostReason) -> Failure {
+        self.loss(reason)
+    }
 }
 
 /// What a request came to.

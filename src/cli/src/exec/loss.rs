@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use palisade_client::{Cause, Client, LostReason, Outcome};
 
-use super::hold::Granted;
+use super::hold::{Granted, Held};
 use crate::exit::{self, Failure};
 use crate::output::names;
 

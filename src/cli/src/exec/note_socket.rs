@@ -16,7 +16,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
 use super::answers;
-use super::hold::Granted;
+use super::hold::{Granted, Held};
 use crate::args::variable;
 use crate::connect;
 use crate::exit::{self, Failure};

@@ -196,6 +196,17 @@ pub(crate) fn failure_saying(error: &CallError, message: String) -> Failure {
     }
 }
 
+/// The failure of a change that has a guard. `retry` says how to repeat the change if its result is unknown.
+pub(crate) fn change_failure(error: &CallError, prefix: &str, retry: &str) -> Failure {
+    match error {
+        CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
+            Failure::new(exit::REFUSED, format!("{prefix}{reason}"))
+        }
+        _ if error.is_final() => failure(error),
+        _ => failure_saying(error, format!("{}; hint: {retry}", advice::text(error))),
+    }
+}
+
 /// That nothing usable has answered for so long.
 pub(crate) fn outage(waited: Duration) -> Failure {
     Failure::new(exit::UNAVAILABLE, advice::unusable(waited)).in_outage("no answer")

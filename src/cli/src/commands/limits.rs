@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use palisade_client::{
-    CallError, Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, Refusal, ShardId,
-};
+use palisade_client::{Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport, LogIndex, ShardId};
 
 use crate::args::{Global, LimitsArgs, LimitsVerb};
-use crate::connect::{self, advice, shards};
+use crate::connect::{self, shards};
 use crate::exit::{self, Failure};
 use crate::output::row::{Brief, rows};
 use crate::output::{self, remark};
@@ -56,16 +54,9 @@ async fn set(
     changes: &LimitChanges,
     expected: LogIndex,
 ) -> Result<u8, Failure> {
-    let revision = client.set_limits(changes.clone(), expected).await.map_err(|error| match &error {
-        CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
-            Failure::new(exit::REFUSED, reason)
-        }
-        _ if error.is_final() => connect::failure(&error),
-        _ => {
-            let hint = format!("the limits may have been changed. Retry with --if-revision {expected}");
-            connect::failure_saying(&error, format!("{}; hint: {hint}", advice::text(&error)))
-        }
-    })?;
+    let retry = format!("the limits may have been changed. Retry with --if-revision {expected}");
+    let revision = client.set_limits(changes.clone(), expected).await;
+    let revision = revision.map_err(|error| connect::change_failure(&error, "", &retry))?;
     let mut values = Vec::new();
     for (limit, value) in changes.iter() {
         let used = before.rows.iter().find(|row| row.limit == limit).and_then(|row| row.used);

@@ -1,10 +1,10 @@
 //! `palisade pool`: lists pools, changes their sizes, and drains places.
 
-use palisade_client::{CallError, Client, Refusal};
+use palisade_client::Client;
 
 use super::{reads, service};
 use crate::args::{Global, PoolArgs, PoolVerb, ResizeArgs};
-use crate::connect::{self, advice};
+use crate::connect;
 use crate::exit::{self, Failure};
 use crate::output::{self, row::Brief};
 
@@ -23,16 +23,9 @@ async fn resize(global: &Global, ResizeArgs { key, to, from }: &ResizeArgs) -> R
         Some(from) => *from,
         None => present_size(&client, key).await?,
     };
-    let revision = client.resize_pool(key, from, *to).await.map_err(|error| match &error {
-        CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
-            Failure::new(exit::REFUSED, format!("{key}: {reason}"))
-        }
-        _ if error.is_final() => connect::failure(&error),
-        _ => {
-            let hint = format!("the size may have been changed. Retry with --from {from}");
-            connect::failure_saying(&error, format!("{}; hint: {hint}", advice::text(&error)))
-        }
-    })?;
+    let retry = format!("the size may have been changed. Retry with --from {from}");
+    let resized = client.resize_pool(key, from, *to).await;
+    let revision = resized.map_err(|error| connect::change_failure(&error, &format!("{key}: "), &retry))?;
     let text = format!("{key} has the size {to}, which was {from} (revision {revision})");
     output::conclude(global, Brief::Resized { key, size: *to, from, revision: revision.0 }, text)
 }

@@ -2,9 +2,7 @@
 
 mod file;
 
-use palisade_client::{
-    AccessReport, CallError, Caller, Client, Document, LogIndex, Need, Refusal, Rule, Verb,
-};
+use palisade_client::{AccessReport, Caller, Client, Document, LogIndex, Need, Rule, Verb};
 use palisade_types::Name;
 use palisade_types::caller::{ANONYMOUS, NAME_KINDS};
 use palisade_types::shards::all_shards;
@@ -104,17 +102,10 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
     }
     let shards = shards::count(&client).await?;
     let expected = if_revision.map_or(before.revision, LogIndex);
-    let revision = client.apply_access(document, expected).await.map_err(|error| match &error {
-        CallError::Refused(Refusal::BadRequest { reason }) if !error.is_not_allowed() => {
-            Failure::new(exit::REFUSED, reason)
-        }
-        _ if error.is_final() => connect::failure(&error),
-        _ => {
-            let some = if shards > 1 { " in some shards" } else { "" };
-            let hint = format!("the policy may have been applied{some}. Retry with --if-revision {expected}");
-            connect::failure_saying(&error, format!("{}; hint: {hint}", advice::text(&error)))
-        }
-    })?;
+    let some = if shards > 1 { " in some shards" } else { "" };
+    let retry = format!("the policy may have been applied{some}. Retry with --if-revision {expected}");
+    let revision = client.apply_access(document, expected).await;
+    let revision = revision.map_err(|error| connect::change_failure(&error, "", &retry))?;
     let changed = revision != before.revision;
     let all = if shards > 1 { format!("; all {shards} shards have it now") } else { String::new() };
     let text = format!("{}: {}{all}", if changed { "applied" } else { "unchanged" }, in_force(revision));

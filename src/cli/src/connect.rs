@@ -187,7 +187,13 @@ pub(crate) fn failure(error: &CallError) -> Failure {
     failure_saying(error, advice::text(error))
 }
 
-/// The same in other words.
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Failure {
+        failure(&error)
+    }
+}
+
+/// The same as [`failure`] in other words.
 pub(crate) fn failure_saying(error: &CallError, message: String) -> Failure {
     let failure = Failure::new(code(error), message);
     match advice::outage(error) {

@@ -71,7 +71,7 @@ async fn take(global: &Global, args: &BackupArgs) -> Result<Written, Failure> {
             if !force && file.is_file() && file.read_link().is_err() && file != Path::new("-") {
                 return one(Err(TakeError::Exists(file.clone())));
             }
-            if client.shards().await.map_err(|e| connect::failure(&e))? == 1 {
+            if client.shards().await? == 1 {
                 return one(take_running(&client, file, *force).await);
             }
             take_running_shards(&client, file, *force).await

@@ -115,7 +115,7 @@ impl Given {
     async fn is_held(&self, client: &Client) -> Result<bool, Failure> {
         match self.is_listed(client).await {
             Err(error) if error.is_not_allowed() => Ok(true),
-            listed => listed.map_err(|e| connect::failure(&e)),
+            listed => Ok(listed?),
         }
     }
 

@@ -6,7 +6,6 @@ use palisade_types::shards::all_shards;
 use serde::Serialize;
 
 use crate::args::{Global, ShardsArg};
-use crate::connect;
 use crate::exit::Failure;
 use crate::output::{self, remark, row};
 
@@ -27,7 +26,7 @@ impl<'a> Chosen<'a> {
         client: Client,
         asked: &ShardsArg,
     ) -> Result<Chosen<'a>, Failure> {
-        let count = client.shards().await.map_err(|e| connect::failure(&e))?;
+        let count = client.shards().await?;
         let may_skip = count > 1 && asked.shard.is_empty();
         Ok(Chosen { global, client, count, shards: asked.among(count)?, may_skip })
     }
@@ -37,7 +36,7 @@ impl<'a> Chosen<'a> {
     }
 
     pub(crate) async fn report(&self, shard: ShardId) -> Result<ClusterReport, Failure> {
-        Ok(self.client(shard).members().await.map_err(|e| connect::failure(&e))?.value)
+        Ok(self.client(shard).members().await?.value)
     }
 
     /// The members of every shard of the cluster, chosen or not, by the shards' numbers.

@@ -25,12 +25,8 @@ pub(crate) async fn run(global: &Global, args: ElectArgs) -> Result<u8, Failure>
             None => request.lead().await,
         }
     };
-    acquire_and_hold(
-        global,
-        Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() },
-        get,
-    )
-    .await
+    let wanted = Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() };
+    acquire_and_hold(global, wanted, get).await
 }
 
 impl Granted for Leadership {

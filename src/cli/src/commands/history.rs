@@ -29,8 +29,7 @@ pub(crate) async fn run(global: &Global, args: &HistoryArgs) -> Result<u8, Failu
     }
     let client = connect::client(global)?;
     let most = usize::try_from(args.limit).unwrap_or(usize::MAX);
-    let answer = ask!(args.how, client, history(&args.key, since_ms..=until_ms, most));
-    let answer = answer.map_err(|e| connect::failure(&e))?;
+    let answer = ask!(args.how, client, history(&args.key, since_ms..=until_ms, most))?;
     let History { tenures, more, gaps, unlisted, node, .. } = &answer.value;
     let mut out = Output::new(global.json);
     say_how(&mut out, answer.read, &mut None)?;

@@ -6,7 +6,7 @@ use palisade_client::{Client, ClusterLimit, LimitChanges, LimitRow, LimitsReport
 
 use crate::args::{Global, LimitsArgs, LimitsVerb};
 use crate::connect::{self, shards};
-use crate::exit::{self, Failure};
+use crate::exit::Failure;
 use crate::output::row::{Brief, rows};
 use crate::output::{self, remark};
 

@@ -14,12 +14,8 @@ pub(crate) async fn run(global: &Global, args: LockArgs) -> Result<u8, Failure> 
     check(&args)?;
     let (key, session, wait, command) = (&*args.key, &args.session, &args.wait, &*args.command);
     let get = async |session: &Session, queued| acquire(session, &args, queued).await;
-    acquire_and_hold(
-        global,
-        Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() },
-        get,
-    )
-    .await
+    let wanted = Wanted { key, session, wait, command, tells_wait: terminal::shows_stderr() };
+    acquire_and_hold(global, wanted, get).await
 }
 
 /// What clap cannot check.

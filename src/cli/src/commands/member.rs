@@ -244,8 +244,7 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, why: &Why) -> Result<()
             return Ok(true);
         }
         let operator = operator_of(&chosen.client(shard), &why.by)?;
-        let done = operator.add_member(node, row.member.incarnation, &address, &why.reason).await;
-        let action = done.map_err(|e| connect::failure(&e))?;
+        let action = operator.add_member(node, row.member.incarnation, &address, &why.reason).await?;
         // A leader of an older build takes it for the repeat of an addition.
         if find(&chosen.report(shard).await?, node).is_none_or(|row| row.member.address.as_str() != address) {
             let why = format!(

@@ -28,7 +28,7 @@ const PAGE_ROWS: u32 = 1_000;
 
 pub(crate) fn operator_of(client: &Client, by: &By) -> Result<Operator, Failure> {
     let by = by.by.clone().unwrap_or_else(default_by);
-    client.operator(&by).map_err(|e| connect::failure(&e))
+    Ok(client.operator(&by)?)
 }
 
 fn default_by() -> String {
@@ -42,8 +42,7 @@ fn session_id(text: &str) -> Result<SessionId, Failure> {
 }
 
 /// Says what was done, and under which revision it is on record.
-fn say_done(global: &Global, done: Result<LogIndex, CallError>, what: &str) -> Result<u8, Failure> {
-    let action = done.map_err(|e| connect::failure(&e))?;
+fn say_done(global: &Global, action: LogIndex, what: &str) -> Result<u8, Failure> {
     output::conclude(global, Brief::Action { action: action.0 }, format!("{what} (action {action})"))
 }
 
@@ -62,7 +61,7 @@ async fn say_ended(
             );
             Err(connect::failure_saying(&error, message))
         }
-        done => say_done(global, done, &format!("session {session} is ended")),
+        done => say_done(global, done?, &format!("session {session} is ended")),
     }
 }
 
@@ -87,7 +86,7 @@ enum AsOf {
 impl AsOf {
     /// What is given, or else the present.
     async fn new(client: &Client, operator: &Operator, given: &[u64]) -> Result<AsOf, Failure> {
-        let shards = shards::count(client).await?;
+        let shards = client.shards().await?;
         if !given.is_empty() && given.len() != shards as usize {
             return Err(Failure::usage(format!(
                 "--as-of needs one revision for each shard, and this cluster has {shards}; no session was \
@@ -96,9 +95,9 @@ impl AsOf {
         }
         Ok(match (shards, given) {
             (1, [revision]) => AsOf::One(LogIndex(*revision)),
-            (1, _) => AsOf::One(operator.as_of().await.map_err(|e| connect::failure(&e))?),
+            (1, _) => AsOf::One(operator.as_of().await?),
             _ => {
-                let mut cutoff = operator.cutoff().await.map_err(|e| connect::failure(&e))?;
+                let mut cutoff = operator.cutoff().await?;
                 cutoff.revisions.iter_mut().zip(given).for_each(|((_, revision), given)| revision.0 = *given);
                 AsOf::Shards(cutoff)
             }
@@ -248,7 +247,7 @@ pub(crate) async fn force_release(global: &Global, args: &ForceReleaseArgs) -> R
         "{key} is released from epoch {epoch}; the old holder is notified as soon as it can be reached, and \
          only the fence stops its writes in progress"
     );
-    say_done(global, done, &what)
+    say_done(global, done?, &what)
 }
 
 /// Whether a key is known to have no record now.
@@ -285,7 +284,7 @@ pub(crate) async fn retire(global: &Global, args: &RetireArgs) -> Result<u8, Fai
         }
         _ => {}
     }
-    let action = done.map_err(|e| connect::failure(&e))?;
+    let action = done?;
     let mut text = format!(
         "{key} has no record any more, and claims no resource; the last epoch was {epoch} (action {action})"
     );
@@ -328,7 +327,7 @@ async fn to_retire(client: &Client, key: &str, given: Option<Epoch>) -> Result<(
 /// What operators did, the oldest first. Each shard has a record, and revisions, of its own.
 pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let shards = shards::count(&client.shard(args.shards.shard.first().copied().unwrap_or_default())).await?;
+    let shards = client.shard(args.shards.shard.first().copied().unwrap_or_default()).shards().await?;
     let meant = args.shards.among(shards)?;
     if args.after > 0 && meant.len() > 1 {
         return Err(Failure::usage(
@@ -340,8 +339,7 @@ pub(crate) async fn acts(global: &Global, args: &ActsArgs) -> Result<u8, Failure
     for &shard in &meant {
         let (client, mut next) = (client.shard(shard), Some(LogIndex(args.after)));
         while let Some(after) = next {
-            let page = reads::ask!(args.how, client, actions(after, PAGE_ROWS));
-            let page = page.map_err(|e| connect::failure(&e))?;
+            let page = reads::ask!(args.how, client, actions(after, PAGE_ROWS))?;
             reads::say_how(&mut out, page.read, &mut said)?;
             next = page.rows.last().filter(|_| page.more).map(|last| last.revision);
             all.extend(page.rows.into_iter().map(|row| (shard, row)));

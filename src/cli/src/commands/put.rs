@@ -61,7 +61,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let begun = args.session.begin(&client, &args.key)?;
     let mut launch = Launch::prepare(&args.command, args.session.at_end());
     let session = match unless_ended(begun.open(), &mut signals).await? {
-        Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
+        Ok(opened) => opened?,
         Err(code) => return Ok(code),
     };
     let put = unless_ended(session.put(&args.key, value), &mut signals).await?;

@@ -48,7 +48,7 @@ pub(crate) use ask;
 /// All about one key.
 pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let answer = ask!(args.how, client, describe(&args.key)).map_err(|e| connect::failure(&e))?;
+    let answer = ask!(args.how, client, describe(&args.key))?;
     let (description, read) = (&answer.value, answer.read);
     let mut stored = Stored::read(&client, args.how, description, SLOTS_SHOWN).await?;
     let holders = async { ask!(args.how, client, recent_holders(&args.key)) };
@@ -57,7 +57,7 @@ pub(crate) async fn describe(global: &Global, args: &DescribeArgs) -> Result<u8,
         stored.holders = holders.value;
     }
     let names = names::of(ask!(args.how, client, key_actors(&args.key)).map(|answer| answer.value))?;
-    let shards = shards::count(&client).await?;
+    let shards = client.shards().await?;
     let shard = shard_of(&args.key, shards);
     let mut text = output::description_text(description, &stored, &names, read);
     if shards > 1 {
@@ -175,8 +175,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
     while let Some(rows) = listing.ask() {
         // Of a page that is looked through few rows may be left.
         let rows = if args.held || args.waiting { args.paging.page } else { rows };
-        let page = page_of_locks(&client, args, after.as_deref(), rows).await;
-        let (Page { rows, more, read }, next) = page.map_err(|e| connect::failure(&e))?;
+        let (Page { rows, more, read }, next) = page_of_locks(&client, args, after.as_deref(), rows).await?;
         let start = std::mem::replace(&mut after, next);
         let is_over = rows.last().is_some_and(|row| is_behind(&row.key, &args.prefix));
         let wanted = |row: &LockRow| {
@@ -206,7 +205,7 @@ pub(crate) async fn locks(global: &Global, args: &LocksArgs) -> Result<u8, Failu
         if most.is_none() && (!more || is_over) {
             if listing.shown == 0 && !args.prefix.is_empty() {
                 // The cluster lists locks without a prefix, and leaves out those that may not be read. This read has one.
-                ask!(args.how, client, values(&args.prefix, None, 1)).map_err(|e| connect::failure(&e))?;
+                ask!(args.how, client, values(&args.prefix, None, 1))?;
             }
             let why = match (args.waiting, args.held) {
                 _ if args.search.is_some() => {
@@ -362,7 +361,7 @@ pub(crate) async fn sessions(global: &Global, args: &SessionsArgs) -> Result<u8,
     let client = connect::client(global)?;
     let mut listing = Listing::new(global, args.paging, columns::SESSIONS);
     while let Some(rows) = listing.ask() {
-        let page = ask!(args.how, client, sessions(after, rows)).map_err(|e| connect::failure(&e))?;
+        let page = ask!(args.how, client, sessions(after, rows))?;
         let sessions: Vec<SessionId> = page.rows.iter().map(|row| row.session).collect();
         let names = names::of(ask!(args.how, client, session_actors(&sessions)))?;
         if !listing.show(
@@ -481,8 +480,7 @@ pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u
     let mut listing = Listing::new(global, args.paging, columns::RESOURCES);
     let mut after = args.after.clone();
     while let Some(rows) = listing.ask() {
-        let page = ask!(args.how, client, resources(args.conflicts, after.as_deref(), rows));
-        let page = page.map_err(|e| connect::failure(&e))?;
+        let page = ask!(args.how, client, resources(args.conflicts, after.as_deref(), rows))?;
         if !listing.show(&page, output::ResourceJson::new, output::resource_text, columns::resource)? {
             return listing
                 .say_if_none(global, &client, "a resource is listed once a lock names it with --resource")
@@ -496,7 +494,7 @@ pub(crate) async fn resources(global: &Global, args: &ResourcesArgs) -> Result<u
 /// The value of an ephemeral key: its bytes and nothing else. Ends with 1 when there is no such key.
 pub(crate) async fn get(global: &Global, args: &GetArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let answer = ask!(args.how, client, get(&args.key)).map_err(|e| connect::failure(&e))?;
+    let answer = ask!(args.how, client, get(&args.key))?;
     // On stdout stand the bytes of the value, or its one object.
     if answer.read.consistency != Consistency::Linearizable {
         remark(&output::mark_text(answer.read));
@@ -523,8 +521,7 @@ pub(crate) async fn ls(global: &Global, args: &LsArgs) -> Result<u8, Failure> {
     let mut listing = Listing::new(global, args.paging, columns::VALUES);
     let most = listing.left().unwrap_or(usize::MAX);
     let list =
-        ask!(args.how, client, list_range(&args.prefix, args.after.as_deref(), most, args.paging.page));
-    let list = list.map_err(|e| connect::failure(&e))?;
+        ask!(args.how, client, list_range(&args.prefix, args.after.as_deref(), most, args.paging.page))?;
     if !list.is_one_moment {
         remark("this list may not show one moment, because the nodes rejected a watch");
     }

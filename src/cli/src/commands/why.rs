@@ -25,7 +25,7 @@ pub(super) const FIND_A_KEY: &str = "to find a key by part of its name, run `pal
 
 pub(crate) async fn run(global: &Global, args: &DescribeArgs) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let answer = ask!(args.how, client, why(&args.key)).map_err(|e| connect::failure(&e))?;
+    let answer = ask!(args.how, client, why(&args.key))?;
     let mut notes = Vec::new();
     for step in answer.value.steps.iter().take(SHOWN_MAX).filter(|_| !global.json) {
         notes.extend(notes_on(&client, args.how, &step.key).await.into_iter().flatten());

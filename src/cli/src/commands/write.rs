@@ -57,7 +57,7 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
     let deleted = changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str());
     // The reads run while the session waits for the disks.
     let (session, warnings) = tokio::join!(opening.open(), lookalikes.of_deleted(deleted));
-    let session = session.map_err(|error| connect::failure(&error))?;
+    let session = session?;
     let mut write = session.write();
     if let Some(fence) = &fence {
         write = write.if_held(fence);

@@ -6,13 +6,7 @@ use palisade_client::{CallError, Client, ClusterLimit, Document, LimitsReport, L
 use palisade_types::shards::{all_shards, shard_of_prefix};
 
 use crate::commands::each_shard::named;
-use crate::connect;
 use crate::exit::{self, Failure};
-
-/// How many shards the cluster has.
-pub(crate) async fn count(client: &Client) -> Result<u32, Failure> {
-    client.shards().await.map_err(|e| connect::failure(&e))
-}
 
 /// Whether a node has said that there are several. It waits for none.
 pub(crate) async fn are_several(client: &Client) -> bool {
@@ -24,7 +18,7 @@ pub(crate) async fn for_prefix(client: Client, prefix: &str) -> Result<Client, F
     if shard_of_prefix(prefix, 2).is_none() {
         return Ok(client);
     }
-    Ok(shard_of_prefix(prefix, count(&client).await?).map_or(client.clone(), |shard| client.shard(shard)))
+    Ok(shard_of_prefix(prefix, client.shards().await?).map_or(client.clone(), |shard| client.shard(shard)))
 }
 
 /// Does some work for all of these at once. The results are in their order.
@@ -67,8 +61,8 @@ pub(crate) async fn limits(client: &Client) -> Result<Vec<(ShardId, LimitsReport
         async move { Ok((shard, client.limits().await?.value)) }
     };
     let all: Result<_, CallError> =
-        each(all_shards(count(client).await?).map(read)).await?.into_iter().collect();
-    all.map_err(|e| connect::failure(&e))
+        each(all_shards(client.shards().await?).map(read)).await?.into_iter().collect();
+    Ok(all?)
 }
 
 /// A warning for each limit that these shards do not agree on.

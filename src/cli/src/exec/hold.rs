@@ -151,7 +151,7 @@ pub(crate) async fn in_session<G: Granted>(
     let began = clock::now();
     let opening = wanted.session.begin(client, wanted.key)?.open();
     let session = match unless_ended(opening, signals).await? {
-        Ok(opened) => opened.map_err(|e| connect::failure(&e))?,
+        Ok(opened) => opened?,
         Err(code) => return Ok(code),
     };
     let mixture_check = MixtureCheck::start(global, client);

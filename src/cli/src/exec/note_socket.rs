@@ -108,7 +108,7 @@ impl NoteSocket {
         }
         let Some(value) = request.write else {
             return match self.in_doubt {
-                true => Ok(client.note(guard.fence().key()).await.map_err(|e| connect::failure(&e))?.value),
+                true => Ok(client.note(guard.fence().key()).await?.value),
                 false => Ok(guard.note()),
             };
         };

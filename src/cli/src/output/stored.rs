@@ -89,7 +89,7 @@ impl Stored {
         }
         if stored.is_job() {
             // A key is the first of those that begin with it. Other shards need not answer.
-            let home = client.shard(shard_of(&of.key, connect::shards::count(client).await?));
+            let home = client.shard(shard_of(&of.key, client.shards().await?));
             let page = if_supported(job_results(&home, how, &of.key, None, 1).await)?;
             stored.job = page.and_then(|mut page| page.rows.pop()).filter(|job| job.newest.key == of.key);
         }
@@ -185,10 +185,10 @@ async fn held_places(
     pool: &str,
 ) -> Result<BTreeMap<(SessionId, Epoch), u16>, Failure> {
     let (prefix, mut places) = (format!("{pool}{PLACE_MARK}"), BTreeMap::new());
-    let client = client.shard(shard_of(pool, connect::shards::count(client).await?));
+    let client = client.shard(shard_of(pool, client.shards().await?));
     let mut after = Some(prefix.clone());
     while let Some(key) = after {
-        let page = ask!(how, client, locks(Some(&key), PAGE_ROWS_MAX)).map_err(|e| connect::failure(&e))?;
+        let page = ask!(how, client, locks(Some(&key), PAGE_ROWS_MAX))?;
         places.extend(page.rows.iter().filter_map(|row| {
             let (holder, (_, place)) =
                 (row.holder.as_ref()?, place_of(&row.key).filter(|(of, _)| *of == pool)?);

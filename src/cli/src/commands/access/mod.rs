@@ -37,7 +37,7 @@ pub(crate) fn in_force(revision: LogIndex) -> String {
 /// That of shard 0, which decides.
 async fn read(global: &Global) -> Result<AccessReport, Failure> {
     let client = connect::client(global)?;
-    let report = client.access().await.map_err(|e| connect::failure(&e))?.value;
+    let report = client.access().await?.value;
     if shards::are_several(&client).await {
         warn_of_differences(&client).await?;
     }
@@ -50,7 +50,7 @@ async fn warn_of_differences(client: &Client) -> Result<(), Failure> {
         async move { (shard, Access::read(&client).await) }
     };
     let mut all = Vec::new();
-    for (shard, access) in shards::each(all_shards(shards::count(client).await?).map(read)).await? {
+    for (shard, access) in shards::each(all_shards(client.shards().await?).map(read)).await? {
         match access {
             Ok(access) => all.push((shard, access)),
             Err(error) => remark(&format!(
@@ -92,7 +92,7 @@ fn summary(global: &Global, document: &Document) -> Result<u8, Failure> {
 
 async fn apply(global: &Global, document: Document, if_revision: Option<u64>) -> Result<u8, Failure> {
     let client = connect::client(global)?;
-    let before = client.whoami().await.map_err(|e| connect::failure(&e))?.value;
+    let before = client.whoami().await?.value;
     if !document.rights(&before.caller).meet(Need::All(Verb::Access)) {
         remark(&format!(
             "warning: this policy does not give {} the `access` permission, which is needed to replace it; \
@@ -100,7 +100,7 @@ async fn apply(global: &Global, document: Document, if_revision: Option<u64>) ->
             before.caller
         ));
     }
-    let shards = shards::count(&client).await?;
+    let shards = client.shards().await?;
     let expected = if_revision.map_or(before.revision, LogIndex);
     let some = if shards > 1 { " in some shards" } else { "" };
     let retry = format!("the policy may have been applied{some}. Retry with --if-revision {expected}");
@@ -161,7 +161,7 @@ async fn test(global: &Global, args: &AccessTestArgs) -> Result<u8, Failure> {
 }
 
 async fn whoami(global: &Global) -> Result<u8, Failure> {
-    let answer = connect::client(global)?.whoami().await.map_err(|e| connect::failure(&e))?;
+    let answer = connect::client(global)?.whoami().await?;
     let AccessReport { caller, revision, .. } = answer.value;
     let names: Vec<&str> = caller.names().iter().map(|name| name.as_str()).collect();
     let from = caller.address().map(|address| address.as_str());

@@ -35,8 +35,7 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
             join_shard(&args.dir, shard, &report.charter, &voters_but(report, Some(node)), &newcomer);
         let incarnation = joined.map_err(|e| format_failure(&e))?.identity.incarnation;
         let operator = operator_of(&chosen.client(shard), &args.why.by)?;
-        let done = operator.add_member(node, incarnation, &address, &args.why.reason).await;
-        let action = done.map_err(|e| connect::failure(&e))?;
+        let action = operator.add_member(node, incarnation, &address, &args.why.reason).await?;
         let (dir, incarnation) = (dir.to_string(), incarnation.to_string());
         let json = Brief::Added { action: action.0, node: node.0, dir, incarnation };
         if chosen.count > 1 {

@@ -7,7 +7,6 @@ use palisade_types::limits::PAGE_ROWS_MAX;
 
 use super::{Listing, ask};
 use crate::args::{Global, LocksArgs};
-use crate::connect;
 use crate::exit::Failure;
 use crate::output::row::{Brief, merged};
 use crate::output::stored::{self, Role};
@@ -17,7 +16,7 @@ use crate::output::{self, columns, remark, span};
 pub(super) async fn longest(global: &Global, client: &Client, args: &LocksArgs) -> Result<u8, Failure> {
     let mut listing = Listing::new(global, args.paging, columns::AWAITED_LOCKS);
     let rows = args.paging.limit.unwrap_or(u64::MAX).min(PAGE_ROWS_MAX.into()) as u32;
-    let page = ask!(args.how, client, longest_waits(&args.prefix, rows)).map_err(|e| connect::failure(&e))?;
+    let page = ask!(args.how, client, longest_waits(&args.prefix, rows))?;
     let mut by_key: Vec<LockRow> = page.rows.iter().map(|row| row.lock.clone()).collect();
     by_key.sort_by(|a, b| a.key.cmp(&b.key));
     show(&mut listing, &page, &stored::roles_among(client, args.how, None, &by_key).await?)?;
@@ -46,7 +45,7 @@ pub(super) async fn add(
         let waited_ms = match known.get(&lock.key) {
             Some(waited_ms) => *waited_ms,
             None => {
-                let answer = ask!(args.how, client, describe(&lock.key)).map_err(|e| connect::failure(&e))?;
+                let answer = ask!(args.how, client, describe(&lock.key))?;
                 answer.value.waiters.first().map(|waiter| waiter.waited_ms)
             }
         };

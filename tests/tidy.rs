@@ -1,7 +1,7 @@
 //! The rules of the house that the compiler does not know: who may import whom, what the pure crates
 //! may not name, and how large a file may grow. ARCHITECTURE.md states them; this test refuses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -243,6 +243,114 @@ fn every_crate_imports_only_what_its_layer_may() {
         }
     }
     assert!(wrong.is_empty(), "against ARCHITECTURE.md, section \"The map\": {wrong:?}");
+}
+
+/// The crates in which no top-level module imports itself through others.
+const WITHOUT_CYCLES: &[&str] = &[
+    "net/client",
+    "net/client-core",
+    "net/dial",
+    "net/fence",
+    "net/gate",
+    "net/wire",
+    "src/os",
+    "tests/disk",
+    "tests/fuzz",
+];
+
+#[test]
+fn modules_import_in_one_direction() {
+    for dir in WITHOUT_CYCLES {
+        let (src, mut paths) = (root().join(dir).join("src"), Vec::new());
+        sources(&src, &mut paths);
+        assert!(!paths.is_empty(), "{dir} has no sources");
+        let file = |path: &PathBuf| {
+            let name = path.strip_prefix(&src).expect("a file below src").with_extension("");
+            (name.to_string_lossy().into_owned(), fs::read_to_string(path).expect("a source file"))
+        };
+        let cycles = import_cycles(paths.iter().map(file));
+        assert!(cycles.is_empty(), "in {dir}, these modules import each other: {cycles:?}");
+    }
+}
+
+#[test]
+fn a_cycle_is_found_however_its_imports_are_written() {
+    let modules = |import: &str| {
+        let files = [
+            ("lib", "pub use a::{A, Other};"),
+            ("a", "use crate::{b::B, c};"),
+            ("b/part", import),
+            ("c", ""),
+            ("d", "use crate::a::A;"),
+        ];
+        Vec::from_iter(import_cycles(files.map(|(name, text)| (name.into(), text.into()))).into_keys())
+    };
+    for import in
+        ["use crate::a::A;", "crate::A::new()", "use crate::{c::{X, Y},\n a};", "super::super::a::f()"]
+    {
+        assert_eq!(modules(import), ["a", "b"], "{import}");
+    }
+    for import in ["use crate::{c::{X, a}};", "use super::a;", "/// See [`crate::A`]."] {
+        assert!(modules(import).is_empty(), "{import}");
+    }
+}
+
+/// The top-level modules that are part of a cycle, with their imports. Each file is a path below `src`, without its
+/// extension, and a text. An item that the crate's root re-exports belongs to the module that defines it.
+fn import_cycles(files: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, BTreeSet<String>> {
+    let (mut graph, mut homes) = (BTreeMap::<String, BTreeSet<String>>::new(), BTreeMap::new());
+    for (name, text) in files {
+        let path: Vec<&str> = name.trim_end_matches("/mod").split('/').collect();
+        let code = Vec::from_iter(code_lines(&text).map(|(_, line)| line)).join(" ");
+        if name == "lib" {
+            for export in code.split(';').filter_map(|item| Some(item.split_once("use ")?.1)) {
+                let mut words = words(export).filter(|word| !["crate", "self"].contains(word));
+                let home = words.next().unwrap_or_default();
+                homes.extend(words.map(|item| (item.to_owned(), home.to_owned())));
+            }
+        } else if !path.contains(&"tests") {
+            let code = code.replace(&"super::".repeat(path.len()), "crate::");
+            let imports = code.split("crate::").skip(1).flat_map(first_segments).map(str::to_owned);
+            graph.entry(path[0].to_owned()).or_default().extend(imports);
+        }
+    }
+    let modules: BTreeSet<String> = graph.keys().cloned().collect();
+    for (own, imports) in &mut graph {
+        let module = |name| modules.get(name).or(homes.get(name)).filter(|module| *module != own).cloned();
+        *imports = imports.iter().filter_map(module).collect();
+    }
+    // Each pass drops the modules that import none of the rest, and those that none of the rest import.
+    loop {
+        let before = graph.clone();
+        graph.retain(|own, imports| {
+            imports.retain(|import| before.contains_key(import));
+            !imports.is_empty() && before.values().any(|imports| imports.contains(own))
+        });
+        if graph == before {
+            return graph;
+        }
+    }
+}
+
+fn words(code: &str) -> impl Iterator<Item = &str> {
+    code.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
+}
+
+/// The first segment of the path that `code` begins with, or of each path in a group such as `{a::{B, C}, d}`.
+fn first_segments(code: &str) -> Vec<&str> {
+    let (mut starts, mut depth) = (vec![0], 0);
+    for (at, c) in code.char_indices() {
+        match c {
+            '{' => depth += 1,
+            '}' => depth -= 1,
+            ',' if depth == 1 && !code[at + 1..].trim_start().starts_with('}') => starts.push(at),
+            _ => {}
+        }
+        if depth == 0 {
+            break;
+        }
+    }
+    starts.into_iter().filter_map(|at| words(&code[at..]).next()).collect()
 }
 
 /// Cargo unifies features over the packages that it builds. So no manifest but the simulator's may ask for `mutants`,

@@ -59,6 +59,7 @@ pub use streams::{ObserveRequest, Observer, Watch, WatchRequest};
 use crate::Queued;
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason, ShutDownError, TooLate};
+use crate::shared::Shared;
 
 pub use audit::Audit;
 pub use candidate::Candidate;
@@ -123,12 +124,12 @@ impl Client {
         let (started, start) = mpsc::channel();
         let run = move || {
             runtime.block_on(async {
-                let (client, driver) = match crate::Client::begin(config) {
+                let (shared, driver) = match Shared::new(config) {
                     Ok(begun) => begun,
                     // Whoever called has gone only if its own thread has died.
                     Err(error) => return drop(started.send(Err(error))),
                 };
-                drop(started.send(Ok(client)));
+                drop(started.send(Ok(crate::Client::of(shared))));
                 driver.run().await;
             });
         };
@@ -136,7 +137,8 @@ impl Client {
         match start.recv() {
             Ok(begun) => {
                 let inner = begun?;
-                let thread = Thread { runtime: handle, process: std::process::id(), gone: inner.gone() };
+                let thread =
+                    Thread { runtime: handle, process: std::process::id(), gone: inner.shared.gone.clone() };
                 Ok(Client { inner, thread })
             }
             Err(_) => {

@@ -7,7 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use palisade_client_core::ClaimId;
 
-use crate::lock::Guard;
+/// The name of the environment variable that lists the fences of the enclosing `palisade` commands, one per line.
+///
+/// The client reports these fences to the cluster during a long wait, so that the cluster can detect deadlocks that
+/// involve nested commands.
+pub const HOLDING_VARIABLE: &str = "PALISADE_HOLDING";
 
 thread_local! {
     /// The grants that stay held until the code that this thread is running has ended, outermost first.
@@ -26,7 +30,7 @@ pub(crate) struct Caller {
     pub(crate) id: CallerId,
     /// The grants inside which this claim was made, outermost first.
     pub(crate) enclosing: Box<[ClaimId]>,
-    has_closure: AtomicBool,
+    pub(crate) has_closure: AtomicBool,
 }
 
 impl Caller {
@@ -40,15 +44,6 @@ impl Caller {
     /// Whether the grant lasts exactly as long as a closure. Otherwise the application has a guard, and can move it.
     pub(crate) fn has_closure(&self) -> bool {
         self.has_closure.load(Ordering::Relaxed)
-    }
-}
-
-impl Guard {
-    /// Records that the application only borrows this guard, in a closure. Returns the claim to enclose that closure in.
-    pub(crate) fn lend(&self) -> Option<ClaimId> {
-        let report = self.report();
-        report.caller.has_closure.store(true, Ordering::Relaxed);
-        report.id.get().copied()
     }
 }
 

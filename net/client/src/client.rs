@@ -1,95 +1,22 @@
 //! The client: a handle to a background task that talks to the cluster.
 
 use std::convert::Infallible;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
-use palisade_client_core::{CallRequest, Query, ReadFrom, SideLinks};
+use palisade_client_core::{CallRequest, Query, ReadFrom};
 use palisade_types::reply::NodeStatus;
-use palisade_types::{LogIndex, Name, Refusal, Reply, Selector, ShardId};
-use tokio::sync::{mpsc, oneshot};
+use palisade_types::{LogIndex, Refusal, Reply, Selector, ShardId};
+use tokio::sync::oneshot;
 
-use crate::clock;
-use crate::command::{Answer, Command, Tag, Work};
+use crate::command::Work;
 use crate::config::ClientConfig;
-use crate::diagnosis::{Diagnosis, KnownCluster};
-use crate::driver::{Driver, random};
-use crate::error::{CallError, ConnectError};
-use crate::link::Dialer;
-use crate::links::{LinkCounts, Links};
-use crate::operator::Cutoffs;
+use crate::diagnosis::KnownCluster;
+use crate::error::{CallError, ConnectError, bad};
+use crate::link::LinkCounts;
 use crate::rejections::AuthenticationError;
 use crate::session::SessionBuilder;
+use crate::shared::Shared;
 use crate::watch::WatchRequest;
-
-/// What all handles share.
-pub(crate) struct Shared {
-    commands: mpsc::UnboundedSender<Command>,
-    tags: AtomicU64,
-    pub(crate) given: ClientConfig,
-    pub(crate) diagnosis: Diagnosis,
-    pub(crate) cutoffs: Cutoffs,
-    /// For connections of their own.
-    pub(crate) side_links: SideLinks,
-    pub(crate) dialer: Dialer,
-    /// The names that the last [`Client::use_credentials`] proved, which the link may not show yet. Locked during that call.
-    pub(crate) promised: AssertUnwindSafe<tokio::sync::Mutex<Vec<Name>>>,
-    /// The task is in another process: see [`crate::blocking`].
-    gone: Arc<AtomicBool>,
-}
-
-impl Shared {
-    pub(crate) fn next_tag(&self) -> Tag {
-        Tag(self.tags.fetch_add(1, Ordering::Relaxed))
-    }
-
-    pub(crate) fn send(&self, command: Command) -> Result<(), CallError> {
-        if self.gone.load(Ordering::Relaxed) {
-            return Err(CallError::Stopped);
-        }
-        self.commands.send(command).map_err(|_| CallError::Stopped)
-    }
-
-    pub(crate) fn begin(&self, work: Work) -> Result<Awaited<'_>, CallError> {
-        let tag = self.next_tag();
-        self.send(Command::Begin(tag, work)).map(|()| Awaited(self, tag))
-    }
-
-    /// Begins work, and waits for its answer as long as calls may take.
-    pub(crate) async fn ask<T>(&self, work: impl FnOnce(Answer<T>) -> Work) -> Result<T, CallError> {
-        let (reply, answer) = oneshot::channel();
-        let _awaited = self.begin(work(reply))?;
-        self.answer(answer).await
-    }
-
-    /// Waits for an answer as long as calls may take.
-    pub(crate) async fn answer<T>(
-        &self,
-        answer: oneshot::Receiver<Result<T, CallError>>,
-    ) -> Result<T, CallError> {
-        self.limit(Duration::MAX, async { answer.await.unwrap_or(Err(CallError::Stopped)) }).await
-    }
-
-    /// Waits no longer than this, and no longer than calls may take.
-    pub(crate) async fn limit<T>(
-        &self,
-        time: Duration,
-        answer: impl Future<Output = Result<T, CallError>>,
-    ) -> Result<T, CallError> {
-        let (waited, began) = (time.min(self.given.call_timeout), clock::now());
-        let unavailable = |waited| Err(self.diagnosis.unavailable(waited));
-        tokio::select! {
-            biased;
-            answer = tokio::time::timeout(waited, answer) => answer.unwrap_or_else(|_| unavailable(waited)),
-            rejected = self.diagnosis.mistaken() => match rejected {
-                Some(error) => Err(CallError::Authentication(error)),
-                None => unavailable(clock::now().since(began)),
-            },
-        }
-    }
-}
 
 /// A client for one Palisade cluster. Use it to open sessions, read state and watch for changes.
 ///
@@ -129,32 +56,13 @@ impl Client {
     /// # Panics
     /// Panics if called outside a tokio runtime.
     pub fn connect(config: ClientConfig) -> Result<Client, ConnectError> {
-        let (client, driver) = Client::begin(config)?;
+        let (shared, driver) = Shared::new(config)?;
         tokio::spawn(driver.run());
-        Ok(client)
-    }
-
-    /// The handle, and what is to run for it on a runtime, this one.
-    pub(crate) fn begin(config: ClientConfig) -> Result<(Client, Driver), ConnectError> {
-        let given = config.checked()?;
-        let (commands, orders) = mpsc::unbounded_channel();
-        let (diagnosis, dialer) = (Diagnosis::new(given.endpoints.clone()), Dialer::of(&given));
-        let side_links = given.side_links(u64::from_le_bytes(random()?));
-        let links = Links::new(&given, dialer.clone(), diagnosis.clone())?;
-        let driver = Driver::new(&given, side_links, orders, links)?;
-        let (tags, promised, gone) = (AtomicU64::new(1), AssertUnwindSafe::default(), Arc::default());
-        let cutoffs = Cutoffs::default();
-        let shared = Shared { commands, tags, given, diagnosis, cutoffs, side_links, dialer, promised, gone };
-        Ok((Client::of(Arc::new(shared)), driver))
+        Ok(Client::of(shared))
     }
 
     pub(crate) fn of(shared: Arc<Shared>) -> Client {
         Client { shared, shard: None, read: |query| CallRequest::Read { query, from: ReadFrom::Leader } }
-    }
-
-    /// Where it is told that its task is in another process.
-    pub(crate) fn gone(&self) -> Arc<AtomicBool> {
-        self.shared.gone.clone()
     }
 
     /// Waits for [`ClientConfig::call_timeout`], then returns the last connection problem as an error.
@@ -287,21 +195,10 @@ impl Client {
     }
 }
 
-/// Work that is withdrawn when this is dropped, so that it is not retried for nobody.
-pub(crate) struct Awaited<'a>(&'a Shared, Tag);
-
-impl Drop for Awaited<'_> {
-    fn drop(&mut self) {
-        let _ = self.0.send(Command::Withdraw(self.1));
-    }
-}
-
 /// A server that answers a call with something else does not speak our protocol.
 pub(crate) fn unexpected(reply: &Reply) -> CallError {
     match reply {
         Reply::Refused(refusal) => CallError::Refused(refusal.clone()),
-        _ => CallError::Refused(palisade_types::Refusal::BadRequest {
-            reason: "the node sent an unexpected reply to this request".to_owned(),
-        }),
+        _ => bad("the node sent an unexpected reply to this request".to_owned()),
     }
 }

@@ -6,13 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use palisade_client_core::{Layout, LinkError};
+use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 use tokio::sync::watch;
 
-use crate::error::{CallError, IS_FULL};
+use crate::clock;
+use crate::error::{ANSWERS_IN_HTTP, CallError, IS_FULL};
 use crate::rejections::AuthenticationError;
-use crate::{clock, link};
 
 /// The description of the cluster that a node sends to each client on connection. Returned by
 /// [`crate::Client::known_cluster`].
@@ -94,8 +95,8 @@ impl Diagnosis {
 
     /// Remembers how a link has ended.
     pub(crate) fn note_end(&self, shard: ShardId, endpoint: &str, error: &io::Error) {
-        self.note(Some(shard), link::describe(endpoint, error));
-        if !link::is_http(error) {
+        self.note(Some(shard), describe(endpoint, error));
+        if !error.get_ref().is_some_and(|cause| cause.is::<Http>()) {
             return;
         }
         let mut notes = self.lock();
@@ -198,5 +199,32 @@ impl Diagnosis {
             (Some(shard), problem) => format!("shard {shard}: {problem}"),
             (None, problem) => problem,
         }
+    }
+}
+
+/// A web server has answered. Holds a hint at the port that is probably meant.
+#[derive(Debug, thiserror::Error)]
+#[error("{ANSWERS_IN_HTTP}{0}")]
+pub(crate) struct Http(String);
+
+impl Http {
+    pub(crate) fn at(endpoint: &str) -> Http {
+        let hint = endpoint.rsplit_once(':').and_then(|(host, port)| {
+            let port = port.parse::<u16>().ok()?.checked_sub(ADMIN_PORT_OFFSET).filter(|port| *port > 0)?;
+            Some(format!(
+                "; hint: use the node's `listen` port, which is {host}:{port} if this is the admin port"
+            ))
+        });
+        Http(hint.unwrap_or_default())
+    }
+}
+
+/// Says why the link to an endpoint has ended.
+pub(crate) fn describe(endpoint: &str, end: &io::Error) -> String {
+    match AuthenticationError::of_end(endpoint, end) {
+        Some(error) => error.to_string(),
+        // The words of rustls for this point to its manual.
+        None if end.kind() == io::ErrorKind::UnexpectedEof => format!("{endpoint}: {}", end.kind()),
+        None => format!("{endpoint}: {end}"),
     }
 }

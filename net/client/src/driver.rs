@@ -16,7 +16,6 @@ use palisade_client_core::{
     CallId, ClaimId, Conflict, Event, Layout, Router, SessionHandle, SideLinks, WriteId, WriteSpec,
 };
 use palisade_types::{Refusal, Reply, Time};
-use rustix::rand::{GetRandomFlags, getrandom};
 use tokio::sync::mpsc;
 
 use crate::claim::Report;
@@ -25,6 +24,7 @@ use crate::command::{Answer, Command, DrainSender, HolderWrite, Opened, Tag, Wor
 use crate::config::ClientConfig;
 use crate::error::{CallError, ConnectError, LostReason};
 use crate::links::{Links, Notice};
+use crate::random::random;
 use crate::throttle::Throttle;
 use claims::ClaimEntry;
 use explain::Explanations;
@@ -310,18 +310,4 @@ impl Driver {
             Event::ClaimLost { claim, reason } => self.claim_lost(claim, reason),
         }
     }
-}
-
-/// Random bytes of the kernel.
-pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    let mut filled = 0;
-    while filled < N {
-        match getrandom(&mut bytes[filled..], GetRandomFlags::empty()) {
-            Ok(n) => filled += n,
-            Err(rustix::io::Errno::INTR) => (),
-            Err(e) => return Err(e.into()),
-        }
-    }
-    Ok(bytes)
 }

@@ -8,10 +8,10 @@ pub use palisade_client_core::Leader;
 use palisade_wire::Wait;
 
 use crate::command::HolderWrite;
-use crate::error::{AcquireError, CallError};
-use crate::lock::{Guard, Queued, Request, waiting_methods};
+use crate::error::{AcquireError, CallError, value};
+use crate::guard::Guard;
+use crate::lock::{Queued, Request, waiting_methods};
 use crate::session::Session;
-use crate::values::value;
 
 /// A request to become the leader of an election. Created by [`Session::campaign`].
 ///
@@ -96,7 +96,7 @@ impl Leadership {
     /// Returns [`CallError::SessionLost`] if the leadership has ended, [`CallError::Refused`] if the value is too long,
     /// and [`CallError::Unavailable`] during an outage.
     pub async fn proclaim(&self, said: impl AsRef<[u8]>) -> Result<(), CallError> {
-        let value = value(said.as_ref()).map_err(CallError::Refused)?;
+        let value = value(said.as_ref())?;
         self.guard.write_as_holder(HolderWrite::Proclaim(value)).await
     }
 

@@ -4,9 +4,11 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use palisade_client_core as core;
+use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::time::Span;
 use palisade_types::{
     Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
+    Value,
 };
 
 use crate::rejections::AuthenticationError;
@@ -170,6 +172,18 @@ pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
     Name::new(text).map_err(|error| CallError::Name { what, error })
 }
 
+/// Checks a value that a caller gives.
+pub(crate) fn value(bytes: &[u8]) -> Result<Value, CallError> {
+    match bytes.len() {
+        ..=VALUE_BYTES_MAX => Ok(bytes.into()),
+        n => Err(bad(format!("a value can be at most {VALUE_BYTES_MAX} bytes, but this value is {n} bytes"))),
+    }
+}
+
+pub(crate) fn bad(reason: String) -> CallError {
+    CallError::Refused(Refusal::BadRequest { reason })
+}
+
 impl CallError {
     /// Returns `true` if the client lacks a permission. To fix this, change the access policy or use another identity.
     /// Credentials that are rejected outright cause [`CallError::Authentication`] instead.
@@ -246,10 +260,7 @@ impl ShutDownError {
 /// The error returned when [`crate::Guard::protect`] does not start the work, because too little of the lease is left.
 /// Retry after the next renewal, unless [`TooLate::is_final`] returns `true`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "cannot start work that needs {needs:?} with {left:?} of the lease left{}",
-    crate::protect::Why(lost)
-)]
+#[error("cannot start work that needs {needs:?} with {left:?} of the lease left{}", why_too_late(lost))]
 pub struct TooLate {
     /// The time that the work needs. If it is close to the TTL, split the work or raise the TTL.
     pub needs: Duration,
@@ -257,6 +268,13 @@ pub struct TooLate {
     pub left: Duration,
     /// The reason why the lock was lost, if it was. In that case, acquire the lock again.
     pub lost: Option<LostReason>,
+}
+
+fn why_too_late(lost: &Option<LostReason>) -> String {
+    match lost {
+        Some(reason) => format!(", because the lock is lost: {reason}"),
+        None => "; hint: retry after the next renewal, or use a longer TTL".to_owned(),
+    }
 }
 
 impl TooLate {
@@ -351,24 +369,6 @@ impl AcquireError {
             AcquireError::Held { .. } | AcquireError::TimedOut | AcquireError::Taken => false,
             AcquireError::Call(e) => e.is_final(),
         }
-    }
-}
-
-/// The error returned by [`crate::Guard::downgrade`]. Take the guard out of the error to keep the lock.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot downgrade the lock: {error}")]
-pub struct NotDowngraded {
-    /// The guard, if the lock is still held in its previous mode.
-    pub guard: Option<Box<crate::Guard>>,
-    /// The reason why the downgrade failed.
-    #[source]
-    pub error: CallError,
-}
-
-impl NotDowngraded {
-    /// Returns `true` if a retry cannot succeed, because the guard is gone or the error is final.
-    pub fn is_final(&self) -> bool {
-        self.guard.is_none() || self.error.is_final()
     }
 }
 

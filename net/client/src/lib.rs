@@ -67,61 +67,77 @@
 
 #![warn(missing_docs)]
 
+// The modules are in layers, from the bottom up. No module imports from a later layer.
+
+// Plain data, errors and settings.
+mod clock;
+mod config;
+mod credentials;
+mod cutoffs;
+mod diagnosis;
+mod error;
+mod pin;
+mod random;
+mod rejections;
+mod schedule;
+mod throttle;
+
+// The commands that handles send to the background task, and the state that the task reports back.
+mod caller;
+mod claim;
+mod command;
+
+// The background task and its connections.
+mod driver;
+mod link;
+mod links;
+
+// The handles: sessions, guards, watches, and the requests that create them.
+mod election;
+mod guard;
+mod lock;
+mod notes;
+mod once;
+mod pool;
+mod reentry;
+mod renewals;
+mod session;
+mod set;
+mod shared;
+mod shutdown;
+mod values;
+mod watch;
+
+// `Client`, and everything that reads through it.
 mod access;
 mod audit;
 mod backup;
-pub mod blocking;
-mod caller;
 mod candidate;
-mod claim;
 mod client;
-mod clock;
-mod command;
-mod config;
-mod credentials;
-mod diagnosis;
-mod driver;
-mod election;
-mod error;
 mod history;
 mod limits;
-mod link;
-mod links;
 mod listing;
-mod lock;
 mod locked;
-mod max_hold;
-mod notes;
 mod observe;
-mod once;
 mod operator;
-mod pin;
-mod pool;
-mod protect;
 mod readers;
 mod reads;
-mod reentry;
-mod rejections;
-mod renewals;
 mod scatter;
-mod schedule;
 mod search;
-mod session;
-mod set;
 mod shards;
-mod shutdown;
 mod switch;
+mod waits;
+mod write;
+
+// The other fronts: for threads, for tests and for the proxy.
+pub mod blocking;
 pub mod testing;
-mod throttle;
 #[doc(hidden)]
 pub mod upstream;
-mod values;
-mod waits;
-mod watch;
-mod write;
 
 pub use audit::{Audit, AuditCursor, AuditCursorError, AuditError};
 pub use backup::{Backup, BackupPiece};
+pub use caller::HOLDING_VARIABLE;
 pub use candidate::{Canceller, Candidate, LeadError};
 pub use client::Client;
 pub use config::ClientConfig;
@@ -129,13 +145,13 @@ pub use credentials::{CredentialFiles, Credentials};
 pub use diagnosis::KnownCluster;
 pub use election::{CampaignRequest, Leader, Leadership};
 pub use error::{
-    AcquireError, CallError, ConnectError, LostReason, NotDowngraded, ReportError, ShutDownError, TooLate,
-    UnavailableCause,
+    AcquireError, CallError, ConnectError, LostReason, ReportError, ShutDownError, TooLate, UnavailableCause,
 };
+pub use guard::{Guard, NotDowngraded};
 pub use history::History;
-pub use links::LinkCounts;
+pub use link::LinkCounts;
 pub use listing::KeyList;
-pub use lock::{AdvisoryRequest, FencedRequest, Guard, Queued};
+pub use lock::{AdvisoryRequest, FencedRequest, Queued};
 pub use locked::LockedError;
 pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observer};
 pub use once::{JobRequest, Once, OnceError, Run, Turn};
@@ -181,9 +197,3 @@ pub use set::{SetError, SetGuard, SetRequest};
 pub use shutdown::Termination;
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};
 pub use write::{WriteError, WriteRequest};
-
-/// The name of the environment variable that lists the fences of the enclosing `palisade` commands, one per line.
-///
-/// The client reports these fences to the cluster during a long wait, so that the cluster can detect deadlocks that
-/// involve nested commands.
-pub const HOLDING_VARIABLE: &str = "PALISADE_HOLDING";

@@ -4,8 +4,7 @@ use palisade_client_core::CallRequest;
 use palisade_types::{LimitChanges, LogIndex};
 
 use crate::client::Client;
-use crate::error::CallError;
-use crate::scatter::bad;
+use crate::error::{CallError, bad};
 
 impl Client {
     /// Changes the cluster's limits, and returns their new revision.

@@ -7,13 +7,13 @@ mod socket;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use palisade_client_core::{LinkId, Relay};
 use palisade_tls::{Cause, STANDBY_PROTOCOL, Side, explain_io};
 use palisade_types::ClusterId;
-use palisade_types::address::ADMIN_PORT_OFFSET;
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -21,8 +21,7 @@ use tokio::task::AbortHandle;
 
 use crate::config::ClientConfig;
 use crate::credentials::{Credentials, Identity, Loaded};
-use crate::error::ANSWERS_IN_HTTP;
-use crate::links::Tally;
+use crate::diagnosis::Http;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 use handshake::{await_turn, greet, protect, secure};
 use socket::{Socket, Stream};
@@ -41,6 +40,37 @@ pub(crate) enum LinkEvent {
     Made(LinkId, Box<dyn Stream>),
     /// The link could not be made, or cannot go on. Always the last event.
     Down(LinkId, io::Error),
+}
+
+/// Connection statistics of a client and all its watches. Returned by [`crate::Client::link_counts`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkCounts {
+    /// The number of connection attempts, including failed attempts.
+    pub dials: u64,
+    /// The number of connections on which a node answered the client's hello. With TLS, each required a TLS handshake.
+    pub handshakes: u64,
+    /// The number of standby connections that are open now.
+    pub standbys: u64,
+}
+
+/// [`LinkCounts`], as they are counted.
+#[derive(Default)]
+pub(crate) struct Tally {
+    pub(crate) dials: AtomicU64,
+    pub(crate) handshakes: AtomicU64,
+    pub(crate) standbys: AtomicU64,
+}
+
+impl Tally {
+    pub(crate) fn read(&self) -> LinkCounts {
+        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        LinkCounts {
+            dials: read(&self.dials),
+            handshakes: read(&self.handshakes),
+            standbys: read(&self.standbys),
+        }
+    }
 }
 
 /// How links are made. Clones share the credentials and the counts.
@@ -194,41 +224,6 @@ impl Drop for Link {
 }
 
 enum Never {}
-
-/// Who answers is a web server.
-#[derive(Debug, thiserror::Error)]
-#[error("{}{}", ANSWERS_IN_HTTP, instead.as_deref().unwrap_or_default())]
-struct Http {
-    /// What to say of the port that is probably meant.
-    instead: Option<String>,
-}
-
-impl Http {
-    fn at(endpoint: &str) -> Http {
-        let own = endpoint.rsplit_once(':').and_then(|(host, port)| {
-            let port = port.parse::<u16>().ok()?.checked_sub(ADMIN_PORT_OFFSET).filter(|port| *port > 0)?;
-            Some(format!(
-                "; hint: use the node's `listen` port, which is {host}:{port} if this is the admin port"
-            ))
-        });
-        Http { instead: own }
-    }
-}
-
-/// Whether a link has ended because a web server answered.
-pub(crate) fn is_http(end: &io::Error) -> bool {
-    end.get_ref().is_some_and(|cause| cause.is::<Http>())
-}
-
-/// Says why the link to an endpoint has ended.
-pub(crate) fn describe(endpoint: &str, end: &io::Error) -> String {
-    match AuthenticationError::of_end(endpoint, end) {
-        Some(error) => error.to_string(),
-        // The words of rustls for this point to its manual.
-        None if end.kind() == io::ErrorKind::UnexpectedEof => format!("{endpoint}: {}", end.kind()),
-        None => format!("{endpoint}: {end}"),
-    }
-}
 
 async fn make(
     link: LinkId,

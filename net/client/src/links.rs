@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use palisade_client_core::{Driven, Input, LinkError, LinkId, LinkRole, Output, Relay};
@@ -17,44 +17,13 @@ use tokio::sync::mpsc;
 use crate::clock::{self, Alarm};
 use crate::config::ClientConfig;
 use crate::diagnosis::Diagnosis;
-use crate::link::{Dialer, Link, LinkEvent};
+use crate::link::{Dialer, Link, LinkEvent, Tally};
 use crate::rejections::{AuthenticationError, Rejections};
 
 /// Bytes read from a link at a time. The room lies on the stack, because most links are idle.
 const READ_BYTES: usize = 16 * 1024;
 /// Events of the links' tasks that may wait.
 const EVENTS_MAX: usize = 16;
-
-/// Connection statistics of a client and all its watches. Returned by [`crate::Client::link_counts`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LinkCounts {
-    /// The number of connection attempts, including failed attempts.
-    pub dials: u64,
-    /// The number of connections on which a node answered the client's hello. With TLS, each required a TLS handshake.
-    pub handshakes: u64,
-    /// The number of standby connections that are open now.
-    pub standbys: u64,
-}
-
-/// [`LinkCounts`], as they are counted.
-#[derive(Default)]
-pub(crate) struct Tally {
-    dials: AtomicU64,
-    handshakes: AtomicU64,
-    standbys: AtomicU64,
-}
-
-impl Tally {
-    pub(crate) fn read(&self) -> LinkCounts {
-        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        LinkCounts {
-            dials: read(&self.dials),
-            handshakes: read(&self.handshakes),
-            standbys: read(&self.standbys),
-        }
-    }
-}
 
 /// Counts a standby while it lives.
 struct Counted(Arc<Tally>);

@@ -5,7 +5,8 @@ use std::pin::pin;
 use crate::caller::enclose_async;
 use crate::client::Client;
 use crate::error::{AcquireError, CallError, LostReason};
-use crate::lock::{AdvisoryRequest, FencedRequest, Guard};
+use crate::guard::Guard;
+use crate::lock::{AdvisoryRequest, FencedRequest};
 
 /// The error returned by [`FencedRequest::locked`]. Match on it to learn whether the work ran.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

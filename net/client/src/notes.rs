@@ -6,9 +6,8 @@ use palisade_types::{Note, Refusal};
 use tokio::sync::oneshot;
 
 use crate::command::{HolderWrite, Work};
-use crate::error::{CallError, LostReason};
-use crate::lock::Guard;
-use crate::values::value;
+use crate::error::{CallError, LostReason, value};
+use crate::guard::Guard;
 
 impl Guard {
     /// Returns the key's note, as received with the grant or as last written through this guard. Use it to continue
@@ -47,7 +46,7 @@ impl Guard {
     ///   if a limit is reached, or with `NotYet` while a node runs an older release.
     /// - [`CallError::Unavailable`] during an outage.
     pub async fn set_note(&self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
-        let value = value(note.as_ref()).map_err(CallError::Refused)?;
+        let value = value(note.as_ref())?;
         self.write_as_holder(HolderWrite::Note { value: value.clone(), release: false }).await?;
         let note = (!value.is_empty()).then(|| Note { value, epoch: self.fence().epoch() });
         *self.note.lock().unwrap_or_else(PoisonError::into_inner) = note;
@@ -60,7 +59,7 @@ impl Guard {
     /// Fails for the same reasons as [`Guard::set_note`]. After an error, the lock is still released, as if the guard
     /// were dropped.
     pub async fn release_with_note(self, note: impl AsRef<[u8]>) -> Result<(), CallError> {
-        let value = value(note.as_ref()).map_err(CallError::Refused)?;
+        let value = value(note.as_ref())?;
         self.write_as_holder(HolderWrite::Note { value, release: true }).await
     }
 

@@ -10,11 +10,12 @@ use palisade_types::{Class, Refusal, RunState, SlotRun};
 use palisade_wire::Wait;
 
 use crate::caller::enclose_async;
+use crate::clock;
 use crate::command::{ClaimSpec, HolderWrite};
 use crate::error::{AcquireError, CallError, LostReason, name};
-use crate::lock::{Claimed, Guard, Queued, Request, wait_of, waiting_methods};
+use crate::guard::Guard;
+use crate::lock::{Claimed, Queued, Request, check_max_hold, wait_of, waiting_methods};
 use crate::session::Session;
-use crate::{clock, max_hold};
 
 const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
@@ -150,7 +151,7 @@ impl JobRequest {
     /// paused](AcquireError::is_paused). Also fails for the same reasons as [`crate::FencedRequest::acquire`].
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest(mut request, mut slot) = self;
-        max_hold::check(request.max_hold)?;
+        check_max_hold(request.max_hold)?;
         let no_tries =
             || CallError::Refused(Refusal::BadRequest { reason: "`tries` must be at least 1".into() });
         let most = NonZeroU16::new(slot.tries).ok_or_else(no_tries)?;

@@ -9,10 +9,10 @@ use palisade_types::{
     Epoch, Incarnation, LogIndex, Name, NodeId, OperatorAct, Refusal, SessionId, ShardId, Term, shard_of,
 };
 
-pub(crate) use self::owners::Cutoffs;
 pub use self::owners::OwnerReport;
 use crate::client::Client;
 use crate::error::{CallError, name};
+use crate::pool::size;
 use crate::scatter::all_of;
 
 /// How many terms an order to hand over goes after.
@@ -64,6 +64,22 @@ impl Client {
     /// Returns [`CallError::Name`] if `by` is not a valid name.
     pub fn operator(&self, by: &str) -> Result<Operator, CallError> {
         Ok(Operator { client: self.clone(), by: name("by", by)? })
+    }
+
+    /// Changes the size of a pool, and returns the revision of the change.
+    ///
+    /// The client needs the `operate` permission. If the pool shrinks, holders of the removed places keep them until
+    /// their grants end.
+    ///
+    /// `from` must be the current size. This check prevents a delayed retry from undoing a newer change. If the pool
+    /// already has the size `to`, the call succeeds.
+    ///
+    /// # Errors
+    /// Returns [`CallError::Refused`] with `BadRequest` if the key is not a pool or its size is not `from`. Also fails
+    /// for the same reasons as [`Client::note`].
+    pub async fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<LogIndex, CallError> {
+        let request = CallRequest::ResizePool { key: name("key", key)?, from: size(from)?, to: size(to)? };
+        self.operate(request).await
     }
 }
 

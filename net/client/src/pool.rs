@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use crate::scatter::bad;
-use palisade_client_core::{AcquireSpec, CallRequest};
-use palisade_types::{LogIndex, Mode, PoolSize};
+use palisade_client_core::{AcquireSpec, CallRequest, Query};
+use palisade_types::{Mode, Name, PoolSize, Reply};
 
-use crate::client::Client;
-use crate::command::ClaimSpec;
-use crate::error::{AcquireError, CallError, name};
-use crate::lock::{Claimed, Request};
-use crate::readers::StaleReader;
+use crate::command::{ClaimSpec, Work};
+use crate::error::{AcquireError, CallError, bad};
+use crate::shared::Shared;
 
 /// How long the answer to a claim waits for the size of a pool that has only just been created.
 const SIZE_WAIT: Duration = Duration::from_secs(1);
@@ -23,20 +20,25 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    pub(crate) async fn claim(
-        self,
-        request: &mut Request,
-        spec: AcquireSpec,
-    ) -> Result<Claimed, AcquireError> {
+    pub(crate) fn spec(&self, spec: AcquireSpec) -> Result<ClaimSpec, CallError> {
         let size = size(self.size)?;
         if spec.mode == Mode::Shared {
-            return Err(bad("a place in a pool cannot be shared".to_owned()).into());
+            return Err(bad("a place in a pool cannot be shared".to_owned()));
         }
-        let (reader, key) = (Client::of(request.handle.shared.clone()).read_stale(), spec.key.clone());
+        Ok(ClaimSpec::Place(spec, size))
+    }
+
+    /// Waits for the claim, and meanwhile compares the requested size with the size of the pool.
+    pub(crate) async fn compare_during<T>(
+        self,
+        claim: impl Future<Output = Result<T, AcquireError>>,
+        shared: &Shared,
+        key: Name,
+    ) -> Result<T, AcquireError> {
         let mut uncompared = Some(self);
         // A stale read needs no quorum, so its answer comes before that of the claim.
         let compare = async {
-            if let Some(has) = size_of_pool(&reader, &key).await
+            if let Some(has) = size_of_pool(shared, &key).await
                 && let Some(place) = uncompared.take()
             {
                 place.compare(&key, has);
@@ -46,12 +48,12 @@ impl Place {
         let claimed = tokio::select! {
             biased;
             never = compare => never,
-            claimed = request.claim(ClaimSpec::Place(spec, size)) => claimed,
+            claimed = claim => claimed,
         };
         // There was no pool. Another caller may have created it just before this claim arrived.
         if let (Some(place), Ok(_) | Err(AcquireError::Held { .. } | AcquireError::TimedOut)) =
             (uncompared, &claimed)
-            && let Ok(Some(has)) = tokio::time::timeout(SIZE_WAIT, size_of_pool(&reader, &key)).await
+            && let Ok(Some(has)) = tokio::time::timeout(SIZE_WAIT, size_of_pool(shared, &key)).await
         {
             place.compare(&key, has);
         }
@@ -67,30 +69,16 @@ impl Place {
     }
 }
 
-async fn size_of_pool(reader: &StaleReader, key: &str) -> Option<u16> {
-    Some(reader.pool(key).await.ok()?.value?.size)
+async fn size_of_pool(shared: &Shared, key: &Name) -> Option<u16> {
+    let request = Box::new(CallRequest::ReadStale { query: Query::Pool { key: key.clone() } });
+    match shared.ask(|reply| Work::Call { shard: None, request, reply }).await {
+        Ok(Reply::Pools { rows, .. }) => rows.last().map(|row| row.size),
+        _ => None,
+    }
 }
 
-fn size(places: u16) -> Result<PoolSize, CallError> {
+pub(crate) fn size(places: u16) -> Result<PoolSize, CallError> {
     PoolSize::new(places).ok_or_else(|| {
         bad(format!("invalid pool size {places}: a pool can have 1 to {} places", PoolSize::MAX.get()))
     })
-}
-
-impl Client {
-    /// Changes the size of a pool, and returns the revision of the change.
-    ///
-    /// The client needs the `operate` permission. If the pool shrinks, holders of the removed places keep them until
-    /// their grants end.
-    ///
-    /// `from` must be the current size. This check prevents a delayed retry from undoing a newer change. If the pool
-    /// already has the size `to`, the call succeeds.
-    ///
-    /// # Errors
-    /// Returns [`CallError::Refused`] with `BadRequest` if the key is not a pool or its size is not `from`. Also fails
-    /// for the same reasons as [`Client::note`].
-    pub async fn resize_pool(&self, key: &str, from: u16, to: u16) -> Result<LogIndex, CallError> {
-        let request = CallRequest::ResizePool { key: name("key", key)?, from: size(from)?, to: size(to)? };
-        self.operate(request).await
-    }
 }

@@ -6,9 +6,9 @@ use std::sync::{Arc, Weak};
 
 use palisade_types::Mode;
 
-use crate::error::{AcquireError, CallError};
-use crate::lock::{AdvisoryRequest, FencedRequest, Guard, Request};
-use crate::scatter::bad;
+use crate::error::{AcquireError, CallError, bad};
+use crate::guard::Guard;
+use crate::lock::{AdvisoryRequest, FencedRequest, Request};
 
 /// The identity of a caller for reentrant locking. A holder can acquire a key again while it already holds that key.
 /// Pass the holder to every function that takes the lock.

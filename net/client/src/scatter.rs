@@ -10,7 +10,7 @@ use palisade_types::shards::all_shards;
 use palisade_types::{Refusal, Reply, ShardId};
 
 use crate::client::{Client, unexpected};
-use crate::error::CallError;
+use crate::error::{CallError, bad};
 
 /// How often a shard is given the setting of shard 0 while others change it too.
 const COPIES_TRIED: u32 = 5;
@@ -21,10 +21,6 @@ pub(crate) async fn all_of<T>(
     work: Vec<impl Future<Output = Result<T, CallError>>>,
 ) -> Result<Vec<T>, CallError> {
     join_all(work).await.into_iter().collect()
-}
-
-pub(crate) fn bad(reason: String) -> CallError {
-    CallError::Refused(Refusal::BadRequest { reason })
 }
 
 fn means_one_log(shards: u32) -> CallError {

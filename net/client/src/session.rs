@@ -7,11 +7,10 @@ use palisade_client_core::{Home, SessionSpec};
 use palisade_types::{Name, SessionId, ShardId};
 use tokio::sync::oneshot;
 
-use crate::client::Shared;
 use crate::command::{Command, Lease, LostReceiver, Opened, Tag};
 use crate::error::{CallError, LostReason, name};
-use crate::lock::{AdvisoryRequest, FencedRequest};
 use crate::renewals::Renewals;
+use crate::shared::Shared;
 
 /// A builder that sets a session's TTL and tags. Created by [`crate::Client::session`].
 #[derive(Clone)]
@@ -133,6 +132,12 @@ impl Handle {
         }
     }
 
+    pub(crate) async fn close(&self) -> Result<(), CallError> {
+        let (reply, answer) = oneshot::channel();
+        self.shared.send(Command::Close { tag: self.tag, reply: Some(reply) })?;
+        self.shared.answer(answer).await
+    }
+
     /// Sleeps, unless the session is lost first.
     pub(crate) async fn rest(&self, time: Duration) -> Result<(), CallError> {
         tokio::time::timeout(time, self.lost())
@@ -224,17 +229,6 @@ impl Session {
         Renewals::of(self.handle.lease.clone())
     }
 
-    /// Prepares a fenced lock on `key` that protects `resource`. Use it when two writers would corrupt data.
-    /// Send [`crate::Guard::fence`] with every write, and have the resource check it.
-    pub fn fenced(&self, key: impl Into<String>, resource: impl Into<String>) -> FencedRequest {
-        FencedRequest::new(self.handle.clone(), key.into(), resource.into())
-    }
-
-    /// Prepares an advisory lock on `key`. Use it when running twice would waste work but corrupt nothing.
-    pub fn advisory(&self, key: impl Into<String>) -> AdvisoryRequest {
-        AdvisoryRequest::new(self.handle.clone(), key.into())
-    }
-
     /// Closes the session, which releases all its locks and cancels all its waits. Any remaining guards are lost.
     ///
     /// Await this call before the program exits, so that other clients do not have to wait for the TTL. Dropping the
@@ -245,8 +239,6 @@ impl Session {
     ///   session, and otherwise the session expires.
     /// - [`CallError::SessionLost`] if the session was already lost.
     pub async fn close(self) -> Result<(), CallError> {
-        let (reply, answer) = oneshot::channel();
-        self.handle.shared.send(Command::Close { tag: self.handle.tag, reply: Some(reply) })?;
-        self.handle.shared.answer(answer).await
+        self.handle.close().await
     }
 }

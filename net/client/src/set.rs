@@ -17,11 +17,12 @@ use palisade_types::{Class, Fence, Mode, Time};
 use palisade_wire::Wait;
 
 use crate::caller::enclose_async;
+use crate::clock;
 use crate::error::{AcquireError, CallError, LostReason};
-use crate::lock::{Guard, Request, wait_of};
+use crate::guard::Guard;
+use crate::lock::{Request, check_max_hold, wait_of};
 use crate::reentry::{self, Grants, Holder, Level};
 use crate::session::{Handle, Session};
-use crate::{clock, max_hold};
 
 /// The most keys of [`Session::lock_all`], in every client.
 const LOCK_ALL_MAX: usize = 64;
@@ -330,7 +331,7 @@ impl SetRequest {
             let key = || request.key.clone();
             request
                 .spec()
-                .and(max_hold::check(self.max_hold))
+                .and(check_max_hold(self.max_hold))
                 .map_err(|e: CallError| SetError::Acquire { key: key(), error: e.into() })?;
         }
         Ok(())

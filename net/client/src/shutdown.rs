@@ -152,7 +152,7 @@ async fn shut_down(handle: &Handle, within: Duration) -> Result<(), ShutDownErro
         return Err(ShutDownError::GuardsRemain { left, gone_within: handle.opened().gone_within });
     };
     match over {
-        None => close(handle).await,
+        None => Ok(handle.shared.limit(CLOSE_WITHIN, handle.close()).await?),
         Some(LostReason::Closed) => Ok(()),
         Some(LostReason::Stopped) => Err(CallError::Stopped.into()),
         Some(reason) => Err(CallError::SessionLost(reason).into()),
@@ -166,10 +166,4 @@ fn before(handle: &Handle) -> Result<(), ShutDownError> {
         Some(LostReason::Stopped) | None => Err(CallError::Stopped.into()),
         Some(reason) => Err(CallError::SessionLost(reason).into()),
     }
-}
-
-async fn close(handle: &Handle) -> Result<(), ShutDownError> {
-    let (reply, answer) = oneshot::channel();
-    handle.shared.send(Command::Close { tag: handle.tag, reply: Some(reply) })?;
-    Ok(handle.shared.limit(CLOSE_WITHIN, handle.shared.answer(answer)).await?)
 }

@@ -35,7 +35,7 @@ impl Client {
     /// of its authenticated names. Also fails for the same reasons as [`Client::whoami`]. After an error, the client
     /// keeps its old credentials.
     pub async fn use_credentials(&self, credentials: Credentials) -> Result<(), CallError> {
-        if self.gone().load(Ordering::Relaxed) {
+        if self.shared.gone.load(Ordering::Relaxed) {
             return Err(CallError::Stopped);
         }
         let mut promised = self.shared.promised.lock().await;

@@ -2,11 +2,9 @@
 //! configuration of a running process.
 
 use palisade_client_core::WriteSpec;
-use palisade_types::limits::VALUE_BYTES_MAX;
-use palisade_types::{Refusal, Value};
 
 use crate::command::Work;
-use crate::error::{CallError, name};
+use crate::error::{self, CallError, name};
 use crate::session::Session;
 
 impl Session {
@@ -37,7 +35,7 @@ impl Session {
     /// - [`CallError::Unavailable`] during an outage.
     /// - [`CallError::Name`] if the key is not a valid name.
     pub async fn put(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), CallError> {
-        let (key, value) = (name("key", key)?, self::value(value.as_ref()).map_err(CallError::Refused)?);
+        let (key, value) = (name("key", key)?, error::value(value.as_ref())?);
         self.write_ephemeral(WriteSpec::Put { key, value }).await
     }
 
@@ -55,14 +53,4 @@ impl Session {
         let result = self.handle.shared.ask(|reply| Work::Write { session, spec, reply }).await;
         result.map_err(|error| self.handle.explain(error))
     }
-}
-
-/// The value that a caller gives.
-pub(crate) fn value(bytes: &[u8]) -> Result<Value, Refusal> {
-    if bytes.len() <= VALUE_BYTES_MAX {
-        return Ok(bytes.into());
-    }
-    let reason =
-        format!("a value can be at most {VALUE_BYTES_MAX} bytes, but this value is {} bytes", bytes.len());
-    Err(Refusal::BadRequest { reason })
 }

@@ -15,11 +15,11 @@ use palisade_types::{Actor, Cursor, Refusal, Selector, ShardId, Time};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use crate::client::Shared;
 use crate::clock;
-use crate::driver::random;
 use crate::links::{Links, Notice};
+use crate::random::random;
 use crate::rejections::AuthenticationError;
+use crate::shared::Shared;
 
 /// Items that may wait for the application.
 const QUEUE: usize = 256;

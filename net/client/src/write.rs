@@ -8,9 +8,9 @@ use palisade_types::{Fence, LogIndex, Refusal, Value};
 
 use crate::client::Client;
 use crate::command::Work;
-use crate::driver::random;
 use crate::error::{CallError, LostReason};
-use crate::lock::Guard;
+use crate::guard::Guard;
+use crate::random::random;
 use crate::session::{Handle, Session};
 
 /// The pause of [`WriteRequest::update`] after a conflict grows to at most this.

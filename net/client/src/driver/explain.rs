@@ -11,7 +11,7 @@ use palisade_types::{Fence, Time};
 
 use super::claims::ClaimEntry;
 use super::{Driver, Map};
-use crate::caller::CallerId;
+use crate::caller::{CallerId, HOLDING_VARIABLE};
 
 /// A shorter wait is not explained, so that ordinary contention costs no request.
 const AFTER: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(super) struct Explanations {
 
 impl Explanations {
     pub(super) fn new(parents: Vec<String>) -> Explanations {
-        let fences = std::env::var(crate::HOLDING_VARIABLE).unwrap_or_default();
+        let fences = std::env::var(HOLDING_VARIABLE).unwrap_or_default();
         let fences = fences.lines().rev().filter_map(|line| line.parse::<Fence>().ok());
         let inherited: Vec<GrantId> = fences.map(|fence| GrantId::from(&fence)).collect();
         Explanations {

@@ -6,9 +6,10 @@ use std::time::Duration;
 use palisade_client_core::{SessionHandle, SessionSpec, margin};
 use palisade_types::{SessionId, SessionToken, Time};
 
-use super::{Driver, random};
+use super::Driver;
 use crate::command::{Answer, Lease, LostSender, Opened, Tag};
 use crate::error::{CallError, LostReason};
+use crate::random::random;
 
 pub(super) struct SessionEntry {
     tag: Tag,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_types::{Class, ClusterVersion, Epoch, MembersError, NodeId, Term, Ticket};
 
 use super::*;
-use crate::WatchError;
+use crate::{NotDowngraded, WatchError};
 
 const MAYBE_LATER: bool = false;
 const FINAL: bool = true;

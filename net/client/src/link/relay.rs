@@ -7,8 +7,9 @@ use palisade_wire::{Errand, VERSION_RELAYS};
 use tokio::net::TcpStream;
 
 use super::socket::Stream;
-use super::{describe, greet, protect};
+use super::{greet, protect};
 use crate::credentials::Loaded;
+use crate::diagnosis::describe;
 
 /// Has the follower at the other end of `stream` relay it. A failure is only text, so that it is not taken for the
 /// leader's verdict on the credentials.

@@ -13,10 +13,11 @@ use palisade_types::time::nanos;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 
-use super::{LinkEvent, Never, describe, greet, secure, tell};
+use super::{LinkEvent, Never, greet, secure, tell};
 use crate::clock;
 use crate::credentials::{Credentials, Loaded};
-use crate::driver::random;
+use crate::diagnosis::describe;
+use crate::random::random;
 
 /// The longest pause between two looks. Each is random, so that clients with the same files do not reconnect together.
 const PAUSE: Duration = Duration::from_secs(4);

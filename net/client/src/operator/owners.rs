@@ -1,23 +1,19 @@
 //! Death reports for all sessions of an owner, and the cutoff that protects the owner's successor.
 
-use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use palisade_types::{
     ClusterIdentity, Cursor, LogIndex, OperatorAct, Refusal, SessionId, SessionRow, ShardId,
 };
 use tokio::task::JoinSet;
 
 use super::Operator;
-use crate::error::{CallError, ReportError, name};
-use crate::scatter::{all_of, bad};
+use crate::cutoffs::{Revisions, sum};
+use crate::error::{CallError, ReportError, bad, name};
+use crate::scatter::all_of;
 
 /// Rows of a page of the sessions that a report looks through.
 const PAGE_ROWS: u32 = 1_000;
 /// Reports under way at once.
 const REPORTS_AT_ONCE: usize = 64;
-/// How many results of [`Operator::as_of`] a client of several shards can take back.
-const CUTOFFS_KEPT: usize = 1_024;
 
 /// The result of [`Operator::report_owner_dead`]. Log it as the record of what the report did.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,40 +24,6 @@ pub struct OwnerReport {
     /// The sessions that the report ended. Sessions that ended for another reason in the meantime are not included.
     /// With several shards, each part of a session is listed.
     pub ended: Vec<SessionId>,
-}
-
-/// A revision of each shard that is meant. Those of two shards say nothing about each other.
-type Revisions = Vec<(ShardId, LogIndex)>;
-
-fn sum(revisions: &Revisions) -> LogIndex {
-    LogIndex(revisions.iter().fold(0, |sum, (_, revision)| revision.0.saturating_add(sum)))
-}
-
-/// The revisions behind the sums that a client has handed out, the oldest first.
-#[derive(Default)]
-pub(crate) struct Cutoffs(Mutex<VecDeque<Revisions>>);
-
-impl Cutoffs {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Revisions>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn keep(&self, revisions: Revisions) {
-        let mut kept = self.lock();
-        if !kept.contains(&revisions) {
-            if kept.len() == CUTOFFS_KEPT {
-                kept.pop_front();
-            }
-            kept.push_back(revisions);
-        }
-    }
-
-    /// Two calls may have had the same sum. The lower revision then spares the successors of both.
-    fn find(&self, as_of: LogIndex, shard: ShardId) -> Option<LogIndex> {
-        let kept = self.lock();
-        let all = kept.iter().filter(|revisions| sum(revisions) == as_of).flatten();
-        all.filter(|(of, _)| *of == shard).map(|(_, revision)| *revision).min()
-    }
 }
 
 /// How a caller has said up to where sessions are meant.

@@ -5,8 +5,8 @@ use palisade_client_core::Query;
 use palisade_types::{Cause, LogIndex, OperatorAct, Refusal, SessionId, SessionToken, ShardId};
 
 use super::Operator;
-use crate::error::{CallError, name};
-use crate::scatter::{all_of, bad};
+use crate::error::{CallError, bad, name};
+use crate::scatter::all_of;
 
 /// A death report or an eviction.
 type End = fn(SessionId) -> OperatorAct;

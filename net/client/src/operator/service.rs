@@ -4,8 +4,7 @@ use palisade_client_core::CallRequest;
 use palisade_types::{LogIndex, PoolSize, ServiceOrder, shard_of};
 
 use super::Operator;
-use crate::error::{CallError, name};
-use crate::scatter::bad;
+use crate::error::{CallError, bad, name};
 
 /// How often an order to take something out is sent, while others return things in the same shard.
 const ATTEMPTS: u32 = 20;

@@ -18,10 +18,10 @@ use crate::clock;
 use crate::config::ClientConfig;
 use crate::credentials::Identity;
 use crate::diagnosis::Diagnosis;
-use crate::driver::random;
 use crate::error::ConnectError;
 use crate::link::Dialer;
 use crate::links::{Links, Notice};
+use crate::random::random;
 
 /// Orders taken before what they ask is sent.
 pub(super) const ORDERS_PER_TURN: usize = 1_024;

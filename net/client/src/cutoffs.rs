@@ -1,0 +1,42 @@
+//! A client's memory of the cutoffs that [`crate::Operator::as_of`] has returned as sums over several shards.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use palisade_types::{LogIndex, ShardId};
+
+const CUTOFFS_KEPT: usize = 1_024;
+
+/// A revision of each shard that is meant. Those of two shards say nothing about each other.
+pub(crate) type Revisions = Vec<(ShardId, LogIndex)>;
+
+pub(crate) fn sum(revisions: &Revisions) -> LogIndex {
+    LogIndex(revisions.iter().fold(0, |sum, (_, revision)| revision.0.saturating_add(sum)))
+}
+
+/// The revisions behind the sums that a client has handed out, the oldest first.
+#[derive(Default)]
+pub(crate) struct Cutoffs(Mutex<VecDeque<Revisions>>);
+
+impl Cutoffs {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Revisions>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn keep(&self, revisions: Revisions) {
+        let mut kept = self.lock();
+        if !kept.contains(&revisions) {
+            if kept.len() == CUTOFFS_KEPT {
+                kept.pop_front();
+            }
+            kept.push_back(revisions);
+        }
+    }
+
+    /// Two calls may have had the same sum. The lower revision then spares the successors of both.
+    pub(crate) fn find(&self, as_of: LogIndex, shard: ShardId) -> Option<LogIndex> {
+        let kept = self.lock();
+        let all = kept.iter().filter(|revisions| sum(revisions) == as_of).flatten();
+        all.filter(|(of, _)| *of == shard).map(|(_, revision)| *revision).min()
+    }
+}

@@ -8,23 +8,25 @@
 //!
 //! With `--named` as well, the client has a certificate's name. With `--rights`, a document of 100 rules is also in force.
 
-#[allow(dead_code, reason = "no bench needs all of it")]
-mod common;
-
 use std::hint::black_box;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use common::{BLOCK_COMMANDS, Cycle, SHARD};
 use criterion::{Criterion, Throughput};
 use palisade_raft::Config;
 use palisade_shard::{Actions, Input, Shard, ShardConfig};
 use palisade_types::access::{Document, Rule, Verb};
-use palisade_types::{Caller, ConnId, Name, Reply, RequestId, SessionId, SessionToken, Time};
-use palisade_wal::{WalConfig, recover_shard};
-use palisade_wire::Request;
+use palisade_types::{
+    Caller, Class, ClusterId, ClusterLimits, ConnId, Incarnation, Key, Mode, Name, NodeId, OnDeath, Reply,
+    RequestId, Rng, SessionId, SessionToken, ShardId, Ticket, Time,
+};
+use palisade_wal::{Identity, SimDisk, WalConfig, hard_state_file, initial_hard_state, recover_shard};
+use palisade_wire::{Request, Wait};
 
+const SHARD: ShardId = ShardId(0);
 const CONN: ConnId = ConnId(1);
+/// Commands in a block: what a leader gathers between two syncs under load.
+const BLOCK_COMMANDS: u64 = 256;
 const SESSIONS: usize = 1_000;
 const KEYS: usize = 8;
 /// After so many turns a shard starts anew: its log stays in memory.
@@ -32,6 +34,53 @@ const TURNS_MAX: u32 = 2_000;
 
 /// Longer than a leader under load keeps a block open, so every turn seals one.
 const BETWEEN_TURNS: Duration = Duration::from_millis(10);
+
+/// Sessions that each acquire and release their own keys in turn. The order of the sessions changes in every round, so
+/// that no cache or prefetcher sees a pattern that real clients lack.
+struct Cycle {
+    sessions: Vec<SessionId>,
+    keys: Vec<Vec<Key>>,
+    order: Vec<usize>,
+    /// The next position in the order.
+    at: usize,
+    /// The number of completed rounds. Even rounds acquire, and odd rounds release.
+    round: u64,
+    rng: Rng,
+}
+
+impl Cycle {
+    fn of(sessions: Vec<SessionId>) -> Cycle {
+        let key = |s: usize, k: usize| Key::new(&format!("bench-0123abcd-0-{s}-{k}")).expect("a name");
+        let keys = (0..sessions.len()).map(|s| (0..KEYS).map(|k| key(s, k)).collect()).collect();
+        Cycle { keys, order: (0..sessions.len()).collect(), sessions, at: 0, round: 0, rng: Rng::new(1) }
+    }
+
+    fn request(&mut self) -> Request {
+        if self.at == self.order.len() {
+            self.at = 0;
+            self.round += 1;
+            for n in (1..self.order.len()).rev() {
+                self.order.swap(n, self.rng.below(n as u64 + 1) as usize);
+            }
+        }
+        let n = self.order[self.at];
+        self.at += 1;
+        let (session, ticket) = (self.sessions[n], Ticket(self.round / 2 + 1));
+        if self.round % 2 == 1 {
+            return Request::Release { session, ticket };
+        }
+        Request::Acquire {
+            session,
+            ticket,
+            key: self.keys[n][(self.round / 2) as usize % KEYS].clone(),
+            class: Class::Advisory,
+            resource: None,
+            mode: Mode::Exclusive,
+            wait: Wait::No,
+            on_death: OnDeath::Release,
+        }
+    }
+}
 
 struct Server {
     shard: Shard,
@@ -45,7 +94,17 @@ fn is_asked(flag: &str) -> bool {
 }
 
 fn boot(now: Time) -> Shard {
-    let (identity, disk) = common::formatted();
+    let identity = Identity {
+        cluster: ClusterId(7),
+        cluster_name: Name::new("bench").expect("a name"),
+        node: NodeId(1),
+        incarnation: Incarnation(9),
+        shards: 1,
+        voters: vec![NodeId(1)],
+        limits: ClusterLimits::default(),
+    };
+    let mut disk = SimDisk::new();
+    disk.put(&hard_state_file(SHARD), &initial_hard_state(&identity, SHARD));
     let recovered = recover_shard(&disk, &identity, SHARD).expect("an empty log");
     let raft = Config::new(identity.node, SHARD, identity.voters.clone());
     let wal = WalConfig::new(&identity, SHARD, 1);
@@ -57,7 +116,7 @@ impl Server {
     /// A shard that leads, with all sessions open and all keys known.
     fn new() -> Server {
         let now = Time::from_millis(1);
-        let mut server = Server { shard: boot(now), now, cycle: Cycle::of(Vec::new(), KEYS), turns: 0 };
+        let mut server = Server { shard: boot(now), now, cycle: Cycle::of(Vec::new()), turns: 0 };
         while !server.shard.is_serving() {
             server.turn(Vec::new(), Duration::from_millis(100));
         }
@@ -75,7 +134,7 @@ impl Server {
         let (_, replies) = server.turn((0..SESSIONS).map(open).collect(), BETWEEN_TURNS);
         let sessions: Vec<SessionId> = replies.iter().map(opened).collect();
         assert_eq!(sessions.len(), SESSIONS);
-        server.cycle = Cycle::of(sessions, KEYS);
+        server.cycle = Cycle::of(sessions);
         for _ in 0..(2 * SESSIONS * KEYS).div_ceil(BLOCK_COMMANDS as usize) {
             server.requests();
         }
@@ -109,7 +168,7 @@ impl Server {
 
     /// A turn with the next requests of the clients.
     fn requests(&mut self) -> Duration {
-        let requests: Vec<Request> = self.cycle.commands().into_iter().map(common::request).collect();
+        let requests = (0..BLOCK_COMMANDS).map(|_| self.cycle.request()).collect();
         let (spent, replies) = self.turn(requests, BETWEEN_TURNS);
         let is_done = |reply: &Reply| matches!(reply, Reply::Granted { .. } | Reply::Finished { .. });
         assert!(replies.len() == BLOCK_COMMANDS as usize && replies.iter().all(is_done), "{replies:?}");
@@ -180,5 +239,5 @@ fn main() {
     if is_asked("--fixed") {
         return fixed_cycles(&mut Server::new());
     }
-    common::run(&[turn]);
+    turn(&mut Criterion::default().configure_from_args());
 }

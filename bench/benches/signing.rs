@@ -1,11 +1,8 @@
 //! What a signed fence costs: the server, for each grant; the resource, for each write that shows one.
 
-#[allow(dead_code, reason = "no bench needs all of it")]
-mod common;
-
 use std::hint::black_box;
 
-use criterion::Criterion;
+use criterion::{Criterion, criterion_group, criterion_main};
 use palisade_fence::{ClusterIdentity, Fence, SignedFence, Signer, SigningKey, Verifier};
 
 /// The secret of the first test vector of RFC 8032.
@@ -24,6 +21,5 @@ fn signing(c: &mut Criterion) {
     group.finish();
 }
 
-fn main() {
-    common::run(&[signing]);
-}
+criterion_group!(benches, signing);
+criterion_main!(benches);

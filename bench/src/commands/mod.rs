@@ -38,7 +38,7 @@ pub(crate) enum Command {
     Sustain(sustain::Options),
     /// Measures all that the benchmarks page shows, and writes its tables and its chart.
     Page(page::Options),
-    /// Measures the standard workloads and adds a line to the history of this repository.
+    /// Measures the standard workloads and appends the results to a file.
     Record(record::Options),
     /// Measures what shards gain and cost: two on two CPUs, idle ones, one rate on 1, 2 and 4, and a host's death.
     Shards(shards::Options),

@@ -1,6 +1,6 @@
-//! `record`: the standard workloads on a cluster of this commit, as one line for `bench/history`.
+//! `record`: the standard workloads on a cluster of this commit, as one line of JSON in a file that Git ignores.
 
-use std::fs::OpenOptions;
+use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -80,8 +80,11 @@ pub(super) fn run(options: &Options) -> Result<()> {
         "host": host(),
         "works": works,
     });
-    let file = OpenOptions::new().append(true).create(true).open(&options.file);
-    file.and_then(|mut file| writeln!(file, "{line}")).map_err(|e| BenchError::io(options.file.display(), e))
+    let append = || {
+        options.file.parent().map_or(Ok(()), fs::create_dir_all)?;
+        writeln!(OpenOptions::new().append(true).create(true).open(&options.file)?, "{line}")
+    };
+    append().map_err(|e| BenchError::io(options.file.display(), e))
 }
 
 #[cfg(test)]

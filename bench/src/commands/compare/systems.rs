@@ -113,7 +113,7 @@ impl Running for Cluster {
         // The idle sessions are there already.
         let options = load::Options {
             idle: 0,
-            no_fill: true,
+            is_filled: true,
             ..load::Options::of(workload, &self.endpoints(), &self.pids())
         };
         Ok(load::measure(&options)?.0)

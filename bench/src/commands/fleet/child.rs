@@ -8,12 +8,12 @@ use std::thread;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::runtime::Builder;
 use tokio::sync::watch;
 
 use super::messages::{Job, Timeline};
 use super::{holders, workers};
 use crate::error::{BenchError, Result};
+use crate::idlers::one_thread;
 use crate::process::{Process, own_program};
 use crate::sys;
 use crate::tls::{self, Secured};
@@ -57,8 +57,7 @@ impl Child {
 /// Is such a process.
 pub(crate) fn run(job: &Job, credentials: Option<&Path>) -> Result<()> {
     let _secured = credentials.map(Secured::with).transpose()?;
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|e| BenchError::io("a runtime", e))?;
+    let runtime = one_thread()?;
     let end = EndOfRound::from_stdin();
     let outcome = match job {
         Job::Holders(job) => line(&runtime.block_on(holders::run(job, end))?),

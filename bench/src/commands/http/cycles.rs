@@ -43,10 +43,6 @@ pub(crate) struct Options {
     /// Takes a key that was never used for each cycle, after filling the nodes' records of free keys.
     #[arg(long)]
     new_keys: bool,
-    /// The length of such a key.
-    #[arg(long, requires = "new_keys", default_value_t = NEW_KEY_BYTES as u16)]
-    #[arg(value_parser = clap::value_parser!(u16).range(23..=512))]
-    key_bytes: u16,
     /// etcd's executable, to measure it too.
     #[arg(long, value_name = "PATH")]
     etcd: Option<PathBuf>,
@@ -93,7 +89,7 @@ pub(super) async fn run(cluster: &mut Cluster, options: &Options) -> Result<(Rep
     cluster.http = free_ports(3)?.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     cluster.start_all()?;
     if options.new_keys {
-        fill_caches(&cluster.endpoints(), options.key_bytes.into())?;
+        fill_caches(&cluster.endpoints(), NEW_KEY_BYTES)?;
     }
     let etcd = match &options.etcd {
         Some(program) => Some(Etcd::start(program, cluster.dir().join("etcd")).await?),
@@ -160,9 +156,9 @@ async fn measure(
     let start = Instant::now() + WARMUP;
     let (end, mut tasks) = (start + options.duration, JoinSet::new());
     // etcd reads the name as base64, in which four characters are three bytes.
-    let bytes = if is_etcd { options.key_bytes.div_ceil(3) * 4 } else { options.key_bytes };
+    let bytes = if is_etcd { NEW_KEY_BYTES.div_ceil(3) * 4 } else { NEW_KEY_BYTES };
     for (mut lock, mut caller) in callers {
-        let mut keys = options.new_keys.then(|| NewKeys::new("bench/", bytes.into())).transpose()?;
+        let mut keys = options.new_keys.then(|| NewKeys::new("bench/", bytes)).transpose()?;
         tasks.spawn(async move {
             let (mut micros, mut cycles) = (Vec::new(), 0);
             while Instant::now() < end {

@@ -20,6 +20,7 @@ pub(super) use proxy::Proxy;
 
 use crate::cluster::{Cluster, Launch, READY_TIME};
 use crate::error::{BenchError, Result};
+use crate::idlers::one_thread;
 use crate::process::{descriptors, poll};
 use crate::report::Report;
 
@@ -53,8 +54,7 @@ enum Work {
 pub(super) fn run(options: &Options) -> Result<()> {
     descriptors()?;
     let cluster = &mut Cluster::format(3, &options.launch, false)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|e| BenchError::io("a runtime", e))?;
+    let runtime = one_thread()?;
     let (report, layout): (Report, &str) = match &options.work {
         Work::Cycles(options) => runtime.block_on(cycles::run(cluster, options))?,
         Work::Python(options) => python::solo(cluster, options)?,

@@ -85,7 +85,7 @@ pub(super) fn measure(options: &Options) -> Result<(Measured, Report)> {
             }
             let options = Options { shards: Some(shards), ..options.clone() };
             options.check()?;
-            if options.new_keys && !options.no_fill {
+            if options.new_keys && !options.is_filled {
                 fill_caches(endpoints, options.key_bytes())?;
             }
             let run = if options.client { client::run } else { drive };

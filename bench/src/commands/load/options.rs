@@ -54,9 +54,9 @@ pub(crate) struct Options {
     /// Before the warm-up, such keys are taken until the nodes' records of free keys stop growing.
     #[arg(long, conflicts_with_all = ["keys", "zipf"])]
     pub(crate) new_keys: bool,
-    /// Begins without filling the records of free keys.
-    #[arg(long, requires = "new_keys")]
-    pub(crate) no_fill: bool,
+    /// The caller has already filled the records of free keys.
+    #[arg(skip)]
+    pub(crate) is_filled: bool,
     /// The length of a key's name [default: 24; 44 with --new-keys].
     #[arg(long)]
     pub(crate) key_bytes: Option<usize>,

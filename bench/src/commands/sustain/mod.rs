@@ -58,9 +58,6 @@ pub(crate) struct Options {
     /// The length of a key's name.
     #[arg(long, default_value_t = NEW_KEY_BYTES as u16, value_parser = clap::value_parser!(u16).range(23..=512))]
     key_bytes: u16,
-    /// Begins without filling the records of free keys.
-    #[arg(long)]
-    no_fill: bool,
     /// Writes a plot of latency and memory over time to this file, as SVG, even if the run fails midway.
     #[arg(long, value_name = "FILE")]
     plot: Option<PathBuf>,
@@ -108,9 +105,7 @@ fn measure(options: &Options, mut plan: Plan) -> Result<Report> {
     let idle_floor = Floor::alone(cluster.dir(), plan.delay, IDLE_FLOOR_MAX.min(length / 10))?;
     cluster.configure(plan.settings)?;
     cluster.start_all()?;
-    if !options.no_fill {
-        fill_caches(&cluster.endpoints(), options.key_bytes.into())?;
-    }
+    fill_caches(&cluster.endpoints(), options.key_bytes.into())?;
     let mut driver = Driver::start(plan.scenario(options.key_bytes.into()), &cluster.endpoints())?;
     driver.watch_locks(plan.watches)?;
     let floor = Floor::start(cluster.dir(), plan.delay)?;

@@ -177,9 +177,9 @@ pub use palisade_types::reply::{
 };
 pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
-    Actor, AuditRow, BackupPlan, Caller, Cause, Class, ClusterId, ClusterIdentity, ClusterLimit,
-    ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor, Happened,
-    HolderInfo, Incarnation, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow, LogIndex,
+    Actor, AuditRow, BackupPlan, BadRequestKind, Caller, Cause, Class, ClusterId, ClusterIdentity,
+    ClusterLimit, ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor,
+    Happened, HolderInfo, Incarnation, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow, LogIndex,
     MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
     OutOfBounds, OutOfService, Outcome, PoolRow, Refusal, Refused, ResourceRow, RunState, Selector,
     SessionId, SessionRow, ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time,

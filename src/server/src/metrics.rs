@@ -100,7 +100,7 @@ stored! {
     accepted: counter "palisade_connections_accepted_total" in requests;
     /// Connections refused or closed because the node was full, or the other side was slow or misbehaved.
     ///
-    /// The other side misbehaves if it sends no hello or malformed data.
+    /// The other side misbehaves if it sends malformed data, or does not send a hello.
     shed: counter "palisade_connections_shed_total" in requests;
     /// Clients told to retry later because this node was full or busy.
     told_to_come_again: counter "palisade_clients_told_to_come_again_total" in requests;

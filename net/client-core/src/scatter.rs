@@ -87,7 +87,8 @@ pub fn merge(query: &Query, mut replies: Vec<Reply>) -> Reply {
             merged!(FoundLocks, |it| interleaved(it, |a, b| found_first(*state, a, b)))
         }
         Query::SessionActors { sessions } => actors(sessions, replies),
-        _ => replies.swap_remove(0),
+        // One shard's rows would pass for a complete answer.
+        _ => Reply::Refused(Refusal::BadRequest { reason: "this read cannot span several shards".into() }),
     }
 }
 

@@ -14,7 +14,7 @@ use palisade_types::time::millis;
 use palisade_types::{
     ClusterId, ClusterIdentity, Key, Mutant, Mutants, Name, Refusal, SessionId, SessionToken, ShardId, Time,
 };
-use palisade_wire::{ClaimConflict, Errand, Push, Request};
+use palisade_wire::{ClaimConflict, Errand, Keys, Push, Request};
 
 use crate::api::Conflict;
 use crate::channel::{
@@ -157,15 +157,10 @@ impl Upstream {
 
     /// The resource and the key of a request for this shard, if they need a [`Request::ClaimResource`].
     pub fn unregistered<'a>(&self, shard: ShardId, request: &'a Request) -> Option<(&'a Name, &'a Key)> {
-        match request.inner() {
-            Request::Acquire { resource: Some(resource), key, .. } => {
-                let registers =
-                    self.channel.peer(ConnectionId::first(shard)).is_some_and(|peer| peer.registers);
-                (!registers || self.channel.cluster.shard_of(resource) != shard).then_some((resource, key))
-            }
-            Request::AcquirePlace { resource: Some(resource), key, .. } => Some((resource, key)),
-            _ => None,
-        }
+        let Keys::Protects(key, Some(resource)) = request.keys() else { return None };
+        let registers = matches!(request.inner(), Request::Acquire { .. })
+            && self.channel.peer(ConnectionId::first(shard)).is_some_and(|peer| peer.registers);
+        (!registers || self.channel.cluster.shard_of(resource) != shard).then_some((resource, key))
     }
 
     /// Takes the conflicts that leaders have pushed, each with the acquired key. They repeat with every acquire.

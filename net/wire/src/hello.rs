@@ -229,6 +229,10 @@ pub struct HelloRefused {
     pub text: String,
 }
 
+/// How [`HelloRefused::text`] begins if the connection lacks TLS. Released nodes report this cause in no other way, so
+/// the words never change.
+pub const TLS_REQUIRED: &str = "this node requires TLS";
+
 /// What the other side sent is not this protocol. The connection is closed after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProtocolError {

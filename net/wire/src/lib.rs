@@ -35,13 +35,13 @@ pub use frame::{Frame, FrameError, Frames, OwnedFrame, encode_peer, take_frame};
 pub use health::health_for;
 pub use hello::{
     ClientHello, Errand, HelloRefused, MAGIC, Member, PeerHello, ProtocolError, RefusedReason, ServerHello,
-    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX, VERSION_MEMBERS, VERSION_MIN,
-    VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS, VERSION_SETTINGS, VERSION_SHARDS,
-    VERSION_SHARED_HISTORY, VERSION_SIGNED, VERSION_STANDBYS, common_version,
+    TLS_REQUIRED, VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_LIMIT_KINDS, VERSION_MAX,
+    VERSION_MEMBERS, VERSION_MIN, VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS, VERSION_SETTINGS,
+    VERSION_SHARDS, VERSION_SHARED_HISTORY, VERSION_SIGNED, VERSION_STANDBYS, common_version,
 };
 pub use history::{history_page, history_query, put_history_page, put_history_query};
 pub use kind::{Group, Kind};
-pub use properties::{Log, Permission, Shards};
+pub use properties::{Keys, Log, Permission, Shards};
 pub use push::{ClaimConflict, Push, WatchEnd};
 pub use query::Query;
 pub use reply::{decode_reply, encode_reply, encode_reply_in};

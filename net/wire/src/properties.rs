@@ -2,6 +2,7 @@
 
 use palisade_types::access::Verb::{Access, Backup, Lock, Operate, Read};
 use palisade_types::access::{Ask, Document, Need};
+use palisade_types::write::WriteRef;
 use palisade_types::{ClusterVersion as V, Name, OperatorAct, Selector, SessionId, SessionToken, Ticket};
 
 use crate::table::with_requests;
@@ -23,6 +24,21 @@ enum Role {
     Uses,
     /// As `Uses`, and it stores something. If its answer is lost, its outcome is unknown.
     Writes,
+}
+
+/// The keys that a request names. All of them must belong to the shard that receives it.
+#[derive(Clone, Copy, Debug)]
+pub enum Keys<'a> {
+    /// None.
+    None,
+    /// One key or resource.
+    One(&'a str),
+    /// One key or none, depending on the request's fields.
+    IfAny(Option<&'a str>),
+    /// A lock's key, and the resource that it protects. The client has the resource registered in its own shard.
+    Protects(&'a Name, &'a Option<Name>),
+    /// The keys of a write's guards and changes.
+    Written(WriteRef<'a>),
 }
 
 /// What the access policy must allow. Unless a variant says otherwise, the request also counts toward rate limits.
@@ -88,7 +104,7 @@ macro_rules! properties {
         requests {$(
             $request:ident $fields:tt = $_number:literal {
                 wire: $_wire:literal, cluster: $cluster:expr, sender: $sender:ident,
-                session: $role:ident $sessions:expr, key: $key:expr,
+                session: $role:ident $sessions:expr, key: $keys:ident $(($($key:expr),*))?,
                 permission: $permission:ident $(($($what:expr),*))?, log: $log:ident $(($($which:expr),*))?,
             }
         )*}
@@ -158,11 +174,12 @@ macro_rules! properties {
                 }
             }
 
-            /// The key or resource whose [shard](palisade_types::shard_of) alone takes this request, if it names one.
-            pub fn routed_by(&self) -> Option<&str> {
+            /// The keys that the request names, also inside a [`Request::WithToken`].
+            #[inline]
+            pub fn keys(&self) -> Keys<'_> {
                 match self.inner() {
-                    $(Request::$request $fields => $key,)*
-                    Request::Read { query, .. } => query.routed_by(),
+                    $(Request::$request $fields => Keys::$keys $(($($key),*))?,)*
+                    Request::Read { query, .. } => Keys::IfAny(query.routed_by()),
                 }
             }
 
@@ -227,6 +244,17 @@ impl Kind {
 }
 
 impl Request {
+    /// The key or resource whose [shard](palisade_types::shard_of) alone takes this request, if it names one.
+    pub fn routed_by(&self) -> Option<&str> {
+        match self.keys() {
+            Keys::None => None,
+            Keys::One(key) => Some(key),
+            Keys::IfAny(key) => key,
+            Keys::Protects(key, _) => Some(key),
+            Keys::Written(write) => Some(write.first_key()),
+        }
+    }
+
     /// Whether the request stores something, so that its outcome is unknown if its answer is lost.
     pub fn is_write(&self) -> bool {
         matches!(self.inner().kind().role(), Role::Writes)

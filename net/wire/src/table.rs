@@ -7,7 +7,7 @@
 //! | `cluster` | The first cluster version (`V`) that can apply the request, unless all can |
 //! | `sender` | An `Operator` gets into a node that is at capacity. A `Program` must not go ahead of renewals |
 //! | `session`, `sessions` | The sessions that must belong to the receiving shard, and what the request does with them |
-//! | `key`, `shards` | Where the request goes. Clients route by this column, and nodes refuse by it |
+//! | `key`, `shards` | The keys, and so where the request goes. Clients route by this column, and nodes refuse by it |
 //! | `permission`, `need` | What the access policy must allow |
 //! | `log` | How the request's command competes for room in the log |
 //! | `rows` | The size of the page that a read asks for |
@@ -53,16 +53,16 @@ macro_rules! with_requests {
                 }
 
                 // Locks, pools and elections.
-                Acquire { session, ticket, key, .. } = 0x0110 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: Some(key),
-                    permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
+                Acquire { session, ticket, key, resource, .. } = 0x0110 {
+                    wire: 1, cluster: None, sender: Program, session: Uses [*session],
+                    key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
-                AcquirePlace { session, ticket, key, .. } = 0x01f2 {
-                    wire: 7, cluster: Some(V::POOLS), sender: Program, session: Uses [*session], key: Some(key),
-                    permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
+                AcquirePlace { session, ticket, key, resource, .. } = 0x01f2 {
+                    wire: 7, cluster: Some(V::POOLS), sender: Program, session: Uses [*session],
+                    key: Protects(key, resource), permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
                 Campaign { session, ticket, key, .. } = 0x0114 {
-                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: Some(key),
+                    wire: 1, cluster: None, sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Value,
                 }
                 Proclaim { session, ticket, leads, .. } = 0x0115 {
@@ -96,17 +96,17 @@ macro_rules! with_requests {
                 }
                 // In the key's shard, the claim would not meet the keys of other shards.
                 ClaimResource { resource, key } = 0x0160 {
-                    wire: 1, cluster: None, sender: Program, session: Names [], key: Some(resource),
+                    wire: 1, cluster: None, sender: Program, session: Names [], key: One(resource),
                     permission: OfCaller(Need::Key(Lock, key)), log: Grows,
                 }
 
                 // Jobs. If a full log refused the end of a successful run, the slot would run again.
                 Once { session, ticket, key, .. } = 0x0193 {
-                    wire: 5, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: Some(key),
+                    wire: 5, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
                 OnceOnOffer { session, ticket, key, .. } = 0x01f0 {
-                    wire: 7, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: Some(key),
+                    wire: 7, cluster: Some(V::NOTES), sender: Program, session: Uses [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Lock(key)), log: Grows,
                 }
                 FinishRun { session, holds, .. } = 0x0194 {
@@ -120,16 +120,16 @@ macro_rules! with_requests {
 
                 // Values.
                 Put { session, ticket, key, .. } = 0x0140 {
-                    wire: 1, cluster: None, sender: Program, session: Writes [*session], key: Some(key),
+                    wire: 1, cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Put(key)), log: Value,
                 }
                 Delete { session, ticket, key, .. } = 0x0141 {
-                    wire: 1, cluster: None, sender: Program, session: Writes [*session], key: Some(key),
+                    wire: 1, cluster: None, sender: Program, session: Writes [*session], key: One(key),
                     permission: OfSession(*session, *ticket, Ask::Delete(key)), log: Frees,
                 }
                 Write { session, ticket, write } = 0x0144 {
                     wire: 8, cluster: Some(V::WRITES), sender: Program, session: Writes [*session],
-                    key: Some(write.as_ref().first_key()),
+                    key: Written(write.as_ref()),
                     permission: OfSession(*session, *ticket, Ask::Write(write.as_ref())), log: Value,
                 }
                 SetNote { session, ticket, holds, .. } = 0x0190 {
@@ -139,15 +139,15 @@ macro_rules! with_requests {
 
                 // Operators. A new policy or new limits pass a full log, because they stop a tenant that fills it.
                 Operate { act, .. } = 0x0130 {
-                    wire: 1, cluster: None, sender: Operator, session: Names act.ends(), key: key_of_act(act),
+                    wire: 1, cluster: None, sender: Operator, session: Names act.ends(), key: IfAny(key_of_act(act)),
                     permission: ToAct(act), log: Act(act),
                 }
                 ResizePool { key, .. } = 0x01f3 {
-                    wire: 7, cluster: Some(V::POOLS), sender: Operator, session: Names [], key: Some(key),
+                    wire: 7, cluster: Some(V::POOLS), sender: Operator, session: Names [], key: One(key),
                     permission: OfCaller(Need::Key(Operate, key)), log: Grows,
                 }
                 SetService(order) = 0x01e8 {
-                    wire: 8, cluster: Some(V::SERVICE), sender: Operator, session: Names [], key: Some(&order.key),
+                    wire: 8, cluster: Some(V::SERVICE), sender: Operator, session: Names [], key: One(&order.key),
                     permission: OfCaller(Need::Key(Operate, &order.key)), log: Grows,
                 }
                 SetAccess { document, .. } = 0x01a2 {
@@ -165,7 +165,7 @@ macro_rules! with_requests {
                     permission: OfCaller(Need::Status), log: None,
                 }
                 Watch { selector, .. } = 0x0150 {
-                    wire: 1, cluster: None, sender: Program, session: Names [], key: key_of_watch(selector),
+                    wire: 1, cluster: None, sender: Program, session: Names [], key: IfAny(key_of_watch(selector)),
                     permission: OfCaller(need_of_watch(selector)), log: None,
                 }
                 Unwatch { .. } = 0x0151 {

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::ToString;
 
 use palisade_types::{Mutant, Refusal, ShardId, shard_of};
-use palisade_wire::Request;
+use palisade_wire::{Keys, Request};
 
 use crate::config::ShardConfig;
 use crate::refusals::bad;
@@ -22,8 +22,8 @@ pub(crate) fn refusal(config: &ShardConfig, request: &Request) -> Option<Refusal
     {
         return Some(bad(&format!("the key or resource {}", elsewhere(home))));
     }
-    if let Request::Write { write, .. } = request.inner()
-        && let Err(stray) = write.as_ref().check_shard(shards)
+    if let Keys::Written(write) = request.keys()
+        && let Err(stray) = write.check_shard(shards)
     {
         return Some(bad(&stray.to_string()));
     }

@@ -81,21 +81,21 @@ impl Shard {
 
     /// Watches are served by every node, from what it applies.
     fn take_watch(&mut self, now: Time, conn: ConnId, request: Request) -> Reply {
-        if let Permission::OfCaller(need) = request.permission() {
-            // What such a node told could stay out of date permanently.
-            if self.leader().is_none()
+        // What such a node told could stay out of date permanently.
+        if !matches!(request, Request::Unwatch { .. })
+            && (self.leader().is_none()
                 || self.replica.shows_nothing()
                 || !self.replica.has_caught_up()
                 || self.replica.is_left_behind()
-                || self.replica.has_old_rights()
-            {
-                return Reply::Refused(Refusal::NotLeader { leader: self.leader() });
-            }
-            if let Err(refusal) =
+                || self.replica.has_old_rights())
+        {
+            return Reply::Refused(Refusal::NotLeader { leader: self.leader() });
+        }
+        if let Permission::OfCaller(need) = request.permission()
+            && let Err(refusal) =
                 self.replica.must(conn, need).and_then(|()| self.replica.count_read(conn, need))
-            {
-                return Reply::Refused(refusal);
-            }
+        {
+            return Reply::Refused(refusal);
         }
         match request {
             Request::Watch { watch, selector, present, cursor } => {

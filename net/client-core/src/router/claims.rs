@@ -9,7 +9,7 @@ use palisade_types::{
     Class, Fence, Mode, Name, Note, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, ShardId,
     Signature, SlotRun, Ticket, Time,
 };
-use palisade_wire::{ClaimConflict, Push, Request, Wait};
+use palisade_wire::{ClaimConflict, Keys, Push, Request, Wait};
 
 use super::outbox::{Item, Outbox, PartId, RegistrationId, Subject, Table};
 use super::part::Part;
@@ -327,8 +327,7 @@ impl Claims {
             Err(refusal) => self.hopeless(out, parts, id, refusal),
             Ok(request) => {
                 claim.attempts.in_flight = Some(out.send(claim.part.shard, Subject::Claim(id), &request));
-                if let Request::Acquire { resource: Some(resource), key, .. }
-                | Request::AcquirePlace { resource: Some(resource), key, .. } = request
+                if let Keys::Protects(key, Some(resource)) = request.keys()
                     && !claim.is_checked()
                 {
                     let registers = leader.registers && matches!(claim.kind, Kind::Lock);

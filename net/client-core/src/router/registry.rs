@@ -69,24 +69,25 @@ impl Registry {
         &mut self,
         out: &mut Outbox,
         claim: ClaimId,
-        resource: Name,
-        key: Key,
+        resource: &Name,
+        key: &Key,
         registering: Option<ShardId>,
     ) -> Option<RegistrationId> {
         let is_misled = out.channel.mutants.has(Mutant::ResourceClaimedInKeysShard);
-        let shard = out.channel.cluster.shard_of(if is_misled { &key } else { &resource });
+        let shard = out.channel.cluster.shard_of(if is_misled { key } else { resource });
         if registering == Some(shard) {
             return None;
         }
-        let id @ (_, pair) = (shard, self.answers.pair(&resource, &key));
+        let id @ (_, pair) = (shard, self.answers.pair(resource, key));
         if !self.answers.contains(pair) {
             let new = || {
                 out.queue(shard, Item::Registration(id));
+                let (resource, key) = (resource.clone(), key.clone());
                 let (waiting, attempts) = Default::default();
                 Registration { resource, key, waiting, lingers_until: None, attempts, timer: Time::FAR }
             };
             self.unanswered.entry(id).or_insert_with(new).waiting.insert(claim);
-        } else if let Some(conflict) = self.answers.conflict(pair, &resource) {
+        } else if let Some(conflict) = self.answers.conflict(pair, resource) {
             out.emit(Event::ClaimConflict { claim, conflict });
         }
         Some(id)

@@ -153,6 +153,9 @@ pub(crate) struct Facts {
     /// For `too_many_requests`: how long to wait before you retry, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_after_ms: Option<u64>,
+    /// For `unavailable`: the nodes reject the proxy because it connects without TLS.
+    #[serde(skip)]
+    pub(crate) needs_tls: bool,
 }
 
 impl Problem {
@@ -360,9 +363,13 @@ impl Problem {
 
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Problem {
+        let needs_tls = failure.needs_tls();
         match failure {
             Failure::Refused(refusal) => refusal.into(),
-            Failure::Unavailable(why) => Problem::new(Code::Unavailable, why + MAY_HAVE_TAKEN_EFFECT),
+            Failure::Unavailable(why) => {
+                let facts = Facts { needs_tls, ..Facts::default() };
+                Problem::with(Code::Unavailable, why + MAY_HAVE_TAKEN_EFFECT, facts)
+            }
             Failure::Unauthenticated(why) => {
                 Problem::new(Code::Unauthenticated, format!("the nodes rejected the request: {why}")).hint(
                     "send a valid token as `Authorization: Bearer TOKEN` (the HTTP API does not use client \

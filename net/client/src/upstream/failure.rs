@@ -1,6 +1,7 @@
 //! The errors of a proxy's calls to the cluster.
 
 use palisade_types::Refusal;
+use palisade_wire::TLS_REQUIRED;
 
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 
@@ -21,12 +22,18 @@ pub enum Failure {
     Overloaded,
 }
 
+impl Failure {
+    /// Whether the nodes rejected the connection because it does not use TLS.
+    pub fn needs_tls(&self) -> bool {
+        matches!(self, Failure::Unavailable(why) if why.contains(NEEDS_TLS))
+    }
+}
+
 /// Only a rejected identity is the caller's fault. Other authentication failures count as an outage.
 impl From<AuthenticationError> for Failure {
     fn from(error: AuthenticationError) -> Failure {
         match error.cause {
-            // Nodes of every release have only these words for it.
-            AuthenticationCause::Refused if error.text.starts_with("this node requires TLS") => {
+            AuthenticationCause::Refused if error.text.starts_with(TLS_REQUIRED) => {
                 Failure::Unavailable(NEEDS_TLS.to_owned())
             }
             AuthenticationCause::Refused => Failure::Unauthenticated(error.text),

@@ -109,7 +109,7 @@ impl Outlook {
             Ok(Ok(None) | Err(Problem { code: Code::TooManyRequests, .. })) => Outlook::Serves,
             Ok(Ok(Some(trouble))) => Outlook::Troubled(trouble.text),
             Ok(Err(Problem { code: Code::Unauthenticated, .. })) => Outlook::Refused,
-            Ok(Err(problem)) if problem.detail.contains(NEEDS_TLS) => Outlook::Unfit(NEEDS_TLS.to_owned()),
+            Ok(Err(problem)) if problem.facts.needs_tls => Outlook::Unfit(NEEDS_TLS.to_owned()),
             _ => Outlook::Silent,
         }
     }

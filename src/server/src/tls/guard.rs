@@ -266,17 +266,12 @@ impl Guard {
         // A node without any of this ignores a token as older builds do, so clients can get theirs first.
         let token = (!token.is_empty() && self.has_files()).then(|| TokenHash::of(token));
         let proof = match channel {
-            Channel::Plain if self.mode() == TlsMode::Require && token.is_some() => {
-                return Err("this node requires TLS; hint: to send a token, also give the CA file \
-                            (--authorities FILE)"
-                    .into());
-            }
             Channel::Plain if self.mode() == TlsMode::Require => {
-                return Err(
-                    "this node requires TLS; hint: connect with the CA file and a client certificate \
-                     (--credentials DIR)"
-                        .into(),
-                );
+                let hint = match token {
+                    Some(_) => "to send a token, also give the CA file (--authorities FILE)",
+                    None => "connect with the CA file and a client certificate (--credentials DIR)",
+                };
+                return Err(format!("{}; hint: {hint}", palisade_wire::TLS_REQUIRED));
             }
             Channel::Plain if token.is_some() && !from.ip().is_loopback() => {
                 return Err(

@@ -121,7 +121,7 @@ type Problem struct {
 func (p *Problem) Error() string {
 	text := fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail)
 	switch {
-	case p.Code == "limit_reached" && strings.HasPrefix(p.Detail, "the session is full"):
+	case p.Code == "limit_reached" && strings.Contains(p.Detail, "held, awaited or put"):
 		return withHint(text, "release some keys, or use an additional client")
 	case p.Code == "not_yet":
 		return withHint(text, "finish the upgrade of the cluster")

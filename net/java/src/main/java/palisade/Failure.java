@@ -180,7 +180,7 @@ final class Failure extends RuntimeException {
             message = withHint(message, "check the URL, and upgrade the proxy if it runs an older release");
         } else if (is("not_yet")) {
             message = withHint(message, "finish the upgrade of the cluster");
-        } else if (message.startsWith("limit_reached: the session is full")) {
+        } else if (is("limit_reached") && message.contains("held, awaited or put")) {
             message = withHint(message, "release some keys, or use an additional client");
         }
         return new RefusedException(problem.get("code").text(), message);

@@ -29,12 +29,13 @@ pub(crate) const LIMITS: ClusterLimits = ClusterLimits {
     state_bytes: 20_000,
     resource_claims: 6,
 };
-const GOLDEN: [&[u8]; 5] = [
+const GOLDEN: [&[u8]; 6] = [
     include_bytes!("../../../src/machine/src/tests/snapshot_v1.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v2.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v3.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v4.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v5.golden"),
+    include_bytes!("../../../src/machine/src/tests/snapshot_v6.golden"),
 ];
 const CHUNK_HEADER: usize = 20;
 

@@ -35,6 +35,16 @@ pub struct Page<T> {
     pub read: ReadMark,
 }
 
+/// The page in a reply of this kind.
+macro_rules! page_of {
+    ($kind:ident, $reply:expr) => {
+        match $reply {
+            Reply::$kind { read, rows, more } => Ok(Page { rows, more, read }),
+            other => Err(unexpected(&other)),
+        }
+    };
+}
+
 impl Client {
     /// Reads a key's holders, waiters and recent history, for example to find out why a request waits. The leader
     /// answers, and the read is linearizable.
@@ -79,10 +89,7 @@ impl Client {
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn locks(&self, after: Option<&str>, rows: u32) -> Result<Page<LockRow>, CallError> {
         let after = after.map(|key| name("key", key)).transpose()?;
-        match self.gather(Query::ListLocks { after, rows }).await? {
-            Reply::Locks { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Locks, self.gather(Query::ListLocks { after, rows }).await?)
     }
 
     /// Reads this client's authenticated names and the revision of the access policy. The call needs no permission, so
@@ -159,10 +166,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn sessions(&self, after: Option<SessionId>, rows: u32) -> Result<Page<SessionRow>, CallError> {
-        match self.gather(Query::ListSessions { after, rows }).await? {
-            Reply::Sessions { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Sessions, self.gather(Query::ListSessions { after, rows }).await?)
     }
 
     /// Lists up to 1,000 locks under `prefix` that have waiters, longest wait first. Elections are not listed.
@@ -171,10 +175,7 @@ impl Client {
     /// Fails for the same reasons as [`Client::note`].
     pub async fn longest_waits(&self, prefix: &str, rows: u32) -> Result<Page<FoundLock>, CallError> {
         let (prefix, _) = range(prefix, None)?;
-        match self.gather(Query::FindLocks { state: LockState::Awaited, prefix, rows }).await? {
-            Reply::FoundLocks { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(FoundLocks, self.gather(Query::FindLocks { state: LockState::Awaited, prefix, rows }).await?)
     }
 
     /// Like [`Client::operator_acts`], but also lists the last 1,000 pauses, resumes, drains and undrains. A cluster
@@ -203,10 +204,7 @@ impl Client {
     /// # Errors
     /// Fails for the same reasons as [`Client::describe`].
     pub async fn operator_acts(&self, after: LogIndex, rows: u32) -> Result<Page<OperatorRow>, CallError> {
-        match self.gather(Query::ListOperatorActs { after, rows }).await? {
-            Reply::OperatorActs { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(OperatorActs, self.gather(Query::ListOperatorActs { after, rows }).await?)
     }
 
     /// Lists one page of the resources that locks name, each with the keys that protect it. Paging works as in
@@ -223,10 +221,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<ResourceRow>, CallError> {
         let after = after.map(|resource| name("resource", resource)).transpose()?;
-        match self.gather(Query::ListResources { conflicts, after, rows }).await? {
-            Reply::Resources { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Resources, self.gather(Query::ListResources { conflicts, after, rows }).await?)
     }
 
     /// Lists the cluster's members, whether each one votes, and how far each one lags. Check the list before you change
@@ -277,10 +272,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<ValueRow>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        match self.gather(Query::ListValues { prefix, after, rows }).await? {
-            Reply::Values { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Values, self.gather(Query::ListValues { prefix, after, rows }).await?)
     }
 
     /// Reads the note of a key. Use it to see a holder's progress without taking the lock.
@@ -308,10 +300,7 @@ impl Client {
     ) -> Result<Page<NoteRow>, CallError> {
         let (prefix, after) = range(prefix, after)?;
         let query = Query::ListNotes { prefix, after, rows };
-        match self.gather(query).await? {
-            Reply::Notes { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Notes, self.gather(query).await?)
     }
 
     /// Lists one page of a job's slots, newest run first, starting below the epoch `before`. Use it to check that a
@@ -326,10 +315,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<SlotRun>, CallError> {
         let query = Query::ListRuns { key: name("key", key)?, before, rows };
-        match self.query(query).await? {
-            Reply::Runs { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Runs, self.query(query).await?)
     }
 
     /// Lists one page of the jobs under `prefix`, each with its newest run, starting after the key `after`.
@@ -344,10 +330,7 @@ impl Client {
     ) -> Result<Page<SlotRun>, CallError> {
         let (prefix, after) = range(prefix, after)?;
         let query = Query::ListJobs { prefix, after, rows };
-        match self.gather(query).await? {
-            Reply::Runs { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Runs, self.gather(query).await?)
     }
 
     /// Lists one page of the jobs under `prefix`, each with its last success, its failure and its pause, starting after
@@ -362,10 +345,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<JobResult>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        match self.gather(Query::ListJobResults { failed: false, prefix, after, rows }).await? {
-            Reply::JobResults { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(JobResults, self.gather(Query::ListJobResults { failed: false, prefix, after, rows }).await?)
     }
 
     /// Reads the keys that a session holds, waits for and has put, or the reason why the session ended.
@@ -429,10 +409,7 @@ impl Client {
         rows: u32,
     ) -> Result<Page<PoolRow>, CallError> {
         let (prefix, after) = range(prefix, after)?;
-        match self.gather(Query::ListPools { prefix, after, rows }).await? {
-            Reply::Pools { read, rows, more } => Ok(Page { rows, more, read }),
-            other => Err(unexpected(&other)),
-        }
+        page_of!(Pools, self.gather(Query::ListPools { prefix, after, rows }).await?)
     }
 
     /// Looks up the current leader of an election, if any. To follow changes, use [`Client::observe`].

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::deadlocks::{HoldersWait, wait_graph};
 use super::parts::{OtherParts, other_parts};
-use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, rows};
+use super::reads::{Found, Limit, Lock, Page, SessionInfo, found, page, page_of, rows};
 use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, cause_word};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
@@ -80,13 +80,8 @@ async fn find_locks(reader: Reader, request: FindLocks) -> Found<Page<Finding>> 
         Some(Sought::Led) => LockState::Led,
     };
     let (prefix, rows) = (request.prefix.and_then(|prefix| prefix.0), rows(request.limit));
-    match reader
-        .read_in(request.shards, request.consistency, Query::FindLocks { state, prefix, rows })
-        .await?
-    {
-        Reply::FoundLocks { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    let query = Query::FindLocks { state, prefix, rows };
+    page_of!(FoundLocks, reader.read_in(request.shards, request.consistency, query).await?)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -143,10 +138,7 @@ async fn job_results(reader: Reader, request: ListResults) -> Found<Page<Job>> {
         after: request.after.map(|key| key.0),
         rows: rows(request.limit),
     };
-    match reader.read_in(request.shards, request.consistency, query).await? {
-        Reply::JobResults { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    page_of!(JobResults, reader.read_in(request.shards, request.consistency, query).await?)
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -129,6 +129,17 @@ pub(super) fn page<T>(mark: ReadMark, rows: Vec<impl Into<T>>, more: bool) -> Fo
     found(mark, Page { items: rows.into_iter().map(Into::into).collect(), more })
 }
 
+/// The page in a reply of this kind.
+macro_rules! page_of {
+    ($kind:ident, $reply:expr) => {
+        match $reply {
+            Reply::$kind { read, rows, more } => page(read, rows, more),
+            _ => Err(Problem::unexpected()),
+        }
+    };
+}
+pub(super) use page_of;
+
 /// The state of a key. For an election, `value` or `value_hex` is the leader's value.
 #[derive(Serialize, JsonSchema)]
 struct Described {
@@ -300,10 +311,7 @@ impl From<LockRow> for Lock {
 
 async fn list_locks(reader: Reader, request: List<Name>) -> Found<Page<Lock>> {
     let query = Query::ListLocks { after: request.after.map(|key| key.0), rows: rows(request.limit) };
-    match reader.read_in(request.shards, request.consistency, query).await? {
-        Reply::Locks { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    page_of!(Locks, reader.read_in(request.shards, request.consistency, query).await?)
 }
 
 /// An ephemeral or lasting key.
@@ -363,13 +371,8 @@ async fn get_key(reader: Reader, request: OfKey) -> Found<GotItem> {
 
 async fn list_keys(reader: Reader, request: ListPrefix) -> Found<Page<Item>> {
     let (prefix, after, rows) = request.range();
-    match reader
-        .read_in(request.shards, request.consistency, Query::ListValues { prefix, after, rows })
-        .await?
-    {
-        Reply::Values { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    let query = Query::ListValues { prefix, after, rows };
+    page_of!(Values, reader.read_in(request.shards, request.consistency, query).await?)
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -401,20 +404,12 @@ impl From<NoteRow> for KeyNote {
 
 async fn list_notes(reader: Reader, request: ListPrefix) -> Found<Page<KeyNote>> {
     let (prefix, after, rows) = request.range();
-    match reader
-        .read_in(request.shards, request.consistency, Query::ListNotes { prefix, after, rows })
-        .await?
-    {
-        Reply::Notes { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    let query = Query::ListNotes { prefix, after, rows };
+    page_of!(Notes, reader.read_in(request.shards, request.consistency, query).await?)
 }
 
 fn runs(reply: Reply) -> Found<Page<Run>> {
-    match reply {
-        Reply::Runs { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    page_of!(Runs, reply)
 }
 
 async fn list_jobs(reader: Reader, request: ListPrefix) -> Found<Page<Run>> {
@@ -429,13 +424,8 @@ async fn list_runs(reader: Reader, request: ListRuns) -> Found<Page<Run>> {
 
 async fn list_pools(reader: Reader, request: ListPrefix) -> Found<Page<Pool>> {
     let (prefix, after, rows) = request.range();
-    match reader
-        .read_in(request.shards, request.consistency, Query::ListPools { prefix, after, rows })
-        .await?
-    {
-        Reply::Pools { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    let query = Query::ListPools { prefix, after, rows };
+    page_of!(Pools, reader.read_in(request.shards, request.consistency, query).await?)
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -466,8 +456,5 @@ impl From<SessionRow> for SessionInfo {
 
 async fn list_sessions(reader: Reader, request: List<SessionName>) -> Found<Page<SessionInfo>> {
     let query = Query::ListSessions { after: request.after.map(|id| id.0), rows: rows(request.limit) };
-    match reader.read_in(request.shards, request.consistency, query).await? {
-        Reply::Sessions { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    page_of!(Sessions, reader.read_in(request.shards, request.consistency, query).await?)
 }

@@ -6,7 +6,7 @@ use palisade_wire::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::reads::{Found, Limit, Lock, Page, found, page, rows};
+use super::reads::{Found, Limit, Lock, Page, found, page, page_of, rows};
 use crate::fields::{Consistency, Digits, Name, Prefix, SessionName, Shard, Whole};
 use crate::operation::Operation;
 use crate::problem::Problem;
@@ -161,8 +161,5 @@ impl From<ResourceRow> for Resource {
 async fn resources(reader: Reader, request: ListResources) -> Found<Page<Resource>> {
     let (conflicts, after) = (request.conflicts == Some(true), request.after.map(|resource| resource.0));
     let query = Query::ListResources { conflicts, after, rows: rows(request.limit) };
-    match reader.read_in(request.shards, request.consistency, query).await? {
-        Reply::Resources { read, rows, more } => page(read, rows, more),
-        _ => Err(Problem::unexpected()),
-    }
+    page_of!(Resources, reader.read_in(request.shards, request.consistency, query).await?)
 }

@@ -70,7 +70,8 @@ enum Comparison {
 /// Judges the replica with the hash `own`.
 fn judge(members: &Membership, told: &[(NodeId, u128)], own: u128) -> Comparison {
     let of = |node| told.iter().find(|(from, _)| *from == node).map(|(_, hash)| *hash);
-    let mut is_open = false;
+    // A new node may apply much of the log before it reads who the voters are.
+    let mut is_open = members.voters().is_empty();
     for &(_, hash) in told {
         match members.tally(|node| of(node).map(|other| other == hash)) {
             Tally::Won if hash == own => return Comparison::Agrees,
@@ -248,6 +249,7 @@ mod tests {
     fn nobody_is_judged_before_a_quorum_can_be_seen_or_ruled_out() {
         assert_eq!(judged(3, &[], 7), Comparison::Open);
         assert_eq!(judged(3, &[7], 7), Comparison::Open);
+        assert_eq!(judged(0, &[7, 8], 7), Comparison::Open, "the voters are not known yet");
         assert_eq!(judged(3, &[7, 8], 7), Comparison::Open, "the third decides");
         assert_eq!(judged(5, &[7, 8, 7, 8], 7), Comparison::Open);
         assert_eq!(judged(3, &[7, 8, 9], 7), Comparison::Split);

@@ -32,7 +32,11 @@ fn founded(config: &mut ShardConfig) {
 impl Cluster {
     /// Three nodes that have formed a cluster, whose build knows how members change.
     fn founded() -> Cluster {
-        let mut c = Cluster::new(founded);
+        Cluster::founded_with(founded)
+    }
+
+    fn founded_with(change: impl Fn(&mut ShardConfig)) -> Cluster {
+        let mut c = Cluster::new(change);
         for (at, node) in (0..3).flat_map(|at| (0..3).map(move |node| (at, node))).filter(|(a, b)| a != b) {
             let (node, version) = (NodeId(node + 1), Some(ClusterVersion::MEMBERS));
             c.turn(at as usize, Some(Input::Supports { node, version }));
@@ -119,6 +123,34 @@ fn a_node_is_replaced_by_another_while_a_lock_is_held() {
     let expected: Vec<u32> = (1..=4).filter(|n| *n != gone).collect();
     assert_eq!((c.voters(leader), c.voters(3)), (expected.clone(), expected));
     assert!(matches!(c.ask(leader, Request::Release { session, ticket: Ticket(1) }), Reply::Finished { .. }));
+}
+
+/// The first node that joins learns of the voters only from the record that adds it, at the end of the log.
+#[test]
+fn a_newcomer_is_not_judged_before_it_knows_the_voters_and_is_judged_afterwards() {
+    for snapshot_bytes in [u64::MAX, 100 * 1024] {
+        let change = |config: &mut ShardConfig| {
+            founded(config);
+            (config.compare_every, config.snapshot_bytes) = (4, snapshot_bytes);
+            (config.raft.append_bytes_max, config.raft.log_keep_bytes) = (1, 0);
+        };
+        let mut c = Cluster::founded_with(change);
+        let (session, leader) = (c.open_for(60_000), c.leader().expect("a leader"));
+        let cycle = |c: &mut Cluster, ticket| {
+            c.ask(leader, acquire(session, ticket));
+            c.ask(leader, Request::Release { session, ticket: Ticket(ticket) });
+        };
+        (1..=40).for_each(|ticket| cycle(&mut c, ticket));
+        c.nodes.push(node(4, 3, &change, c.now));
+        assert!(matches!(c.order(add(4)), Reply::OperatorDone { .. }));
+        c.pass(Duration::from_millis(500));
+        assert_eq!(c.stopped, []);
+        (41..=50).for_each(|ticket| cycle(&mut c, ticket));
+        c.pass(Duration::from_millis(500));
+        let counters = c.nodes[3].shard.counters();
+        assert!(counters.states_agreed > 0 && c.stopped.is_empty());
+        assert_eq!(counters.snapshots_installed > 0, snapshot_bytes != u64::MAX);
+    }
 }
 
 /// The answer to an order, asked for after each single message, and whether voters were of two kinds meanwhile.

@@ -89,8 +89,8 @@ impl Raft {
         let (term, index) = query.beyond;
         let doubt = Doubt { start: query.tag, term, index: index.next() };
         let witnesses = self.witnesses();
-        if witnesses.is_empty() {
-            // There is no other copy to wait for.
+        // A lone voter has no other copy to wait for. A new node that knows nobody yet waits for its leader.
+        if witnesses.is_empty() && self.is_voter(self.config.id) {
             return self.end_repair();
         }
         for node in witnesses {

@@ -460,3 +460,25 @@ fn nodes_whose_logs_have_passed_their_tails_in_doubt_elect_a_leader() {
     cluster.run(&[1, 2, 3], 15_000);
     assert_eq!(cluster.leaders().len(), 1);
 }
+
+/// Only a node in repair makes the leader forget what the node has acknowledged.
+#[test]
+fn a_newcomer_that_loses_its_tail_before_it_knows_the_voters_is_repaired_by_the_leader() {
+    let mut cluster = three(|config| (config.append_bytes_max, config.inflight_messages_max) = (1, 1));
+    cluster.join(4);
+    add_learner(&mut cluster, 1, 4);
+    let acknowledged = |cluster: &Cluster| cluster.status(1).peers.last().expect("node 4").match_index;
+    while acknowledged(&cluster) < LogIndex(2) {
+        for (from, to) in [(1, 4), (4, 1)] {
+            cluster.settle_follower(from);
+            cluster.take_packets(Some(from), Some(to)).into_iter().for_each(|packet| cluster.deliver(packet));
+        }
+    }
+    assert!(cluster.node(4).raft.members().is_none());
+    let lost = tail(cluster.status(1).term.0, 2);
+    cluster.damage(4, 1, lost);
+    beat(&mut cluster, &[4]);
+    cluster.run(&[1, 2, 3, 4], 1_000);
+    assert_eq!(cluster.node(4).memory(), cluster.node(1).memory());
+    assert_eq!(cluster.status(4).in_doubt, None);
+}

@@ -114,16 +114,15 @@ impl Cluster {
         let shard = group.shard().filter(|shard| shard.members_version() != self.followed)?;
         self.followed = shard.members_version();
         // Whoever is in force may lead, or must be led, before that is committed.
-        let in_force = shard.raft().members();
+        let in_force = shard.raft().members().and_then(|members| to_follow(members, group.node()));
+        let is_new = in_force.is_some();
         if let Some(members) = in_force {
-            let member = |m: &MemberRecord| Member { node: m.node, address: m.address.as_str().to_owned() };
-            self.in_force = members.nodes().iter().map(member).collect();
+            self.in_force = members;
             let mut others = addresses(&self.in_force);
             others.remove(&self.members.identity().node);
             self.peers.link_these(others).into_iter().for_each(|conn| sockets.close(conn));
             self.peers.act(now, sockets);
         }
-        let is_new = in_force.is_some();
         // That somebody has left for ever is said only when it is certain.
         if let Some(committed) = shard.machine().members() {
             self.members.on_members(committed);
@@ -135,6 +134,30 @@ impl Cluster {
     }
 }
 
+/// The members of a record, unless it is from before this node was added. A node that catches up passes through such
+/// records, and they may lack the leader that its configuration names.
+fn to_follow(record: &palisade_types::Members, own: NodeId) -> Option<Vec<Member>> {
+    let member = |m: &MemberRecord| Member { node: m.node, address: m.address.as_str().to_owned() };
+    (own <= record.highest()).then(|| record.nodes().iter().map(member).collect())
+}
+
 fn addresses(members: &[Member]) -> BTreeMap<NodeId, String> {
     members.iter().map(|member| (member.node, member.address.clone())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_types::{Incarnation, Name};
+
+    use super::*;
+
+    #[test]
+    fn a_node_follows_records_of_members_only_from_the_one_that_adds_it() {
+        let [one, two] = ["one:7400", "two:7400"].map(|address| Name::new(address).unwrap());
+        let founders = palisade_types::Members::initial(vec![(NodeId(1), Incarnation(1), one)]);
+        let added = founders.add_learner(NodeId(2), Incarnation(2), two).unwrap();
+        let followed = |record, own| to_follow(record, NodeId(own)).map(|members| members.len());
+        assert_eq!([followed(&founders, 1), followed(&founders, 2)], [Some(1), None]);
+        assert_eq!([followed(&added, 1), followed(&added, 2), followed(&added, 3)], [Some(2), Some(2), None]);
+    }
 }

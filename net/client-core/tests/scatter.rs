@@ -211,6 +211,6 @@ fn each_shard_is_asked_for_the_actors_of_its_own_sessions() {
 
 #[test]
 fn a_read_that_cannot_be_merged_is_refused_instead_of_showing_one_shard() {
-    let pages = ["a", "b"].map(|key| page(0, &[name(key)], false, READ, 2));
+    let pages = ["1", "2"].map(|key| page(0, &[name(key)], false, READ, 2));
     assert!(matches!(merge(&Query::Members, pages.into()), Reply::Refused(Refusal::BadRequest { .. })));
 }

@@ -12,7 +12,7 @@ use super::lies::{foreign, in_turn, lie_to};
 use super::meddler::{ACQUIRE, Call, RELEASE, RENEW, opens};
 use super::scene::Scene;
 use super::stage::post;
-use crate::shell::has;
+use crate::support::shell::has;
 use crate::support::{Process, finish, program, shards, until};
 
 struct Example {

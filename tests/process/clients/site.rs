@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::stage::Proxy;
-use crate::network::{Host, Switch};
+use crate::support::network::{Host, Switch};
 use crate::support::{Process, finish, palisade, until};
 
 const NODES: usize = 3;

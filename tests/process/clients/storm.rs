@@ -18,7 +18,7 @@ use super::meddler::{Call, RENEW, locked, opens};
 use super::site::{Fault, PROXIES, Site, Victim};
 use super::weather::weather;
 use super::worker::{EndsStorm, Field, TTL, Worker};
-use crate::network::Switch;
+use crate::support::network::Switch;
 use crate::support::{half_the_host, note, until};
 
 const FAULTS: [Fault; 3] = [Fault::Killed, Fault::Paused, Fault::CutOff];

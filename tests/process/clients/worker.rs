@@ -15,7 +15,7 @@ use super::language::Language;
 use super::meddler::{Call, Meddler, RENEW, locked};
 use super::site::{PROXIES, Victim};
 use super::stage::post;
-use crate::network::Switch;
+use crate::support::network::Switch;
 use crate::support::until;
 
 pub(super) const TTL: Duration = Duration::from_secs(12);

@@ -3,9 +3,9 @@
 use palisade_disk_faults::{Call, Fault, Rule};
 
 use super::Machines;
-use crate::night::{followers, is_installed};
-use crate::prometheus::Prometheus;
 use crate::support::half_the_host;
+use crate::support::night::{followers, is_installed};
+use crate::support::prometheus::Prometheus;
 
 #[test]
 #[ignore = "slow: .ci/long asks for it"]

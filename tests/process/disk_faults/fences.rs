@@ -7,7 +7,7 @@ use palisade_disk_faults::{Call, Cut, Disk, Fault, Rule};
 use palisade_fence::{Epoch, Failed, Fence, FencedFile, Key, Ledger, RedbLedger};
 
 use super::full::{fill, with_small_disk};
-use crate::gate::{Resource, answer, get, send, start};
+use crate::fencing::gate::{Resource, answer, get, send, start};
 use crate::support::{free_ports, note, until};
 
 fn fence(epoch: u64) -> Fence {

@@ -5,12 +5,12 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::{HTTP, LIST, api, bearer, gate, http, https};
-use crate::gate::Resource;
+use crate::fencing::gate::Resource;
 use crate::proxy::kit::Proxy;
-use crate::shell::has;
+use crate::security::tls_files::openssl;
+use crate::support::shell::has;
+use crate::support::tls_kit::{FILES, authority, until_logged};
 use crate::support::{Cluster, format_alone, one_cluster, until};
-use crate::tls_files::openssl;
-use crate::tls_kit::{FILES, authority, until_logged};
 
 const SERVES: &str = "--tls-certificate front/tls.crt --tls-key front/tls.key";
 

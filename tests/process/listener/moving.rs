@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::{HTTP, api, bearer, http, https, lock};
 use crate::proxy::kit::{Answer, Proxy};
+use crate::support::tls_kit::{FILES, configure};
 use crate::support::{Cluster, one_cluster, until};
-use crate::tls_kit::{FILES, configure};
 
 const ACQUIRE: &str = "/v1/locks/acquire";
 const RENEW: &str = "/v1/sessions/renew";

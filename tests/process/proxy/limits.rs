@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use serde_json::json;
 
 use super::kit::{Caller, Proxy, request, waiting_for};
-use crate::shell::has;
+use crate::support::shell::has;
 use crate::support::{Cluster, until};
 
 const LIST: &str = "/v1/locks/list";

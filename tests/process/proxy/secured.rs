@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use super::batches::batch;
 use super::kit::{Caller, Proxy, includes};
-use crate::shell::has;
+use crate::support::shell::has;
+use crate::support::tls_kit::settings;
 use crate::support::{Cluster, one_cluster, until};
-use crate::tls_kit::settings;
 
 const SETTINGS: &str = r#"tls = "require"
 tls_certificate = "../node/tls.crt"

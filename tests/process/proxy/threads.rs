@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::kit::{Caller, Proxy, includes, waiting_for};
-use crate::shell::has;
+use crate::support::shell::has;
 use crate::support::{Cluster, until};
 
 pub(super) const OPTION: &str = "--threads 3";

@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 
 use super::Release::Fourth;
 use super::{formatted, program_of};
-use crate::kill::everybody_caught_up;
-use crate::snapshots::{SETTINGS, client, run};
+use crate::cluster::kill::everybody_caught_up;
+use crate::cluster::upgrade::all_at;
+use crate::storage::snapshots::{SETTINGS, client, run};
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, until};
-use crate::upgrade::all_at;
 
 const WORKERS: usize = 32;
 /// A worker returns to a key after so many others. All workers together have far more keys than the cluster keeps.

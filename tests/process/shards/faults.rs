@@ -9,13 +9,13 @@ use palisade_client::{Client, ShardId};
 use serde_json::Value;
 
 use super::node::{keys, lock_each, until_ready};
-use crate::cores::of_thread;
-use crate::forming::until_says;
-use crate::kill::{Ledger, all, eventually};
-use crate::shell::has;
-use crate::snapshots::{client, run};
+use crate::cluster::forming::until_says;
+use crate::cluster::kill::{Ledger, all, eventually};
+use crate::node::cores::of_thread;
+use crate::storage::snapshots::{client, run};
+use crate::support::shell::has;
+use crate::support::sys::stop_thread;
 use crate::support::{Cluster, half_the_host, note, one_cluster};
-use crate::sys::stop_thread;
 
 /// Whether each shard of a node is ready, by its `/status`.
 fn ready(cluster: &Cluster, node: u16) -> Vec<bool> {

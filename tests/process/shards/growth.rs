@@ -8,8 +8,8 @@ use palisade_client::{ClientConfig, Epoch, Standing};
 use palisade_types::shards::{all_shards, shard_of};
 
 use super::http::until_newest;
-use crate::backup::now;
-use crate::shell::has;
+use crate::storage::backup::now;
+use crate::support::shell::has;
 use crate::support::{Cluster, PATIENCE, one_cluster, until};
 
 fn client(cluster: &Cluster) -> Client {

@@ -4,13 +4,13 @@ use palisade_client::{Client, ClientConfig, ClusterVersion};
 use palisade_types::{ShardId, shard_of};
 use serde_json::{Value, json};
 
-use crate::browser::Browser;
-use crate::gate::{Resource, answer, send_with, start_with};
-use crate::kill::eventually;
-use crate::night::is_installed;
+use crate::cluster::kill::eventually;
+use crate::fencing::gate::{Resource, answer, send_with, start_with};
 use crate::proxy::kit::{Proxy, includes};
-use crate::shell::has;
-use crate::snapshots::run;
+use crate::storage::snapshots::run;
+use crate::support::browser::Browser;
+use crate::support::night::is_installed;
+use crate::support::shell::has;
 use crate::support::{CALM, Cluster, finish, free_ports, half_the_host, one_cluster, until};
 
 const ACQUIRE: &str = "/v1/locks/acquire";

@@ -8,10 +8,10 @@ use palisade_client::{Client, ClientConfig};
 use palisade_types::shards::{all_shards, shard_of};
 use serde_json::Value;
 
-use crate::backup::lines;
-use crate::kill::{Ledger, WORKERS, all, work};
-use crate::network::{Host, Switch};
-use crate::shell::has;
+use crate::cluster::kill::{Ledger, WORKERS, all, work};
+use crate::storage::backup::lines;
+use crate::support::network::{Host, Switch};
+use crate::support::shell::has;
 use crate::support::{Cluster, PATIENCE, Process, finish, half_the_host, note, one_cluster, palisade, until};
 
 /// For each shard, the nodes of those rows of `member list` that pass.
@@ -167,7 +167,7 @@ fn under_load_shards_move_from_three_hosts_to_six_and_no_session_is_lost() {
     std::thread::scope(|scope| {
         let (done, over) = tokio::sync::oneshot::channel();
         let working = scope.spawn(|| {
-            crate::network::enter(&namespace);
+            crate::support::network::enter(&namespace);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(load(&ledger, over));
         });

@@ -11,13 +11,13 @@ use palisade_types::shard_of;
 use palisade_wire::{ClientHello, HelloRefused, Kind, RefusedReason};
 use rustix::process::Signal;
 
-use crate::cores::of_thread;
-use crate::forming::until_says;
-use crate::kill::eventually;
-use crate::shell::has;
-use crate::snapshots::{client, run};
+use crate::cluster::forming::until_says;
+use crate::cluster::kill::eventually;
+use crate::node::cores::of_thread;
+use crate::storage::snapshots::{client, run};
+use crate::support::shell::has;
+use crate::support::tls_kit::{self, FILES, Link, authority, certify, certify_client, until_logged};
 use crate::support::{Cluster, Process, finish, many_free_ports, note, one_cluster, palisade, until};
-use crate::tls_kit::{self, FILES, Link, authority, certify, certify_client, until_logged};
 
 /// A key of each of so many shards, in their order.
 pub(super) fn keys(shards: u32) -> Vec<String> {

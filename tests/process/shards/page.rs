@@ -4,9 +4,9 @@ use palisade_types::shard_of;
 use serde_json::{Value, json};
 
 use super::http::{four_shards, keys};
-use crate::browser::{Browser, section};
-use crate::night::is_installed;
 use crate::proxy::kit::Proxy;
+use crate::support::browser::{Browser, section};
+use crate::support::night::is_installed;
 use crate::support::{Cluster, half_the_host, until};
 
 const ACQUIRE: &str = "/v1/locks/acquire";

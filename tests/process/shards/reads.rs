@@ -9,9 +9,9 @@ use palisade_client::{
 };
 use serde_json::{Value, json};
 
-use crate::shell::has;
+use crate::support::shell::has;
 use crate::support::{Cluster, finish, one_cluster, until};
-use crate::terminal::Shell;
+use crate::wrapper::terminal::Shell;
 
 const SHARDS: u32 = 4;
 

@@ -7,7 +7,7 @@ use palisade_client::blocking::{Client, Session, Watch};
 use palisade_client::{AuditCursor, ClientConfig, Cursor, Selector, ShardId, WatchItem, shard_of};
 use serde_json::{Value, json};
 
-use crate::proxy_watches::{Proxy, Stream};
+use crate::proxy::watches::{Proxy, Stream};
 use crate::support::{Cluster, PATIENCE, Process, finish, one_cluster, until};
 
 const SHARDS: u32 = 4;

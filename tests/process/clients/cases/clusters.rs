@@ -8,7 +8,7 @@ use crate::clients::http::Answer;
 use crate::clients::meddler::{ACQUIRE, Call, RENEW};
 use crate::clients::scene::{HOUR, SHORT, Scene};
 use crate::clients::stage::post;
-use crate::shell::has;
+use crate::support::shell::has;
 
 for_each_client!(
     a_pinned_client_passes_over_another_cluster_and_says_so,

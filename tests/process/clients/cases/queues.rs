@@ -6,7 +6,7 @@ use crate::clients::driver::{Asked, Driver, Held};
 use crate::clients::lies::falsify;
 use crate::clients::meddler::{ACQUIRE, Call, EXPLAIN, Exchange, Trap, WAIT};
 use crate::clients::scene::{CONNECTIONS_MAX, HOUR, Scene, Source};
-use crate::shell::has;
+use crate::support::shell::has;
 use crate::support::until;
 
 for_each_client!(

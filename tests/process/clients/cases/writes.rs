@@ -10,7 +10,7 @@ use crate::clients::lies::falsify;
 use crate::clients::meddler::{Call, WRITE};
 use crate::clients::scene::{HOUR, Scene};
 use crate::clients::weather::weather;
-use crate::shell::has;
+use crate::support::shell::has;
 
 for_each_client!(
     a_write_changes_all_its_keys_or_none_and_outlives_its_session,

@@ -11,7 +11,7 @@ use crate::clients::driver::Driver;
 use crate::clients::http::Answer;
 use crate::clients::meddler::{Call, WATCH, all};
 use crate::clients::scene::HOUR;
-use crate::shell::has;
+use crate::support::shell::has;
 use crate::support::{PATIENCE, free_ports, until};
 
 rows!(

@@ -11,7 +11,7 @@ use crate::clients::driver::{Asked, Driver};
 use crate::clients::http::Answer;
 use crate::clients::meddler::{Call, RELEASE, WRITE, all, opens};
 use crate::clients::scene::HOUR;
-use crate::shell::has;
+use crate::support::shell::has;
 use crate::support::until;
 
 rows!(

@@ -4,8 +4,8 @@ use crate::clients::alone::Alone;
 use crate::clients::driver::Driver;
 use crate::clients::language::Language;
 use crate::clients::scene::SHORT;
-use crate::shell::has;
 use crate::support::one_cluster;
+use crate::support::shell::has;
 
 for_each_client!(
     only_a_client_without_a_pin_follows_a_restore = only_a_client_without_a_pin_follows_a_restore

@@ -4,8 +4,8 @@ use crate::clients::alone::Alone;
 use crate::clients::driver::Driver;
 use crate::clients::language::Language;
 use crate::clients::scene::SHORT;
+use crate::support::tls_kit::FILES;
 use crate::support::{one_cluster, until};
-use crate::tls_kit::FILES;
 
 for_each_client!(locks_outlast_the_move_to_tls_and_a_new_ca = locks_outlast_the_move_to_tls_and_a_new_ca);
 

@@ -1,0 +1,12 @@
+//! The command line as a new user meets it: help, errors, endpoints and the commands of the manual.
+
+mod demo;
+mod dev;
+mod doctor;
+mod endpoints;
+mod habits;
+mod help;
+pub(crate) mod readme;
+mod tour;
+mod two_clusters;
+mod words;

@@ -1,0 +1,71 @@
+//! `palisade limits`: a change holds on every node, also on one that joins later and in a cluster made from a backup.
+
+use palisade_client::ClusterVersion;
+use serde_json::json;
+
+use crate::cluster::kill::{eventually, status};
+use crate::cluster::members::join;
+use crate::cluster::upgrade::all_at;
+use crate::storage::backup::{lines, now, restore};
+use crate::storage::snapshots::{SETTINGS, Told, client, run, work};
+use crate::support::shell::has;
+use crate::support::{Cluster, half_the_host};
+
+#[test]
+fn changed_limits_hold_and_outlive_snapshots_a_new_node_and_a_restore() {
+    let _half = half_the_host();
+    let mut cluster = Cluster::start_with(SETTINGS);
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    let mut holders = ["a", "b"].map(|key| cluster.spawn(&format!("palisade lock --advisory --hold {key}")));
+    holders.iter_mut().for_each(|holder| _ = holder.line());
+
+    has(&cluster.prints("palisade limits set sessions=1 2>&1"), "2 in use");
+    cluster.ends("palisade lock -n --advisory c -- true", 69, "live sessions has reached its limit of 1");
+    let sessions = json!({ "value": 1, "used": 2, "min": 1, "max": 20_000_000 });
+    assert_eq!(cluster.object("limits")["limits"]["sessions"], sessions);
+    cluster.ends("palisade limits set sessions=5 --if-revision 0", 1, "the limits have revision");
+    cluster.ends("palisade limits set sessions=21M", 64, "from 1 to 20000000");
+    let raise = "limits set sessions=10,000,000 state-bytes=4GiB";
+    assert_eq!([raise; 2].map(|raise| cluster.object(raise)["changed"].clone()), [true, false]);
+    has(&cluster.prints("palisade audit"), "sessions from 1 to 10000000, state-bytes from 1073741824 to");
+    has(&cluster.prints("palisade limits"), " 4GiB ");
+
+    run(async {
+        let session = client(cluster.endpoints()).session().open().await.expect("a session");
+        work(&session, &mut Told::default(), 200).await;
+    });
+    join(&mut cluster, &[1, 2, 3], 4);
+    run(eventually("the new node has a snapshot", || async {
+        status(&cluster, 4).await.filter(|status| status.snapshot.0 > 400)
+    }));
+    (1..=4).for_each(|node| cluster.kill_node(node));
+    for command in ["log inspect DIR", "log verify DIR", "backup --offline DIR file"] {
+        let dir = cluster.node_dir(4).display().to_string();
+        cluster.prints(&format!("palisade {}", command.replace("DIR", &dir)));
+    }
+
+    let as_of = now().to_string();
+    for node in 1..=3 {
+        std::fs::remove_dir_all(cluster.node_dir(node)).expect("the old directory");
+        lines(&restore(&cluster, &cluster.path("file"), node, &as_of));
+    }
+    cluster.start_all();
+    let limits = &cluster.object("limits")["limits"];
+    assert_eq!([&limits["sessions"]["value"], &limits["state_bytes"]["value"]], [10_000_000_u64, 4 << 30]);
+}
+
+#[test]
+fn a_full_state_names_its_limit_and_is_left_by_deleting() {
+    let cluster = Cluster::start();
+    run(all_at(&cluster, ClusterVersion::NEWEST));
+    cluster.prints(&format!("palisade set report {}", "x".repeat(16_000)));
+    cluster.prints("palisade limits set state-bytes=16KiB");
+    for options in ["lock -n", "lock -w 3", "--timeout 5s lock"] {
+        cluster.ends(
+            &format!("palisade {options} --advisory k -- true"),
+            69,
+            "has reached its limit of 16384",
+        );
+    }
+    cluster.prints("palisade delete report && palisade lock -n --advisory k -- true");
+}

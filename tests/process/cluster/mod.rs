@@ -1,0 +1,11 @@
+//! Members, leaders, failovers and upgrades.
+
+mod cut_from_leader;
+pub(crate) mod forming;
+pub(crate) mod kill;
+mod limits;
+pub(crate) mod members;
+mod moves;
+mod standbys;
+mod transfer;
+pub(crate) mod upgrade;

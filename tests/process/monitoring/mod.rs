@@ -1,0 +1,8 @@
+//! What a cluster reports: alerts, diagnoses, the history and the web UI.
+
+mod alerts;
+mod history;
+mod history_kept;
+pub(crate) mod on_call;
+mod page;
+mod record;

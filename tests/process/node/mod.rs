@@ -1,0 +1,5 @@
+//! One node on its host: threads, service managers and bad configurations.
+
+pub(crate) mod cores;
+mod hosts;
+mod service;

@@ -1,0 +1,5 @@
+//! The Rust client and its examples.
+
+mod examples;
+mod features;
+mod forked;

@@ -1,0 +1,9 @@
+//! Certificates, tokens, permissions and the audit log.
+
+mod access;
+mod certs;
+mod secure;
+mod tls_doors;
+pub(crate) mod tls_files;
+mod tls_move;
+mod tls_trials;

@@ -1,0 +1,10 @@
+//! Data directories: snapshots, repairs, backups and restores.
+
+pub(crate) mod backup;
+mod backup_places;
+mod identity;
+mod recovery;
+pub(crate) mod repair;
+mod reset;
+mod ring;
+pub(crate) mod snapshots;

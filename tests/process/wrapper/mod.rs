@@ -1,0 +1,10 @@
+//! A user's command under `lock`, `elect` or `put`: its processes, signals, terminal and exit status.
+
+mod bound;
+mod cut_off;
+mod lock;
+mod readers;
+mod signals;
+mod statuses;
+mod supervisor;
+pub(crate) mod terminal;

@@ -404,7 +404,7 @@ fn pure_crates_are_no_std_and_name_no_clock_file_thread_or_foreign_runtime() {
         "rand::",
         "RandomState",
     ];
-    // The state machine writes long work as functions that stop between steps (src/machine/src/steps.rs): nobody else
+    // The state machine writes long work as functions that stop between steps (src/machine/src/containers/steps.rs): nobody else
     // polls them, and they wait for nothing.
     const WAITS: &[&str] = &["async fn", ".await"];
     const STEPS: &str = "palisade-machine";

@@ -8,8 +8,8 @@
 use palisade_types::limits::{CLAIM_COST, KEPT_SHARE, KEY_COST, SESSION_COST, VALUE_COST};
 use palisade_types::{Key, LimitKind, Name, Refusal};
 
-use crate::locks::bytes_of;
 use crate::machine::{LastingCounts, Machine};
+use crate::records::locks::bytes_of;
 
 /// What the first acquire of a key without a record adds: the record and the claim, which both name the
 /// resource.

@@ -4,10 +4,10 @@
 use palisade_types::limits::TICKET_RANGES_MAX;
 use palisade_types::{Class, Epoch};
 
-use crate::claims::{Claim, State};
-use crate::locks::{Lock, Role};
+use crate::containers::slab::{NONE, Slot};
 use crate::machine::Machine;
-use crate::slab::{NONE, Slot};
+use crate::records::claims::{Claim, State};
+use crate::records::locks::{Lock, Role};
 
 impl Machine {
     /// Asserts every invariant that the state alone can show. Takes time in proportion to the state.

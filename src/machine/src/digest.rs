@@ -4,14 +4,19 @@
 use palisade_types::hash::Xxh3;
 use palisade_types::{Cause, Class, ClusterVersion, Key, LogIndex, Name, OperatorAct, TransitionKind};
 
-use crate::claims::{List, State};
-use crate::describe::Happened;
 use crate::machine::Machine;
-use crate::session::Session;
+use crate::queries::describe::Happened;
+use crate::records::claims::{List, State};
+use crate::records::session::Session;
 
-use crate::slab::Slot;
-use crate::snapshot::v3;
-use crate::values::Value;
+use crate::containers::slab::Slot;
+use crate::records::tickets::TICKET_MAX;
+use crate::records::values::Value;
+use crate::snapshot::{code, v3};
+
+/// Four bits beside the number of the ticket.
+const OUTCOME_BITS: u32 = 4;
+const _: () = assert!(TICKET_MAX.0 << OUTCOME_BITS >> OUTCOME_BITS == TICKET_MAX.0);
 
 /// Feeds fields to the hash, each with its length fixed or said.
 struct Digest(Xxh3);
@@ -272,8 +277,8 @@ impl Machine {
             d.u64(last);
         }
         d.u64(session.tickets.outcomes().count() as u64);
-        for word in session.tickets.outcomes() {
-            d.u64(word);
+        for (ticket, outcome) in session.tickets.outcomes() {
+            d.u64(ticket << OUTCOME_BITS | u64::from(code::outcome(outcome)));
         }
         session.tickets.digests().into_iter().for_each(|digest| d.u64(digest.into()));
     }

@@ -59,19 +59,11 @@
 //! # Reading order
 //!
 //! 1. The way in: `command`, `machine`.
-//! 2. The main records: `session`, `locks` with `catalog` and `past`, `claims`; a session's tickets are in `open`,
-//!    `tickets` and `repeats`.
-//! 3. The life of a lock: `acquire`, `grant`, `release`, then `idle` and `budgets`. Shared mode adds `holders` and
-//!    `downgrade`.
-//! 4. The end of a session: `ending`, `ended`. `roll` records under which leadership a session was heard.
-//! 5. The other commands: `election`, `put` with `values`, `notes`, `once` with `jobs`, `resources` with `registry` (what keys
-//!    protect), `operate` (operators) with `lost`, `service` (drained places and paused jobs), `access` (names, rights and
-//!    their limits), `limits` (the cluster's).
-//! 6. What comes out: `describe` and `page` for reads, `news` for watchers, `tenures` and `details` for the history,
-//!    `service_acts` for past pauses and drains, `account` for the count of bytes.
-//! 7. The whole state: `check`, `digest`, `snapshot`, and `restored`, which starts a new cluster from a backup.
-//! 8. Bounded latency: `slab`, `index` and `queue` grow in parts, `steps` does long work in parts, `garbage`
-//!    frees memory in parts, and `prefetch` prefetches records.
+//! 2. `records`: start with `session`, `locks` and `claims`. They are built from `containers`.
+//! 3. `handlers`: the life of a lock is `acquire`, `grant` and `release`, and the end of a session is `ending`.
+//! 4. `queries`: `describe` for reads, `news` for watchers, `tenures` for the history.
+//! 5. The whole state: `account`, `check`, `digest`, `discard`, `snapshot`, and `restored`, which starts a new cluster
+//!    from a backup.
 //!
 //! The feature `model` adds a second, naive machine that tests compare this one with.
 
@@ -79,87 +71,39 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
-mod access;
 mod account;
-mod acquire;
-mod budgets;
-mod calendar;
-mod catalog;
 mod check;
-mod claims;
 mod command;
-mod describe;
-mod details;
+mod containers;
 mod digest;
-mod downgrade;
-mod election;
-mod ended;
-mod ending;
-mod few;
-mod findings;
-mod garbage;
-mod grant;
-mod holders;
-mod idle;
-mod index;
-mod jobs;
-mod limits;
-mod locks;
-mod lost;
+mod discard;
+mod handlers;
 mod machine;
 #[cfg(any(test, feature = "model"))]
 pub mod model;
-mod news;
-mod notes;
-mod once;
-mod open;
-mod operate;
-mod page;
-mod past;
-mod places;
-mod pools;
-mod prefetch;
-mod put;
-mod queue;
-mod ranges;
-mod receipts;
-mod registry;
-mod release;
-mod repeats;
-mod resources;
+mod queries;
+mod records;
 mod restored;
-mod roll;
-mod search;
-mod service;
-mod service_acts;
-mod session;
-mod slab;
 mod snapshot;
-mod steps;
-mod tenures;
 #[cfg(test)]
 mod tests;
-mod tickets;
-mod values;
-mod waits;
-mod wish;
-mod write;
 
-pub use access::{Deed, InForce, Named, Party, Tie};
 pub use command::{Command, CommandRef};
-pub use garbage::Garbage;
-pub use index::Index;
+pub use containers::garbage::Garbage;
+pub use containers::index::Index;
+pub use containers::steps::Steps;
+pub use handlers::access::{Deed, Named, Tie};
 pub use machine::{
     Applied, ApplyError, ClaimView, Counts, Effect, LastingCounts, Machine, NoteAndJobCounts, SessionView,
 };
-pub use news::Place;
 pub use palisade_types::access::Ask;
+pub use queries::news::Place;
+pub use queries::service::ServiceCounts;
+pub use records::access::{InForce, Party};
+pub use records::roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
+pub use records::tickets::TICKET_MAX;
 pub use restored::{FloorError, RESTORE_FLOOR_MAX, Restored, Share};
-pub use roll::{HEARD_MAX, LEADERSHIPS_MAX, Leadership};
-pub use service::ServiceCounts;
 pub use snapshot::{Restore, SnapshotFault};
-pub use steps::Steps;
-pub use tickets::TICKET_MAX;
 
 /// The former name of [`NoteAndJobCounts`].
 #[deprecated(note = "use `NoteAndJobCounts`")]

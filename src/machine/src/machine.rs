@@ -12,33 +12,35 @@ use palisade_types::{
     Value,
 };
 
-use crate::access::{Access, Deed, Named};
-use crate::calendar::Calendar;
-use crate::claims::{Claims, List, State, flag};
 use crate::command::CommandRef;
-use crate::details::Death;
-use crate::election::Candidates;
-use crate::ended::Ended;
-use crate::garbage::Garbage;
-use crate::holders::Holders;
-use crate::jobs::Jobs;
-use crate::limits::LimitsPast;
-use crate::locks::Locks;
-use crate::lost::Lost;
-use crate::notes::{ByHolder, Notes};
-use crate::once::SlotWish;
-use crate::operate::Acts;
-use crate::past::When;
-use crate::places::Pools;
-use crate::receipts::AllReceipts;
-use crate::registry::Registry;
-use crate::roll::Roll;
-use crate::service::Service;
-use crate::session::{Session, Sessions};
-use crate::slab::Slot;
+use crate::containers::garbage::Garbage;
+use crate::containers::slab::Slot;
+use crate::handlers::access::{Deed, Named};
+use crate::handlers::notes::ByHolder;
+use crate::handlers::once::SlotWish;
+use crate::handlers::wish::{Wish, flags};
+use crate::records::access::Access;
+use crate::records::acts::Acts;
+use crate::records::calendar::Calendar;
+use crate::records::candidates::Candidates;
+use crate::records::claims::{Claims, List, State, flag};
+use crate::records::ended::Ended;
+use crate::records::history::Death;
+use crate::records::holders::Holders;
+use crate::records::jobs::Jobs;
+use crate::records::limits::LimitsPast;
+use crate::records::locks::Locks;
+use crate::records::lost::Lost;
+use crate::records::notes::Notes;
+use crate::records::past::When;
+use crate::records::places::Pools;
+use crate::records::receipts::AllReceipts;
+use crate::records::registry::Registry;
+use crate::records::roll::Roll;
+use crate::records::service::Service;
+use crate::records::session::{Session, Sessions};
+use crate::records::values::Values;
 use crate::snapshot::Freeze;
-use crate::values::Values;
-use crate::wish::{Wish, flags};
 
 /// Where in the log a command stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -243,7 +245,7 @@ pub struct Machine {
     /// What the last command changed, for those who watch.
     pub(crate) news: Vec<Event>,
     /// The grants that it has ended, for the history.
-    pub(crate) releases: Vec<crate::tenures::Release>,
+    pub(crate) releases: Vec<crate::records::history::Release>,
     /// How the sessions ended that still hold keys, for the history.
     pub(crate) deaths: BTreeMap<LogIndex, Death>,
     /// The last change of a note. It is news only at its own revision, so no other command has to clear it.

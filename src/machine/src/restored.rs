@@ -13,11 +13,11 @@ use palisade_types::limits::RELEASES_PER_ENTRY;
 use palisade_types::shards::shard_of;
 use palisade_types::{Cause, Epoch, Mutant, Name, OperatorAct, ShardId, TransitionKind};
 
-use crate::claims::State;
+use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Machine};
-use crate::operate::Record;
-use crate::roll::Roll;
-use crate::slab::{NONE, Slot};
+use crate::records::acts::Record;
+use crate::records::claims::State;
+use crate::records::roll::Roll;
 
 /// Why a state cannot be that of a new cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -47,7 +47,7 @@ use palisade_types::{
 };
 
 use super::CommandRef;
-use crate::roll::{HEARD_MAX, LEADERSHIPS_MAX};
+use crate::records::roll::{HEARD_MAX, LEADERSHIPS_MAX};
 
 const OPEN_SESSION: u8 = 1;
 const END_SESSION: u8 = 2;

@@ -65,7 +65,7 @@ impl Model {
         let lock = self.locks.get(key);
         if let Some(lock) = lock {
             if !lock.runs.is_empty() && claim.once.is_none() {
-                return Some(Reply::Refused(crate::once::key_is_a_job()));
+                return Some(Reply::Refused(crate::handlers::once::key_is_a_job()));
             }
             if lock.class != class {
                 return Some(Reply::Refused(Refusal::ClassMismatch { has: lock.class }));

@@ -41,7 +41,7 @@ impl Model {
             OperatorAct::Transfer { .. }
             | OperatorAct::AddMember { .. }
             | OperatorAct::ChangeVoters { .. } => Ok(self.done_before(act).unwrap_or(action)),
-            OperatorAct::Restore { .. } => Err(crate::operate::not_by_order()),
+            OperatorAct::Restore { .. } => Err(crate::handlers::operate::not_by_order()),
             OperatorAct::ReportDead { session } | OperatorAct::Evict { session } => {
                 let session = *session;
                 if let Some(place) = self.sessions.iter().position(|s| s.id == session) {

@@ -6,7 +6,7 @@ use palisade_types::access::Verb;
 use palisade_types::{PoolRow, PoolSize};
 
 use super::*;
-use crate::pools::{Misfit, other_size};
+use crate::handlers::pools::{Misfit, other_size};
 
 fn is_place(key: &str, pool: &str) -> Option<u16> {
     let number = key.strip_prefix(pool)?.strip_prefix('#')?;

@@ -58,7 +58,8 @@ impl Model {
 
     /// The holder that the answer to a claim names.
     pub(super) fn in_the_way(&self, key: &Key, clock_ms: u64) -> HolderInfo {
-        self.holder(key, clock_ms).unwrap_or_else(|| crate::pools::nobody(Epoch(self.locks[key].epoch)))
+        self.holder(key, clock_ms)
+            .unwrap_or_else(|| crate::handlers::pools::nobody(Epoch(self.locks[key].epoch)))
     }
 
     /// See `Machine::list_locks`.

@@ -6,7 +6,7 @@ use palisade_types::{RunState, ServiceOrder};
 
 use super::notes_and_jobs::{aged, quota};
 use super::*;
-use crate::service::{no_such_place, no_target};
+use crate::handlers::service::{no_such_place, no_target};
 
 fn since((_, out): &(LogIndex, OutOfService), clock_ms: u64) -> OutOfService {
     OutOfService::new(out.by.clone(), out.reason.clone(), clock_ms.saturating_sub(out.ago_ms))

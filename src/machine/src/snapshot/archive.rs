@@ -10,9 +10,9 @@ use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 
 use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3, v4, v5, v6};
+use crate::containers::slab::Slot;
 use crate::machine::Machine;
-use crate::operate;
-use crate::slab::Slot;
+use crate::records::acts;
 
 /// A chunk ends with the record that fills it: about so many bytes. The largest record, a campaign with two
 /// values of 16 KiB, still leaves it far below the most that a chunk may have.
@@ -221,7 +221,10 @@ impl Machine {
             section::CLAIMS => self.claim_chunk(freeze.format),
             section::HOLDS => self.holders.holds_mut().give(BYTES, PLACES, |_| 40).map(|v| chunk(at, &v)),
             section::GROUPS => self.holders.groups_mut().give(BYTES, PLACES, |_| 20).map(|v| chunk(at, &v)),
-            section::CANDIDATES => self.candidates.give(BYTES).map(|v| chunk(at, &v)),
+            section::CANDIDATES => {
+                let record = |claim, campaign, proclaimed| v1::Candidate { claim, campaign, proclaimed };
+                self.candidates.give(BYTES, record).map(|v| chunk(at, &v))
+            }
             section::IDLE => self.locks.give_idle(SLOTS).map(|v| chunk(at, &v)),
             section::DUE => {
                 let (from, to) = (freeze.due_given, freeze.due.len().min(freeze.due_given + SLOTS));
@@ -345,7 +348,7 @@ impl Machine {
     }
 }
 
-fn act(record: &operate::Record) -> v1::Act {
+fn act(record: &acts::Record) -> v1::Act {
     let (act, place, number, key) = match &record.act {
         OperatorAct::ReportDead { session } => (1, session.shard.0, session.opened.0, None),
         OperatorAct::Evict { session } => (2, session.shard.0, session.opened.0, None),

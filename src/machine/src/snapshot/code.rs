@@ -2,7 +2,7 @@
 
 use palisade_types::{Cause, Class, LogIndex, Outcome, TransitionKind};
 
-use crate::claims::State;
+use crate::records::claims::State;
 
 pub(crate) fn cause(cause: Cause) -> (u8, u64) {
     match cause {

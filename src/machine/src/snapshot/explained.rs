@@ -7,8 +7,8 @@ use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
 use super::section;
+use crate::containers::slab::Slot;
 use crate::machine::Machine;
-use crate::slab::Slot;
 
 #[derive(Archive, Serialize)]
 pub(crate) struct Explained {

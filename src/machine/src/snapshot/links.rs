@@ -5,12 +5,12 @@ use palisade_types::ClusterVersion;
 
 use super::SnapshotFault;
 use super::restore::Seen;
-use crate::claims::{Claim, List, State};
-use crate::locks::Role;
+use crate::containers::slab::{NONE, Slot};
+use crate::containers::steps::StepBudget;
 use crate::machine::Machine;
-use crate::session::Life;
-use crate::slab::{NONE, Slot};
-use crate::steps::StepBudget;
+use crate::records::claims::{Claim, List, State};
+use crate::records::locks::Role;
+use crate::records::session::Life;
 
 pub(super) type Checked = Result<(), SnapshotFault>;
 

@@ -1,5 +1,6 @@
 //! Snapshots: the replicated state as a sequence of chunks, and back (bytes in
-//! [SNAPSHOT.md](../../SNAPSHOT.md)).
+//! [SNAPSHOT.md](../../SNAPSHOT.md)). Each format has a file, `v1` and up. All code that converts between records and
+//! those formats belongs in this folder.
 //!
 //! Records are archived with their places, and so is the order in which free places are used next. So a
 //! machine that was restored gives the same places to the same records as all others, and equal states have
@@ -15,7 +16,6 @@ use rkyv::util::AlignedVec;
 mod archive;
 pub(crate) mod code;
 mod explained;
-pub(crate) mod frozen;
 mod links;
 mod records;
 mod restore;

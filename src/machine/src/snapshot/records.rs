@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 use palisade_types::Name;
 
 use super::{code, v1, v5, v6};
-use crate::claims::{Claim, List, State};
-use crate::holders::{Group, Hold};
-use crate::locks::{Lock, bytes_of};
-use crate::past::{History, When};
-use crate::session::{Life, Session};
-use crate::slab::{NONE, Record, Slot};
+use crate::containers::slab::{NONE, Record, Slot};
+use crate::records::claims::{Claim, List, State};
+use crate::records::holders::{Group, Hold};
+use crate::records::locks::{Lock, bytes_of};
+use crate::records::past::{History, When};
+use crate::records::session::{Life, Session};
 
 pub(crate) fn list(list: &List) -> v1::List {
     v1::List { head: list.head, tail: list.tail, len: list.len }
@@ -32,7 +32,8 @@ impl Record for Session {
             Life::Live { ttl_ms, .. } => (0, u64::from(ttl_ms)),
             Life::Ended(cause) => code::cause(cause),
         };
-        let (low, ranges, newest, older) = self.tickets.save();
+        let (low, ranges, newest, older) =
+            self.tickets.save(|last, len, outcome| v1::Run { last, len, outcome: code::outcome(outcome) });
         let base = v1::Session {
             slot,
             opened: self.opened.0,
@@ -82,7 +83,7 @@ impl Record for History {
     type Saved = v1::History;
 
     fn save(&self, slot: Slot) -> v1::History {
-        let tenure = |tenure: &crate::past::Tenure| {
+        let tenure = |tenure: &crate::records::past::Tenure| {
             let (how, detail) = code::how(tenure.how);
             v1::Tenure {
                 session: tenure.session.0,

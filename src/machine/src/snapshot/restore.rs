@@ -16,20 +16,20 @@ use rkyv::vec::ArchivedVec;
 
 use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6};
 use crate::TICKET_MAX;
-use crate::claims::{Claim, List, flag};
-use crate::ended::EndedSession;
-use crate::holders::{Group, Hold};
-use crate::idle::Rank;
-use crate::locks::{Lock, Locks, Role, mark};
+use crate::containers::slab::Slot;
+use crate::containers::steps::{Steps, at_once};
 use crate::machine::Machine;
-use crate::open::Open;
-use crate::operate;
-use crate::past::{History, Tenure, When};
-use crate::session::{Life, Session};
-use crate::slab::Slot;
-use crate::steps::{Steps, at_once};
-use crate::tickets::Tickets;
-use crate::values;
+use crate::records::acts;
+use crate::records::claims::{Claim, List, flag};
+use crate::records::ended::EndedSession;
+use crate::records::holders::{Group, Hold};
+use crate::records::idle::Rank;
+use crate::records::locks::{Lock, Locks, Role, mark};
+use crate::records::open::Open;
+use crate::records::past::{History, Tenure, When};
+use crate::records::session::{Life, Session};
+use crate::records::tickets::Tickets;
+use crate::records::values;
 
 /// Takes the chunks of a snapshot, in their order, and makes the machine of them.
 pub struct Restore {
@@ -556,7 +556,7 @@ pub(super) fn ended(e: &v1::ArchivedEnded) -> Option<EndedSession> {
     Some(EndedSession { opened, token, cause, frees_token: false })
 }
 
-fn act(a: &v1::ArchivedAct) -> Option<operate::Record> {
+fn act(a: &v1::ArchivedAct) -> Option<acts::Record> {
     let number = a.number.to_native();
     let session = || -> Option<SessionId> {
         let shard = ShardId(a.place.to_native().try_into().ok()?);
@@ -579,7 +579,7 @@ fn act(a: &v1::ArchivedAct) -> Option<operate::Record> {
         (8, None) => OperatorAct::ChangeVoters { come: node(a.place.to_native())?, go: node(number)? },
         _ => return None,
     };
-    Some(operate::Record {
+    Some(acts::Record {
         revision: LogIndex(a.revision.to_native()),
         clock_ms: a.clock_ms.to_native(),
         act,

@@ -11,7 +11,7 @@ use rkyv::{Archive, Serialize};
 use super::archive::chunk;
 use super::section;
 use crate::machine::Machine;
-use crate::roll::Leadership;
+use crate::records::roll::Leadership;
 
 /// What stands beside the sessions.
 #[derive(Archive, Serialize)]

@@ -4,10 +4,10 @@ use palisade_types::Class;
 use palisade_types::limits::TICKET_RANGES_MAX;
 
 use super::links::{Checked, require};
-use crate::locks::Role;
+use crate::containers::slab::NONE;
+use crate::containers::steps::StepBudget;
 use crate::machine::Machine;
-use crate::slab::NONE;
-use crate::steps::StepBudget;
+use crate::records::locks::Role;
 
 impl Machine {
     pub(super) async fn judge(&self, budget: &mut StepBudget) -> Checked {

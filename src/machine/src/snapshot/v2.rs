@@ -13,10 +13,10 @@ use super::archive::chunk;
 use super::restore::{maybe, name, value};
 use super::v1::{Bytes, Text};
 use super::{section, v5};
-use crate::jobs;
-use crate::locks::{Role, mark};
+use crate::containers::slab::Slot;
 use crate::machine::Machine;
-use crate::slab::Slot;
+use crate::records::jobs;
+use crate::records::locks::{Role, mark};
 
 const STOPS_AT: u32 = 12;
 

@@ -10,9 +10,9 @@ use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
 use super::section;
-use crate::access::InForce;
+use crate::containers::slab::Slot;
 use crate::machine::Machine;
-use crate::slab::Slot;
+use crate::records::access::InForce;
 
 /// The one record of [`section::ACCESS`].
 #[derive(Archive, Serialize)]

@@ -11,11 +11,11 @@ use super::archive::chunk;
 use super::restore::name;
 use super::section;
 use super::v1::Text;
-use crate::calendar::Calendar;
-use crate::limits::LimitsPast;
-use crate::locks::Role;
+use crate::containers::slab::NONE;
 use crate::machine::Machine;
-use crate::slab::NONE;
+use crate::records::calendar::Calendar;
+use crate::records::limits::LimitsPast;
+use crate::records::locks::Role;
 
 /// The one record of [`section::LIMITS`].
 #[derive(Archive, Serialize)]

@@ -10,12 +10,14 @@ use rkyv::{Archive, Serialize};
 use super::archive::chunk;
 use super::v1::Text;
 use super::{restore, section, v1, v2};
-use crate::ended::EndedSession;
+use crate::containers::slab::Slot;
 use crate::machine::Machine;
-use crate::receipts::{self, Receipt};
-use crate::service::{self, Target};
-use crate::slab::Slot;
-use crate::{jobs, session};
+use crate::records::ended::EndedSession;
+use crate::records::receipts::Receipt;
+use crate::records::receipts::{self};
+use crate::records::service::Target;
+use crate::records::service::{self};
+use crate::records::{jobs, session};
 
 #[derive(Archive, Serialize)]
 pub(crate) struct Session {

@@ -7,11 +7,11 @@ use rkyv::{Archive, Serialize};
 
 use super::archive::chunk;
 use super::{restore, section, v1, v5};
-use crate::idle::Rank;
-use crate::locks::{self, mark};
+use crate::containers::slab::Slot;
 use crate::machine::Machine;
-use crate::service_acts;
-use crate::slab::Slot;
+use crate::records::idle::Rank;
+use crate::records::locks::{self, mark};
+use crate::records::service;
 
 #[derive(Archive, Serialize)]
 pub(crate) struct Lock {
@@ -59,7 +59,7 @@ impl Machine {
     }
 
     /// False if the act does not follow the last, or is newer than the snapshot.
-    pub(super) fn restore_service_act(&mut self, act: service_acts::ServiceAct) -> bool {
+    pub(super) fn restore_service_act(&mut self, act: service::ServiceAct) -> bool {
         let revision = act.order.revision;
         let follows = self.service.acts.last_key_value().is_none_or(|(last, _)| *last < revision);
         self.service.acts.insert(revision, act);
@@ -72,7 +72,7 @@ pub(super) fn service_act_count(count: &rkyv::Archived<u32>) -> Option<u64> {
     Some(u64::from(count.to_native())).filter(|count| *count <= OPERATOR_ACTS_KEPT as u64)
 }
 
-pub(super) fn service_act(archived: &ArchivedServiceAct) -> Option<service_acts::ServiceAct> {
+pub(super) fn service_act(archived: &ArchivedServiceAct) -> Option<service::ServiceAct> {
     let (target, order) = v5::mark(&archived.order)?;
-    Some(service_acts::ServiceAct { target, in_service: archived.in_service, order })
+    Some(service::ServiceAct { target, in_service: archived.in_service, order })
 }

@@ -127,7 +127,7 @@ fn a_job_is_no_lock_and_is_forgotten_only_when_it_is_retired() {
     w.refusal(&Command::Downgrade { session: a, ticket: Ticket(5), holds: Ticket(4) });
     assert_eq!(w.refusal(&retire("job", 1)), Refusal::InUse);
     w.apply(&finish(a, 6, 4, 0));
-    assert_eq!(w.refusal(&acquire(a, 7, "job", true)), crate::once::key_is_a_job());
+    assert_eq!(w.refusal(&acquire(a, 7, "job", true)), crate::handlers::once::key_is_a_job());
     assert!(!runs(&mut w, a, "mon", 0));
     w.apply(&retire("job", 1));
     assert_eq!(w.machine.note_and_job_counts(), crate::NoteAndJobCounts::default());

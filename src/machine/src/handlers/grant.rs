@@ -1,0 +1,297 @@
+//! Granting a key, ending a hold, and admitting the next waiters (`docs/start/concepts.md`, "Locks").
+
+use alloc::vec::Vec;
+
+use palisade_types::limits::SHARED_GRANTS_PER_ENTRY;
+use palisade_types::{Class, Epoch, Fence, Happened, Mutant, SessionId, Ticket, TransitionKind};
+
+use crate::containers::slab::{NONE, Slot};
+use crate::machine::{Applied, Effect, Machine};
+use crate::queries::news::of_grant;
+use crate::records::claims::{Claim, State, flag};
+use crate::records::history::Release;
+use crate::records::idle::{NOTABLE_MS, Rank};
+use crate::records::locks::{Role, mark};
+use crate::records::past::Tenure;
+use crate::records::tally::Use;
+
+impl Machine {
+    /// Makes a claim a holder of a key that nobody holds, or of one that is shared and that it shares:
+    /// one epoch higher than the grant before. Returns its fence.
+    pub(crate) fn grant(&mut self, at: Applied, lock: Slot, claim: Slot) -> Fence {
+        let record = &mut self.claims.records[claim];
+        let by = record.session;
+        let owner = &mut self.sessions.records[by];
+        assert!(
+            owner.is_live() || self.mutants.has(Mutant::GrantToEndedSession),
+            "a grant only ever goes to a live session"
+        );
+        owner.open.held += 1;
+        record.state = State::Held;
+        record.since = at.when();
+        let held = &mut self.locks.records[lock];
+        assert!(held.epoch < Epoch::MAX, "epochs stay below 2^63");
+        held.epoch.0 += 1;
+        let epoch = held.epoch;
+        let has_other_resource = held.resource != record.resource;
+        let barrier = if record.is_shared() {
+            self.join_holders(lock, claim)
+        } else {
+            assert!(held.holder == NONE, "who holds exclusively holds alone");
+            held.holder = claim;
+            epoch
+        };
+        if has_other_resource {
+            self.change_resource(lock, claim);
+        }
+        let (held, owner) = (&self.locks.records[lock], &self.sessions.records[by]);
+        let session = SessionId { shard: self.shard, opened: owner.opened };
+        let what = match held.class {
+            Class::Election => Happened::Elected { epoch, value: self.candidates.value(claim) },
+            _ => Happened::Granted { epoch, barrier },
+        };
+        self.access.sign(self.news.len(), by);
+        self.news.push(of_grant(at.index, held, session, owner.owner.as_ref(), what));
+        Fence::new(held.key.clone(), epoch, barrier).expect("a grant's epoch is in range")
+    }
+
+    /// Adds a claim to those that share its key; returns its barrier.
+    fn join_holders(&mut self, lock: Slot, claim: Slot) -> Epoch {
+        let held = &mut self.locks.records[lock];
+        if held.holder == NONE {
+            held.holder = claim;
+            held.chunk_or_group = self.holders.create();
+        } else {
+            assert!(self.claims.records[held.holder].is_shared(), "nobody joins who holds exclusively");
+        }
+        let (hold, barrier) = self.holders.join(held.holder_group(), claim, held.epoch);
+        self.claims.records[claim].chunk_or_hold = hold;
+        if self.mutants.has(Mutant::SharedGrantRaisesBarrier) { held.epoch } else { barrier }
+    }
+
+    /// The epoch and the barrier of a claim that holds its key.
+    pub(crate) fn tenure_of(&self, claim: Slot) -> (Epoch, Epoch) {
+        let record = &self.claims.records[claim];
+        if record.is_shared() {
+            let hold = self.holders.hold(record.shared_hold());
+            assert!(hold.claim == claim && record.state != State::Queued, "only a holder has a fence");
+            return (hold.epoch, hold.barrier);
+        }
+        let lock = &self.locks.records[record.lock];
+        assert_eq!(lock.holder, claim, "only a holder has a fence");
+        (lock.epoch, lock.epoch)
+    }
+
+    /// What a claim that holds its key shows the resource. An exclusive holder's epoch is the lowest
+    /// among the holders, so it is the barrier too.
+    pub(crate) fn fence(&self, claim: Slot) -> Fence {
+        let (epoch, barrier) = self.tenure_of(claim);
+        let key = self.locks.records[self.claims.records[claim].lock].key.clone();
+        Fence::new(key, epoch, barrier).expect("a grant's epoch is in range")
+    }
+
+    /// Ends the claim that holds a key, and lets in whoever is next in the same step. The claim is on no
+    /// list; its ticket has been dealt with.
+    pub(crate) fn end_hold(
+        &mut self,
+        at: Applied,
+        claim: Slot,
+        how: TransitionKind,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (epoch, barrier) = self.tenure_of(claim);
+        let ended = self.remove_claim(claim);
+        let lock = &self.locks.records[ended.lock];
+        let is_kept = lock.is_kept();
+        let is_ordinary = how == TransitionKind::Released && !is_kept && lock.class != Class::Election;
+        let details = if is_ordinary { None } else { self.final_details(&ended) };
+        let owner = &mut self.sessions.records[ended.session];
+        owner.open.remove(ended.ticket);
+        owner.open.held -= 1;
+        let session = owner.opened;
+        let id = SessionId { shard: self.shard, opened: session };
+        let what = Happened::Released { epoch, barrier, how };
+        let is_notable = lock.rank == Rank::Brief
+            && (ended.ticket == Ticket(1)
+                || how != TransitionKind::Released
+                || self.calendar.ago(at.clock_ms, ended.since.clock_ms) >= NOTABLE_MS);
+        self.access.sign(self.news.len(), ended.session);
+        let (stamps, is_place) = ([ended.since.clock_ms, at.clock_ms], ended.flags & flag::PLACE != 0);
+        self.releases.push(Release { event: self.news.len(), stamps, mode: ended.mode(), is_place, details });
+        self.news.push(of_grant(at.index, lock, id, owner.owner.as_ref(), what));
+        if !owner.is_live() && owner.open.is_empty() {
+            self.sessions.records.remove(ended.session);
+            self.access.forget(ended.session);
+            self.deaths.remove(&session);
+        }
+        self.leave_holders(&ended);
+        let tenure = Tenure { session, epoch, granted: ended.since, ended: at.when(), how };
+        self.locks.history_mut(ended.lock).record(tenure);
+        if is_notable {
+            self.locks.records[ended.lock].rank = Rank::Notable;
+        }
+        if is_kept {
+            self.leave_note_or_job(at, ended.lock, how, effects);
+        }
+        if is_place {
+            return self.leave_place(at, ended.lock, epoch, effects);
+        }
+        self.admit(at, ended.lock, effects);
+    }
+
+    /// A holder has left a key that has a note or is a job.
+    #[cold]
+    fn leave_note_or_job(&mut self, at: Applied, lock: Slot, how: TransitionKind, effects: &mut Vec<Effect>) {
+        if self.locks.records[lock].is_job() {
+            self.end_run(at, lock, effects);
+        }
+        if matches!(how, TransitionKind::SessionEnded(_)) && self.mutants.has(Mutant::NoteDiesWithSession) {
+            self.write_note(lock, None, &[]);
+        }
+    }
+
+    /// Takes a claim off its key, of which it was a holder.
+    pub(crate) fn leave_holders(&mut self, claim: &Claim) {
+        let lock = &mut self.locks.records[claim.lock];
+        if !claim.is_shared() {
+            lock.holder = NONE;
+            return;
+        }
+        if claim.state == State::Ending {
+            self.holders.group_mut(lock.holder_group()).ending -= 1;
+        }
+        lock.holder = self.holders.leave(lock.holder_group(), claim.shared_hold());
+        if lock.holder == NONE {
+            lock.chunk_or_group = NONE;
+        }
+    }
+
+    /// Lets in whoever may enter from the head of a key's queue: the first, if nobody holds the key, and
+    /// those that can share it. As many of these as the entry has room for; the rest is for a sweep. A
+    /// key that nobody holds or awaits becomes idle.
+    pub(crate) fn admit(&mut self, at: Applied, lock: Slot, effects: &mut Vec<Effect>) {
+        let was_awaited = self.locks.records[lock].queue.len > 0;
+        loop {
+            let record = &self.locks.records[lock];
+            let (next, is_held) = (record.queue.head, record.holder != NONE);
+            if next == NONE || (is_held && !self.can_share(lock, next)) {
+                self.set_due(lock, false);
+                break;
+            }
+            if record.role == Role::Pool {
+                return self.admit_to_pool(at, lock, effects);
+            }
+            if is_held {
+                if self.shared_grants == SHARED_GRANTS_PER_ENTRY {
+                    self.set_due(lock, true);
+                    break;
+                }
+                self.shared_grants += 1;
+            }
+            self.claims.dequeue(&mut self.locks.records[lock].queue, next);
+            if self.dismiss_waiter(next, effects) {
+                continue;
+            }
+            self.count_claim(self.claims.records[next].session, lock, Use::Waiter, -1);
+            let fence = self.grant(at, lock, next);
+            let record = &self.claims.records[next];
+            let (session, ticket) = (self.id(self.sessions.records[record.session].opened), record.ticket);
+            if record.flags & flag::ON_OFFER != 0 {
+                effects.push(Effect::Offered { session, ticket });
+            } else {
+                self.start_run(at, next);
+                effects.push(Effect::Granted { session, ticket, fence });
+            }
+        }
+        let record = &self.locks.records[lock];
+        if record.holder == NONE {
+            self.locks.make_idle(lock, self.limits.idle_keys);
+        } else if was_awaited && record.queue.len == 0 {
+            self.sort_backlog(lock);
+        }
+    }
+
+    /// Whether the first waiter of a key that is held may join its holders.
+    fn can_share(&self, lock: Slot, waiter: Slot) -> bool {
+        let holder = self.locks.records[lock].holder;
+        self.claims.records[waiter].is_shared() && self.claims.records[holder].is_shared()
+    }
+
+    /// Puts a key at the end of those whose waiters wait for room in an entry, or takes it off.
+    #[inline(always)]
+    pub(crate) fn set_due(&mut self, lock: Slot, is_due: bool) {
+        if self.locks.records[lock].is_due() != is_due {
+            self.change_due(lock, is_due);
+        }
+    }
+
+    #[cold]
+    fn change_due(&mut self, lock: Slot, is_due: bool) {
+        self.locks.records[lock].set(mark::DUE, is_due);
+        if is_due {
+            self.due.push_back(lock);
+        } else {
+            self.due.retain(|&slot| slot != lock);
+        }
+    }
+
+    /// Whether somebody may wait for what a claim holds. Of a place that is assumed, so that no change of its pool's queue
+    /// has to move all places.
+    pub(crate) fn is_wanted(&self, claim: &Claim) -> bool {
+        self.locks.records[claim.lock].queue.len > 0 || claim.flags & flag::PLACE != 0
+    }
+
+    /// Keys of ended sessions are on one of two lists: `wanted` if somebody queues for the key, else
+    /// `unwanted`. Call this when a key's queue becomes empty or non-empty: it moves the key's claims over.
+    pub(crate) fn sort_backlog(&mut self, lock: Slot) {
+        let record = &self.locks.records[lock];
+        if record.role == Role::Pool {
+            return;
+        }
+        let state = |claim: Slot| self.claims.records[claim].state;
+        let ending: Vec<Slot> = if !self.claims.records[record.holder].is_shared() {
+            [record.holder].into_iter().filter(|&claim| state(claim) == State::Ending).collect()
+        } else if self.holders.group(record.holder_group()).ending > 0 {
+            let claims = self.holders.iter(record.holder_group()).map(|hold| hold.claim);
+            claims.filter(|&claim| state(claim) == State::Ending).collect()
+        } else {
+            return;
+        };
+        let Machine { claims, wanted, unwanted, .. } = self;
+        let (from, to) = if record.queue.len > 0 { (unwanted, wanted) } else { (wanted, unwanted) };
+        for claim in ending {
+            claims.unlink(from, claim);
+            claims.link(to, claim);
+        }
+    }
+
+    /// Puts a key of an ended session in the backlog, for a later sweep to release.
+    pub(crate) fn defer_release(&mut self, claim: Slot) {
+        let record = &mut self.claims.records[claim];
+        record.state = State::Ending;
+        let is_shared = record.is_shared();
+        let lock = &self.locks.records[record.lock];
+        if is_shared {
+            self.holders.group_mut(lock.holder_group()).ending += 1;
+        }
+        let list =
+            if self.is_wanted(&self.claims.records[claim]) { &mut self.wanted } else { &mut self.unwanted };
+        self.claims.link(list, claim);
+    }
+
+    /// Removes a claim's record, and the value or bid that came with it.
+    pub(crate) fn remove_claim(&mut self, claim: Slot) -> Claim {
+        let record = self.claims.remove(claim);
+        self.count_claim(record.session, record.lock, Use::Key, -1);
+        if record.state == State::Queued {
+            self.count_claim(record.session, record.lock, Use::Waiter, -1);
+        }
+        let lock = &self.locks.records[record.lock];
+        if lock.class == Class::Election {
+            self.candidates.remove(claim);
+        } else if lock.is_job() {
+            self.jobs.remove_bid(claim);
+        }
+        record
+    }
+}

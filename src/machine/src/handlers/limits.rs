@@ -1,0 +1,52 @@
+//! Changes of the cluster's limits.
+//!
+//! A change touches nothing but the limits. What is in use above a lowered one stays, and more of it is refused. What is
+//! only remembered shrinks as new records come.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use palisade_types::access::{Need, Verb};
+use palisade_types::{Caller, ClusterLimit, LimitChanges, LogIndex, Refusal};
+
+use crate::machine::{Applied, Machine};
+
+impl Machine {
+    /// Returns the revision of the last change. Values that are in force already change nothing and are no conflict, so
+    /// a repetition is answered as the first was.
+    pub(crate) fn set_limits(
+        &mut self,
+        at: Applied,
+        caller: &Caller,
+        changes: &LimitChanges,
+        if_revision: LogIndex,
+    ) -> Result<LogIndex, Refusal> {
+        self.must(caller, Need::All(Verb::Access))?;
+        let present = self.limits_past.changed;
+        if changes.iter().all(|(limit, value)| self.limit(limit) == value) {
+            return Ok(present);
+        }
+        if if_revision != present {
+            let reason = format!(
+                "the limits have revision {present}, not {if_revision}; hint: check the current limits with \
+                 `palisade limits`"
+            );
+            return Err(Refusal::BadRequest { reason });
+        }
+        let told: Vec<String> = changes
+            .iter()
+            .map(|(limit, value)| format!("{limit} from {} to {value}", self.limit(limit)))
+            .collect();
+        self.audit("limits-changed", caller).detail = told.join(", ");
+        let highest = self.limits_past.highest;
+        let raised = LimitChanges::new(changes.iter().filter(|&(limit, value)| value > highest.get(limit)));
+        self.limits_past.highest = highest.with(&raised.expect("some of those that are within bounds"));
+        self.limits_past.changed = at.index;
+        self.limits = self.limits.with(changes);
+        if let Some((_, value)) = changes.iter().find(|(limit, _)| *limit == ClusterLimit::LastingKeys) {
+            self.lasting_keys_max = value;
+        }
+        Ok(at.index)
+    }
+}

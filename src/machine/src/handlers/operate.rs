@@ -1,0 +1,266 @@
+//! What operators do to other people's sessions and keys, and the record of it.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use palisade_types::{
+    ActRef, Caller, Cause, ClusterVersion, Epoch, Key, LogIndex, Mutant, Name, NameError, OperatorAct,
+    Outcome, Refusal, Reply, SessionId, TransitionKind,
+};
+
+use crate::containers::slab::{NONE, Slot};
+use crate::machine::{Applied, Effect, Machine};
+use crate::records::acts::Record;
+use crate::records::claims::State;
+use crate::records::locks::Role;
+use crate::records::tally::Use;
+
+/// An action that is asked for.
+pub(crate) struct Order {
+    act: OperatorAct,
+    by: Name,
+    reason: Name,
+}
+
+impl Order {
+    pub(crate) fn new(by: &str, reason: &str, act: ActRef<'_>) -> Result<Order, NameError> {
+        Ok(Order { act: act.to_act()?, by: Name::new(by)?, reason: Name::new(reason)? })
+    }
+}
+
+/// What is said to whoever orders a restore of a cluster that runs.
+pub(crate) fn not_by_order() -> Refusal {
+    let reason = "a backup is restored by `palisade restore`, into new directories";
+    Refusal::BadRequest { reason: reason.into() }
+}
+
+impl Machine {
+    /// Carries an action out and records it. One that was carried out before is answered with the
+    /// revision it had then; one that fits nothing is refused. Neither leaves a record.
+    pub(crate) fn operate(
+        &mut self,
+        at: Applied,
+        caller: &Caller,
+        mut order: Order,
+        release_now: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        if let Err(refusal) = self.must(caller, self.need_of_act(caller, &order.act)) {
+            return effects.push(Effect::Reply(Reply::Refused(refusal)));
+        }
+        let answer = effects.len();
+        effects.push(Effect::Reply(Reply::OperatorDone { action: at.index }));
+        let done = match &mut order.act {
+            OperatorAct::ReportDead { session } => {
+                self.dismiss(at, *session, Cause::ReportedDead { action: at.index }, release_now, effects)
+            }
+            OperatorAct::Evict { session } => {
+                self.dismiss(at, *session, Cause::Evicted { action: at.index }, release_now, effects)
+            }
+            OperatorAct::ForceRelease { key, epoch } => self.force_release(at, key, *epoch, effects),
+            OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => {
+                *epoch = self.locks.epoch_floor;
+                self.withdraw_claims(key);
+                Ok(at.index)
+            }
+            OperatorAct::Retire { key, epoch } => self.retire(at, key, *epoch),
+            // Nothing of the state changes; the leader acts once it is on record.
+            OperatorAct::Transfer { .. }
+            | OperatorAct::AddMember { .. }
+            | OperatorAct::ChangeVoters { .. } => Ok(self.repeats(&order.act).unwrap_or(at.index)),
+            OperatorAct::Restore { .. } => Err(not_by_order()),
+        };
+        match done {
+            Ok(action) if action == at.index => {
+                let Order { act, by, reason } = order;
+                let row = self.audit(act.verb(), caller);
+                (row.key, row.session, row.detail) =
+                    (act.key().cloned(), act.ends(), format!("{act}: {reason}"));
+                if let OperatorAct::ForceRelease { epoch, .. } | OperatorAct::Retire { epoch, .. } = &act {
+                    row.epoch = Some(*epoch);
+                }
+                self.acts.push(Record { revision: at.index, clock_ms: at.clock_ms, act, by, reason });
+            }
+            Ok(action) => effects[answer] = Effect::Reply(Reply::OperatorDone { action }),
+            Err(refusal) => effects[answer] = Effect::Reply(Reply::Refused(refusal)),
+        }
+    }
+
+    fn dismiss(
+        &mut self,
+        at: Applied,
+        session: SessionId,
+        cause: Cause,
+        release_now: u32,
+        effects: &mut Vec<Effect>,
+    ) -> Result<LogIndex, Refusal> {
+        if let Some(slot) = self.find_session(session) {
+            self.note_death(at, slot, cause, None);
+            self.end_live(at, slot, cause, release_now, effects);
+            return Ok(at.index);
+        }
+        let is_report = matches!(cause, Cause::ReportedDead { .. });
+        if is_report
+            && session.shard == self.shard
+            && let Some(slot) = self.sessions.find_quarantined(session.opened)
+        {
+            self.release_quarantined(at, slot, cause, release_now, effects);
+            return Ok(at.index);
+        }
+        // Of a session in quarantine there may be a report, although it ended otherwise.
+        if is_report && let Some(action) = self.acts.before(&OperatorAct::ReportDead { session }) {
+            return Ok(action);
+        }
+        match self.ended(session) {
+            Some(Cause::ReportedDead { action } | Cause::Evicted { action }) => Ok(action),
+            _ => Err(self.gone(session)),
+        }
+    }
+
+    /// Takes a key from the grant with this epoch, and hands it to the next in line.
+    fn force_release(
+        &mut self,
+        at: Applied,
+        key: &Key,
+        epoch: Epoch,
+        effects: &mut Vec<Effect>,
+    ) -> Result<LogIndex, Refusal> {
+        let Some(slot) = self.locks.find(key.as_bytes()) else {
+            return Err(Refusal::NotHeld { asked: epoch, last: self.locks.epoch_floor });
+        };
+        // After a restore several places may be in quarantine under one epoch. A repetition must not take the next.
+        if self.locks.records[slot].role == Role::Pool
+            && let Some(action) = self.acts.before(&OperatorAct::ForceRelease { key: key.clone(), epoch })
+        {
+            return Ok(action);
+        }
+        let Some(claim) = self.holder_at(slot, epoch) else {
+            return self.forced_before(slot, epoch);
+        };
+        let record = &self.claims.records[claim];
+        let (owner, ticket) = (record.session, record.ticket);
+        match record.state {
+            State::Ending => {
+                let awaited = self.is_wanted(record);
+                let list = if awaited { &mut self.wanted } else { &mut self.unwanted };
+                self.claims.unlink(list, claim);
+            }
+            State::Quarantined => self.leave_quarantine(owner, claim),
+            State::Held | State::Queued => {
+                let session = self.id(self.sessions.records[owner].opened);
+                self.sessions.records[owner].tickets.finish(ticket, Outcome::Forced);
+                self.lose(session.opened, ticket);
+                effects.push(Effect::Forced { session, ticket });
+            }
+        }
+        self.end_hold(at, claim, TransitionKind::Forced, effects);
+        Ok(at.index)
+    }
+
+    /// The claim that holds a key, or a place of that pool, under this epoch.
+    pub(crate) fn holder_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
+        let lock = &self.locks.records[slot];
+        if lock.holder == NONE {
+            return self.pools.holders(slot).find(|claim| self.tenure_of(*claim).0 == epoch);
+        }
+        if self.mutants.has(Mutant::ForceIgnoresEpoch) {
+            return Some(lock.holder);
+        }
+        if !self.claims.records[lock.holder].is_shared() {
+            return (lock.epoch == epoch).then_some(lock.holder);
+        }
+        self.holders.iter(lock.holder_group()).find(|hold| hold.epoch == epoch).map(|hold| hold.claim)
+    }
+
+    /// One claim of a dead session is no longer in quarantine; perhaps it was the last.
+    pub(crate) fn leave_quarantine(&mut self, owner: Slot, claim: Slot) {
+        self.claims.set_quarantined(claim, false);
+        let session = &self.sessions.records[owner];
+        let opened = session.opened;
+        let is_closed = |(_, claim): (_, Slot)| self.claims.records[claim].state == State::Quarantined;
+        if !session.open.iter().any(is_closed) {
+            self.sessions.end_quarantine(opened);
+        }
+    }
+
+    /// The answer about a grant that does not hold its key: it may be gone because it was forced to.
+    fn forced_before(&self, slot: Slot, epoch: Epoch) -> Result<LogIndex, Refusal> {
+        let lock = &self.locks.records[slot];
+        let tenure = self.locks.history(slot).tenure(epoch);
+        match tenure.filter(|tenure| tenure.how == TransitionKind::Forced) {
+            Some(tenure) => Ok(tenure.ended.revision),
+            None => Err(Refusal::NotHeld { asked: epoch, last: lock.epoch }),
+        }
+    }
+
+    /// Whether a retirement is that of another shard's key, whose claims to resources are here. It names no epoch of this
+    /// shard: the floor may stand still, and the key's next retirement would then be taken for a repetition.
+    pub(crate) fn only_withdraws(&self, key: &Key, epoch: Epoch) -> bool {
+        epoch == Epoch::MAX
+            && self.version >= ClusterVersion::LIMITS
+            && self.locks.find(key.as_bytes()).is_none()
+            && self.resources.is_claimant(key)
+    }
+
+    /// Forgets a free key whose last grant has this epoch, with its note, its slots and its claims to resources. A key
+    /// whose record was reclaimed may have claims all the same: they go if the epoch is the floor.
+    fn retire(&mut self, at: Applied, key: &Key, epoch: Epoch) -> Result<LogIndex, Refusal> {
+        let found = self.locks.find(key.as_bytes());
+        let last = found.map_or(self.locks.epoch_floor, |slot| self.locks.records[slot].epoch);
+        let Some(slot) = found.filter(|_| last == epoch) else {
+            let act = OperatorAct::Retire { key: key.clone(), epoch };
+            if let Some(action) = self.acts.before(&act) {
+                return Ok(action);
+            }
+            if found.is_none() && last == epoch && self.withdraw_claims(key) {
+                return Ok(at.index);
+            }
+            return Err(Refusal::NotAtEpoch { asked: epoch, last });
+        };
+        if self.is_in_use(slot) {
+            return Err(Refusal::InUse);
+        }
+        let floor = self.locks.epoch_floor;
+        self.tell_retired(key, self.locks.records[slot].epoch);
+        self.forget_key(slot, key);
+        self.withdraw_claims(key);
+        if self.mutants.has(Mutant::RetiredKeyReusesEpoch) {
+            self.locks.epoch_floor = floor;
+        }
+        Ok(at.index)
+    }
+
+    pub(crate) fn is_in_use(&self, slot: Slot) -> bool {
+        self.shown_holding(slot) > 0 || self.locks.records[slot].queue.len > 0
+    }
+
+    /// Removes the record of a free key, with its note, its slots and its pause, or its size and its drained places.
+    pub(crate) fn forget_key(&mut self, slot: Slot, key: &Key) {
+        self.unmark_all(slot, key);
+        self.write_note(slot, None, &[]);
+        self.jobs.forget(key);
+        self.pools.sizes.remove(key);
+        self.access.count(None, key, Use::Kept, -i32::from(self.locks.records[slot].role != Role::Lock));
+        self.locks.reclaim(slot);
+    }
+
+    /// The record that an action only repeats. A move back to an earlier address equals an earlier action, but is a
+    /// new one. Builds before [`ClusterVersion::NOTES`] take it for a repetition, and replicas must agree.
+    pub(crate) fn repeats(&self, act: &OperatorAct) -> Option<LogIndex> {
+        let placed = |act: &OperatorAct| {
+            if let OperatorAct::AddMember { node, .. } = act { Some(*node) } else { None }
+        };
+        if placed(act).is_none() || self.version < ClusterVersion::NOTES {
+            return self.acts.before(act);
+        }
+        let newest = self.acts.0.iter().rfind(|record| placed(&record.act) == placed(act))?;
+        (newest.act == *act).then_some(newest.revision)
+    }
+
+    /// The session that a death report would find: a live one, or one with keys in quarantine.
+    pub(crate) fn ends_of(&self, session: SessionId) -> Option<Slot> {
+        let is_here = session.shard == self.shard;
+        let closed = || self.sessions.find_quarantined(session.opened).filter(|_| is_here);
+        self.find_session(session).or_else(closed)
+    }
+}

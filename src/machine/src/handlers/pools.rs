@@ -1,0 +1,285 @@
+//! Pools (`docs/use/pools.md`). A pool's record has the queue and never a holder. A claim that is granted moves to the record
+//! of its place, an ordinary key. So everything that happens to a holder works on places as it does on locks.
+//!
+//! Each grant has an epoch above all of its pool and of its place. The latter survives in the record of the place, or in
+//! the floor, whatever becomes of the pool.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use palisade_types::access::{Need, Verb};
+use palisade_types::limits::{POOLS_MAX, SHARED_GRANTS_PER_ENTRY};
+use palisade_types::pool::{PLACE_MARK, place_key, place_of};
+use palisade_types::{
+    BadRequestKind, Caller, Epoch, Fence, HolderInfo, Key, LimitKind, LogIndex, Mode, Mutant, Name, PoolSize,
+    Refusal, SessionId, Standing,
+};
+
+use crate::containers::slab::{NONE, Slot};
+use crate::handlers::wish::{Wanted, Wish};
+use crate::machine::{Applied, Effect, Machine};
+use crate::records::claims::{Claim, State, flag};
+use crate::records::idle::Rank;
+use crate::records::locks::{Lock, Role};
+use crate::records::tally::Use;
+
+/// Why a claim and a key do not fit, where a pool is concerned.
+pub(crate) enum Misfit<'a> {
+    IsPlace,
+    IsPool,
+    IsNoPool,
+    TooLong,
+    /// This key stands where the places of a new pool would.
+    InTheWay(&'a str),
+}
+
+impl Misfit<'_> {
+    pub(crate) fn refusal(self) -> Refusal {
+        match self {
+            Misfit::IsPlace => BadRequestKind::IsPlace
+                .refusal("and cannot be requested directly; hint: request a free place from the pool"),
+            Misfit::IsPool => BadRequestKind::IsPool
+                .refusal("hint: request a place from the pool, use another key, or retire the key"),
+            Misfit::IsNoPool => BadRequestKind::IsNotPool.refusal("hint: use another key, or retire the key"),
+            Misfit::TooLong => Refusal::BadRequest { reason: "the key of a pool can be at most 507 bytes".into() },
+            Misfit::InTheWay(key) => BadRequestKind::PlaceNameTaken.refusal(&format!(
+                "{key} has the name of a place in this pool; hint: choose another name for the pool, or retire {key}"
+            )),
+        }
+    }
+}
+
+/// What a change from a size gets that the pool does not have.
+pub(crate) fn other_size(has: PoolSize, expected: PoolSize) -> Refusal {
+    let reason = format!(
+        "the pool has {} places, not {}; hint: check its size with `palisade pool list`",
+        has.get(),
+        expected.get()
+    );
+    Refusal::BadRequest { reason }
+}
+
+/// Stands for the holder in the answer to a claim, if all places of its pool are drained and none is held. Every client
+/// expects a holder there, and shows its owner.
+#[cold]
+pub(crate) fn nobody(epoch: Epoch) -> HolderInfo {
+    HolderInfo {
+        session: SessionId::default(),
+        owner: Name::new("nobody (all places are drained)").ok(),
+        incarnation: None,
+        epoch,
+        mode: Mode::Exclusive,
+        held_ms: 0,
+        standing: Standing::Live,
+    }
+}
+
+impl Machine {
+    /// The record of the pool that a key is a place of, and the place.
+    pub(crate) fn pool_of(&self, key: &str) -> Option<(Slot, u16)> {
+        if self.pools.sizes.is_empty() {
+            return None;
+        }
+        let (pool, place) = place_of(key)?;
+        self.locks
+            .find(pool.as_bytes())
+            .filter(|pool| self.locks.records[*pool].role == Role::Pool)
+            .zip(Some(place))
+    }
+
+    /// Why a claim is refused for a reason that only pools have.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn no_place(&self, wish: &Wish<'_>) -> Option<Refusal> {
+        let key = wish.key.name(&self.locks);
+        let misfit = match (&wish.key, wish.pool.is_some()) {
+            _ if key.ends_with(|c: char| c.is_ascii_digit()) && self.pool_of(key).is_some() => {
+                Misfit::IsPlace
+            }
+            (Wanted::Known(lock), wants) => match (self.locks.records[*lock].role == Role::Pool, wants) {
+                (true, false) => Misfit::IsPool,
+                (false, true) => Misfit::IsNoPool,
+                _ => return None,
+            },
+            (Wanted::New(_), false) => return None,
+            _ if place_key(key, PoolSize::MAX.get() - 1).is_err() => Misfit::TooLong,
+            _ if self.pools.sizes.len() >= POOLS_MAX => {
+                return Some(LimitKind::Pools.exceeded(POOLS_MAX as u64));
+            }
+            _ => Misfit::InTheWay(self.in_the_way(key)?),
+        };
+        Some(misfit.refusal())
+    }
+
+    /// The first key below a new pool's that it cannot take over as a free place.
+    fn in_the_way(&self, pool: &str) -> Option<&str> {
+        let prefix = format!("{pool}{PLACE_MARK}");
+        let is_free_place = |lock: &&Lock| {
+            lock.holder == NONE
+                && lock.role == Role::Lock
+                && place_of(&lock.key).is_some_and(|(of, _)| of == pool)
+        };
+        let mut below = self.locks.walk(Some(&prefix), None).map(|slot| &self.locks.records[slot]);
+        below.find(|lock| !is_free_place(lock)).map(|lock| lock.key.as_str())
+    }
+
+    /// Makes a new record a pool.
+    #[cold]
+    pub(crate) fn found_pool(&mut self, pool: Slot, size: PoolSize) {
+        let record = &mut self.locks.records[pool];
+        record.role = Role::Pool;
+        self.access.count(None, &record.key, Use::Kept, 1);
+        self.pools.sizes.insert(record.key.clone(), size);
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn has_room(&self, pool: Slot) -> bool {
+        self.pools.has_room(pool, self.pools.sizes[&self.locks.records[pool].key])
+    }
+
+    /// Gives the lowest free place to a claim that is in no queue.
+    #[inline(never)]
+    pub(crate) fn grant_place(&mut self, at: Applied, pool: Slot, claim: Slot) -> Fence {
+        let number = self.pools.lowest_free(pool);
+        self.pools.take(pool, number, claim);
+        let Lock { ref key, class, epoch, .. } = self.locks.records[pool];
+        let key = place_key(key, number).expect("a pool's key leaves room");
+        let place =
+            self.locks.find(key.as_bytes()).unwrap_or_else(|| self.locks.create(key, class, Rank::Reused));
+        self.locks.wake(place);
+        let record = &mut self.locks.records[place];
+        (record.class, record.rank) = (class, Rank::Reused);
+        record.epoch =
+            if self.mutants.has(Mutant::ResizedPoolCountsAnew) { epoch } else { record.epoch.max(epoch) };
+        let session = self.claims.records[claim].session;
+        self.count_claim(session, pool, Use::Key, -1);
+        self.count_claim(session, place, Use::Key, 1);
+        self.claims.records[claim].lock = place;
+        let fence = self.grant(at, place, claim);
+        self.locks.records[pool].epoch = fence.epoch();
+        self.change_resource(pool, claim);
+        fence
+    }
+
+    /// The holder of a place has left it. The next in the pool's queue enters.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn leave_place(&mut self, at: Applied, place: Slot, epoch: Epoch, effects: &mut Vec<Effect>) {
+        let (pool, number) = self.pool_of(&self.locks.records[place].key).expect("a place has its pool");
+        self.pools.free(pool, number, &mut self.garbage);
+        let tenure = *self.locks.history(place).tenure(epoch).expect("it has just ended");
+        self.locks.history_mut(pool).record(tenure);
+        self.admit(at, place, effects);
+        self.admit_to_pool(at, pool, effects);
+    }
+
+    /// Lets waiters in while there is room. All but the first count towards what one entry may grant.
+    #[inline(never)]
+    pub(crate) fn admit_to_pool(&mut self, at: Applied, pool: Slot, effects: &mut Vec<Effect>) {
+        let mut is_first = true;
+        while let next = self.locks.records[pool].queue.head
+            && next != NONE
+            && self.has_room(pool)
+        {
+            if !is_first && self.shared_grants == SHARED_GRANTS_PER_ENTRY {
+                return self.set_due(pool, true);
+            }
+            self.shared_grants += u32::from(!is_first);
+            self.claims.dequeue(&mut self.locks.records[pool].queue, next);
+            if self.dismiss_waiter(next, effects) {
+                continue;
+            }
+            let Claim { session, ticket, .. } = self.claims.records[next];
+            self.count_claim(session, pool, Use::Waiter, -1);
+            let fence = self.grant_place(at, pool, next);
+            effects.push(Effect::Granted {
+                session: self.id(self.sessions.records[session].opened),
+                ticket,
+                fence,
+            });
+            is_first = false;
+        }
+        self.set_due(pool, false);
+    }
+
+    /// Changes the size of a pool that has the size `from`. If it has the new one already, as at a repetition, nothing
+    /// happens.
+    pub(crate) fn resize(
+        &mut self,
+        at: Applied,
+        caller: &Caller,
+        key: &Key,
+        [from, to]: [PoolSize; 2],
+        effects: &mut Vec<Effect>,
+    ) -> Result<LogIndex, Refusal> {
+        self.must(caller, Need::Key(Verb::Operate, key))?;
+        let found = self.pools.sizes.get(key).copied().zip(self.locks.find(key.as_bytes()));
+        let (has, pool) = found.ok_or_else(|| Misfit::IsNoPool.refusal())?;
+        if has == to {
+            return Ok(at.index);
+        }
+        if has != from {
+            return Err(other_size(has, from));
+        }
+        self.pools.sizes.insert(key.clone(), to);
+        let row = self.audit("pool-resized", caller);
+        (row.key, row.detail) = (Some(key.clone()), format!("from {} to {}", from.get(), to.get()));
+        if self.mutants.has(Mutant::ResizedPoolCountsAnew) {
+            self.locks.records[pool].epoch = Epoch(1);
+        }
+        if self.mutants.has(Mutant::ShrunkPoolFreesPlaces) {
+            for place in to.get()..from.get() {
+                let is_live = |claim: &Slot| self.claims.records[*claim].state == State::Held;
+                self.pools
+                    .holder(pool, place)
+                    .filter(is_live)
+                    .into_iter()
+                    .for_each(|it| self.release_held(at, it, effects));
+            }
+        }
+        self.admit_to_pool(at, pool, effects);
+        Ok(at.index)
+    }
+
+    /// Whether a claim is marked as one for a place exactly if it waits in a pool or holds a place.
+    pub(crate) fn place_fits(&self, slot: Slot, claim: &Claim) -> bool {
+        let lock = &self.locks.records[claim.lock];
+        let is_marked = claim.flags & flag::PLACE != 0;
+        match self.pool_of(&lock.key) {
+            Some((pool, place)) => {
+                is_marked && !claim.is_shared() && self.pools.holder(pool, place) == Some(slot)
+            }
+            None if lock.role == Role::Pool => {
+                is_marked && !claim.is_shared() && claim.state == State::Queued
+            }
+            None => !is_marked,
+        }
+    }
+
+    /// Whether a pool keeps nobody waiting who could enter, and a place is neither a job nor a pool.
+    pub(crate) fn pool_fits(&self, slot: Slot, lock: &Lock) -> bool {
+        let is_open = || lock.queue.len > 0 && self.has_room(slot);
+        let is_sound = || !is_open() || (lock.is_due() && self.pools.held(slot) > 0);
+        lock.role == Role::Lock
+            || (self.pool_of(&lock.key).is_none() && (lock.role == Role::Job || is_sound()))
+    }
+
+    pub(crate) fn check_pools(&self) {
+        assert!(self.claims.records.iter().all(|(slot, claim)| self.place_fits(slot, claim)));
+        assert!(
+            self.locks.records.iter().all(|(slot, lock)| self.pool_fits(slot, lock)),
+            "S4: a pool lets in who may enter"
+        );
+        let pools = || self.locks.records.iter().filter(|(_, lock)| lock.role == Role::Pool);
+        assert_eq!(pools().count(), self.pools.sizes.len());
+        let holds_place =
+            |(_, claim): &(_, &Claim)| claim.flags & flag::PLACE != 0 && claim.state != State::Queued;
+        let held: usize = pools().map(|(pool, _)| usize::from(self.pools.held(pool))).sum();
+        assert_eq!(
+            held,
+            self.claims.records.iter().filter(holds_place).count(),
+            "S1: a place has one holder"
+        );
+    }
+}

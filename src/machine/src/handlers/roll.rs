@@ -1,0 +1,57 @@
+//! The commands of the roll call, which `records/roll.rs` explains.
+
+use alloc::vec::Vec;
+
+use palisade_types::{ClusterVersion, LogIndex};
+
+use crate::machine::{Effect, Machine};
+use crate::records::roll::{LEADERSHIPS_MAX, Leadership};
+
+impl Machine {
+    /// Whether there are roll calls.
+    pub(crate) fn calls_roll(&self) -> bool {
+        self.version >= ClusterVersion::ROLL_CALL
+    }
+
+    /// The first entry of a leadership.
+    pub(crate) fn begin_leadership(&mut self, began: LogIndex, effects: &mut Vec<Effect>) {
+        if self.calls_roll() {
+            self.roll.begin(began);
+            effects.push(Effect::Leaderships);
+        }
+    }
+
+    /// These sessions were heard under the present leadership; nobody named: all that live.
+    pub(crate) fn hear(&mut self, sessions: &[[u8; 8]]) {
+        if !self.calls_roll() {
+            return;
+        }
+        if sessions.is_empty() {
+            self.roll.all = self.roll.present();
+        }
+        for session in sessions.iter().map(|bytes| LogIndex(u64::from_le_bytes(*bytes))) {
+            if self.sessions.find(session).is_some() {
+                self.roll.hear(session);
+            }
+        }
+    }
+
+    /// A leader says how long ago leaderships began.
+    pub(crate) fn learn_leaderships(&mut self, told: &[[u8; 16]], effects: &mut Vec<Effect>) {
+        if self.calls_roll() {
+            let told: Vec<Leadership> = told.iter().map(|bytes| Leadership::from_bytes(*bytes)).collect();
+            self.roll.learn(&told);
+            effects.push(Effect::Leaderships);
+        }
+    }
+
+    pub(crate) fn check_roll(&self) {
+        let leaderships = &self.roll.leaderships;
+        assert!(leaderships.len() <= LEADERSHIPS_MAX && leaderships.is_sorted_by(|a, b| a.began < b.began));
+        assert!(self.roll.present() <= self.applied && self.roll.all <= self.roll.present());
+        for (session, heard) in self.roll.listed() {
+            assert!(self.sessions.find(session).is_some(), "who has ended is struck off the roll");
+            assert!(heard <= self.roll.present(), "nobody was heard under a leadership to come");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Reads of operator actions and their results.
+
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use palisade_types::actions::{Action, ActionRow};
+use palisade_types::limits::PAGE_ROWS_MAX;
+use palisade_types::{Key, LogIndex, OperatorAct, OperatorRow, SessionId, Ticket};
+
+use crate::machine::Machine;
+use crate::queries::page::page;
+use crate::records::service::{Mark, ServiceAct};
+
+impl Machine {
+    /// Whether an action would end a session or free or forget a key, if it were applied to this state.
+    pub fn frees(&self, act: &OperatorAct) -> bool {
+        let find = |key: &Key| self.locks.find(key.as_bytes());
+        match act {
+            OperatorAct::ReportDead { session } => self.ends_of(*session).is_some(),
+            OperatorAct::Evict { session } => self.find_session(*session).is_some(),
+            OperatorAct::ForceRelease { key, epoch } => {
+                find(key).is_some_and(|slot| self.holder_at(slot, *epoch).is_some())
+            }
+            OperatorAct::Transfer { .. }
+            | OperatorAct::Restore { .. }
+            | OperatorAct::AddMember { .. }
+            | OperatorAct::ChangeVoters { .. } => false,
+            OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => true,
+            OperatorAct::Retire { key, epoch } => match find(key) {
+                Some(slot) => self.locks.records[slot].epoch == *epoch && !self.is_in_use(slot),
+                None => self.locks.epoch_floor == *epoch && self.resources.is_claimant(key),
+            },
+        }
+    }
+
+    /// Whether an action is on record.
+    pub fn has_act(&self, act: &OperatorAct) -> bool {
+        self.repeats(act).is_some()
+    }
+
+    /// The action on record at this revision.
+    pub fn act_at(&self, revision: LogIndex) -> Option<&OperatorAct> {
+        self.acts.at(revision).map(|record| &record.act)
+    }
+
+    /// How many keys the end of a session would free, or a report of its death.
+    pub fn keys_to_free(&self, session: SessionId) -> u32 {
+        let record = self.ends_of(session).map(|slot| &self.sessions.records[slot]);
+        record.map_or(0, |session| session.open.held + session.values())
+    }
+
+    /// A page of the actions on record from behind a revision, oldest first, of at most
+    /// [`PAGE_ROWS_MAX`] rows; and whether more follow.
+    pub fn list_operator_acts(&self, after: LogIndex, rows: u32, clock_ms: u64) -> (Vec<OperatorRow>, bool) {
+        let all = &self.acts.0;
+        let from = all.partition_point(|record| record.revision <= after);
+        let rows = rows.min(PAGE_ROWS_MAX) as usize;
+        let page = all.iter().skip(from).take(rows).map(|record| OperatorRow {
+            revision: record.revision,
+            act: record.act.clone(),
+            by: record.by.clone(),
+            reason: record.reason.clone(),
+            ago_ms: self.calendar.ago(clock_ms, record.clock_ms),
+        });
+        (page.collect(), all.len() - from > rows)
+    }
+
+    /// As [`Machine::list_operator_acts`], with pauses and drains among the rows.
+    pub fn list_actions(&self, after: LogIndex, rows: u32, now: u64) -> (Vec<ActionRow>, bool) {
+        let row = |(_, act): (_, &ServiceAct)| {
+            let ServiceAct { target: (key, place), in_service, order } = act.clone();
+            let Mark { revision, clock_ms, by, reason } = order;
+            let action = Action::Service { key, place, in_service };
+            ActionRow { revision, action, by, reason, ago_ms: self.calendar.ago(now, clock_ms) }
+        };
+        let (mut all, more_orders) =
+            page(self.service.acts.range((Bound::Excluded(after), Bound::Unbounded)), rows, row);
+        let (acts, more_acts) = self.list_operator_acts(after, rows, now);
+        all.extend(acts.into_iter().map(ActionRow::from));
+        all.sort_by_key(|row| row.revision);
+        let (rows, more) = page(all.into_iter(), rows, |row| row);
+        (rows, more || more_orders || more_acts)
+    }
+
+    /// The claims of a live session that were released by force and not yet by their owner, oldest first: the last
+    /// [`LOST_KEPT`](palisade_types::limits::LOST_KEPT) of them. Below [`ClusterVersion::LIMITS`](palisade_types::ClusterVersion::LIMITS) it gives those whose outcome is kept, released or not.
+    pub fn lost(&self, session: SessionId) -> impl Iterator<Item = Ticket> {
+        let kept = self.lost.get(&session.opened).filter(|_| session.shard == self.shard);
+        let slot = if self.keeps_lost() { None } else { self.find_session(session) };
+        let recent = slot.into_iter().flat_map(|slot| self.sessions.records[slot].tickets.forced());
+        kept.into_iter().flatten().copied().chain(recent)
+    }
+
+    /// The former name of [`Machine::lost`].
+    #[deprecated(note = "use `lost`")]
+    pub fn forced(&self, session: SessionId) -> impl Iterator<Item = Ticket> {
+        self.lost(session)
+    }
+}

@@ -1,0 +1,234 @@
+//! Reads.
+
+use alloc::vec::Vec;
+
+use palisade_types::limits::{DESCRIBE_WAITERS_MAX, TRANSITIONS_KEPT};
+use palisade_types::{
+    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, Standing,
+    Transition, TransitionKind, WaiterInfo,
+};
+
+use crate::containers::slab::{NONE, Slot};
+use crate::machine::{Machine, SessionView};
+use crate::queries::page::page;
+use crate::records::claims::State;
+use crate::records::past::When;
+
+/// One of a key's last transitions.
+pub(crate) struct Happened {
+    pub(crate) revision: LogIndex,
+    pub(crate) clock_ms: u64,
+    /// The session's id within the shard.
+    pub(crate) session: LogIndex,
+    pub(crate) epoch: Epoch,
+    pub(crate) kind: TransitionKind,
+}
+
+impl Machine {
+    /// What the key is used for; `None` when it has no record.
+    pub fn class(&self, key: &Key) -> Option<Class> {
+        self.locks.find(key.as_bytes()).map(|slot| self.locks.records[slot].class)
+    }
+
+    /// Whether somebody waits for a key.
+    pub fn is_awaited(&self, key: &[u8]) -> bool {
+        self.locks.find(key).is_some_and(|slot| self.locks.records[slot].queue.len > 0)
+    }
+
+    /// All about a key; `clock_ms` is the [stamp](Machine::stamp) of the moment of asking.
+    pub fn describe(&self, key: &Key, clock_ms: u64) -> Description {
+        let Some(slot) = self.locks.find(key.as_bytes()) else {
+            return Description {
+                key: key.clone(),
+                class: None,
+                resource: None,
+                epoch: self.locks.epoch_floor,
+                holding: 0,
+                holders: Vec::new(),
+                value: None,
+                waiting: 0,
+                waiters: Vec::new(),
+                transitions: Vec::new(),
+            };
+        };
+        let lock = &self.locks.records[slot];
+        let waiters = self.claims.iter(&lock.queue).take(DESCRIBE_WAITERS_MAX).map(|(_, claim)| {
+            let session = &self.sessions.records[claim.session];
+            WaiterInfo {
+                session: self.id(session.opened),
+                owner: session.owner.clone(),
+                mode: claim.mode(),
+                waited_ms: self.calendar.ago(clock_ms, claim.since.clock_ms),
+            }
+        });
+        let transitions = self.transitions(slot).into_iter().map(|happened| Transition {
+            revision: happened.revision,
+            kind: happened.kind,
+            session: self.id(happened.session),
+            epoch: happened.epoch,
+            ago_ms: self.calendar.ago(clock_ms, happened.clock_ms),
+        });
+        let info = |claim| self.claim_info(claim, clock_ms);
+        Description {
+            key: lock.key.clone(),
+            class: Some(lock.class),
+            resource: lock.resource.clone(),
+            epoch: lock.epoch,
+            holding: self.shown_holding(slot),
+            holders: self.shown_holders(slot).take(DESCRIBE_WAITERS_MAX).map(info).collect(),
+            value: self.leader_value(lock).cloned(),
+            waiting: lock.queue.len,
+            waiters: waiters.collect(),
+            transitions: transitions.collect(),
+        }
+    }
+
+    /// A page of records in the order of their keys, from behind `after`, of at most
+    /// `PAGE_ROWS_MAX` rows; and whether more follow.
+    pub fn list_locks(&self, after: Option<&str>, rows: u32, clock_ms: u64) -> (Vec<LockRow>, bool) {
+        self.list_locks_under("", after, rows, clock_ms)
+    }
+
+    /// The same for the keys with a prefix.
+    pub fn list_locks_under(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        rows: u32,
+        clock_ms: u64,
+    ) -> (Vec<LockRow>, bool) {
+        page(self.locks.walk(Some(prefix), after), rows, |slot| self.lock_row(slot, clock_ms))
+    }
+
+    pub(crate) fn lock_row(&self, slot: Slot, clock_ms: u64) -> LockRow {
+        let lock = &self.locks.records[slot];
+        LockRow {
+            key: lock.key.clone(),
+            class: lock.class,
+            epoch: lock.epoch,
+            holding: self.shown_holding(slot),
+            holder: self.holder_info(slot, clock_ms),
+            waiting: lock.queue.len,
+        }
+    }
+
+    /// A page of sessions in the order of their ids, from behind `after`, of at most `PAGE_ROWS_MAX`
+    /// rows; and whether more follow. Those that live, and those with keys in quarantine.
+    pub fn list_sessions(&self, after: Option<SessionId>, rows: u32) -> (Vec<SessionRow>, bool) {
+        let after = match after {
+            Some(after) if after.shard > self.shard => return (Vec::new(), false),
+            Some(after) if after.shard == self.shard => after.opened,
+            _ => LogIndex(0),
+        };
+        let mut live = self.sessions.after(after).peekable();
+        let mut dead = self.sessions.quarantined_after(after).peekable();
+        let both = core::iter::from_fn(|| match (live.peek(), dead.peek()) {
+            (Some(a), Some(b)) if b.opened < a.opened => dead.next(),
+            (None, _) => dead.next(),
+            _ => live.next(),
+        });
+        page(both.map(|session| self.view(session)), rows, session_row)
+    }
+
+    /// The last transitions of a key, newest first.
+    pub(crate) fn transitions(&self, slot: Slot) -> Vec<Happened> {
+        let granted = |When { revision, clock_ms }, session, epoch| Happened {
+            revision,
+            clock_ms,
+            session,
+            epoch,
+            kind: TransitionKind::Granted,
+        };
+        let mut all = Vec::new();
+        for claim in self.newest_holders(slot).take(TRANSITIONS_KEPT) {
+            let record = &self.claims.records[claim];
+            let session = self.sessions.records[record.session].opened;
+            all.push(granted(record.since, session, self.tenure_of(claim).0));
+        }
+        for tenure in self.locks.history(slot).iter() {
+            let (session, epoch) = (tenure.session, tenure.epoch);
+            let When { revision, clock_ms } = tenure.ended;
+            all.push(Happened { revision, clock_ms, session, epoch, kind: tenure.how });
+            all.push(granted(tenure.granted, session, epoch));
+        }
+        all.sort_unstable_by_key(|happened| core::cmp::Reverse((happened.revision, happened.epoch)));
+        all.truncate(TRANSITIONS_KEPT);
+        all
+    }
+
+    /// The claims that hold a key, from the lowest epoch to the highest.
+    pub(crate) fn holders_of(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        let (alone, group) = self.alone_or_group(slot);
+        alone.into_iter().chain(self.holders.iter(group).map(|hold| hold.claim))
+    }
+
+    pub(crate) fn newest_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        let (alone, group) = self.alone_or_group(slot);
+        alone.into_iter().chain(self.holders.newest_first(group).map(|hold| hold.claim))
+    }
+
+    /// The claim that holds a key alone, or the group that shares it.
+    fn alone_or_group(&self, slot: Slot) -> (Option<Slot>, Slot) {
+        let lock = &self.locks.records[slot];
+        match lock.holder {
+            NONE => (None, NONE),
+            holder if self.claims.records[holder].is_shared() => (None, lock.holder_group()),
+            holder => (Some(holder), NONE),
+        }
+    }
+
+    pub(crate) fn holding(&self, slot: Slot) -> u32 {
+        match self.alone_or_group(slot) {
+            (Some(_), _) => 1,
+            (None, NONE) => 0,
+            (None, group) => self.holders.group(group).len,
+        }
+    }
+
+    /// The holders of a key, or those of a pool's places.
+    pub(crate) fn shown_holders(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        self.holders_of(slot).chain(self.pools.holders(slot))
+    }
+
+    pub(crate) fn shown_holding(&self, slot: Slot) -> u32 {
+        self.holding(slot) + u32::from(self.pools.held(slot))
+    }
+
+    /// Of those that hold a key, the one with the lowest epoch; of a pool, that of the lowest place.
+    pub(crate) fn holder_info(&self, lock: Slot, clock_ms: u64) -> Option<HolderInfo> {
+        let holder = Some(self.locks.records[lock].holder).filter(|holder| *holder != NONE);
+        holder.or_else(|| self.pools.holders(lock).next()).map(|claim| self.claim_info(claim, clock_ms))
+    }
+
+    pub(crate) fn claim_info(&self, claim: Slot, clock_ms: u64) -> HolderInfo {
+        let (epoch, _) = self.tenure_of(claim);
+        let claim = &self.claims.records[claim];
+        let session = &self.sessions.records[claim.session];
+        HolderInfo {
+            session: self.id(session.opened),
+            owner: session.owner.clone(),
+            incarnation: session.incarnation.clone(),
+            epoch,
+            mode: claim.mode(),
+            held_ms: self.calendar.ago(clock_ms, claim.since.clock_ms),
+            standing: match claim.state {
+                State::Ending => Standing::Ending,
+                State::Quarantined => Standing::Quarantined,
+                State::Held | State::Queued => Standing::Live,
+            },
+        }
+    }
+}
+
+pub(crate) fn session_row(view: SessionView<'_>) -> SessionRow {
+    SessionRow {
+        session: view.session,
+        owner: view.owner.cloned(),
+        incarnation: view.incarnation.cloned(),
+        ttl_ms: view.ttl_ms,
+        held: view.held,
+        waiting: view.waiting,
+        quarantined: view.quarantined,
+        values: view.values,
+    }
+}

@@ -1,0 +1,37 @@
+//! Reads of the limits, and of how much of each is used.
+
+use palisade_types::{ClusterLimit, ClusterLimits, LimitsReport};
+
+use crate::machine::Machine;
+
+impl Machine {
+    /// The limits in force, and how much of each is in use.
+    pub fn limits(&self) -> LimitsReport {
+        let mut report = LimitsReport::new(self.limits_past.changed, &self.limits, |limit| self.used(limit));
+        report.rows.iter_mut().for_each(|row| row.value = self.limit(row.limit));
+        report.in_version(self.version)
+    }
+
+    pub(crate) fn limit(&self, limit: ClusterLimit) -> u64 {
+        if limit == ClusterLimit::LastingKeys { self.lasting_keys_max } else { self.limits.get(limit) }
+    }
+
+    /// Only the limits in force.
+    pub fn limits_in_force(&self) -> ClusterLimits {
+        self.limits
+    }
+
+    fn used(&self, limit: ClusterLimit) -> Option<u64> {
+        let counts = self.counts();
+        match limit {
+            ClusterLimit::Sessions => Some(counts.sessions),
+            ClusterLimit::IdleKeys => Some(counts.idle_keys),
+            ClusterLimit::Claims => Some(counts.claims),
+            ClusterLimit::EndedSessions => Some(counts.ended_sessions),
+            ClusterLimit::StateBytes => Some(counts.state_bytes),
+            ClusterLimit::ResourceClaims => Some(counts.resource_claims),
+            ClusterLimit::LastingKeys => Some(self.lasting_counts().keys),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Reads of pools.
+
+use alloc::vec::Vec;
+
+use palisade_types::{Key, PoolRow, PoolSize};
+
+use crate::containers::prefix::with_prefix;
+use crate::machine::Machine;
+use crate::queries::page::page;
+
+impl Machine {
+    fn pool_row(&self, key: &Key, size: PoolSize) -> Option<PoolRow> {
+        let pool = self.locks.find(key.as_bytes())?;
+        Some(PoolRow::new(key.clone(), size, self.pools.held(pool), self.locks.records[pool].queue.len))
+    }
+
+    /// The pool with this key. [`Machine::with_drained`] completes its row.
+    pub fn pool(&self, key: &Key) -> Option<PoolRow> {
+        self.pool_row(key, *self.pools.sizes.get(key)?)
+    }
+
+    /// A page of the pools with a prefix, from behind `after`, and whether more follow.
+    pub fn list_pools(&self, prefix: &str, after: Option<&str>, rows: u32) -> (Vec<PoolRow>, bool) {
+        let all = with_prefix(&self.pools.sizes, prefix, after);
+        page(all.filter_map(|(key, size)| self.pool_row(key, *size)), rows, |row| row)
+    }
+}

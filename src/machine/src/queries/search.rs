@@ -1,0 +1,106 @@
+//! The search by a part of a key or of an owner tag. It has no index, because an acquire would have to maintain that.
+//! A step walks the keys in order until it has done [`FIND_SCAN_MAX`] units of work, and says where the next one begins.
+
+use alloc::string::String;
+
+use palisade_types::limits::FIND_SCAN_MAX;
+use palisade_types::search::{Claimant, Match, Matches, SEARCH_ROWS_MAX, Search};
+use palisade_types::{Key, Value, ValueRow};
+
+use crate::containers::slab::Slot;
+use crate::machine::Machine;
+use crate::records::claims::State;
+
+/// Each name is one unit of work, and one more for every so many bytes.
+const BYTES_PER_UNIT: usize = 64;
+
+struct Matcher {
+    /// In lower case.
+    text: String,
+    lowered: String,
+    work: usize,
+}
+
+impl Matcher {
+    fn matches(&mut self, name: Option<&str>) -> bool {
+        let name = name.unwrap_or_default();
+        self.work += 1 + name.len() / BYTES_PER_UNIT;
+        self.lowered.clear();
+        self.lowered.push_str(name);
+        self.lowered.make_ascii_lowercase();
+        self.lowered.contains(&self.text)
+    }
+}
+
+enum Examined {
+    Found(Match),
+    Missed,
+    Crowded,
+}
+
+impl Machine {
+    /// One step of a search among the keys with these prefixes, which ascend and do not overlap. They replace the
+    /// search's own prefix, so that keys which the caller may not read cost nothing and never become `next`.
+    pub fn search<'a>(&self, search: &Search, prefixes: impl Iterator<Item = &'a str>, now: u64) -> Matches {
+        let after = search.after.as_deref();
+        if search.values {
+            let values = prefixes.flat_map(|prefix| self.values.after(prefix, after));
+            return step(search, values, |matcher, key, value| {
+                if !matcher.matches(Some(key)) && !matcher.matches(value.owner.as_deref()) {
+                    return Examined::Missed;
+                }
+                Examined::Found(Match::Value(ValueRow {
+                    value: Value::default(),
+                    ..self.value_row(key, value)
+                }))
+            });
+        }
+        let locks = prefixes.flat_map(|prefix| self.locks.walk(Some(prefix), after));
+        let locks = locks.map(|lock| (&self.locks.records[lock].key, lock));
+        step(search, locks, |matcher, key, lock| self.examine_lock(matcher, key, lock, now))
+    }
+
+    /// The holders of a pool are found at its places, which have records of their own.
+    fn examine_lock(&self, matcher: &mut Matcher, key: &Key, lock: Slot, now: u64) -> Examined {
+        let found = |claimant| Examined::Found(Match::Lock(self.lock_row(lock, now), claimant));
+        if matcher.matches(Some(key)) {
+            return found(None);
+        }
+        // A step cannot end within a key, so each key may take as much work as a whole step.
+        let work_max = matcher.work + FIND_SCAN_MAX;
+        let holders = self.holders_of(lock).map(|claim| &self.claims.records[claim]);
+        let waiters = self.claims.iter(&self.locks.records[lock].queue).map(|(_, claim)| claim);
+        for claim in holders.chain(waiters) {
+            if matcher.work >= work_max {
+                return Examined::Crowded;
+            }
+            let record = &self.sessions.records[claim.session];
+            if matcher.matches(record.owner.as_deref()) {
+                let (session, is_waiting) = (self.id(record.opened), claim.state == State::Queued);
+                return found(record.owner.clone().map(|owner| Claimant { session, owner, is_waiting }));
+            }
+        }
+        Examined::Missed
+    }
+}
+
+fn step<'k, T>(
+    search: &Search,
+    mut records: impl Iterator<Item = (&'k Key, T)>,
+    examine: impl Fn(&mut Matcher, &Key, T) -> Examined,
+) -> Matches {
+    let text = search.text.as_deref().unwrap_or_default().to_ascii_lowercase();
+    let (mut matcher, mut matches) = (Matcher { text, lowered: String::new(), work: 0 }, Matches::default());
+    while let Some((key, record)) = records.next() {
+        match examine(&mut matcher, key, record) {
+            Examined::Found(row) => matches.rows.push(row),
+            Examined::Crowded => matches.crowded.push(key.clone()),
+            Examined::Missed => {}
+        }
+        if matcher.work >= FIND_SCAN_MAX || matches.rows.len() >= search.rows.min(SEARCH_ROWS_MAX) as usize {
+            matches.next = records.next().map(|_| key.clone());
+            break;
+        }
+    }
+    matches
+}

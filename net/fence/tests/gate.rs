@@ -13,7 +13,7 @@ use palisade_fence::{
     RedbLedger, Undone,
 };
 
-/// Long enough that a writer which is not held up has written.
+/// How long a test watches a writer that must wait. No test fails because this time is too short.
 const HELD_UP: Duration = Duration::from_millis(200);
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -51,8 +51,8 @@ impl Protect for ChecksBefore {
 }
 
 /// A zombie is stopped when it has been admitted and has not written yet; its successor writes; the zombie goes on. Says
-/// what is wrong with the order of what was written.
-fn a_zombie_between_check_and_write(gate: &dyn Protect) -> Result<(), String> {
+/// what is wrong with the order of what was written. The zombie goes on when the successor has written, or after `pause_max`.
+fn a_zombie_between_check_and_write(gate: &dyn Protect, pause_max: Duration) -> Result<(), String> {
     let written = Mutex::new(Vec::new());
     let (entered, in_write) = mpsc::channel();
     let (go_on, stopped) = mpsc::channel::<()>();
@@ -71,8 +71,7 @@ fn a_zombie_between_check_and_write(gate: &dyn Protect) -> Result<(), String> {
             gate.protect(&fence(2), &mut || written.lock().unwrap().push(2));
             wrote.send(()).unwrap();
         });
-        // It either waits for its turn or has written by now.
-        let _ = successor.recv_timeout(HELD_UP);
+        let _ = successor.recv_timeout(pause_max);
         go_on.send(()).unwrap();
     });
     match written.into_inner().unwrap()[..] {
@@ -85,7 +84,7 @@ fn a_zombie_between_check_and_write(gate: &dyn Protect) -> Result<(), String> {
 fn a_zombie_stopped_in_the_middle_of_its_write_cannot_write_after_its_successor() {
     let dir = tempfile::tempdir().unwrap();
     let gate = FenceGate::of_many(RedbLedger::open(&dir.path().join("ledger")).unwrap());
-    assert_eq!(a_zombie_between_check_and_write(&gate), Ok(()));
+    assert_eq!(a_zombie_between_check_and_write(&gate, HELD_UP), Ok(()));
     assert!(gate.protect(&fence(1), || ()).is_err(), "and not later");
 }
 
@@ -119,7 +118,7 @@ fn a_fence_is_checked_in_its_turn_and_not_while_another_writes() {
 fn a_gate_that_checks_before_instead_of_with_the_write_is_found() {
     let dir = tempfile::tempdir().unwrap();
     let gate = ChecksBefore(RedbLedger::open(&dir.path().join("ledger")).unwrap());
-    assert!(a_zombie_between_check_and_write(&gate).is_err());
+    assert!(a_zombie_between_check_and_write(&gate, DEADLINE).is_err());
 }
 
 /// A bug: the floors are kept in memory.

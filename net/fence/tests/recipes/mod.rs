@@ -64,12 +64,19 @@ fn fence(epoch: u64) -> Fence {
 fn holds(kind: &str, address: &str) {
     let mut resource = open(kind, address);
     zombie::stopped_before_its_write(kind, address, &mut *resource);
-    assert_eq!(zombie::stopped_in_its_write(kind, address, &mut *resource), Ok(()), "{kind}");
+    assert_eq!(
+        zombie::stopped_in_its_write(kind, address, &mut *resource, zombie::HELD_UP),
+        Ok(()),
+        "{kind}"
+    );
     zombie::retried_by_a_successor(kind, address, &mut *resource);
 }
 
 /// A recipe with the classic bug: the test must see it.
 fn is_found(kind: &str, address: &str) {
     let mut resource = open(kind, address);
-    assert!(zombie::stopped_in_its_write(kind, address, &mut *resource).is_err(), "{kind} was not found");
+    assert!(
+        zombie::stopped_in_its_write(kind, address, &mut *resource, zombie::DEADLINE).is_err(),
+        "{kind} was not found"
+    );
 }

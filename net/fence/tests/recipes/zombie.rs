@@ -11,9 +11,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::{Answer, Resource, fence, open};
 
 const RECIPE: &str = "PALISADE_RECIPE";
-const DEADLINE: Duration = Duration::from_secs(20);
-/// Long enough that a writer whom nothing holds up has written.
-const HELD_UP: Duration = Duration::from_millis(300);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
+/// How long a test watches a writer that may have to wait. No test fails because this time is too short.
+pub(crate) const HELD_UP: Duration = Duration::from_millis(300);
 
 /// A process that writes what it is told to.
 struct Writer {
@@ -145,11 +145,13 @@ pub(crate) fn stopped_before_its_write(kind: &str, address: &str, resource: &mut
 }
 
 /// The zombie is stopped in the middle of its write, its fence checked; its successor writes, or waits; the zombie goes on.
-/// Whatever happens, nothing of the zombie's may lie over what its successor wrote.
+/// Whatever happens, nothing of the zombie's may lie over what its successor wrote. The zombie goes on when the
+/// successor has written, or after `pause_max`.
 pub(crate) fn stopped_in_its_write(
     kind: &str,
     address: &str,
     resource: &mut dyn Resource,
+    pause_max: Duration,
 ) -> Result<(), String> {
     let (mut zombie, mut successor) = (Writer::start(kind, address), Writer::start(kind, address));
     assert_eq!(zombie.ask(&format!("write {} same", fence(3))), Answer::Written);
@@ -159,7 +161,7 @@ pub(crate) fn stopped_in_its_write(
     zombie.tell("go on");
     // The same content as before, which a comparison of contents would not notice.
     successor.tell(&format!("write {} same", fence(4)));
-    let early = successor.answer_within(HELD_UP);
+    let early = successor.answer_within(pause_max);
     zombie.signal(Signal::CONT);
     let of_zombie = zombie.answer();
     assert_eq!(early.unwrap_or_else(|| successor.answer()), Answer::Written);

@@ -31,6 +31,8 @@ jobs:
       options: --privileged --init
     env:
       SCRIPT: ${{ inputs.script || (github.event_name == 'schedule' && '.ci/long') || '.ci/run' }}
+      # Incremental builds would only make the cache larger.
+      CARGO_INCREMENTAL: "0"
       FRESH_SECONDS: "1200"
     steps:
       - uses: actions/checkout@v4
@@ -42,7 +44,6 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: rustup component add clippy rustfmt
       - name: Cache the tools and the earlier releases
         uses: actions/cache@v4
         with:

@@ -81,7 +81,7 @@ impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "cargo run -p palisade-sim --bin sim -- --profile {} --seed {}",
+            "cargo build --workspace --test seeds && target/debug/sim --profile {} --seed {}",
             self.profile.name(),
             self.seed
         )?;

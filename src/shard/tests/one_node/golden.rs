@@ -260,7 +260,7 @@ fn make(version: ClusterVersion) -> Files {
 #[test]
 fn the_directory_of_format_1_is_recovered_to_the_state_it_was_left_in_and_goes_on() {
     if std::env::var_os("UPDATE").is_some() {
-        let files = make(ClusterVersion::NEWEST);
+        let files = make(GOLDEN[GOLDEN.len() - 1].1);
         let disk = disk_of(&files);
         let (identity, recovered) = open(&disk).expect("just made");
         let digest = state(&disk, &identity, &recovered).digest();

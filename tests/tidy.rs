@@ -261,16 +261,65 @@ const WITHOUT_CYCLES: &[&str] = &[
 #[test]
 fn modules_import_in_one_direction() {
     for dir in WITHOUT_CYCLES {
-        let (src, mut paths) = (root().join(dir).join("src"), Vec::new());
-        sources(&src, &mut paths);
-        assert!(!paths.is_empty(), "{dir} has no sources");
-        let file = |path: &PathBuf| {
-            let name = path.strip_prefix(&src).expect("a file below src").with_extension("");
-            (name.to_string_lossy().into_owned(), fs::read_to_string(path).expect("a source file"))
-        };
-        let cycles = import_cycles(paths.iter().map(file));
+        let cycles = import_cycles(modules_of(dir));
         assert!(cycles.is_empty(), "in {dir}, these modules import each other: {cycles:?}");
     }
+}
+
+/// The source files of a crate, each as its path below `src`, without the extension, and its text.
+fn modules_of(dir: &str) -> Vec<(String, String)> {
+    let (src, mut paths) = (root().join(dir).join("src"), Vec::new());
+    sources(&src, &mut paths);
+    assert!(!paths.is_empty(), "{dir} has no sources");
+    let file = |path: &PathBuf| {
+        let name = path.strip_prefix(&src).expect("a file below src").with_extension("");
+        (name.to_string_lossy().into_owned(), fs::read_to_string(path).expect("a source file"))
+    };
+    paths.iter().map(file).collect()
+}
+
+#[test]
+fn the_containers_and_records_of_the_state_machine_import_no_higher_layer() {
+    let files = modules_of("src/machine");
+    for layer in ["containers/mod", "records/mod"] {
+        assert!(files.iter().any(|(name, _)| name == layer), "{layer} is gone");
+    }
+    let wrong =
+        Vec::from_iter(files.iter().filter(|(name, text)| imports_upward(name, text)).map(|it| &it.0));
+    assert!(wrong.is_empty(), "these files import from a higher layer, or from the crate's root: {wrong:?}");
+
+    for (name, import, is_wrong) in [
+        ("containers/a", "use crate::records::locks::Lock;", true),
+        ("containers/a", "use palisade_types::{Key, Fence};", true),
+        ("records/a", "use crate::{containers::{a, b},\n snapshot::v1};", true),
+        ("records/a", "impl crate::Machine {}", true),
+        ("records/a", "use crate::*;", true),
+        ("records/a", "use crate as root;", true),
+        ("records/a/b", "super::super::super::handlers::f()", true),
+        ("records/a", "use super::{b, super::queries};", true),
+        ("records/mod", "use super::command::Command;", true),
+        ("records/a", "use super::b; pub(crate) use crate::{containers::{a, b}, records::c};", false),
+    ] {
+        assert_eq!(imports_upward(name, import), is_wrong, "{name}: {import}");
+    }
+}
+
+/// Whether a file of the state machine names something that its layer may not know. The root's re-exports are among
+/// those things, because they hide where an item comes from.
+fn imports_upward(name: &str, text: &str) -> bool {
+    let path = Vec::from_iter(name.trim_end_matches("/mod").split('/'));
+    let code = Vec::from_iter(code_lines(text).map(|(_, line)| line)).join(" ");
+    let code = code.replace(&"super::".repeat(path.len()), "crate::");
+    let named_in = |parent| code.split(parent).skip(1).flat_map(first_segments);
+    let allowed: &[&str] = match path[0] {
+        "containers" if named_in("palisade_types::").any(|item| item != "Key") => return true,
+        "containers" => &["containers"],
+        "records" => &["containers", "records"],
+        _ => return false,
+    };
+    let is_disguised = ["crate::*", "crate as ", "super as "].iter().any(|form| code.contains(form))
+        || code.split(';').filter_map(|item| item.split_once("super::{")).any(|it| it.1.contains("super::"));
+    is_disguised || named_in("crate::").any(|module| !allowed.contains(&module))
 }
 
 #[test]

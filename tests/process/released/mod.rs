@@ -10,7 +10,7 @@ use palisade_client::ClusterVersion;
 use rustix::process::Signal;
 use serde_json::json;
 
-use self::Release::{First, Fourth, Second, Third};
+use self::Release::{Fifth, First, Fourth, Second, Third};
 use crate::cluster::forming::until_says;
 use crate::cluster::kill::{eventually, everybody_caught_up, status};
 use crate::cluster::upgrade::all_at;
@@ -31,6 +31,8 @@ pub(crate) enum Release {
     Third,
     /// Adds lasting keys, the history, batches and the Java client.
     Fourth,
+    /// Registers resources with the acquire, and copies the history between nodes.
+    Fifth,
 }
 
 impl Release {
@@ -41,6 +43,7 @@ impl Release {
             Second => "a01dd36",
             Third => "37f9899",
             Fourth => "a9d23a6",
+            Fifth => "a554c00",
         };
         let Some(dir) = std::env::var_os("PALISADE_TEST_RELEASED") else {
             note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");
@@ -83,6 +86,12 @@ fn a_cluster_of_the_third_release_is_upgraded_node_by_node() {
 #[ignore = "needs the released programs"]
 fn a_cluster_of_the_fourth_release_is_upgraded_node_by_node() {
     is_upgraded_node_by_node(Fourth);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn a_cluster_of_the_fifth_release_is_upgraded_node_by_node() {
+    is_upgraded_node_by_node(Fifth);
 }
 
 fn is_upgraded_node_by_node(release: Release) {
@@ -271,6 +280,12 @@ fn directories_and_backups_of_the_third_release_are_opened() {
 #[ignore = "needs the released programs"]
 fn directories_and_backups_of_the_fourth_release_are_opened() {
     data_is_opened(Fourth);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn directories_and_backups_of_the_fifth_release_are_opened() {
+    data_is_opened(Fifth);
 }
 
 fn data_is_opened(release: Release) {

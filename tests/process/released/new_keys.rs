@@ -8,7 +8,7 @@ use palisade_client::{ClusterVersion, Epoch, Guard, Session};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
-use super::Release::Fourth;
+use super::Release::{self, Fifth, Fourth};
 use super::{formatted, program_of};
 use crate::cluster::kill::everybody_caught_up;
 use crate::cluster::upgrade::all_at;
@@ -67,11 +67,21 @@ fn replicas_agree(cluster: &Cluster, load: &Load) {
 #[test]
 #[ignore = "needs the released programs"]
 fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_fourth_release() {
-    let Some(old) = program_of(Fourth) else { return };
+    loses_nothing(Fourth, ClusterVersion::WRITES);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_fifth_release() {
+    loses_nothing(Fifth, ClusterVersion::REGISTERING);
+}
+
+fn loses_nothing(release: Release, version: ClusterVersion) {
+    let Some(old) = program_of(release) else { return };
     let _half = half_the_host();
     let mut cluster = formatted(&old, &old, SETTINGS);
     (1..=3).for_each(|node| cluster.start_node_of(node, &old));
-    run(all_at(&cluster, ClusterVersion::WRITES));
+    run(all_at(&cluster, version));
     cluster.prints("./old --timeout 1m limits set idle-keys=100 resource-claims=100");
     // The load has its own thread, so that it goes on while this one waits for a node.
     let driven = Builder::new_current_thread().enable_all().build().expect("a runtime");

@@ -5,6 +5,10 @@
 //! or vote neither stands nor grants a pre-vote, and its timeout begins when it has finished. A candidate whose timeout
 //! ends stays one while it asks for pre-votes, so votes count until a quorum is ready for the next term.
 //!
+//! Two rivals must not agree on the next term while a slow voter is writing the deciding vote. But a slow write of their
+//! own does not tell them how long to wait, because it may have been a stall that is over. So a slow candidate that is
+//! refused writes its vote a second time, and waits for that write. The wait is then as long as the disks are slow now.
+//!
 //! A candidate asks for votes only when its own is durable. Asking sooner would save time, but after a crash it could
 //! stand in the same term with a shorter log, and count a vote that was given to the longer one.
 
@@ -59,6 +63,9 @@ pub(crate) struct Candidacy {
     pub(crate) ballot: Ballot,
     /// The leader of the term before asked this node to stand.
     invited: Option<NodeId>,
+    /// When the voters will have answered, if their disks are as slow as this node's was.
+    pub(crate) votes_due: Time,
+    has_rewritten_vote: bool,
 }
 
 impl Raft {
@@ -96,12 +103,19 @@ impl Raft {
 
     /// Not if it could not make its own vote durable, may have lost something, or does not vote: others should win.
     pub(crate) fn is_able_to_stand(&self) -> bool {
-        !self.is_writing_vote() && !self.disk_is_stalled() && self.may_stand() && self.may_be_voter()
+        !self.election_awaits_disk() && !self.disk_is_stalled() && self.may_stand() && self.may_be_voter()
     }
 
     /// Whether term or vote have yet to become durable.
     pub(crate) fn is_writing_vote(&self) -> bool {
         !self.ledger.is_hard_durable(self.ledger.hard())
+    }
+
+    /// Whether this node is writing its term or vote, for the first or the second time.
+    pub(crate) fn election_awaits_disk(&self) -> bool {
+        let has_rewritten = matches!(&self.state, State::Candidate(c) if c.has_rewritten_vote);
+        self.is_writing_vote()
+            || has_rewritten && (self.ledger.hard_is_unsubmitted() || self.ledger.oldest_flight().is_some())
     }
 
     /// Asks whether an election could be won, without disturbing anyone's term.
@@ -116,7 +130,7 @@ impl Raft {
         self.draw_election_at();
         self.set_term(self.term.next(), Some(self.config.id));
         self.state =
-            State::Candidate(Candidacy { ballot: Ballot::new(self.now, self.config.heartbeat), invited });
+            State::Candidate(Candidacy { ballot: Ballot::new(self.now, self.config.heartbeat), invited, votes_due: self.now, has_rewritten_vote: false });
         self.ask_for_votes();
         self.count_own_vote();
     }
@@ -135,7 +149,7 @@ impl Raft {
     }
 
     fn ask_for_votes(&mut self) {
-        let State::Candidate(Candidacy { ballot, invited }) = &self.state else { return };
+        let State::Candidate(Candidacy { ballot, invited, .. }) = &self.state else { return };
         let (term, last) = (self.term, self.log.last());
         let question =
             Vote { term, last_term: last.term, last_index: last.index, invited: invited.is_some() };
@@ -165,7 +179,14 @@ impl Raft {
                 self.state = State::Follower(Following::default());
                 self.await_outcome(Duration::ZERO);
             }
-            Tally::Open => {}
+            Tally::Open => {
+                let needs_longer = c.votes_due > self.now.max(self.vigil.backs_until());
+                if !granted && needs_longer && !c.has_rewritten_vote {
+                    c.has_rewritten_vote = true;
+                    self.pre_vote = None;
+                    self.ledger.rewrite_hard();
+                }
+            }
         }
     }
 
@@ -202,7 +223,7 @@ impl Raft {
         self.ask_about_candidate((m.last_term, m.last_index));
         let granted = m.term > self.term
             && !self.is_sticky()
-            && !self.is_writing_vote()
+            && !self.election_awaits_disk()
             && !self.prefers_another(from, (m.last_term, m.last_index))
             && self.is_as_new(m.last_term, m.last_index)
             && self.may_vote_for(m.last_term, m.last_index);

@@ -30,6 +30,8 @@ pub(crate) struct Ledger {
     hard_accepted: HardVersion,
     hard_submitted: HardVersion,
     hard_durable: HardVersion,
+    /// The hard state is to be written again, although it has not changed.
+    rewrites_hard: bool,
     log_submitted: LogIndex,
     log_durable: LogIndex,
     /// Blocks handed to the disk were truncated since: the next persist cuts them off.
@@ -47,6 +49,7 @@ impl Ledger {
             hard_accepted: HardVersion(0),
             hard_submitted: HardVersion(0),
             hard_durable: HardVersion(0),
+            rewrites_hard: false,
             log_submitted: last,
             log_durable: last,
             truncate_after: None,
@@ -77,7 +80,7 @@ impl Ledger {
     }
 
     pub(crate) fn hard_is_unsubmitted(&self) -> bool {
-        self.hard_submitted < self.hard_accepted
+        self.hard_submitted < self.hard_accepted || self.rewrites_hard
     }
 
     pub(crate) fn truncation_is_unsubmitted(&self) -> bool {
@@ -92,6 +95,11 @@ impl Ledger {
     /// Term or vote changed.
     pub(crate) fn on_hard_changed(&mut self) {
         self.hard_accepted.0 += 1;
+    }
+
+    /// Asks for another write of the same term and vote. No message waits for that write.
+    pub(crate) fn rewrite_hard(&mut self) {
+        self.rewrites_hard = true;
     }
 
     /// The log in memory was cut: what was written after `keep` is void, and so are the promises
@@ -133,6 +141,7 @@ impl Ledger {
         self.log_submitted = last;
         if hard {
             self.hard_submitted = self.hard_accepted;
+            self.rewrites_hard = false;
         }
         self.numbered.0 += 1;
         let number = self.numbered;

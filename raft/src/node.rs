@@ -292,9 +292,9 @@ impl Raft {
     /// On a number never handed out.
     pub fn on_persisted(&mut self, now: Time, number: PersistNumber) {
         self.advance(now);
-        let (was_writing_vote, took) = (self.is_writing_vote(), self.disk_wait());
+        let (awaited_disk, took) = (self.election_awaits_disk(), self.disk_wait());
         self.ledger.on_durable(number);
-        if was_writing_vote && !self.is_writing_vote() {
+        if awaited_disk && !self.election_awaits_disk() {
             self.await_outcome(took);
         }
         self.outbox.release(&self.ledger);

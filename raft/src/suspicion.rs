@@ -12,21 +12,19 @@
 //! - Of two that ask each other with equal logs, the one whose turn came first *insists*. It does so for a heartbeat,
 //!   because it may be unable to win.
 //!
-//! A node that has written a vote expects the other voters to take as long, and waits for the outcome: it neither stands
-//! nor grants a pre-vote. Else two rivals would agree on the next term while the vote that decides is being written.
+//! A candidate that has written its vote expects the voters to take as long, and waits for the outcome: it neither stands
+//! nor grants a pre-vote. That wait is at most one election timeout. `election.rs` says what happens on slower disks.
 
 use core::time::Duration;
 
-use palisade_types::{LogIndex, NodeId, Term, Time};
+use palisade_types::{LogIndex, Mutant, NodeId, Term, Time};
 
-use crate::node::Raft;
+use crate::node::{Raft, State};
 
 /// The turns of a heartbeat.
 const TURNS: u32 = 10;
 /// For so many shortest election timeouts a delay makes a follower more patient.
 const PATIENT_FOR: u32 = 30;
-/// The most that a candidate waits for the disks of its voters, in [`crate::Config::disk_stall`]s.
-const VOTERS_WAIT_MAX: u32 = 10;
 
 /// What a follower thinks of its leader's health.
 #[derive(Debug, Default)]
@@ -53,6 +51,10 @@ struct Suspicion {
 impl Vigil {
     pub(crate) fn suspects(&self) -> bool {
         self.suspicion.is_some()
+    }
+
+    pub(crate) fn backs_until(&self) -> Time {
+        self.backed.map_or(Time::ZERO, |(_, until)| until)
     }
 
     pub(crate) fn end_suspicion(&mut self) {
@@ -141,8 +143,7 @@ impl Raft {
         let voters = self.membership.voters();
         let ahead = voters.iter().filter(|&&voter| comes_before(voter, self.config.id, leader)).count();
         let place = ahead + if self.is_reluctant() { voters.len() } else { 0 };
-        let backed_until = self.vigil.backed.map_or(Time::ZERO, |(_, until)| until);
-        from.max(self.free_at()).max(backed_until) + self.config.heartbeat / TURNS * place as u32
+        from.max(self.free_at()).max(self.vigil.backs_until()) + self.config.heartbeat / TURNS * place as u32
     }
 
     fn is_reluctant(&self) -> bool {
@@ -178,10 +179,16 @@ impl Raft {
     /// lost. The next election gets its time from here.
     pub(crate) fn await_outcome(&mut self, took: Duration) {
         let mut wait = self.config.heartbeat;
-        if let Some(candidate) = self.vote.filter(|_| self.leader.is_none()) {
-            // A voter only waits for those that write beside it.
-            let stalls = if candidate == self.config.id { VOTERS_WAIT_MAX } else { 1 };
-            let allowance = (took * 3 / 2).min(self.config.disk_stall * stalls);
+        if self.vote.is_some() && self.leader.is_none() {
+            let expected = took * 3 / 2;
+            let allowance = match &mut self.state {
+                _ if self.config.mutants.has(Mutant::WaitOutlivesStall) => expected,
+                State::Candidate(candidacy) => {
+                    candidacy.votes_due = self.now + expected;
+                    expected.min(self.config.election_min)
+                }
+                State::Follower(_) | State::Leader(_) => Duration::ZERO,
+            };
             self.draw_election_at();
             self.election_at = self.election_at + allowance;
             // Who backs itself refuses all others.

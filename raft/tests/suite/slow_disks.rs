@@ -41,6 +41,39 @@ fn nodes_that_start_on_slow_disks_elect_a_leader() {
 }
 
 #[test]
+fn a_split_vote_ends_soon_after_a_stall_whatever_has_become_of_the_deciding_voter() {
+    let fates: [fn(&mut Timed, u32); 3] =
+        [Timed::kill, |timed, id| timed.stopped.extend([id]), |_, _still_hanging| ()];
+    // The disks hang, or are so slow that the stall ends during the second write of the votes.
+    for (seed, sync) in (0..18).zip([600_000, 5_000].into_iter().cycle()) {
+        let mut timed = Timed::led_by(1, 3, seed, |_| ());
+        timed.set_syncs(ms(sync));
+        timed.cluster.ids().into_iter().for_each(|id| timed.cluster.restart(id));
+        timed.run(ms(17_000));
+        let (rivals, others): (Vec<u32>, Vec<u32>) =
+            (1..=3).partition(|id| timed.cluster.status(*id).role == Role::Candidate);
+        assert_eq!(rivals.len(), 2, "seed {seed}");
+        fates[seed as usize % 3](&mut timed, others[0]);
+        rivals.into_iter().for_each(|id| timed.end_stall(id));
+        assert!(timed.fail_over(ms(3_100)).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn voters_do_not_wait_for_a_dead_candidate_after_a_stall() {
+    for seed in 0..8 {
+        let mut timed = Timed::led_by(1, 5, seed, |_| ());
+        timed.sync.extend((3..=5).map(|id| (id, ms(600_000))));
+        timed.kill(1);
+        timed.run(ms(14_000));
+        assert_eq!(timed.cluster.status(3).vote, Some(NodeId(2)));
+        timed.kill(2);
+        (3..=5).for_each(|id| timed.end_stall(id));
+        assert!(timed.fail_over(ms(600)).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_leader_stays_among_equally_slow_disks() {
     for sync in SYNCS {
         let mut timed = Timed::led_by(1, 3, sync, |_| ());

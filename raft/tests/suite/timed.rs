@@ -55,6 +55,12 @@ impl Timed {
         self.sync = self.cluster.ids().into_iter().map(|id| (id, time)).collect();
     }
 
+    /// The disk finishes its write now, and is quick from then on.
+    pub(crate) fn end_stall(&mut self, id: u32) {
+        self.sync.remove(&id);
+        self.busy_until.entry(id).and_modify(|until| *until = self.cluster.now);
+    }
+
     pub(crate) fn kill(&mut self, id: u32) {
         self.stopped.insert(id);
         self.cluster.ids().into_iter().for_each(|to| self.unlink(id, to));

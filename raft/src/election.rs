@@ -129,8 +129,12 @@ impl Raft {
     pub(crate) fn start_vote(&mut self, invited: Option<NodeId>) {
         self.draw_election_at();
         self.set_term(self.term.next(), Some(self.config.id));
-        self.state =
-            State::Candidate(Candidacy { ballot: Ballot::new(self.now, self.config.heartbeat), invited, votes_due: self.now, has_rewritten_vote: false });
+        self.state = State::Candidate(Candidacy {
+            ballot: Ballot::new(self.now, self.config.heartbeat),
+            invited,
+            votes_due: self.now,
+            has_rewritten_vote: false,
+        });
         self.ask_for_votes();
         self.count_own_vote();
     }

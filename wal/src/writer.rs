@@ -348,10 +348,11 @@ impl Wal {
 
     /// What has nothing to write is durable as soon as everything before it is.
     fn skip_empty(&mut self) {
-        let in_force = self.hard.value().state;
         let writes = |q: &Queued| {
-            let hard_state = q.hard_state.is_some_and(|h| (h.term, h.vote) != (in_force.term, in_force.vote));
-            hard_state || q.truncate_after.is_some() || q.restart.is_some() || !q.blocks.is_empty()
+            q.hard_state.is_some()
+                || q.truncate_after.is_some()
+                || q.restart.is_some()
+                || !q.blocks.is_empty()
         };
         while self.flight.is_none()
             && let Some(queued) = self.queue.pop_front_if(|q| !writes(q))
@@ -397,8 +398,6 @@ impl Wal {
             flight.persist = Some(queued.persist);
             self.queue.pop_front();
         }
-        let in_force = self.hard.value().state;
-        let hard_state = hard_state.filter(|h| (h.term, h.vote) != (in_force.term, in_force.vote));
         let batch = flight.truncate_after.is_some() || flight.restart.is_some() || !flight.blocks.is_empty();
         if let Some(state) = hard_state {
             let kept = flight.truncate_after.unwrap_or(self.last);

@@ -10,7 +10,7 @@ use palisade_client_core::{
 use palisade_types::{Cause, Fence, Key, LogIndex, Mode, Rng, SessionId, Time};
 
 use crate::check::locks::Believer;
-use crate::check::tally::{Exception, Rule};
+use crate::check::tally::Rule;
 use crate::check::{Checked, Violation, demand};
 use crate::clock::{Clock, HolderClock};
 use crate::driver::side_links;
@@ -262,6 +262,7 @@ impl World {
     fn told(&mut self, client: usize, event: Told) -> Checked {
         self.trace.line(|| format!("c{client} is told {event:?}"));
         self.tell_host(client, &event)?;
+        self.tell_probe(client, &event);
         self.writers.on_event(&self.watched, client, &event)?;
         let now = self.now;
         let c = &mut self.clients[client];
@@ -283,12 +284,7 @@ impl World {
             | Told::SessionClosed { handle } => {
                 let known = c.sessions.remove(&handle);
                 c.claims.retain(|_, claim| claim.session != handle);
-                self.tally.excuses(Exception::NeverOpened, matches!(event, Told::SessionFailed { .. }));
                 if let (Some(session), true) = (known, is_by_silence(&event)) {
-                    self.tally.excuses(
-                        Exception::BehindBalancer,
-                        self.options.proxies.is_some_and(|o| o.is_balancer),
-                    );
                     self.keeping.on_lost(now, client, session.id, session.ttl)?;
                 }
             }
@@ -343,10 +339,9 @@ impl World {
         self.writers.on_grant(fence);
         let (session, mode, leads) = (known.session, known.mode, known.leads);
         // Whom an operator has ousted before the grant arrived cannot know it.
-        let ousted = [(Exception::GrantOusted, self.witness.ousted(fence))];
         if known.given_up
             || !self.clients[client].believes(session, now)
-            || !self.tally.judges(Rule::S1, &ousted)
+            || !self.tally.judges(Rule::S1, !self.witness.ousted(fence))
         {
             return Ok(());
         }
@@ -370,15 +365,13 @@ impl World {
                 if claim.key == *key
                     && but != Some((client, id))
                     && c.believes(claim.session, self.now)
-                    && !self.tally.excuses(Exception::HolderOusted, self.witness.ousted(fence))
+                    && !self.witness.ousted(fence)
                 {
                     all.push(Believer { client, fence: fence.clone(), mode: claim.mode });
                 }
             }
         }
-        let is_ousted =
-            |it: &Believer| self.tally.excuses(Exception::CallerOusted, self.witness.ousted(&it.fence));
-        all.extend(self.believing_callers(key).filter(|believer| !is_ousted(believer)));
+        all.extend(self.believing_callers(key).filter(|believer| !self.witness.ousted(&believer.fence)));
         all
     }
 }

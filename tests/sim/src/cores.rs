@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use palisade_shard::{Actions, CoreId, DrainId, Input, Shard};
 use palisade_types::{ConnId, Rng, SessionId, Time};
 
-use crate::check::tally::{Exception, Rule, Tally};
+use crate::check::tally::{Rule, Tally};
 use crate::check::{Checked, demand};
 use crate::options::{FaultOptions, Options, Profile, Rate};
 use crate::sockets::renewed_in;
@@ -210,7 +210,7 @@ impl Cores {
         let own =
             self.all.iter().filter(|core| core.sessions.get(&session).is_some_and(|seen| *seen >= deadline));
         let held = decided.since(own.map(|core| core.stalled_until).fold(deadline, Time::max));
-        let is_judged = tally.judges(Rule::S14, &[(Exception::OtherFaults, !self.is_timed)]);
+        let is_judged = tally.judges(Rule::S14, self.is_timed);
         demand(!is_judged || held <= HELD_MAX + GRACE, "S14", || {
             format!("{session} was due at {deadline}, and was held up for {held:?} while its core ran")
         })

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 
-use palisade_raft::Role;
 use palisade_types::{Rng, Time};
 use palisade_wal::OpId;
 
@@ -10,7 +9,7 @@ use crate::check::Checked;
 use crate::check::office::Disks;
 use crate::node::Node;
 use crate::options::{FaultOptions, Options, Profile, Rate};
-use crate::world::{Event, World};
+use crate::world::{Event, Phase, World};
 
 /// What holds a node's disk back.
 #[derive(Debug, Default)]
@@ -34,6 +33,15 @@ impl Drag {
 
     pub(crate) fn is_quick(&self, now: Time) -> bool {
         self.slow.is_zero() && !self.hangs(now) && self.late <= now
+    }
+
+    /// How much longer than usual an operation may take now, unless the disk hangs.
+    pub(crate) fn extra(&self, now: Time) -> Duration {
+        self.slow.max(self.late.since(now))
+    }
+
+    pub(crate) fn hang(&mut self, now: Time) {
+        self.hangs_from = Some(now);
     }
 
     /// When an operation ends that would end at this time.
@@ -71,20 +79,6 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     options.upgrades.clear();
 }
 
-impl Node {
-    /// Whether it knows no leader and still waits for a slow disk, so that it may be writing a vote.
-    pub(crate) fn votes_on_slow_disk(&self, now: Time) -> bool {
-        self.shard.as_ref().is_some_and(|shard| shard.leader().is_none()) && now < self.drag.late
-    }
-
-    /// Whether it is a candidate that still waits for a slow or hanging disk.
-    pub(crate) fn stands_on_slow_disk(&self, now: Time) -> bool {
-        let is_candidate =
-            self.shard.as_ref().is_some_and(|shard| shard.raft().status().role == Role::Candidate);
-        is_candidate && (now < self.drag.late || self.drag.hangs(now))
-    }
-}
-
 impl World {
     /// Some disks become slow or hang: that of `node`, or all, or a majority, or all others.
     pub(crate) fn strike_disks(&mut self, node: usize, length: Duration) -> Checked {
@@ -103,8 +97,14 @@ impl World {
         let hangs = rng.per_mille(if is_aimed { 500 } else { 200 });
         let slow =
             Duration::from_millis(if is_aimed { rng.between(100, 900) } else { rng.between(10, 1_500) });
-        let down = (is_aimed && !hangs && rng.per_mille(700)).then_some(length);
         let until = self.now + length;
+        // A leader that restarts in the last stall leaves an unfinished election to the healed quorum.
+        let is_last = until >= Time::ZERO + self.options.storm;
+        let down = (is_aimed && (!hangs || is_last) && rng.per_mille(700)).then_some(if hangs {
+            slow
+        } else {
+            length
+        });
         // A stall of shared storage need not reach all disks in the same moment.
         let later =
             Duration::from_millis(if rng.per_mille(500) { rng.below(1_200) } else { 0 }).min(length / 2);
@@ -147,7 +147,7 @@ impl World {
 
     /// S15, S16 and L9.
     pub(crate) fn look_at_stalls(&mut self) -> Checked {
-        if self.options.profile != Profile::Stalls {
+        if self.options.profile != Profile::Stalls || self.phase != Phase::Storm {
             return Ok(());
         }
         self.readiness.look(self.now, self.raft.committed());
@@ -158,7 +158,7 @@ impl World {
         let drags = || self.nodes.iter().map(|node| &node.drag);
         let disks = match drags().filter(|drag| drag.hangs(self.now)).count() {
             0 => {
-                let slow = drags().map(|drag| drag.slow.max(drag.late.since(self.now))).max();
+                let slow = drags().map(|drag| drag.extra(self.now)).max();
                 Disks::Sync(slow.unwrap_or_default() + self.options.disk.floor + self.options.disk.spread)
             }
             hung if hung == self.nodes.len() => Disks::AllHang,

@@ -13,7 +13,7 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, disks, http, kept, pools, proxies, relays, tenants, upgrades, watcher, writers};
+use crate::{cores, disks, floods, http, kept, pools, proxies, relays, tenants, upgrades, watcher, writers};
 
 impl Options {
     /// Draws a run.
@@ -45,7 +45,7 @@ impl Options {
             slew_ppm: if seed % 4 >= 2 { SLEW_PPM_MAX } else { 0 },
             turn: Duration::from_micros(if rng.per_mille(300) { rng.between(100, 3_000) } else { 0 }),
             leases: false,
-            heal_quorum_first: rng.per_mille(500),
+            heal_quorum_first: rng.per_mille(950),
             network: draw_network(&mut rng),
             faults: draw_faults(&mut rng),
             raft: draw_raft(&mut rng),
@@ -115,6 +115,7 @@ impl Options {
         }
         match profile {
             Profile::Cores => cores::aim(&mut options, &mut apart),
+            Profile::Floods => floods::aim(&mut options, &mut apart),
             Profile::Tokens => http::aim(&mut options, &mut apart),
             Profile::Stalls => disks::aim(&mut options, &mut apart),
             _ => {}
@@ -164,6 +165,7 @@ impl Options {
             }
             Profile::Swarm
             | Profile::Crowds
+            | Profile::Floods
             | Profile::Relays
             | Profile::Cores
             | Profile::Proxies
@@ -270,8 +272,6 @@ impl Options {
     fn aim_at_rot(&mut self, rng: &mut Rng) {
         let faults = &mut self.faults;
         self.nodes = if rng.per_mille(250) { 5 } else { 3 };
-        // Nobody but the plan takes copies away while a node is made whole.
-        self.heal_quorum_first = false;
         faults.rot = Some(Rate::draw(rng, (800, 2_500), 20, 1_500));
         faults.crashes = Some(Rate::draw(rng, (2_000, 8_000), 20, 1_500));
         faults.cuts = Some(Rate::draw(rng, (1_500, 5_000), 300, 3_000));

@@ -10,7 +10,7 @@ use palisade_types::{Rng, RunState, Time};
 use palisade_wire::Wait;
 
 use crate::check::Checked;
-use crate::check::tally::{Exception, Rule};
+use crate::check::tally::Rule;
 use crate::kept::{NIGHTLY, name};
 use crate::options::Options;
 use crate::world::World;
@@ -70,15 +70,6 @@ impl Host {
 }
 
 impl World {
-    /// Whether all clients with sessions are hosts that have finished their slots. Then nothing is left to commit.
-    pub(crate) fn is_out_of_work(&self) -> bool {
-        let o = &self.options.workload;
-        o.schedule.is_some()
-            && self.clients[..o.clients]
-                .iter()
-                .all(|c| c.host.as_ref().is_some_and(|host| host.due.is_empty()))
-    }
-
     /// A host asks for a slot that is due, or its job exits.
     pub(crate) fn host_step(&mut self, client: usize) {
         let (now, session) = (self.now, self.draw_session(client));
@@ -121,8 +112,7 @@ impl World {
             (Told::ClaimGranted { claim, fence }, Stage::Waiting) if *claim == attempt.claim => {
                 attempt.stage =
                     Stage::Running { until: self.now + Duration::from_millis(c.rng.below(RUN_MS_MAX)) };
-                let ousted =
-                    !self.tally.judges(Rule::O4, &[(Exception::RunOusted, self.witness.ousted(fence))]);
+                let ousted = !self.tally.judges(Rule::O4, !self.witness.ousted(fence));
                 self.ledger.on_begun(slot, ousted)?;
             }
             (Told::ClaimDone { claim, result: ClaimResult::SlotOver(run) }, _) if *claim == attempt.claim => {

@@ -3,6 +3,7 @@
 
 pub mod admission;
 mod arrivals;
+pub mod calm;
 pub mod check;
 pub mod client;
 pub mod clock;
@@ -13,6 +14,7 @@ mod draw;
 mod drills;
 mod driver;
 pub mod faults;
+mod floods;
 pub mod hosts;
 pub mod http;
 pub mod kept;

@@ -250,12 +250,22 @@ impl Network {
         self.slow.fill(Duration::ZERO);
     }
 
-    /// From now on peer messages keep their order, as over TCP.
-    pub(crate) fn keep_order(&mut self) {
-        self.options.ordered = true;
+    /// From now on peer messages travel as over TCP. Only the directions that `stays_slow` names keep their delay.
+    pub(crate) fn keep_order(&mut self, stays_slow: impl Fn(End, End) -> bool) {
+        (self.options.ordered, self.options.loss_per_mille) = (true, 0);
+        for (from, to) in self.pairs().filter(|&(from, to)| !stays_slow(from, to)) {
+            self.set_slow(from, to, Duration::ZERO);
+        }
     }
 
-    fn pairs(&self) -> impl Iterator<Item = (End, End)> + use<> {
+    /// How much longer than usual a message may take now in this direction.
+    pub(crate) fn extra(&self, now: Time, from: End, to: End) -> Duration {
+        let link = self.at(from, to);
+        self.slow[link].max(self.late[link].since(now))
+    }
+
+    /// All directions.
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (End, End)> + use<> {
         let ends = self.ends;
         (0..ends * ends).map(move |i| (i / ends, i % ends)).filter(|(f, t)| f != t)
     }

@@ -18,7 +18,7 @@ use palisade_wire::VERSION;
 
 use crate::admission::Listener;
 use crate::check::raft::{Entry, Log};
-use crate::check::tally::{Exception, Rule};
+use crate::check::tally::Rule;
 use crate::check::{Checked, Violation, demand, durability};
 use crate::clock::Clock;
 use crate::cores::Cores;
@@ -318,7 +318,7 @@ impl World {
             Note::SnapshotInstalled(id) => Some(*id),
             _ => None,
         });
-        if !self.tally.excuses(Exception::DiskRolledBack, self.forgotten) {
+        if !self.forgotten {
             self.look(node, applied, installed.collect(), out.stop.is_some())?;
         }
         self.perform(node, out)?;
@@ -405,13 +405,12 @@ impl World {
         if !idle_turns.is_multiple_of(LOOK_WHEN_IDLE) {
             return Ok(());
         }
-        if self.tally.judges(Rule::R5, &[(Exception::StateHarmed, is_harmed)]) {
+        if self.tally.judges(Rule::R5, !is_harmed) {
             self.raft.on_state(node, shard.applied(), shard.machine().digest())?;
         }
         *looks += 1;
         // A shard that stops leaves its turn unfinished: Raft may have stepped down, for one, and the shard not yet.
-        if looks.is_multiple_of(CHECK_EVERY) && self.tally.judges(Rule::S3, &[(Exception::ShardStops, stops)])
-        {
+        if looks.is_multiple_of(CHECK_EVERY) && self.tally.judges(Rule::S3, !stops) {
             shard.check();
         }
         Ok(())

@@ -52,6 +52,8 @@ pub enum Profile {
     Tokens,
     /// Disks that hang or are slow for long, often all at once, and leaders that die meanwhile.
     Stalls,
+    /// Many connections that overload the leader, beside clients that ask for little.
+    Floods,
     /// As `Notes`, with pools that change their sizes, runs that are stopped, and nodes whose wall clocks differ.
     Pools,
     /// Guarded writes of lasting keys, beside the work and under the faults of one of the other profiles.
@@ -60,7 +62,7 @@ pub enum Profile {
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 20] = [
+    pub const ALL: [Profile; 21] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -79,6 +81,7 @@ impl Profile {
         Profile::Invitations,
         Profile::Tokens,
         Profile::Stalls,
+        Profile::Floods,
         Profile::Pools,
         Profile::Writes,
     ];
@@ -104,6 +107,7 @@ impl Profile {
             Profile::Invitations => "invitations",
             Profile::Tokens => "tokens",
             Profile::Stalls => "stalls",
+            Profile::Floods => "floods",
             Profile::Pools => "pools",
             Profile::Writes => "writes",
         }

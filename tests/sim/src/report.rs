@@ -6,6 +6,7 @@ use core::time::Duration;
 use palisade_types::Time;
 
 use crate::admission::AdmissionCounts;
+use crate::calm::Obstacle;
 use crate::check::ledger::Ledger;
 use crate::check::outcomes::Counts;
 use crate::check::tally::{Tally, Totals};
@@ -111,8 +112,10 @@ pub struct Report {
     pub notes: NoteCounts,
     /// What the hosts of the scheduled job did.
     pub ledger: Ledger,
-    /// How often rules were judged, and how often their exceptions applied.
-    pub exceptions: Totals,
+    /// Why the healed quorum could not make progress, if it could not.
+    pub obstacle: Option<Obstacle>,
+    /// How often rules were checked.
+    pub coverage: Totals,
 }
 
 impl Report {
@@ -148,7 +151,8 @@ impl World {
             parts_anew: 0,
             unreached: 0,
             probed: 0,
-            exceptions: tallies.into_iter().map(Tally::totals).sum(),
+            obstacle: self.calm.obstacle,
+            coverage: tallies.into_iter().map(Tally::totals).sum(),
             snapshots: self.snapshots,
             installs: self.raft.installs,
             rots: self.rots,
@@ -204,7 +208,7 @@ impl fmt::Display for Report {
         write!(
             f,
             "seed {} ok: {:.1} s, {} events, {} committed, {} leader changes, {} strikes of {} kinds, {} grants, \
-             {} ousted, {} puts, {} claims to resources ({} read), {} over the quota, {} expired, {} reads ({} by followers, {} by lease, {} stale), {} answers, {} writes, {} of {} zombie writes refused, {} changes told, {} coalesced, {} times anew, {} observed, {} snapshots, {} installed, {} disks harmed, {} repairs, {} lost (closest {:?}), {:?}, trace {:032x}",
+             {} ousted, {} puts, {} claims to resources ({} read), {} over the quota, {} expired, {} reads ({} by followers, {} by lease, {} stale), {} answers, {} writes, {} of {} zombie writes refused, {} changes told, {} coalesced, {} times anew, {} observed, {} snapshots, {} installed, {} disks harmed, {} repairs, {} lost (closest {:?}), {:?}, obstacle {:?}, trace {:032x}",
             self.seed,
             self.simulated.as_secs_f64(),
             self.events,
@@ -238,6 +242,7 @@ impl fmt::Display for Report {
             self.lost,
             self.closest,
             self.admission,
+            self.obstacle,
             self.hash
         )
     }

@@ -12,7 +12,7 @@ use palisade_shard::{CoreId, DrainId, Input, Shard};
 use palisade_types::{Block, Cause, SessionId, Time};
 use palisade_wire::{Kind, Request, take_frame};
 
-use crate::check::tally::{Exception, Rule, Tally};
+use crate::check::tally::{Rule, Tally};
 use crate::check::{Checked, demand};
 use crate::clock::Clock;
 use crate::cores::Cores;
@@ -131,9 +131,7 @@ impl Sockets {
                 continue;
             };
             let (decision, view) = (self.decided.pop_front(), shard.machine().session(session));
-            let unknown =
-                [(Exception::DecisionUnknown, decision.is_none()), (Exception::SessionGone, view.is_none())];
-            tally.judges(Rule::S11, &unknown);
+            tally.judges(Rule::S11, decision.is_some() && view.is_some());
             let (Some((decided, unread)), Some(view)) = (decision, view) else { continue };
             let ttl = u64::from(view.ttl_ms);
             let span = Duration::from_millis(ttl + ttl.div_ceil(100)) + slack / 2;

@@ -2,19 +2,24 @@
 
 use core::time::Duration;
 
+use palisade_raft::ProgressState;
 use palisade_types::{ConnId, NodeId, SessionId};
 
 use crate::check::keeping::{Needs, Way};
-use crate::check::tally::Exception;
+use crate::node::Node;
 use crate::options::{Options, Profile};
 use crate::world::World;
 
 impl Options {
+    /// What a message takes on a link without a fault.
+    pub(crate) fn message_time(&self) -> Duration {
+        self.network.floor + 2 * self.network.tail + self.turn + self.core_delay
+    }
+
     /// What a client needs at most to keep its session in this run.
     pub(crate) fn needs(&self) -> Needs {
-        let message = self.network.floor + 2 * self.network.tail + self.turn + self.core_delay;
         // Connection, hello, attachment and its round, renewal with its commit and its round.
-        let messages = 14 * message;
+        let messages = 14 * self.message_time();
         let syncs = 3 * (self.disk.floor + self.disk.spread);
         // What is lost is sent again with the next heartbeat.
         let repeats = self.raft.heartbeat * (2 + self.network.loss_per_mille as u32 / 25);
@@ -45,19 +50,30 @@ impl World {
     fn can_serve(&self, leader: usize) -> bool {
         let node = &self.nodes[leader];
         let is_full = node.listener.keepers() >= self.options.admission.clients_max;
-        !self.tally.excuses(Exception::LeaderFull, is_full)
-            && !node.paused
-            && !node.sockets.is_deaf()
-            && self.has_quorum(leader, |_| true)
+        !is_full && !node.paused && !node.sockets.is_deaf() && self.has_quorum(leader, |_| true)
+    }
+
+    /// Whether a leader reads its clients, and has a quorum with quick disks that needs no snapshot.
+    pub(crate) fn can_end_sessions(&self, leader: usize) -> bool {
+        let Node { shard: Some(shard), paused: false, sockets, .. } = &self.nodes[leader] else {
+            return false;
+        };
+        let peers = shard.raft().status().peers;
+        let takes_blocks = |n: usize| {
+            let Node { id, drag, .. } = &self.nodes[n];
+            drag.is_quick(self.now)
+                && !peers.iter().any(|peer| peer.node == *id && peer.state == ProgressState::Snapshot)
+        };
+        !sockets.is_deaf() && self.has_quorum(leader, takes_blocks)
     }
 
     /// Whether a quorum answers a leader without delay, of those that are able.
-    fn has_quorum(&self, leader: usize, is_able: impl Fn(usize) -> bool) -> bool {
+    pub(crate) fn has_quorum(&self, leader: usize, is_able: impl Fn(usize) -> bool) -> bool {
         let is_quick = |from, to| self.network.is_quick(self.now, from, to);
         let Some(status) = self.nodes[leader].shard.as_ref().map(|shard| shard.raft().status()) else {
             return false;
         };
-        let answers = |&n: &usize| {
+        let answers = |n: usize| {
             let node = &self.nodes[n];
             let Some(shard) = &node.shard else { return false };
             // Its first answer in a term waits for its disk.
@@ -67,7 +83,7 @@ impl World {
                 && (has_answered || node.drag.is_quick(self.now));
             !node.paused && (n == leader || follows && is_quick(leader, n) && is_quick(n, leader))
         };
-        (0..self.nodes.len()).filter(answers).filter(|n| is_able(*n)).count() >= self.options.quorum()
+        self.is_quorum(|n| answers(n) && is_able(n))
     }
 
     /// Whether a client's renewal needs a commit that the leader cannot make now. The first renewal under a leader is
@@ -84,9 +100,9 @@ impl World {
         let behind: Vec<NodeId> = behind.map(|peer| peer.node).collect();
         let writes = |n: usize| self.nodes[n].drag.is_quick(self.now);
         let keeps_up = |n: usize| writes(n) && !behind.contains(&self.nodes[n].id);
-        self.tally.excuses(Exception::LeaderHandsOver, !shard.raft().takes_proposals())
-            || self.tally.excuses(Exception::QuorumLacksDisks, !self.has_quorum(leader, writes))
-            || self.tally.excuses(Exception::QuorumCatchesUp, !self.has_quorum(leader, keeps_up))
+        !shard.raft().takes_proposals()
+            || !self.has_quorum(leader, writes)
+            || !self.has_quorum(leader, keeps_up)
     }
 
     fn way(&self, client: usize, leader: Option<usize>) -> Way {
@@ -107,15 +123,13 @@ impl World {
 
     /// The way of a client that runs, and uses this connection or tries to make it.
     pub(crate) fn way_from(&self, client: usize, conn: Option<ConnId>, leader: usize) -> Way {
-        if !self.is_linked(client, leader)
-            || self.tally.excuses(Exception::LeaderObstructed, self.is_obstructed(leader))
-        {
+        if !self.is_linked(client, leader) || self.is_obstructed(leader) {
             return Way::Shut;
         }
         let conn = conn.filter(|conn| !self.links.get(*conn).client_closed);
         let to_leader = conn.filter(|conn| self.links.get(*conn).node == leader);
         let is_stalled = self.nodes[leader].cores.is_stalled(to_leader, self.now);
-        if self.tally.excuses(Exception::LeaderCoreStalled, is_stalled) {
+        if is_stalled {
             return Way::Shut;
         }
         let Some(conn) = conn else { return Way::Open };

@@ -13,7 +13,7 @@ use palisade_wire::Wait;
 
 use crate::check::Checked;
 use crate::client::{Claim, Session};
-use crate::options::WorkloadOptions;
+use crate::options::{Profile, WorkloadOptions};
 use crate::resource::Write;
 use crate::world::{Event, Phase, World};
 
@@ -177,6 +177,10 @@ impl World {
         }
         if c.sessions.len() < o.sessions {
             self.open_session(client);
+            return self.after_client(client);
+        }
+        if self.options.profile == Profile::Floods {
+            self.flood_step(client);
             return self.after_client(client);
         }
         if c.host.is_some() {

@@ -2,13 +2,13 @@
 //! protected resource, the storm, and all checkers. One seed decides everything.
 
 use core::time::Duration;
-use std::collections::VecDeque;
 
 use bytes::Bytes;
 use palisade_types::{ClusterVersion, ConnId, Rng, Time};
 use palisade_wal::OpId;
 
 use crate::admission::AdmissionCounts;
+use crate::calm::Calm;
 use crate::check::keeping::KeepingCheck;
 use crate::check::ledger::Ledger;
 use crate::check::liveness::LivenessCheck;
@@ -20,7 +20,7 @@ use crate::check::readiness::ReadinessCheck;
 use crate::check::reads::ReadsCheck;
 use crate::check::replay;
 use crate::check::sessions::SessionsCheck;
-use crate::check::tally::{Exception, Rule, Tally};
+use crate::check::tally::{Rule, Tally};
 use crate::check::watches::Committed;
 use crate::check::witness::Witness;
 use crate::check::{Checked, Violation, demand};
@@ -42,10 +42,8 @@ use crate::trace::{Story, Trace};
 use crate::watcher::Watcher;
 use crate::writers::Writers;
 
-/// After the storm, with a quorum or everything healed, clients go on for so long.
-pub(crate) const CALM: Duration = Duration::from_secs(6);
-/// Then they stop, close their sessions, and everything must come to rest within this.
-pub(crate) const QUIET: Duration = Duration::from_secs(14);
+/// After the calm the clients close their sessions, and everything must come to rest within this.
+const QUIET: Duration = Duration::from_secs(14);
 
 /// At the end of that nobody has anything to do any more.
 const REST: Duration = Duration::from_secs(3);
@@ -131,8 +129,6 @@ pub(crate) enum Event {
     },
     /// The storm is over: a quorum is healed, or everything.
     Calm,
-    /// Everything is healed.
-    HealAll,
     /// The clients stop.
     Quiet,
     /// Everything should be at rest from now on.
@@ -233,12 +229,7 @@ pub struct World {
     pub(crate) repairs: u64,
     /// An old copy of a disk has come back: see `copies.rs`.
     pub(crate) forgotten: bool,
-    /// A node that was to make progress with a quorum may have had to wait for one that was away.
-    doubted: bool,
-    /// See [`Exception::SlowCandidate`].
-    had_slow_candidate: bool,
-    /// See [`Exception::SlowVoter`].
-    had_slow_voter: bool,
+    pub(crate) calm: Calm,
     cuts: Vec<Option<Cut>>,
     ended: bool,
 }
@@ -309,9 +300,7 @@ impl World {
             rots: 0,
             repairs: 0,
             forgotten: false,
-            doubted: false,
-            had_slow_candidate: false,
-            had_slow_voter: false,
+            calm: Calm::default(),
             cuts: Vec::new(),
             ended: false,
             http,
@@ -341,10 +330,7 @@ impl World {
         }
         self.schedule_upgrades();
         self.begin_http();
-        let calm = Time::ZERO + self.options.storm;
-        self.queue.push(calm, Event::Calm);
-        self.queue.push(calm + CALM, Event::HealAll);
-        self.queue.push(calm + CALM + CALM, Event::Quiet);
+        self.queue.push(Time::ZERO + self.options.storm, Event::Calm);
     }
 
     /// Lets the next event happen.
@@ -365,22 +351,14 @@ impl World {
         self.look_at_ways();
         self.look_at_news()?;
         self.look_at_stalls()?;
+        self.look_at_progress()?;
         self.look_at_bounds()
     }
 
-    /// S10 is judged while nothing goes wrong: in a storm a leader may serve that no quorum hears.
+    /// S10 and S13 count the time in which a leader can commit, and no faults strike the nodes. L2 limits the rest.
     fn look_at_bounds(&mut self) -> Checked {
         let calm = self.phase != Phase::Storm || self.options.faults.spares_nodes();
-        let undisturbed = |node: &usize| {
-            let node = &self.nodes[*node];
-            let sends = node.shard.as_ref().is_some_and(|s| s.raft().is_sending_snapshot());
-            let exceptions = [
-                (Exception::Storm, !calm),
-                (Exception::LeaderNotReading, node.sockets.is_deaf()),
-                (Exception::LeaderSendsSnapshot, sends),
-            ];
-            self.tally.judges(Rule::S10, &exceptions)
-        };
+        let undisturbed = |node: &usize| self.tally.judges(Rule::S10, calm && self.can_end_sessions(*node));
         let serving = self.serving().filter(undisturbed).map(|node| (node, self.term()));
         let grace = Duration::from_secs(1) + 4 * self.options.disk.spread;
         self.sessions.look(self.now, serving, grace)
@@ -445,6 +423,13 @@ impl World {
                 self.heal(cut);
                 Ok(())
             }
+            // The nodes outside the healed quorum keep their faults.
+            Event::Resume { node, .. } | Event::Hear { node, .. } | Event::FastDisk { node }
+                if self.outside[node] =>
+            {
+                Ok(())
+            }
+            Event::FastLink { from, to } if self.outside[from] || self.outside[to] => Ok(()),
             Event::Resume { node, life } => self.resume_node(node, life),
             Event::Hear { node, life } => self.hear_node(node, life),
             Event::ResumeClient { client, life } => self.resume_client(client, life),
@@ -458,7 +443,6 @@ impl World {
             }
             Event::Upgrade { node } => self.upgrade(node),
             Event::Calm => self.become_calm(),
-            Event::HealAll => self.heal_all(),
             Event::Quiet => self.become_quiet(),
             Event::Rest => {
                 self.liveness.on_rest(self.network.counts.carried);
@@ -557,78 +541,8 @@ impl World {
         }
     }
 
-    /// The storm is over. All links are healed, but in some runs only a quorum of the nodes comes
-    /// back: the others stay away until everything is healed.
-    fn become_calm(&mut self) -> Checked {
-        self.phase = Phase::Calm;
-        self.had_slow_candidate = self.nodes.iter().any(|node| node.stands_on_slow_disk(self.now));
-        self.had_slow_voter = self.nodes.iter().any(|node| node.votes_on_slow_disk(self.now));
-        self.network.set_calm();
-        for cut in 0..self.cuts.len() {
-            self.heal(cut);
-        }
-        let n = self.nodes.len();
-        if self.options.heal_quorum_first && n > 1 {
-            let mut order: VecDeque<usize> = (0..n).collect();
-            order.rotate_left(self.rng.below(n as u64) as usize);
-            for &node in order.iter().skip(self.options.quorum()) {
-                self.outside[node] = true;
-            }
-        }
-        self.trace.line(|| "the storm is over".into());
-        for node in 0..n {
-            if self.outside[node] {
-                self.crash_node(node, None)?;
-            } else {
-                self.mend_node(node)?;
-            }
-        }
-        for client in 0..self.clients.len() {
-            let life = self.clients[client].life;
-            self.resume_client(client, life)?;
-        }
-        self.doubted = self.is_mending();
-        self.liveness.on_calm(self.now, self.raft.committed(), self.raft.installs);
-        Ok(())
-    }
-
-    fn is_snapshot_under_way(&self) -> bool {
-        self.nodes.iter().any(|node| node.shard.as_ref().is_some_and(|s| s.raft().receiving().is_some()))
-    }
-
-    fn heal_all(&mut self) -> Checked {
-        let exceptions = [
-            (Exception::LogFull, self.witness.log_was_full()),
-            (Exception::RepairAtCalm, self.doubted),
-            (Exception::StillInRepair, self.is_mending()),
-            (Exception::OutOfWork, self.is_out_of_work()),
-            (Exception::SnapshotInstalled, self.liveness.has_installed(self.raft.installs)),
-            (Exception::SnapshotUnderWay, self.is_snapshot_under_way()),
-            (Exception::SlowCandidate, self.had_slow_candidate && self.outside.contains(&true)),
-            (
-                Exception::SlowVoter,
-                self.had_slow_voter && self.outside.contains(&true) && self.leader().is_none(),
-            ),
-        ];
-        if self.tally.judges(Rule::L2, &exceptions) {
-            self.liveness.on_core_judged(self.now, self.raft.committed())?;
-        }
-        self.trace.line(|| "everything is healed".into());
-        for node in 0..self.nodes.len() {
-            self.outside[node] = false;
-            self.mend_node(node)?;
-        }
-        Ok(())
-    }
-
-    fn mend_node(&mut self, node: usize) -> Checked {
-        self.mend_disk(node);
-        self.nodes[node].fail_next = false;
-        self.nodes[node].die_in_turn = None;
-        let life = self.nodes[node].life;
-        self.hear_node(node, life)?;
-        self.resume_node(node, life)?;
-        self.start_node(node)
+    pub(crate) fn heal_cuts(&mut self) {
+        (0..self.cuts.len()).for_each(|cut| self.heal(cut));
     }
 
     fn become_quiet(&mut self) -> Checked {
@@ -636,15 +550,6 @@ impl World {
         let end = self.now + QUIET;
         self.queue.push(end - REST, Event::Rest);
         self.queue.push(end, Event::End);
-        // Reordered chunks wait for a retry each, so a late transfer outlasts the run. TCP reorders none. Transfers begin
-        // late if a snapshot keeps no log, or if the log never gets below its limit and so causes a snapshot every 5 s.
-        let is_always_full = self.options.shard.log_bytes_max < 4 * self.options.disk.segment_bytes;
-        let is_late =
-            is_always_full || self.options.snapshots.keep_bytes == 0 || self.is_snapshot_under_way();
-        self.tally.judges(Rule::L3, &[(Exception::OrderKept, is_late)]);
-        if is_late {
-            self.network.keep_order();
-        }
         self.trace.line(|| "the clients stop".into());
         (0..self.clients.len()).try_for_each(|client| self.wind_down(client))
     }

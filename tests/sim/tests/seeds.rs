@@ -37,7 +37,7 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Pools => 12,
         Profile::Tokens => 30,
         Profile::Stalls => 20,
-        Profile::Invitations => 5,
+        Profile::Invitations | Profile::Floods => 5,
         // Twice each profile that it builds on.
         Profile::Writes => 26,
         _ => 40,
@@ -81,13 +81,13 @@ fn reports(profile: Profile) -> &'static [Report] {
 }
 
 #[test]
-fn no_profile_breaks_a_rule_and_exceptions_stay_within_their_bounds() {
+fn no_profile_breaks_a_rule_and_each_rule_is_checked_often_enough() {
     let all = Profile::ALL.map(played);
-    let totals: Totals = all.iter().flat_map(|(reports, _)| reports).map(|report| report.exceptions).sum();
+    let totals: Totals = all.iter().flat_map(|(reports, _)| reports).map(|report| report.coverage).sum();
     println!("{}", totals.table());
     let failed = all.map(|(_, failed)| failed.as_str()).concat();
     assert!(failed.is_empty(), "{failed}");
-    assert_eq!(totals.out_of_bounds(), (vec![], vec![]), "judged too seldom, and applied too often");
+    assert_eq!(totals.below_minimum(), [], "checked too seldom");
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn callers_that_carry_their_tokens_break_no_rule() {
 fn raft_alone_breaks_no_rule() {
     let jobs = Profile::ALL
         .into_iter()
-        .filter(|profile| *profile != Profile::Writes)
+        .filter(|profile| !matches!(profile, Profile::Writes | Profile::Floods))
         .flat_map(|profile| (1_000..1_000 + RAFT_EACH).map(move |seed| Job::raft(profile, seed)));
     let (reports, failed) = play(jobs);
     assert!(failed.is_empty(), "{failed}");

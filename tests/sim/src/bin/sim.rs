@@ -27,7 +27,7 @@ struct Args {
     cores: Option<u16>,
     trace: bool,
     threads: usize,
-    /// Show how often each command and request got each answer, and how often each exception applied.
+    /// Show how often each command and request got each answer, and how often each rule was checked.
     outcomes: bool,
 }
 
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
     let ended = run_all(&jobs, args.threads);
     if args.outcomes {
         let reports = ended.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
-        print!("{}", reports.clone().map(|report| report.exceptions).sum::<Totals>().table());
+        print!("{}", reports.clone().map(|report| report.coverage).sum::<Totals>().table());
         let (outcomes, served) = Report::counts(reports);
         for ((what, answer), times) in outcomes.into_iter().chain(served) {
             println!("{times:>9}  {what}: {answer}");

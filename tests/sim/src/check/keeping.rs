@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use palisade_types::{ConnId, SessionId, Time};
 
 use super::sessions::Serving;
-use super::tally::{Exception, Rule, Tally};
+use super::tally::{Rule, Tally};
 use super::{Checked, demand};
 
 /// Looks are remembered for so long. No TTL of a run is longer.
@@ -76,7 +76,6 @@ impl KeepingCheck {
     /// which shows only now. The pauses between connections still count.
     pub fn on_lost_answer(&mut self, client: usize, dialed: Time) {
         if let Some(path) = self.paths.get_mut(client) {
-            self.tally.excuses(Exception::AnswerLost, true);
             let since = path.iter_mut().rev().take_while(|(at, _)| *at >= dialed);
             since.filter(|(_, way)| *way != Way::Shut).for_each(|(_, way)| *way = Way::Doomed);
         }
@@ -98,8 +97,7 @@ impl KeepingCheck {
                 _ if before == Way::Shut => open = Duration::ZERO,
                 Way::Shut => open = Duration::ZERO,
                 Way::Doomed => {}
-                Way::Stuck(_)
-                    if self.tally.excuses(Exception::ConnectionStuck, same <= self.needs.notice) => {}
+                Way::Stuck(_) if same <= self.needs.notice => {}
                 Way::Stuck(_) | Way::Open | Way::Linked(_) => open += passed,
             }
             open_max = open_max.max(open);
@@ -117,16 +115,12 @@ impl KeepingCheck {
     pub fn on_lost(&mut self, now: Time, client: usize, id: Option<SessionId>, ttl: Duration) -> Checked {
         // A client renews after a third of the TTL, by a timer that may be slow, and gives up after nine tenths.
         let due = ttl * 16 / 30;
-        let exceptions = [
-            (Exception::SessionOusted, id.is_some_and(|id| self.ousted.contains(&id))),
-            (Exception::TtlTooShort, due < self.needs.renewal),
-        ];
-        if !self.tally.judges(Rule::S12, &exceptions) {
+        let is_ousted = id.is_some_and(|id| self.ousted.contains(&id));
+        if !self.tally.judges(Rule::S12, !is_ousted && due >= self.needs.renewal) {
             return Ok(());
         }
         let from = now - due.min(now.since(Time::ZERO));
-        let late =
-            self.opened.get(&client).filter(|at| self.tally.excuses(Exception::OpenedLate, **at > from));
+        let late = self.opened.get(&client).filter(|at| **at > from);
         let (open, linked) = self.chances(client, late.copied().unwrap_or(from));
         self.lost += 1;
         self.closest = self.closest.max(open);

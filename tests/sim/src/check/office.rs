@@ -6,7 +6,7 @@ use core::time::Duration;
 use palisade_types::Time;
 
 use super::sessions::Serving;
-use super::tally::{Exception, Rule, Tally};
+use super::tally::{Rule, Tally};
 use super::{Checked, demand};
 
 /// The syncs that an election may take: two for a vote, two for the first commit, and a split vote or two before.
@@ -47,14 +47,14 @@ impl OfficeCheck {
     /// S15 when a leader has gone in a stall of all disks, L9 when none has come in time.
     pub fn look(&mut self, now: Time, serving: Option<Serving>, disks: Disks) -> Checked {
         let before = core::mem::replace(&mut self.stalled, serving.filter(|_| disks == Disks::AllHang));
-        if before.is_some() && disks == Disks::AllHang && self.tally.judges(Rule::S15, &[]) {
+        if before.is_some() && disks == Disks::AllHang && self.tally.judges(Rule::S15, true) {
             demand(serving == before, "S15", || format!("{before:?} serves no more at {now}, in a stall"))?;
         }
         let vacant = self.vacant.take();
         if serving.is_some() {
             return Ok(());
         }
-        self.tally.judges(Rule::L9, &[(Exception::DiskHangs, !matches!(disks, Disks::Sync(_)))]);
+        self.tally.judges(Rule::L9, matches!(disks, Disks::Sync(_)));
         let Disks::Sync(sync) = disks else { return Ok(()) };
         let (since, slowest) = vacant.map_or((now, sync), |(since, slowest)| (since, slowest.max(sync)));
         self.vacant = Some((since, slowest));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use palisade_raft::{Role, Status};
 use palisade_types::{Block, Edge, HardState, LogIndex, NodeId, SnapshotId, Term};
 
-use super::tally::{Exception, Rule, Tally};
+use super::tally::{Rule, Tally};
 use super::{Checked, Violation, demand};
 
 /// A block as the checkers see it.
@@ -221,7 +221,7 @@ impl RaftCheck {
         if let Some(id) = snapshot {
             self.know_snapshot(node, id)?;
         }
-        let rotted = !self.tally.judges(Rule::R9, &[(Exception::DiskDamaged, self.nodes[node].rotted)]);
+        let rotted = !self.tally.judges(Rule::R9, !self.nodes[node].rotted);
         let had = self.nodes[node].snapshot.filter(|_| !rotted).map_or(LogIndex(0), |id| id.last);
         demand(applied >= had && base.index <= applied, "R8", || {
             format!(
@@ -522,7 +522,7 @@ impl RaftCheck {
             }
             let intact = self.nodes.iter().filter(|n| n.durable.holds(&e)).count();
             let holders = self.nodes.iter().filter(|n| n.durable.holds(&e) || n.vouched.holds(&e)).count();
-            self.tally.judges(Rule::R6, &[(Exception::HolderInRepair, intact < self.quorum())]);
+            self.tally.judges(Rule::R6, intact >= self.quorum());
             demand(holders >= self.quorum(), "R6", || {
                 format!("node {} commits {e:?}, which is on {holders} disks only", node + 1)
             })?;
@@ -542,7 +542,7 @@ impl RaftCheck {
             // Whoever was found in repair is looked at anew, also when that news was late and it is whole again.
             let before = before.filter(|(begun_anew, _)| {
                 let is_anew = p.in_repair || *begun_anew != p.begun_anew;
-                self.tally.judges(Rule::R13, &[(Exception::FollowerInRepair, is_anew)])
+                self.tally.judges(Rule::R13, !is_anew)
             });
             let before = before.map_or(LogIndex(0), |(_, index)| index);
             demand(

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use palisade_machine::Command;
 use palisade_types::{Block, Cause, LogIndex, SessionId, Time};
 
-use super::tally::{Exception, Rule, Tally};
+use super::tally::{Rule, Tally};
 use super::{Checked, demand};
 
 /// How often the bounds are looked at.
@@ -23,6 +23,8 @@ const AGES_WITHIN: Duration = Duration::from_millis(500);
 struct Live {
     /// The bound its client was told.
     bound: Duration,
+    /// When it was opened, or a node last read a renewal.
+    heard: Time,
     /// From when it counts, in true time.
     since: Time,
     /// For how long somebody has served since it was last heard.
@@ -68,12 +70,14 @@ impl SessionsCheck {
     pub fn on_opened(&mut self, now: Time, session: SessionId, ttl_ms: u32) {
         let ttl = Duration::from_millis(u64::from(ttl_ms));
         let bound = ttl + ttl / 100 + self.slack;
-        self.live.insert(session, Live { bound, since: now, unheard: Duration::ZERO, behind: None });
+        self.live
+            .insert(session, Live { bound, heard: now, since: now, unheard: Duration::ZERO, behind: None });
     }
 
     /// A leader has read a renewal.
     pub fn on_renewal(&mut self, now: Time, session: SessionId) {
         if let Some(live) = self.live.get_mut(&session) {
+            live.heard = now;
             live.since = live.since.max(now);
             live.unheard = Duration::ZERO;
         }
@@ -81,7 +85,6 @@ impl SessionsCheck {
 
     /// A leader was held up and credits that.
     pub fn on_stall(&mut self, stall: Duration) {
-        self.tally.excuses(Exception::StallCredited, true);
         for live in self.live.values_mut() {
             live.since = live.since + stall;
             live.unheard = live.unheard.saturating_sub(stall);
@@ -91,9 +94,9 @@ impl SessionsCheck {
     /// A node starts: it knows of earlier leaderships only what was written of them.
     pub fn on_start(&mut self, log_was_full: bool) {
         let has_served = core::mem::take(&mut self.has_served);
-        if self.tally.excuses(Exception::AgesNotLogged, log_was_full) {
+        if log_was_full {
             self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
-        } else if self.tally.excuses(Exception::LastAgesForgotten, has_served) {
+        } else if has_served {
             self.live.values_mut().for_each(|live| live.unheard = live.unheard.saturating_sub(AGES_WITHIN));
         }
     }
@@ -123,13 +126,16 @@ impl SessionsCheck {
             None => self.live.values_mut().for_each(|live| live.behind = None),
             // A log without room for lists says that all were heard, so later leaders cannot tell the dead from
             // the living. The clocks of this leader run on, and so does S10.
-            Some(Command::Heard { sessions })
-                if self.tally.excuses(Exception::AllHeard, sessions.is_empty()) =>
-            {
+            Some(Command::Heard { sessions }) if sessions.is_empty() => {
                 self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
             }
             Some(_) => {}
         }
+    }
+
+    /// The live sessions that have been silent since this time, each with the bound that its client was told.
+    pub fn silent_since(&self, since: Time) -> impl Iterator<Item = (SessionId, Duration)> {
+        self.live.iter().filter(move |(_, live)| live.heard < since).map(|(id, live)| (*id, live.bound))
     }
 
     /// Whether it is time to look at the bounds.
@@ -148,10 +154,10 @@ impl SessionsCheck {
         for live in self.live.values_mut() {
             // An end cannot overtake earlier blocks.
             let waits = live.behind.is_some_and(|behind| self.committed < behind);
-            if self.tally.excuses(Exception::EndBehindBacklog, waits) {
+            if waits {
                 live.since = live.since + passed;
             } else if serving.is_some() && self.serving.is_some() {
-                self.tally.judges(Rule::S13, &[]);
+                self.tally.judges(Rule::S13, true);
                 live.unheard += passed;
             }
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_machine::Command;
 use palisade_types::{Key, LogIndex, SessionId, ValueRow};
 
-use super::tally::{Exception, Rule, Tally};
+use super::tally::{Rule, Tally};
 use super::{Checked, demand};
 
 /// What was acknowledged and what ended.
@@ -55,7 +55,7 @@ impl ValuesCheck {
 
     fn is_gone(&self, key: &Key, owner: SessionId, has_ended: bool) -> bool {
         let is_deleted = !has_ended && self.deletes.contains(&(key.clone(), owner));
-        !self.tally.judges(Rule::E2, &[(Exception::DeleteInLog, is_deleted)]) || has_ended
+        !self.tally.judges(Rule::E2, !is_deleted) || has_ended
     }
 
     fn may_follow(&self, key: &Key, before: SessionId, after: SessionId, revision: LogIndex) -> Checked {

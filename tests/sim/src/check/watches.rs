@@ -26,7 +26,7 @@ use palisade_types::{
 use palisade_wire::Push;
 
 use super::observers::Observing;
-use super::tally::{Exception, Rule, Tally};
+use super::tally::{Rule, Tally};
 use super::view::View;
 use super::writes::demand_whole;
 use super::{Checked, Violation, demand, unwrapped};
@@ -78,7 +78,7 @@ impl Committed {
     fn may_be_forgotten(&self, revision: LogIndex) -> bool {
         let is_old = self.events.len() - self.after(revision) >= self.kept;
         let is_behind = !is_old && revision < self.begun_behind;
-        !self.tally.judges(Rule::W8, &[(Exception::BehindSnapshot, is_behind)]) || is_old
+        !self.tally.judges(Rule::W8, !is_behind) || is_old
     }
 
     /// Takes in what was committed meanwhile. `blocks` is the whole committed log.

@@ -36,7 +36,7 @@ use super::pools::PoolsCheck;
 use super::reads::mark_of;
 use super::sessions::SessionsCheck;
 use super::slots::SlotsCheck;
-use super::tally::{Exception, Rule, Tally};
+use super::tally::{Rule, Tally};
 use super::values::ValuesCheck;
 use super::{Checked, Violation, demand, gains, unwrapped};
 use crate::links::Asked;
@@ -309,7 +309,7 @@ impl Witness {
         self.over_quota += u64::from(matches!(reply, Reply::Refused(refusal) if of_the_state(refusal)));
         self.count_service(&asked.request, reply);
         let by_shard = matches!(reply, Reply::Refused(refusal) if is_the_shards(refusal));
-        if !self.tally.judges(Rule::S8, &[(Exception::RefusedByShard, by_shard)]) {
+        if !self.tally.judges(Rule::S8, !by_shard) {
             return Ok(());
         }
         match (&asked.request, reply) {

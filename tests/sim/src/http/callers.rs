@@ -12,9 +12,10 @@ use palisade_types::{
 use palisade_wire::{Request, Wait};
 
 use super::{HttpEvent, PROXIES, Question, Response, Try};
+use crate::calm::free_key;
 use crate::check::keeping::Way;
 use crate::check::locks::Believer;
-use crate::check::tally::{Exception, Rule};
+use crate::check::tally::Rule;
 use crate::check::witness::Grant;
 use crate::check::writes::End;
 use crate::check::{Checked, demand};
@@ -276,6 +277,18 @@ impl World {
         let old: Vec<Ticket> =
             session.held().filter(|held| now.since(held.3) > o.hold).map(|held| held.0).collect();
         old.into_iter().for_each(|ticket| session.give_up(ticket));
+        let probe = self.calm.probes.of_caller(caller);
+        let is_asked =
+            |&(of, ticket): &(SessionId, Ticket)| of == id && session.tickets.contains_key(&ticket);
+        if let Some(probe) = probe.filter(|probe| !probe.attempt.as_ref().is_some_and(is_asked)) {
+            session.last_ticket.0 += 1;
+            let (ticket, key, wait) = (session.last_ticket, free_key(o.clients + caller, now), Wait::No);
+            let (class, mode, on_death) = (Class::Advisory, Mode::Exclusive, OnDeath::Release);
+            let request =
+                Request::Acquire { session: id, ticket, key, class, resource: None, mode, wait, on_death };
+            session.tickets.insert(ticket, Stage::Asking(request));
+            probe.attempt = Some((id, ticket));
+        }
         let any = session.tickets.keys().nth(rng.below(TICKETS_MAX as u64) as usize).copied();
         let held = session.held().next().map(|(_, fence, ..)| fence.clone());
         match (rng.below(1_000), any, held) {
@@ -416,6 +429,18 @@ impl World {
         let Some((need, asked)) = awaited else { return Ok(()) };
         self.trace.event(self.now, 31, &[caller as u64, to.number]);
         self.trace.line(|| format!("h{caller} is answered {}: {response:?}", to.number));
+        if let Some(probe) = self.calm.probes.of_caller(caller)
+            && (need == Need::Open
+                || probe
+                    .attempt
+                    .is_some_and(|(id, ticket)| (Some(id), Need::Ticket(ticket)) == (session.id, need)))
+        {
+            match &response {
+                Response::Answered(answer) => probe.is_served = Grant::of_reply(&answer.reply).is_some(),
+                Response::Failed(Failure::Refused(refusal)) => probe.on_refused(refusal),
+                _ => {}
+            }
+        }
         if let Need::Ticket(ticket) = need
             && let Some(Stage::Asking(Request::Write { write, .. })) = session.tickets.get(&ticket)
             && let Some(end) = end_of_write(&response)
@@ -532,7 +557,7 @@ impl World {
             Request::Acquire { mode, .. } => (mode, false),
             _ => (Mode::Exclusive, true),
         };
-        if self.tally.judges(Rule::S1, &[(Exception::GrantOusted, self.witness.ousted(grant.fence))]) {
+        if self.tally.judges(Rule::S1, !self.witness.ousted(grant.fence)) {
             let others = self.believers(grant.fence.key(), None);
             self.locks.on_holding(self.client_of_caller(caller), grant.fence, mode, leads, &others)?;
         }
@@ -565,6 +590,6 @@ impl World {
             return Way::Shut;
         };
         let is_hindered = self.loss_per_mille() > 0 || !self.proxies_reach(leader);
-        if self.tally.excuses(Exception::ProxyHindered, is_hindered) { Way::Shut } else { Way::Open }
+        if is_hindered { Way::Shut } else { Way::Open }
     }
 }

@@ -23,7 +23,7 @@ use crate::check::gains::need_of_act;
 use crate::check::notes::is_listed;
 use crate::check::outcomes::{kind_of_request, kind_of_service};
 use crate::check::reads::mark_of;
-use crate::check::tally::{Exception, Rule};
+use crate::check::tally::Rule;
 use crate::check::{Checked, Violation, demand};
 use crate::links::Asked;
 use crate::node::SHARD;
@@ -181,7 +181,7 @@ impl Witness {
 
     /// Whether a node had a reason to refuse a request for lack of a right.
     fn may_refuse(&self, viewer: &Viewer, request: &Request) -> bool {
-        if !self.tally.judges(Rule::P2, &[(Exception::StatusRefused, matches!(request, Request::Status))]) {
+        if !self.tally.judges(Rule::P2, !matches!(request, Request::Status)) {
             return true;
         }
         let is_foreign = |session| {

@@ -399,6 +399,9 @@ impl Wal {
             self.queue.pop_front();
         }
         let batch = flight.truncate_after.is_some() || flight.restart.is_some() || !flight.blocks.is_empty();
+        // An unchanged hard state is written only if it comes alone. That is how a candidate measures its disk.
+        let in_force = self.hard.value().state;
+        let hard_state = hard_state.filter(|h| !batch || (h.term, h.vote) != (in_force.term, in_force.vote));
         if let Some(state) = hard_state {
             let kept = flight.truncate_after.unwrap_or(self.last);
             let commit = state.commit.max(self.commit_hint).min(self.last).min(kept);

@@ -42,6 +42,9 @@ fn a_new_term_is_durable_in_both_copies_before_its_blocks_are_submitted() {
     // The same term and vote again need no write.
     run.append(7, 10);
     assert_eq!(files_written(&mut run), ["wal-0000000000000001"]);
+    // Unless they come alone.
+    run.wal.append(run.persist + 1, Some(hard(7, 1)), None, vec![], LogIndex(0));
+    assert_eq!(files_written(&mut run), ["HARDSTATE", "HARDSTATE"]);
 }
 
 #[test]

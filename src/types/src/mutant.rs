@@ -48,7 +48,7 @@ mutants! {
     /// A disk completion from before a truncation counts for what was written after it.
     B8: StaleSyncCounts = 8,
     /// After a disk stall, a node waits for the other votes for longer than the stall lasted.
-    B40: WaitOutlivesStall = 249,
+    EL1: WaitOutlivesStall = 249,
     /// Entries of a term reach the disk before the term itself.
     B9: EntriesBeforeTerm = 9,
     /// The leader counts its own copy before its disk has it.

@@ -67,6 +67,8 @@ pub(crate) struct Group {
     stages: Stages,
     endings: Endings,
     warnings: Warnings,
+    /// Damage that the shard has found, until it is reported.
+    damage: Option<String>,
 }
 
 impl Group {
@@ -92,6 +94,7 @@ impl Group {
             stages: Stages::new(clock::now()),
             endings: Endings::default(),
             warnings: Warnings::default(),
+            damage: None,
         }
     }
 

@@ -1,13 +1,28 @@
 //! Copies what the shard counts into the metrics.
 
+use std::sync::Arc;
+
 use palisade_types::Time;
 
 use super::{Group, State};
 use crate::metrics::Metrics;
+use crate::process::affinity;
+use crate::repair::report_damage;
 
 impl Group {
     /// Also logs what is logged seldom, and with a count.
-    pub(crate) fn publish(&mut self, now: Time, metrics: &Metrics) {
+    pub(crate) fn publish(&mut self, now: Time, metrics: &Arc<Metrics>) {
+        if let Some(what) = self.damage.clone() {
+            // The report is synced, and a core must not wait for a disk.
+            let (dir, metrics) = (self.dir.clone(), Arc::clone(metrics));
+            let report = move || {
+                affinity::unpin();
+                report_damage(&dir, &metrics, &what);
+            };
+            if std::thread::Builder::new().name("damage".into()).spawn(report).is_ok() {
+                self.damage = None;
+            }
+        }
         self.endings.sum_up(now, self.identity.node);
         self.warnings.turned_away(now, self.identity.node, metrics.told_to_come_again.get());
         self.stages.publish(now, metrics);

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use palisade_os::clock;
 use palisade_shard::{Note, Stop};
+use palisade_wal::DiskFault;
 
 use super::Group;
 use crate::disk::Shortage;
@@ -105,6 +106,10 @@ impl Group {
             }
             Note::SnapshotUnreadable { last, fault } => {
                 tracing::error!(%node, %last, %fault, "cannot read the newest snapshot; taking another");
+                // A process that is short of memory or descriptors says nothing about the disk.
+                if !matches!(fault, DiskFault::Io { errno: libc::EMFILE | libc::ENFILE | libc::ENOMEM, .. }) {
+                    self.damage = Some(format!("the newest snapshot is unreadable: {fault}"));
+                }
             }
             Note::Repaired { last } => {
                 tracing::info!(

@@ -92,3 +92,41 @@ fn all_start_from_their_snapshots_and_go_on() {
     let (_, epoch) = described(&c.ask(leader, read(Consistency::Linearizable)));
     assert_eq!(epoch, 119);
 }
+
+#[test]
+fn an_idle_leader_replaces_a_snapshot_that_it_cannot_send() {
+    for (is_missing, first_attempt_fails) in [(false, false), (true, false), (false, true)] {
+        let mut c = Cluster::new(small);
+        let session = c.open_for(60_000);
+        let (leader, follower) = (c.leader().expect("a leader"), c.follower());
+        c.isolate(follower);
+        work(&mut c, session, 1..40);
+        c.pass(Duration::from_secs(3));
+        let disk = &mut c.nodes[leader].disk;
+        for file in disk.files().iter().filter(|file| file.contains("/snap-")) {
+            if is_missing { disk.remove(file) } else { disk.cut(file, 100) }
+        }
+        disk.set_quota(first_attempt_fails.then_some(0));
+        c.cut.clear();
+        c.pass(Duration::from_secs(1));
+        let is_installed = |c: &Cluster| c.nodes[follower].shard.counters().snapshots_installed == 1;
+        assert_eq!(is_installed(&c), !first_attempt_fails);
+        c.nodes[leader].disk.set_quota(None);
+        c.pass_until(is_installed);
+        let applied = c.nodes[leader].shard.applied();
+        c.pass(Duration::from_secs(6));
+        assert_eq!(c.nodes[leader].shard.applied(), applied, "the cluster is idle again");
+    }
+}
+
+#[test]
+fn a_request_for_a_chunk_beyond_the_end_does_not_discard_the_snapshot() {
+    let mut c = Cluster::new(small);
+    let (session, leader) = (c.open(), c.leader().expect("a leader"));
+    work(&mut c, session, 1..40);
+    let id = c.nodes[leader].shard.snapshot().expect("one was taken");
+    let query = Query::SnapshotChunk { id, chunk: id.chunks };
+    let reply = c.ask(leader, Request::Read { consistency: Consistency::Stale, query });
+    assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
+    assert_eq!(c.nodes[leader].shard.raft().snapshot(), Some(id));
+}

@@ -128,6 +128,10 @@ impl Replica {
         id: SnapshotId,
         chunk: u32,
     ) -> Result<(), Refusal> {
+        // The failed read of a chunk that never existed would look like damage.
+        if chunk >= id.chunks {
+            return Err(Refusal::Compacted { oldest: self.raft.base().index });
+        }
         let lent = &mut self.snapshots.lent;
         if lent.chunks.len() >= LENT_MAX {
             return Err(BUSY);

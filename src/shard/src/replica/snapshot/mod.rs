@@ -18,6 +18,7 @@ mod receive;
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
+use core::time::Duration;
 
 use palisade_raft::ChunkWanted;
 use palisade_types::{Block, ClusterVersion, Edge, LogIndex, Mutant, SnapshotId, Time};
@@ -34,6 +35,8 @@ const SLICE_BYTES: usize = 24 << 10;
 const LATE_PER_APPLIED: usize = 8;
 /// A snapshot may be put off for the sake of others until the log has so many times what lies between two marks.
 const MARKS_HELD: u64 = 4;
+/// The pause between attempts to replace an unreadable snapshot.
+const REPLACE_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Snapshots {
@@ -43,6 +46,10 @@ pub(crate) struct Snapshots {
     applied_in_turn: usize,
     /// One is to be taken at the next edge, mark or not.
     overdue: bool,
+    /// The last snapshot that could not be read.
+    unreadable: Option<SnapshotId>,
+    /// The earliest time for the next attempt to replace that snapshot.
+    replace_at: Time,
     /// The index of an own snapshot whose chunks are not all made.
     pub(crate) taking: Option<LogIndex>,
     /// The last one of the own state whose chunks are all made.
@@ -69,6 +76,23 @@ impl Replica {
     pub(crate) fn take_snapshot_soon(&mut self) -> bool {
         let is_free = !self.machine.is_frozen() && !self.wal.is_writing_snapshot();
         is_free && !core::mem::replace(&mut self.snapshots.overdue, true)
+    }
+
+    /// Asks for snapshots until the newest one is readable. True if a snapshot waits for a block, which the leader of
+    /// an idle cluster must propose.
+    pub(crate) fn replace_unreadable(&mut self, now: Time) -> bool {
+        if !self.is_newest_unreadable() {
+            return false;
+        }
+        if now >= self.snapshots.replace_at && self.take_snapshot_soon() {
+            self.snapshots.replace_at = now + REPLACE_EVERY;
+        }
+        // Attempts must not use up the reserve of a full disk.
+        !self.wal.is_out_of_space() && self.awaits_block(now)
+    }
+
+    fn is_newest_unreadable(&self) -> bool {
+        self.snapshots.unreadable.is_some_and(|id| self.wal.snapshot() == Some(id))
     }
 
     /// How much of the log lies between two marks.
@@ -102,7 +126,9 @@ impl Replica {
     fn may_take_snapshot(&self, now: Time) -> bool {
         let is_in_use = self.raft.is_sending_snapshot() || self.snapshots.lent.is_in_use(now);
         let hold = self.config.snapshot_hold_bytes.max(MARKS_HELD.saturating_mul(self.mark_every()));
-        let is_held = is_in_use && self.wal.log_bytes() < hold.min(self.config.log_bytes_max / 2);
+        let is_held = is_in_use
+            && !self.is_newest_unreadable()
+            && self.wal.log_bytes() < hold.min(self.config.log_bytes_max / 2);
         let is_busy = self.machine.is_frozen() || self.wal.is_writing_snapshot();
         !is_held && !is_busy && self.snapshots.receiving.is_none() && self.snapshots.ready.is_none()
     }
@@ -200,9 +226,9 @@ impl Replica {
 
     /// A chunk could not be read. Of a snapshot that was replaced meanwhile that is no loss.
     pub(crate) fn chunk_unreadable(&mut self, id: SnapshotId, fault: DiskFault, out: &mut Actions) {
-        if self.wal.snapshot() == Some(id) {
+        if self.wal.snapshot() == Some(id) && !self.is_newest_unreadable() {
             self.raft.on_snapshot_lost(id);
-            self.snapshots.overdue = true;
+            self.snapshots.unreadable = Some(id);
             out.notes.push(Note::SnapshotUnreadable { last: id.last, fault });
         }
     }

@@ -49,6 +49,12 @@ impl Raft {
         self.full = full;
     }
 
+    /// Whether a member's disk is full. Only a leader knows this of other members.
+    pub fn is_full(&self, node: NodeId) -> bool {
+        (node == self.config.id && self.full)
+            || self.led().any(|(id, peer)| id == node && peer.condition.is_full)
+    }
+
     /// Says how this node stands with its clients. Until then it is fit, and nobody is stranded.
     pub fn set_standing(&mut self, standing: Standing) {
         self.standing = standing;

@@ -212,6 +212,17 @@ pub struct Status {
     pub peers: Vec<PeerStatus>,
 }
 
+impl Status {
+    /// At a leader: up to where the disk of a member holds the log.
+    pub fn written_by(&self, node: NodeId) -> LogIndex {
+        match self.peers.iter().find(|peer| peer.node == node) {
+            Some(peer) => peer.match_index,
+            None if node == self.id => self.durable,
+            None => LogIndex(0),
+        }
+    }
+}
+
 /// What a leader knows of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerStatus {

@@ -124,6 +124,8 @@ impl Raft {
         let ready = lead.peers.iter().filter(|(_, progress)| progress.counted_index() == last);
         let wanted = ready.filter(|(node, progress)| match transfer.to {
             Some(to) => to == **node,
+            // A voter with a full disk would only pass the leadership on.
+            None if progress.condition.is_full && self.successor().is_some() => false,
             None => self.is_voter(**node) && self.is_present(progress),
         });
         let best =

@@ -148,25 +148,6 @@ impl Replica {
                     the limit";
         self.is_log_full().then(|| Reason::LogFull.because(text))
     }
-
-    /// At the leader: the voters that would not help to commit now, and why. A disk that has failed to write an entry
-    /// stays known for it while the cluster is idle.
-    pub(crate) fn absent_voters(&self, raft: &Status) -> Vec<(NodeId, String)> {
-        if !self.raft.leads() {
-            return Vec::new();
-        }
-        let seconds = self.commit_patience().as_secs();
-        let why = |node: NodeId| {
-            let peer = raft.peers.iter().find(|peer| peer.node == node);
-            match peer {
-                Some(_) if self.misses_peer(node) => Some(format!("node {node} does not answer")),
-                Some(peer) if peer.in_repair => Some(format!("node {node} is in repair")),
-                _ => (peer.map_or(raft.durable, |peer| peer.match_index) < self.overdue_index())
-                    .then(|| format!("the disk of node {node} is more than {seconds} s behind")),
-            }
-        };
-        self.raft.membership().voters().into_iter().filter_map(|node| Some((node, why(node)?))).collect()
-    }
 }
 
 fn listed(absent: &[(NodeId, String)]) -> String {

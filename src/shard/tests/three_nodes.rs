@@ -16,6 +16,8 @@ use palisade_wal::{
 };
 use palisade_wire::{Push, Query, Request, Wait};
 
+#[path = "three_nodes/ability.rs"]
+mod ability;
 #[path = "three_nodes/access.rs"]
 mod access;
 #[path = "three_nodes/agreement.rs"]

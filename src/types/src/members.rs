@@ -14,6 +14,22 @@ pub const MEMBERS_MAX: usize = 31;
 /// The most voters before a change and after it.
 pub const VOTERS_MAX: usize = 15;
 
+/// Node IDs above this one cannot be skipped. IDs only increase, so one mistyped ID could otherwise use up all of them.
+pub const FREE_NODE_ID_MAX: u32 = 4_000_000_000;
+
+/// A new member's ID would leave too few IDs for later members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("node ID {0} is too high, because every later node needs a higher ID; hint: use the next unused ID")]
+pub struct IdTooHigh(NodeId);
+
+/// Checks the ID of a new member, given the highest ID that was used so far.
+///
+/// # Errors
+/// If the ID is above [`FREE_NODE_ID_MAX`] and skips an ID.
+pub fn check_new_id(node: NodeId, highest: NodeId) -> Result<(), IdTooHigh> {
+    if node.0 > FREE_NODE_ID_MAX.max(highest.0.saturating_add(1)) { Err(IdTooHigh(node)) } else { Ok(()) }
+}
+
 /// The first byte of the command that a block of members holds; those of all other commands differ.
 pub const MEMBERS_COMMAND: u8 = 15;
 
@@ -120,9 +136,11 @@ pub enum MembersError {
     /// The change would leave the cluster without voters.
     #[error("node {0} is the last voter")]
     LastVoter(NodeId),
-    /// The remaining voters would have no working majority, because this node is unreachable or far behind.
+    /// The remaining voters would have no working majority, because this node is unreachable, far behind, in repair or
+    /// out of disk space.
     #[error(
-        "the remaining voters would have no majority, because node {0} does not respond or is far behind"
+        "the remaining voters would have no majority, because node {0} does not respond or is far behind, \
+         in repair or out of disk space; hint: run `palisade status`, and fix or replace that node first"
     )]
     NoMajority(NodeId),
     /// The cluster would have too many members or voters.

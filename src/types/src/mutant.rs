@@ -65,6 +65,8 @@ mutants! {
     B28: CutMembersStay = 28,
     /// A learner that does not know yet that it votes gives no vote.
     B49: PromotedLearnerAbstains = 90,
+    /// A change of members counts on every voter that answers, even if the voter cannot write.
+    MB1: AnsweringVoterIsAble = 171,
 
     // Leadership transfer.
     /// A leader keeps its lease while it hands over.

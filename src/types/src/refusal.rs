@@ -116,8 +116,10 @@ pub enum Refusal {
         /// The leader of the current term.
         leader: NodeId,
     },
-    /// The leadership transfer timed out.
-    #[error("the leadership transfer timed out, and node {leader} is still the leader")]
+    /// The leadership transfer timed out, or the successor is down, in repair, behind or out of disk space.
+    #[error(
+        "the leadership transfer timed out or had no able successor, and node {leader} is still the leader"
+    )]
     NotHandedOver {
         /// The node that is still the leader.
         leader: NodeId,
@@ -127,7 +129,7 @@ pub enum Refusal {
     Members(MembersError),
     /// The learner cannot become a voter until it has nearly all of the log. A voter that is far behind is as bad as a
     /// voter that is down.
-    #[error("node {node} is {behind} commands behind{}, so it cannot vote until it has caught up", Silent(*answers))]
+    #[error("node {node} is {behind} commands behind{}, so it cannot vote until it has caught up", Besides(*behind, *answers))]
     NotCaughtUp {
         node: NodeId,
         /// The number of commands that are missing from the node's disk.
@@ -204,11 +206,18 @@ impl fmt::Display for Hint {
     }
 }
 
-struct Silent(bool);
+/// What else keeps a learner from voting, by how far it is behind and whether it answers.
+struct Besides(u64, bool);
 
-impl fmt::Display for Silent {
+impl fmt::Display for Besides {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0 { "" } else { " and does not respond (is it running?)" })
+        f.write_str(match self {
+            Besides(_, false) => " and does not respond (is it running?)",
+            Besides(..=crate::limits::BEHIND_MAX, true) => {
+                " (if this persists, check whether its disk is full or stalled)"
+            }
+            Besides(..) => "",
+        })
     }
 }
 

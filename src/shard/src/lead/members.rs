@@ -1,9 +1,9 @@
 //! How operators change the members.
 //!
-//! An order is put on record first, like any operator's. When the record is applied, the leader writes the
-//! new members into the log (`raft/src/change.rs`), and whoever gave the order is answered once they have
-//! settled. If the leader is lost in between, the order is given again to the next one: what has begun is
-//! ended by raft, and what has not begins then.
+//! An order is put on record first, like any operator's. The record also tests the disks: the leader writes the new
+//! members into the log (`raft/src/change.rs`) only when a majority of the new voters has written the record. The
+//! operator is answered once the members have settled. If the leader is lost in between, the client sends the order to
+//! the next leader. Raft finishes a change that has begun, and any other change begins then.
 
 use core::mem::take;
 
@@ -26,6 +26,8 @@ pub(crate) struct Ordered {
     /// The revision of its record.
     action: LogIndex,
     act: OperatorAct,
+    /// The entry that the new voters must write first. `None` once the change has begun.
+    trial: Option<LogIndex>,
 }
 
 /// Whether the members are as an order wants them. That a node is gone says nothing of one that never was:
@@ -33,23 +35,37 @@ pub(crate) struct Ordered {
 fn is_done(members: &Members, act: &OperatorAct) -> bool {
     let votes = |node: &NodeId| members.voters().any(|voter| voter == *node);
     match act {
-        // It may have gone again since.
         OperatorAct::AddMember { node, incarnation, address } => {
             let is_so = |m: &MemberRecord| m.incarnation == *incarnation && m.address == *address;
-            *node <= members.highest() && members.get(*node).is_none_or(is_so)
+            members.get(*node).is_some_and(is_so)
         }
         OperatorAct::ChangeVoters { come, go } => {
             let gone = |node: &NodeId| members.get(*node).is_none();
-            !members.is_joint() && come.iter().all(|node| votes(node) || gone(node)) && go.iter().all(gone)
+            !members.is_joint() && come.iter().all(votes) && go.iter().all(gone)
         }
         _ => false,
     }
 }
 
-/// Whether the member that is added has been one and has gone: then the order, though it was carried out once, cannot be
-/// answered as if it held.
-fn has_left(members: &Members, act: &OperatorAct) -> bool {
-    matches!(act, OperatorAct::AddMember { node, .. } if members.get(*node).is_none())
+/// Begins the change if the new voters have written the entry `trial`. Returns whether the change has begun, now or
+/// through an earlier attempt.
+fn begin(replica: &mut Replica, now: Time, act: &OperatorAct, trial: LogIndex) -> Result<bool, Refusal> {
+    if replica.members().is_some_and(|members| is_done(&members.settled(), act)) {
+        return Ok(true);
+    }
+    if !replica.raft.leads() {
+        return Err(Refusal::NotLeader { leader: replica.raft.leader() });
+    }
+    let members = replica.ordered_members(act)?;
+    if !replica.new_voters_have_written(&members, trial) {
+        return Ok(false);
+    }
+    match replica.raft.change_members(now, &members, replica.clock.now_ms(now)) {
+        Ok(_) => Ok(true),
+        Err(ChangeError::UnderWay) => Err(Refusal::Members(MembersError::UnderWay)),
+        Err(ChangeError::NotLeader { leader }) => Err(Refusal::NotLeader { leader }),
+        Err(ChangeError::HandingOver | ChangeError::NotReady) => Err(BUSY),
+    }
 }
 
 impl Lead {
@@ -58,14 +74,14 @@ impl Lead {
         if !act.is_of_members() || replica.machine.has_act(act) {
             return Ok(());
         }
-        if !self.serving {
+        if !self.serving || !replica.raft.leads() {
             return Err(BUSY);
         }
         replica.requires(ClusterVersion::MEMBERS)?;
         replica.ordered_members(act).map(drop)
     }
 
-    /// An order is on record: now it is carried out.
+    /// An order is on record: it is carried out as soon as that is safe.
     pub(crate) fn members_recorded(
         &mut self,
         replica: &mut Replica,
@@ -85,22 +101,25 @@ impl Lead {
             out.replies.push((conn, id, done));
             return;
         };
-        if replica.members().is_some_and(|members| is_done(members, &act) && !has_left(members, &act)) {
-            self.orders.push(Ordered { conn, id, action, act });
-            return self.answer_orders(replica, out);
+        // A retried order has an old record, which proves nothing about the disks.
+        self.orders.push(Ordered { conn, id, action, act, trial: Some(replica.raft.commit()) });
+        self.begin_orders(replica, now, out);
+    }
+
+    /// Begins or refuses the orders that wait for the new voters. The wait is bounded, because a voter that does not
+    /// write soon ceases to be able.
+    pub(crate) fn begin_orders(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
+        if self.orders.is_empty() {
+            return;
         }
-        let begun = replica.ordered_members(&act).and_then(|members| {
-            let block = replica.raft.change_members(now, &members, replica.clock.now_ms(now));
-            block.map(drop).map_err(|error| match error {
-                ChangeError::UnderWay => Refusal::Members(MembersError::UnderWay),
-                ChangeError::NotLeader { leader } => Refusal::NotLeader { leader },
-                ChangeError::HandingOver | ChangeError::NotReady => BUSY,
-            })
-        });
-        match begun {
-            Ok(()) => self.orders.push(Ordered { conn, id, action, act }),
-            Err(refusal) => out.replies.push((conn, id, Reply::Refused(refusal))),
+        for order in take(&mut self.orders) {
+            match order.trial.map_or(Ok(true), |trial| begin(replica, now, &order.act, trial)) {
+                Ok(true) => self.orders.push(Ordered { trial: None, ..order }),
+                Ok(false) => self.orders.push(order),
+                Err(refusal) => out.replies.push((order.conn, order.id, Reply::Refused(refusal))),
+            }
         }
+        self.answer_orders(replica, out);
     }
 
     /// Answers those whose orders have come to their end, as far as it is committed.

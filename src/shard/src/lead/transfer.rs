@@ -65,7 +65,11 @@ impl Lead {
         }
         let (term, leader) = (replica.raft.status().term, replica.config.node);
         if asked == self.term && to != Some(leader) {
-            return Ok(());
+            // An attempt holds up all commands until it times out.
+            let mut wanted = replica.raft.membership().voters();
+            wanted.retain(|voter| to.is_none_or(|to| to == *voter));
+            let is_possible = !replica.raft.leads() || wanted.iter().any(|voter| replica.may_succeed(*voter));
+            return if is_possible { Ok(()) } else { Err(Refusal::NotHandedOver { leader }) };
         }
         // It may be a repeat, on record in what is not applied yet.
         if !self.serving {

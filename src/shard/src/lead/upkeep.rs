@@ -22,6 +22,7 @@ impl Lead {
             return;
         }
         self.call_roll(replica, now);
+        self.begin_orders(replica, now, out);
         self.raise_version(replica);
         self.tell_date(replica, now);
         self.suspect_due(replica, now, out);

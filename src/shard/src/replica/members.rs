@@ -1,13 +1,16 @@
 //! The members of the cluster, as this node knows them, and which changes of them are safe.
 
 use alloc::boxed::Box;
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
+use palisade_raft::Membership;
 use palisade_types::limits::BEHIND_MAX;
+use palisade_types::members::check_new_id;
 use palisade_types::reply::{ClusterReport, MemberRow};
-use palisade_types::{MemberRecord, Members, MembersError, NodeId, OperatorAct, Refusal};
+use palisade_types::{LogIndex, MemberRecord, Members, MembersError, Mutant, NodeId, OperatorAct, Refusal};
 
-use crate::refusals::bad;
+use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
 
 impl Replica {
@@ -48,40 +51,76 @@ impl Replica {
                 Some(member) if member.incarnation == *incarnation && member.address != *address => {
                     members.relocate(*node, address.clone())
                 }
-                _ => members.add_learner(*node, *incarnation, address.clone()),
+                _ => {
+                    check_new_id(*node, members.highest()).map_err(|why| bad(&why.to_string()))?;
+                    members.add_learner(*node, *incarnation, address.clone())
+                }
             },
+            OperatorAct::ChangeVoters { come: Some(new), go: Some(old) } if new == old => {
+                return Err(bad("a node cannot replace itself"));
+            }
             OperatorAct::ChangeVoters { come, go } => members.change_voters(*come, *go),
             _ => return Err(bad("this operator action is not a membership change")),
         };
         let changed = changed.map_err(Refusal::Members)?;
         match act {
-            OperatorAct::ChangeVoters { come, .. } => self.must_be_able(*come, &changed).map(|()| changed),
+            OperatorAct::ChangeVoters { come, go } if changed.is_joint() => {
+                self.must_be_able(*come, *go, &changed).map(|()| changed)
+            }
             _ => Ok(changed),
         }
     }
 
-    /// A voter that lacks much of the log is one that is missing: so whoever comes in has caught up, and a majority of
-    /// those who vote then has. A change that lacks one could neither go on nor be taken back.
-    fn must_be_able(&self, come: Option<NodeId>, changed: &Members) -> Result<(), Refusal> {
-        let status = self.raft.status();
-        let lacks = |node: NodeId| {
-            let peer = status.peers.iter().find(|peer| peer.node == node);
-            let behind = status.last.0 - peer.map_or(0, |peer| peer.match_index.0);
-            let answers = peer.is_some_and(|peer| peer.answers);
-            // One that has acknowledged nothing may never have been started.
-            let has_caught_up = behind <= BEHIND_MAX && peer.is_some_and(|peer| peer.match_index.0 > 0);
-            let is_able = node == self.config.node || (answers && has_caught_up);
-            (!is_able).then_some((behind, answers))
-        };
-        if let Some((node, (behind, answers))) = come.and_then(|node| Some((node, lacks(node)?))) {
-            return Err(Refusal::NotCaughtUp { node, behind, answers });
+    /// The new voter must have caught up, and a majority of the new voters must be able. A change that lacks this
+    /// majority stops the cluster, and can be neither finished nor undone.
+    fn must_be_able(
+        &self,
+        come: Option<NodeId>,
+        go: Option<NodeId>,
+        changed: &Members,
+    ) -> Result<(), Refusal> {
+        let raft = self.raft.status();
+        let behind = |node| raft.last.0.saturating_sub(raft.written_by(node).0);
+        let is_close = |node| behind(node) <= BEHIND_MAX && raft.written_by(node).0 > 0;
+        let is_well = |node| self.hindrance(&raft, node).is_none();
+        if let Some(node) = come.filter(|node| !is_well(*node) || !is_close(*node)) {
+            return Err(Refusal::NotCaughtUp {
+                node,
+                behind: behind(node),
+                answers: !self.misses_peer(node),
+            });
         }
-        let missing: Vec<NodeId> = changed.voters().filter(|node| lacks(*node).is_some()).collect();
-        match missing.first() {
-            Some(node) if 2 * missing.len() >= changed.voters().count() => {
-                Err(Refusal::Members(MembersError::NoMajority(*node)))
+        // A cluster that depends on full disks must not come to depend on them even more.
+        let weakens = come.is_none() && go.is_some_and(is_well);
+        let counts = |node| {
+            if self.config.mutants.has(Mutant::AnsweringVoterIsAble) {
+                return node == self.config.node || (!self.misses_peer(node) && is_close(node));
             }
-            _ => Ok(()),
+            if weakens { is_well(node) } else { self.inability(&raft, node).is_none() }
+        };
+        match needed_voter(changed, counts) {
+            None => Ok(()),
+            // A new leader has not heard from every voter yet.
+            Some(node) if self.may_succeed(node) && self.misses_peer(node) => Err(BUSY),
+            Some(node) => Err(Refusal::Members(MembersError::NoMajority(node))),
         }
     }
+
+    /// Whether a change may begin, because the new voter and a majority of the new voters have written this entry. A
+    /// node that has just failed still looks able, and so does a hung disk in an idle cluster.
+    pub(crate) fn new_voters_have_written(&self, changed: &Members, entry: LogIndex) -> bool {
+        if !changed.is_joint() || self.config.mutants.has(Mutant::AnsweringVoterIsAble) {
+            return true;
+        }
+        let raft = self.raft.status();
+        let has_written = |node| raft.written_by(node) >= entry && self.inability(&raft, node).is_none();
+        let mut incoming = changed.voters().filter(|node| !self.raft.is_voter(*node));
+        incoming.all(has_written) && needed_voter(changed, has_written).is_none()
+    }
+}
+
+/// One of the new voters that do not count, unless those that count are a majority.
+fn needed_voter(changed: &Members, counts: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    let has_majority = Membership::new(changed.voters().collect()).reached(&counts);
+    changed.voters().find(|node| !has_majority && !counts(*node))
 }

@@ -2,6 +2,7 @@
 //!
 //! Nothing here knows of [`crate::lead`].
 
+mod ability;
 pub(crate) mod access;
 pub(crate) mod agreement;
 pub(crate) mod budget;

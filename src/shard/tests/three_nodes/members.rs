@@ -13,7 +13,7 @@ fn address(id: u32) -> Name {
 }
 
 /// Nodes 1 to 3 have formed the cluster; whoever else there is has joined it.
-fn founded(config: &mut ShardConfig) {
+pub(super) fn founded(config: &mut ShardConfig) {
     let founder = |n: u32| (NodeId(n), Incarnation(n.into()), address(n));
     let founders: Vec<_> = (1..=3).map(founder).collect();
     let charter = Charter {
@@ -35,7 +35,7 @@ impl Cluster {
         Cluster::founded_with(founded)
     }
 
-    fn founded_with(change: impl Fn(&mut ShardConfig)) -> Cluster {
+    pub(super) fn founded_with(change: impl Fn(&mut ShardConfig)) -> Cluster {
         let mut c = Cluster::new(change);
         for (at, node) in (0..3).flat_map(|at| (0..3).map(move |node| (at, node))).filter(|(a, b)| a != b) {
             let (node, version) = (NodeId(node + 1), Some(ClusterVersion::MEMBERS));
@@ -66,7 +66,7 @@ impl Cluster {
         }
     }
 
-    fn order(&mut self, act: OperatorAct) -> Reply {
+    pub(super) fn order(&mut self, act: OperatorAct) -> Reply {
         let leader = self.leader().expect("a leader");
         self.ask(leader, operate(act))
     }
@@ -88,16 +88,16 @@ impl Cluster {
     }
 }
 
-fn operate(act: OperatorAct) -> Request {
+pub(super) fn operate(act: OperatorAct) -> Request {
     let (by, reason) = (Name::new("test").expect("a name"), Name::new("why").expect("a name"));
     Request::Operate { by, reason, act }
 }
 
-fn add(id: u32) -> OperatorAct {
+pub(super) fn add(id: u32) -> OperatorAct {
     OperatorAct::AddMember { node: NodeId(id), incarnation: Incarnation(id.into()), address: address(id) }
 }
 
-fn change(come: Option<u32>, go: Option<u32>) -> OperatorAct {
+pub(super) fn change(come: Option<u32>, go: Option<u32>) -> OperatorAct {
     OperatorAct::ChangeVoters { come: come.map(NodeId), go: go.map(NodeId) }
 }
 
@@ -404,4 +404,30 @@ fn without_a_document_a_node_that_has_joined_serves_once_it_has_caught_up_and_af
     c.restart_for(3, "cn:b");
     let [data, .., status] = served(&mut c);
     assert!(data && status);
+}
+
+#[test]
+fn a_repeated_order_succeeds_only_while_its_result_holds() {
+    for replaces in [false, true] {
+        let mut c = Cluster::founded();
+        let id = c.join();
+        c.order(add(id));
+        c.pass(Duration::from_millis(500));
+        assert!(matches!(c.order(change(Some(id), Some(id))), Reply::Refused(Refusal::BadRequest { .. })));
+        let order = change(Some(id), replaces.then_some(c.follower() as u32 + 1));
+        for act in [order.clone(), order.clone(), change(None, Some(id)), change(None, Some(id))] {
+            assert!(matches!(c.order(act), Reply::OperatorDone { .. }));
+        }
+        assert_eq!(c.order(order), Reply::Refused(Refusal::Members(MembersError::Unknown(NodeId(id)))));
+    }
+}
+
+#[test]
+fn no_addition_uses_up_the_node_ids() {
+    let (mut c, free) = (Cluster::founded(), palisade_types::members::FREE_NODE_ID_MAX);
+    for (id, is_added) in
+        [(u32::MAX, false), (free + 1, false), (free, true), (free + 2, false), (free + 1, true)]
+    {
+        assert_eq!(matches!(c.order(add(id)), Reply::OperatorDone { .. }), is_added, "{id}");
+    }
 }

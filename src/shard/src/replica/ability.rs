@@ -1,0 +1,73 @@
+//! Which voters a leader can count on. The health status, the advice on restarts, changes of members and leadership
+//! transfers all use this one definition.
+//!
+//! A voter is *able* if it answers, is not in repair, writes the log in time, and has free disk space. A full disk still
+//! has a reserve for requests that free something. So if there is no quorum without full disks, the voters that write to
+//! their reserve count as able: they keep the sessions alive, and they commit the changes that replace them.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use palisade_raft::Status;
+use palisade_types::NodeId;
+
+use crate::replica::Replica;
+
+/// What is wrong with a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hindrance {
+    Silent,
+    InRepair,
+    /// The member's disk lacks an entry that is overdue. This stays known while the cluster is idle.
+    Behind,
+    /// The member's disk is full, but has written everything so far.
+    DiskFull,
+}
+
+impl Replica {
+    /// At the leader: what is wrong with a voter or a learner, which may be the leader itself.
+    pub(crate) fn hindrance(&self, raft: &Status, node: NodeId) -> Option<Hindrance> {
+        let peer = raft.peers.iter().find(|peer| peer.node == node);
+        if node != self.config.node && self.misses_peer(node) {
+            Some(Hindrance::Silent)
+        } else if peer.is_some_and(|peer| peer.in_repair) {
+            Some(Hindrance::InRepair)
+        } else if raft.written_by(node) < self.overdue_index() {
+            Some(Hindrance::Behind)
+        } else {
+            self.raft.is_full(node).then_some(Hindrance::DiskFull)
+        }
+    }
+
+    /// At the leader: why a voter is not able.
+    pub(crate) fn inability(&self, raft: &Status, node: NodeId) -> Option<Hindrance> {
+        let others_suffice = || self.raft.membership().reached(|voter| self.hindrance(raft, voter).is_none());
+        self.hindrance(raft, node).filter(|why| *why != Hindrance::DiskFull || others_suffice())
+    }
+
+    /// Whether this leader may try to transfer leadership to a voter. A new leader has not heard from every voter yet.
+    pub(crate) fn may_succeed(&self, node: NodeId) -> bool {
+        let why = self.inability(&self.raft.status(), node);
+        node != self.config.node && why.is_none_or(|why| why == Hindrance::Silent && !self.is_term_settled())
+    }
+
+    /// The voters that are not able, each with the reason in words. Only the leader knows any.
+    pub(crate) fn absent_voters(&self, raft: &Status) -> Vec<(NodeId, String)> {
+        if !self.raft.leads() {
+            return Vec::new();
+        }
+        let seconds = self.commit_patience().as_secs();
+        let why = |node: NodeId| {
+            Some(match self.inability(raft, node)? {
+                Hindrance::Silent => format!("node {node} does not answer"),
+                Hindrance::InRepair => format!("node {node} is in repair"),
+                Hindrance::Behind if !self.raft.is_full(node) => {
+                    format!("the disk of node {node} is more than {seconds} s behind")
+                }
+                Hindrance::Behind | Hindrance::DiskFull => format!("the disk of node {node} is full"),
+            })
+        };
+        self.raft.membership().voters().into_iter().filter_map(|node| Some((node, why(node)?))).collect()
+    }
+}

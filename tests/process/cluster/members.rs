@@ -126,12 +126,15 @@ fn members_are_listed_and_what_cannot_be_is_refused_with_the_reason() {
     refused(&["add", &address, dir.to_str().expect("a path")], 1, "the next ID must be 4 or higher");
     assert!(!dir.exists(), "nothing was written");
     refused(&["add", "x", dir.to_str().expect("a path")], 64, "ID=HOST:PORT");
+    let last = format!("{}={}", u32::MAX, cluster.endpoint(7));
+    refused(&["add", &last, dir.to_str().expect("a path")], 1, "is too high");
+    refused(&["replace", "2", "2"], 64, "cannot replace itself");
     refused(&["remove", "9"], 1, "node 9 is not a member");
     // An addition can be repeated as long as its member is there, and no longer.
     let (gone, fourth) = (cluster.path("gone"), format!("4={}", cluster.endpoint(4)));
     let add = ["add", &fourth, gone.to_str().expect("a path")];
     (0..2).for_each(|_| drop(member(&cluster, &[1, 2, 3], &add)));
-    member(&cluster, &[1, 2, 3], &["remove", "4"]);
+    cluster.ends("palisade member remove 4", 0, "update PALISADE_URL");
     refused(&add, 1, "use a new ID and a new directory, as in `palisade member add 5=");
     refused(&["promote", "2"], 1, "node 2 is already a voter");
     // Two are left, and then one alone; the last stays.

@@ -68,6 +68,7 @@ fn leaders_are_gathered_and_spread_and_a_host_joins_some_shards_under_one_number
     cluster.ends(&format!("rm -r five/3; {}", add(5, "--shard 3 five")), 1, "replace the whole node");
     cluster.prints(&format!("palisade member move 5={}", cluster.endpoint(6)));
     has(&cluster.prints("palisade member list --shard 3"), &format!(":{} ", cluster.port(6) + 3));
+    cluster.ends("palisade member replace 9 5", 1, "`palisade member promote 5 --shard 3`");
     has(&cluster.prints("palisade member remove 5 --shard 2"), "still a member of shard 3: keep it running");
     has(&cluster.prints("palisade member remove 5"), "node 5 has left all shards permanently");
     assert!(learners().concat().is_empty());

@@ -131,6 +131,9 @@ pub(crate) async fn run(global: &Global, args: MemberArgs) -> Result<u8, Failure
         MemberVerb::Remove { node, shards, why } => {
             change(None, Some(node)).run(&choose(shards).await?, why).await
         }
+        MemberVerb::Replace { old, new, .. } if old == new => Err(Failure::usage(format!(
+            "node {old} cannot replace itself; hint: name the old voter first, and then the new learner"
+        ))),
         MemberVerb::Replace { old, new, shards, why } => {
             change(Some(new), Some(old)).run(&choose(shards).await?, why).await
         }
@@ -227,6 +230,10 @@ fn find(report: &ClusterReport, node: NodeId) -> Option<&MemberRow> {
     report.members.iter().find(|row| row.member.node == node)
 }
 
+fn is_voter(report: &ClusterReport, node: NodeId) -> bool {
+    find(report, node).is_some_and(|row| row.member.suffrage != Suffrage::Learner)
+}
+
 fn refused(error: MembersError) -> Failure {
     connect::failure(&CallError::Refused(Refusal::Members(error)))
 }
@@ -259,7 +266,21 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, why: &Why) -> Result<()
             .map(|()| true)
     };
     let is_known = chosen.each(relocate).await?.contains(&true);
-    if is_known { Ok(()) } else { Err(refused(MembersError::Unknown(node))) }
+    if !is_known {
+        return Err(refused(MembersError::Unknown(node)));
+    }
+    remind_of_http_clients(chosen.global, node);
+    Ok(())
+}
+
+/// An HTTP client knows only the URLs that it was given. The reminder goes to stderr, because scripts read stdout.
+fn remind_of_http_clients(global: &Global, node: NodeId) {
+    if !global.json {
+        remark(&format!(
+            "HTTP clients do not follow this change; hint: if they use the HTTP port of node {node}, update \
+             PALISADE_URL or their load balancer before you change another node"
+        ));
+    }
 }
 
 /// The addresses of the voters other than `but`, at which a newcomer finds the cluster.

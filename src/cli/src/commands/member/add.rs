@@ -6,9 +6,10 @@ use palisade_datadir::join::{Newcomer, join_shard};
 use palisade_datadir::passed::Passed;
 use palisade_datadir::shards::shard_dirs;
 use palisade_types::ShardId;
+use palisade_types::members::check_new_id;
 use palisade_wal::IDENTITY_FILE;
 
-use super::{MemberAddArgs, Place, find, first_port, refused, voters_but};
+use super::{MemberAddArgs, Place, find, first_port, is_voter, refused, voters_but};
 use crate::commands::each_shard::{Chosen, named};
 use crate::commands::inherit::Source;
 use crate::commands::node::warn_unless_servable;
@@ -39,26 +40,29 @@ pub(super) async fn run(chosen: &Chosen<'_>, place: Place<'_>, args: &MemberAddA
         let (dir, incarnation) = (dir.to_string(), incarnation.to_string());
         let json = Brief::Added { action: action.0, node: node.0, dir, incarnation };
         if chosen.count > 1 {
-            chosen.say(shard, &json, format!("node {node} is a learner at {address} (action {action})"))?;
+            let role = if is_voter(report, node) { "voter" } else { "learner" };
+            chosen.say(shard, &json, format!("node {node} is a {role} at {address} (action {action})"))?;
         }
         Ok((json, action))
     };
     let mut added = chosen.each(add).await?;
     settings.map_or(Ok(()), |source| source.hand_to(&args.dir))?;
     warn_unless_servable(&args.dir);
+    let mut learns_in = chosen.shards.clone();
+    learns_in.retain(|shard| !is_voter(&reports[shard.0 as usize], node));
     let (json, detail, again) = match added.pop().filter(|_| chosen.count == 1) {
         Some((json, action)) => (json, format!("action {action}"), ""),
         None => {
             let shards: Vec<u32> = chosen.shards.iter().map(|shard| shard.0).collect();
             let again =
                 if is_repeated { " (restart it if it is already running without these shards)" } else { "" };
-            (
-                Brief::AddedToShards { node: node.0, dir: dir.to_string(), shards },
-                named(&chosen.shards),
-                again,
-            )
+            (Brief::AddedToShards { node: node.0, dir: dir.to_string(), shards }, named(&learns_in), again)
         }
     };
+    if learns_in.is_empty() {
+        let text = format!("{dir}: node {node} of {}, which is already a voter", reports[0].charter.name);
+        return output::print(chosen.global, json, text);
+    }
     let text = format!(
         "{dir}: node {node} of {}, a learner that does not vote yet ({detail}). Start it with `palisade \
          serve {dir}`{again}, then run `palisade member promote {node}` or `palisade member replace OLD \
@@ -97,6 +101,7 @@ fn check(
     if node <= highest && !is_repeated {
         return Err(refused(MembersError::Used(highest)));
     }
+    check_new_id(node, highest).or_else(|why| refuse(why.to_string()))?;
     for (shard, report) in (0..).map(ShardId).zip(reports) {
         for row in &report.members {
             let there = first_port(row, shard);

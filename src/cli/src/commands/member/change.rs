@@ -9,7 +9,7 @@ use palisade_types::ShardId;
 use palisade_types::time::Span;
 
 use super::history::HistoryWait;
-use super::{find, first_port, refused};
+use super::{find, first_port, is_voter, refused, remind_of_http_clients};
 use crate::args::Why;
 use crate::commands::each_shard::{Chosen, named};
 use crate::commands::operator::operator_of;
@@ -47,6 +47,7 @@ impl Change {
         let (come, go) = (self.come.map(|node| node.0), self.go.map(|node| node.0));
         let change = async |shard| {
             let outcome = self.order(chosen, shard, why, &left).await?;
+            self.check_outcome(chosen, shard, outcome, left().max(LAST_CALL)).await?;
             if let (Ok(action), 2..) = (outcome, chosen.count) {
                 let json = Brief::VotersOfShard { action: action.0, come, go };
                 chosen.say(shard, json, format!("{} (action {action})", self.in_a_shard()))?;
@@ -65,6 +66,9 @@ impl Change {
             true => String::new(),
             false => format!("\nclients that start from now on: PALISADE_ENDPOINTS={}", endpoints.join(",")),
         };
+        if let Some(go) = self.go.filter(|go| shards_of(*go, &reports).is_empty()) {
+            remind_of_http_clients(global, go);
+        }
         if chosen.count == 1 {
             let json = Brief::Voters { action: action.0, come, go, endpoints: &endpoints };
             return output::print(global, json, format!("{} (action {action}){later}", self.for_good()));
@@ -84,6 +88,33 @@ impl Change {
         };
         let stays_in = stays.map(|stays| Vec::from_iter(stays.iter().map(|shard| shard.0)));
         output::print(global, Brief::VotersOfAll { come, go, stays_in, endpoints: &endpoints }, text + &later)
+    }
+
+    /// Fails if the command would report success although the new node does not vote in this shard.
+    async fn check_outcome(
+        self,
+        chosen: &Chosen<'_>,
+        shard: ShardId,
+        outcome: Outcome,
+        within: Duration,
+    ) -> Result<(), Failure> {
+        let Some(new) = self.come else { return Ok(()) };
+        match outcome {
+            Err(unknown) if unknown == new => Ok(()),
+            // The learner is not promoted unasked, because the old node's ID may be mistyped.
+            Err(old) => Err(Failure::new(
+                exit::REFUSED,
+                format!(
+                    "node {old} is not a member, so node {new} is still a learner; hint: to make it a voter, run \
+                     `palisade member promote {new} --shard {shard}`"
+                ),
+            )),
+            // A leader of an earlier release confirms a repeated order even if the node has left since.
+            Ok(_) => match tokio::time::timeout(within, chosen.report(shard)).await {
+                Ok(Ok(report)) if !is_voter(&report, new) => Err(refused(MembersError::Unknown(new))),
+                _ => Ok(()),
+            },
+        }
     }
 
     fn in_a_shard(self) -> String {

@@ -17,6 +17,11 @@ use crate::output::remark;
 const WAIT_MAX: Duration = Duration::from_secs(600);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
+/// Half of the time that is `left` remains for the change itself.
+fn longest_wait(left: Duration) -> Duration {
+    WAIT_MAX.min(left / 2)
+}
+
 pub(super) struct HistoryWait<'a> {
     chosen: &'a Chosen<'a>,
     shard: ShardId,
@@ -26,12 +31,11 @@ pub(super) struct HistoryWait<'a> {
 }
 
 impl<'a> HistoryWait<'a> {
-    /// Half of the time that is `left` remains for the change itself.
     pub(super) fn new(chosen: &'a Chosen<'a>, shard: ShardId, left: Duration) -> HistoryWait<'a> {
         HistoryWait {
             chosen,
             shard,
-            until: clock::now() + WAIT_MAX.min(left / 2),
+            until: clock::now() + longest_wait(left),
             within: ANSWER_WITHIN.min(left / 4),
             warned: BTreeSet::new(),
         }
@@ -73,5 +77,17 @@ impl<'a> HistoryWait<'a> {
             }
         }
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removal_waits_for_the_history_for_ten_minutes_or_half_of_its_timeout() {
+        for (left, wait) in [(u64::MAX, 600), (3_600, 600), (1_198, 599), (10, 5), (0, 0)] {
+            assert_eq!(longest_wait(Duration::from_secs(left)), Duration::from_secs(wait));
+        }
     }
 }

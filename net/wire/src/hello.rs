@@ -40,6 +40,8 @@ pub const VERSION_SHARDS: u16 = 7;
 pub const VERSION_RELAYS: u16 = 8;
 /// From this version on members compare their settings, and a host tells the differences.
 pub const VERSION_SETTINGS: u16 = 8;
+/// From this version on nodes exchange rejoin tokens.
+pub const VERSION_REJOIN: u16 = 10;
 /// From this version on a leader says that acquires register their resources, and pushes conflicts.
 pub const VERSION_REGISTERING: u16 = 9;
 /// From this version on nodes search and copy each other's history, and a host tells the state of its history.
@@ -460,6 +462,11 @@ fn known(r: &mut Reader<'_>) -> Result<Vec<Acquaintance>, DecodeError> {
 impl PeerHello {
     /// Appends the message as one frame.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_with_token(None, out);
+    }
+
+    /// Appends the message as one frame, with the receiver's rejoin token.
+    pub fn encode_with_token(&self, token: Option<u128>, out: &mut Vec<u8>) {
         let open = begin(out, Kind::PeerHello, RequestId(0));
         let mut w = Writer(out);
         w.u32(MAGIC);
@@ -486,6 +493,10 @@ impl PeerHello {
             if self.version_max >= VERSION_SHARDS {
                 put_shard(&mut w, self.shard, self.shards);
             }
+            if self.version_max >= VERSION_REJOIN {
+                w.bool(token.is_some());
+                token.into_iter().for_each(|token| w.u128(token));
+            }
         }
         open.finish(out);
     }
@@ -495,6 +506,14 @@ impl PeerHello {
     /// # Errors
     /// When the frame is another message, or malformed.
     pub fn decode(frame: &Frame<'_>) -> Result<PeerHello, MessageError> {
+        PeerHello::decode_with_token(frame).map(|(hello, _)| hello)
+    }
+
+    /// Reads the message, and the rejoin token in it.
+    ///
+    /// # Errors
+    /// As [`PeerHello::decode`].
+    pub fn decode_with_token(frame: &Frame<'_>) -> Result<(PeerHello, Option<u128>), MessageError> {
         let mut r = body(frame, Kind::PeerHello)?;
         let mut read = || {
             magic(&mut r)?;
@@ -523,8 +542,11 @@ impl PeerHello {
                 if hello.version_max >= VERSION_SHARDS {
                     hello.shard = shard(&mut r, hello.shards)?;
                 }
+                if hello.version_max >= VERSION_REJOIN && r.bool("rejoin token")? {
+                    return Ok((hello, Some(r.u128()?)));
+                }
             }
-            Ok(hello)
+            Ok((hello, None))
         };
         read().map_err(|error| MessageError::Body { kind: frame.kind, error })
     }

@@ -299,6 +299,7 @@ fn is_ours(name: &str) -> bool {
         || name == crate::damage::FILE
         || name == crate::config::inherit::INHERITED_FILE
         || name == crate::passed::FILE
+        || name == crate::rejoin::FILE
         || name == crate::shards::PEERS_FILE
         || is_of_log(name)
         || name.ends_with(".tmp")

@@ -7,6 +7,7 @@ pub(crate) mod members;
 mod messages;
 mod names;
 mod peers;
+pub(crate) mod rejoin;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ use palisade_wire::Member;
 use self::hellos::Hello;
 use self::members::Members;
 use self::peers::Peers;
+use self::rejoin::Rejoin;
 use crate::group::Group;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
@@ -31,6 +33,7 @@ const INTRODUCTIONS: Duration = Duration::from_secs(1);
 pub(crate) struct Cluster {
     pub(crate) members: Members,
     pub(crate) peers: Peers,
+    rejoin: Rejoin,
     /// The members in force, this node included: those of the configuration until the log says otherwise.
     in_force: Vec<Member>,
     /// The shard's version of the members that `in_force` follows.
@@ -50,6 +53,7 @@ impl Cluster {
     pub(crate) fn new(
         members: Members,
         in_force: Vec<Member>,
+        rejoin: Rejoin,
         now: Time,
         seed: u64,
         inbox: Arc<Inbox>,
@@ -60,6 +64,7 @@ impl Cluster {
         Cluster {
             members,
             peers: Peers::new(others, inbox, seed),
+rejoin,
             in_force,
             followed: (0, LogIndex(0)),
             waiting: Vec::new(),
@@ -84,7 +89,8 @@ impl Cluster {
 
     pub(crate) fn next_deadline(&self, group: &Group) -> Time {
         let waits = group.shard().is_none() && self.members.is_formed();
-        self.peers.next_deadline().min(if waits { self.introduced } else { Time::FAR })
+        let tokens = if group.shard().is_some() { self.rejoin.due } else { Time::FAR };
+        self.peers.next_deadline().min(tokens).min(if waits { self.introduced } else { Time::FAR })
     }
 
     /// Starts the group when the cluster is formed and the others have let this start in, as far as they are there:
@@ -126,6 +132,7 @@ impl Cluster {
         // That somebody has left for ever is said only when it is certain.
         if let Some(committed) = shard.machine().members() {
             self.members.on_members(committed);
+            self.rejoin.on_members(committed, now);
             self.write_boot(group);
             let left = self.peers.incoming_of(|node| self.members.has_left(node));
             left.into_iter().for_each(|conn| sockets.close(conn));

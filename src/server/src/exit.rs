@@ -31,3 +31,10 @@ pub(crate) fn outdated(why: &str) -> ! {
     stdio::flush();
     std::process::exit(EXIT_OUTDATED)
 }
+
+/// Ends the process of a node that an operator has removed. The status keeps a supervisor from restarting the node.
+pub(crate) fn removed(why: &str) -> ! {
+    tracing::warn!(why, "exiting: this node was removed from the cluster");
+    stdio::flush();
+    std::process::exit(EXIT_OUTDATED)
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 use palisade_datadir::config::TlsMode;
 use palisade_fence::SigningKey;
 use palisade_os::clock;
-use palisade_shard::{Input, Shard};
+use palisade_shard::{Input, Shard, Stranger};
 use palisade_types::health::Health;
 use palisade_types::shards::node_address;
 use palisade_types::{ConnId, NodeId, Time};
@@ -64,6 +64,8 @@ pub(crate) struct Context {
 pub(crate) struct Rejection {
     pub(crate) why: String,
     pub(crate) is_formed: bool,
+    /// An operator has removed this node, so nothing is wrong.
+    pub(crate) is_removal: bool,
 }
 
 pub(crate) struct Node {
@@ -127,7 +129,9 @@ impl Node {
             self.sleep()?;
             let now = self.turn()?;
             if let Some(why) = self.cluster.rejection.take() {
-                return Ok(Some(Rejection { why, is_formed: self.cluster.members.is_formed() }));
+                let is_formed = self.cluster.members.is_formed();
+let is_removal = is_formed && Stranger::is_removal(&why, self.group.node());
+return Ok(Some(Rejection { why, is_formed, is_removal }));
             }
             let is_linked = || !self.cluster.peers.linked().is_empty();
             if self.stopping.as_mut().is_some_and(|stopping| stopping.advance(now, &self.group, is_linked()))
@@ -186,6 +190,7 @@ impl Node {
             self.carry_out(now);
         }
         self.follow_members(now);
+        self.cluster.share_tokens(now, &mut self.sockets, &self.group);
         self.follow_leader(now);
         self.take_closed(now);
         if let Some(links) = self.cluster.peers.take_news(self.sockets.guard().mode()) {

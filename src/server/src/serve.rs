@@ -25,6 +25,7 @@ use crate::check::{check_members, pass_trials, place};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;
+use crate::cluster::rejoin::Rejoin;
 use crate::cluster::members::{Founders, Members};
 use crate::disk::{Disk, OpenError, Plan};
 use crate::error::{CoreError, ServeError};
@@ -201,6 +202,7 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     let cluster = Cluster::new(
         members,
         hello.members.clone(),
+        Rejoin::load(&dir, &identity, shard.boot),
         clock::now(),
         random_u64()?,
         Arc::clone(&inbox),
@@ -331,7 +333,7 @@ fn restore(
     Ok(Some(state))
 }
 
-fn random_u64() -> Result<u64, ServeError> {
+pub(crate) fn random_u64() -> Result<u64, ServeError> {
     let mut bytes = [0; 8];
     read_random(&mut bytes)?;
     Ok(u64::from_le_bytes(bytes))

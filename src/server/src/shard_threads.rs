@@ -16,7 +16,7 @@ use palisade_tuning::begin_heaps_whole;
 use palisade_wal::IDENTITY_FILE;
 
 use crate::error::{CoreError, ServeError};
-use crate::exit::{EXIT_FATAL, fatal};
+use crate::exit::{EXIT_FATAL, fatal, removed};
 use crate::inbox::Event;
 use crate::node::Rejection;
 use crate::process::affinity;
@@ -135,17 +135,18 @@ impl ShardThreads {
     }
 
     /// Returns only if other shards go on.
-    fn leave(&self, view: &CoreView, Rejection { why, is_formed }: Rejection, dir: &Path) {
+    fn leave(&self, view: &CoreView, Rejection { why, is_formed, is_removal }: Rejection, dir: &Path) {
         // A founder takes part in all shards or in none.
         if !is_formed || self.accepted.fetch_sub(1, Ordering::AcqRel) == 1 {
-            rejected(&why, is_formed);
+            if is_removal { removed(&why) } else { rejected(&why, is_formed) }
         }
-        tracing::error!(
-            dir = %dir.display(),
-            why,
-            "stopping this shard, which must not use its directory any more; the other shards keep running \
-             and still need their directories"
-        );
+        let stopping = "stopping this shard, which must not use its directory any more; the other shards keep \
+                        running and still need their directories";
+        if is_removal {
+            tracing::warn!(dir = %dir.display(), why, "{stopping}");
+        } else {
+            tracing::error!(dir = %dir.display(), why, "{stopping}");
+        }
         let text = format!(
             "stopped on this node: {why}; hint: if this node was meant to leave the shard, delete {}",
             dir.display()

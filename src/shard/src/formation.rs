@@ -74,6 +74,14 @@ pub enum Stranger {
     },
 }
 
+impl Stranger {
+    /// Whether the text of a refusal is that of [`Stranger::Left`]. A removal has no reason code of its own, so these
+    /// words never change.
+    pub fn is_removal(text: &str, node: NodeId) -> bool {
+        text.starts_with(&alloc::format!("node {node} has left the cluster"))
+    }
+}
+
 impl Formation {
     /// From what the directory holds: `stored` is empty until the cluster was formed.
     pub fn new(
@@ -108,7 +116,7 @@ impl Formation {
 
     /// Whether a node was a member and is none any more.
     pub fn has_left(&self, node: NodeId) -> bool {
-        self.members.as_ref().is_some_and(|m| node <= m.highest() && m.get(node).is_none())
+        self.members.as_ref().is_some_and(|members| members.has_left(node))
     }
 
     /// The log names the members, and that is committed.

@@ -51,6 +51,8 @@ const OVERVIEW: u8 = 34;
 const SETTINGS: u8 = 35;
 /// A [`crate::history::Message`], which the driver passes to the keeper of the history and not to the shard.
 pub(crate) const HISTORY: u8 = 36;
+/// For [`crate::RejoinTokens`], which the driver holds.
+pub(crate) const REJOIN_TOKENS: u8 = 40;
 
 /// From this version of the protocol on, an Append has the true commit index and asks for its promise, and the answer
 /// has the follower's whole condition.

@@ -187,6 +187,11 @@ impl Members {
         self.nodes.binary_search_by_key(&node, |m| m.node).ok().map(|at| &self.nodes[at])
     }
 
+    /// Whether a node is not a member, and can never become one.
+    pub fn has_left(&self, node: NodeId) -> bool {
+        node <= self.highest && self.get(node).is_none()
+    }
+
     /// Whether a change of voters is under way.
     pub fn is_joint(&self) -> bool {
         self.nodes.iter().any(|m| matches!(m.suffrage, Suffrage::Incoming | Suffrage::Outgoing))

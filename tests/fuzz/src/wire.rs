@@ -2,8 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use palisade_shard::peer_codec::{self, decode_input};
-use palisade_shard::{Fact, Input};
-use palisade_types::{Edge, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Writer};
+use palisade_shard::{Fact, Input, RejoinTokens};
+use palisade_types::{Edge, Incarnation, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Writer};
 use palisade_wal::snapshot_of;
 use palisade_wire::{Frame, Frames, HEADER_BYTES, Kind, Push, VERSION_MAX, VERSION_MIN, take_frame};
 
@@ -86,6 +86,7 @@ pub(crate) fn peer_messages() -> Vec<Vec<u8>> {
     seeds.retain(|seed| decode_input(NodeId(1), &Bytes::copy_from_slice(seed)).is_ok());
     let answer = [&plain(24, 8)[..], &plain(14, 37)[4..]].concat();
     seeds.push(answer);
+    seeds.push([&plain(40, 0)[..], &[1], &[2; 32]].concat());
     seeds.push([&plain(35, 3)[..], b"\x03\0tls\x03\0off"].concat());
     let id = snapshot_of(Edge { index: LogIndex(1), term: Term(1), ..Edge::default() }, [&b"chunk"[..]]);
     for (kind, rest) in [(11, &b"\0\0\0\0\x05\0\0\0chunk"[..]), (12, &[0; 4])] {
@@ -113,6 +114,9 @@ pub(crate) fn peer_messages() -> Vec<Vec<u8>> {
 
 /// A message that decodes is encoded to the same bytes, in the version of the protocol that it came in.
 pub(crate) fn peer(input: &[u8]) -> bool {
+    if let Some(tokens) = input.get(5..).filter(|_| input[4] == 40) {
+        return rejoin_tokens(tokens);
+    }
     let mut bytes = input.to_vec();
     seal_blocks(&mut bytes);
     let bytes = Bytes::from(bytes);
@@ -133,4 +137,13 @@ pub(crate) fn peer(input: &[u8]) -> bool {
     });
     assert!(encodings.iter().any(|again| *again == bytes), "{input:?}");
     true
+}
+
+/// Tokens that were heard survive a restart. The same bytes are also read as the content of the file.
+fn rejoin_tokens(input: &[u8]) -> bool {
+    let load = |file: &[u8]| RejoinTokens::from_file(NodeId(1), Incarnation(1), file);
+    let mut tokens = load(&[&load(&[]).to_file()[..17], input].concat());
+    let is_read = tokens.hear(input).is_ok();
+    assert_eq!(load(&tokens.to_file()).to_file(), tokens.to_file());
+    is_read
 }

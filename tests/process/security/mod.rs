@@ -2,6 +2,7 @@
 
 mod access;
 mod certs;
+mod host_certificates;
 mod secure;
 mod tls_doors;
 pub(crate) mod tls_files;

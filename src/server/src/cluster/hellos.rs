@@ -1,11 +1,13 @@
 //! How two nodes introduce themselves. The one that dials says hello, and the other answers with its own or refuses.
 //! Each lets the other in only when its BOOT record has the other's start.
 
+use palisade_shard::Stranger;
 use palisade_types::{ClusterVersion, ConnId, Holding, NodeId, Time};
 use palisade_wire::{Frame, HelloRefused, PeerHello, RefusedReason};
 
 use super::Cluster;
 use super::members::{Met, Refusal};
+use super::rejoin::is_encrypted;
 use crate::group::Group;
 use crate::sockets::Sockets;
 use crate::sockets::conn::Role;
@@ -28,17 +30,30 @@ impl Cluster {
         sockets: &mut Sockets,
         group: &mut Group,
     ) {
-        let said = match PeerHello::decode(frame) {
-            Ok(said) => said,
+        let (said, token) = match PeerHello::decode_with_token(frame) {
+            Ok(read) => read,
             Err(error) => return sockets.refuse(conn, RefusedReason::Malformed, error.to_string()),
         };
-        if let Err(why) = self.check_peer(conn, said.node, now, sockets) {
+        // The host of a removed node is forgotten. The node is told of its removal, and nothing that it says is used.
+        if self.is_of_removed_node(&said, group) && self.check_peer(conn, said.node, true, now, sockets).is_ok() {
+            tracing::info!(peer = %said.node, "told a node of its removal");
+            return sockets.refuse(conn, RefusedReason::Outdated, Stranger::Left(said.node).to_string());
+        }
+        let has_token = token.is_some_and(|token| self.rejoin.tokens.admits(said.node, token));
+        if let Err(why) = self.check_peer(conn, said.node, has_token, now, sockets) {
             if let Some(conn) = sockets.get(conn) {
                 sockets.guard().refused(&conn.remote, &why);
             }
             return sockets.refuse(conn, RefusedReason::Credentials, why);
         }
         self.meet(Hello { conn, is_answer: false, said }, now, sockets, group);
+    }
+
+    fn is_of_removed_node(&self, said: &PeerHello, group: &Group) -> bool {
+        let own = self.members.identity();
+        let is_for_us = (said.cluster, said.shards, said.shard) == (own.cluster, own.shards, group.id)
+            && said.expects.is_none_or(|expected| expected == own.incarnation);
+        is_for_us && self.members.has_left(said.node)
     }
 
     /// A peer that this node has dialled has answered.
@@ -157,6 +172,7 @@ impl Cluster {
 
     fn let_in(&mut self, hello: &Hello, now: Time, sockets: &mut Sockets) {
         let (conn, node) = (hello.conn, hello.said.node);
+        self.rejoin.due = now;
         if let Some(conn) = sockets.get_mut(conn) {
             conn.version = hello.said.version_max;
         }
@@ -186,8 +202,10 @@ impl Cluster {
     }
 
     pub(super) fn say_hello(&self, conn: ConnId, node: NodeId, sockets: &mut Sockets) {
+        let may_show = self.peers.is_dialling(node, conn) && is_encrypted(conn, sockets);
+        let token = self.rejoin.tokens.of(node).filter(|_| may_show);
         if let Some(out) = sockets.out(conn) {
-            self.members.hello(node).encode(out);
+            self.members.hello(node).encode_with_token(token, out);
         }
     }
 }

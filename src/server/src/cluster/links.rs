@@ -75,7 +75,7 @@ impl Cluster {
         if !self.peers.is_dialling(node, id) {
             return sockets.close(id);
         }
-        match result.and_then(|()| Ok(self.check_peer(id, node, now, sockets)?)) {
+        match result.and_then(|()| Ok(self.check_peer(id, node, false, now, sockets)?)) {
             Ok(()) => self.say_hello(id, node, sockets),
             Err(failure) if failure.is_plain && sockets.guard().mode() == TlsMode::Accept => {
                 self.peers.fall_back(node, address, now, sockets);
@@ -98,11 +98,13 @@ impl Cluster {
         }
     }
 
-    /// Checks that the other side of a connection may speak as this member.
+    /// Checks that the other side of a connection may speak as this member. With `any_host`, a node whose address is
+    /// unknown may have a certificate for any host.
     pub(super) fn check_peer(
         &self,
         id: ConnId,
         node: NodeId,
+ any_host: bool,
         now: Time,
         sockets: &Sockets,
     ) -> Result<(), String> {
@@ -116,13 +118,14 @@ impl Cluster {
             }
             Channel::Tls(Some(proof)) => match proof.lapse(now) {
                 Some(why) => Err(why.to_owned()),
-                None => self.check_certificate(proof, node).map_err(|why| why.to_string()),
+                None => self.check_certificate(proof, node, any_host).map_err(|why| why.to_string()),
             },
         }
     }
 
-    fn check_certificate(&self, proof: &Proof, node: NodeId) -> Result<(), NotMember> {
+    fn check_certificate(&self, proof: &Proof, node: NodeId, any_host: bool) -> Result<(), NotMember> {
         match proof.check_member(node, &self.peers.addresses(node)) {
+            Err(NotMember::NoAddress(_)) if any_host => Ok(()),
             // A replacement has a new number at an old address. It may be the leader from which this node has yet
             // to learn of it.
             Err(unknown @ NotMember::NoAddress(_)) => {

@@ -1,7 +1,7 @@
 //! The messages of Raft, between the links and the group.
 
 use bytes::Bytes;
-use palisade_shard::{Actions, Profile, history, peer_codec};
+use palisade_shard::{Actions, Profile, RejoinTokens, history, peer_codec};
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
 use palisade_wire::{Frame, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
@@ -13,7 +13,7 @@ use crate::sockets::Sockets;
 impl Cluster {
     /// A message of a peer that was let in.
     pub(crate) fn receive(
-        &self,
+        &mut self,
         id: ConnId,
         from: NodeId,
         frame: &Frame<'_>,
@@ -27,6 +27,13 @@ impl Cluster {
                 true => group.history.hear(from, message),
                 false => self.metrics.peer_astray.one(),
             };
+        }
+        if let Some(tokens) = RejoinTokens::within(frame.body, group.id) {
+            self.metrics.peer_received.one();
+            if let Err(error) = self.rejoin.hear(tokens, now) {
+                sockets.protocol_error(id, error.to_string());
+            }
+            return;
         }
         // One copy of the frame: its blocks share these bytes from here to the disk and into apply.
         match peer_codec::decode_input(from, &Bytes::copy_from_slice(frame.body)) {

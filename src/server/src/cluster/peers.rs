@@ -319,6 +319,13 @@ impl Peers {
         }
     }
 
+    /// A connection to each peer that was let in, including peers whose address is unknown. It may be closed.
+    pub(super) fn admitted(&self) -> BTreeMap<NodeId, ConnId> {
+        let mut all = self.incoming.clone();
+        all.extend(self.links.keys().filter_map(|node| Some((*node, self.conn(*node)?))));
+        all
+    }
+
     /// Whether there is a link to each.
     pub(crate) fn all_linked(&self) -> bool {
         self.links.values().all(|link| matches!(link.state, State::Linked { .. }))

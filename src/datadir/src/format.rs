@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use palisade_types::codec::Writer;
 use palisade_types::hash::hash128;
+use palisade_types::members::check_new_id;
 use palisade_types::shards::all_shards;
 use palisade_types::{ClusterId, ClusterLimits, Incarnation, Name, NodeId, SHARDS_MAX, ShardId};
 use palisade_wal::{
@@ -206,6 +207,9 @@ pub fn make(
     cluster: Cluster<'_>,
     state: impl FnMut(&ShardDir) -> Result<(), DirectoryError>,
 ) -> Result<Identity, FormatError> {
+    if let Some(highest) = spec.peers.keys().last().filter(|_| cluster.founders.is_empty()) {
+        check_new_id(*highest, NodeId(0)).map_err(|why| FormatError::Spec(why.to_string()))?;
+    }
     make_with(dir, spec, cluster, all_shards(spec.shards), state)
 }
 

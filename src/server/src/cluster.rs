@@ -64,7 +64,7 @@ impl Cluster {
         Cluster {
             members,
             peers: Peers::new(others, inbox, seed),
-rejoin,
+            rejoin,
             in_force,
             followed: (0, LogIndex(0)),
             waiting: Vec::new(),

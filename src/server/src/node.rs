@@ -130,8 +130,8 @@ impl Node {
             let now = self.turn()?;
             if let Some(why) = self.cluster.rejection.take() {
                 let is_formed = self.cluster.members.is_formed();
-let is_removal = is_formed && Stranger::is_removal(&why, self.group.node());
-return Ok(Some(Rejection { why, is_formed, is_removal }));
+                let is_removal = is_formed && Stranger::is_removal(&why, self.group.node());
+                return Ok(Some(Rejection { why, is_formed, is_removal }));
             }
             let is_linked = || !self.cluster.peers.linked().is_empty();
             if self.stopping.as_mut().is_some_and(|stopping| stopping.advance(now, &self.group, is_linked()))

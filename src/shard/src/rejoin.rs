@@ -127,7 +127,8 @@ impl RejoinTokens {
     pub fn hear(&mut self, bytes: &[u8]) -> Result<bool, DecodeError> {
         let mut has_changed = false;
         for (node, token) in decode_tokens(Reader::new(bytes))? {
-            let is_new = self.tokens.get(&node).map_or(self.tokens.len() < TOKENS_MAX, |known| *known < token);
+            let is_new =
+                self.tokens.get(&node).map_or(self.tokens.len() < TOKENS_MAX, |known| *known < token);
             if is_new && node != self.own && !self.members.has_left(node) {
                 self.tokens.insert(node, token);
                 has_changed = true;
@@ -164,7 +165,9 @@ mod tests {
     const SHARD: ShardId = ShardId(2);
 
     fn members(ids: &[u32]) -> Members {
-        Members::initial(ids.iter().map(|id| (NodeId(*id), Incarnation(1), Name::new("a").unwrap())).collect())
+        Members::initial(
+            ids.iter().map(|id| (NodeId(*id), Incarnation(1), Name::new("a").unwrap())).collect(),
+        )
     }
 
     fn restarted(node: &RejoinTokens) -> RejoinTokens {
@@ -232,7 +235,9 @@ mod tests {
         let tokens = [&[1, 1, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0][..], &one].concat();
         assert_eq!(message, [&[2, 0, 0, 0, 40][..], &tokens].concat());
         assert_eq!(file[..file.len() - 16], [&[1][..], &one, &[0; 5], &tokens].concat());
-        let is_empty = |drawn, file: &[u8]| RejoinTokens::from_file(NodeId(1), Incarnation(drawn), file).tokens.is_empty();
+        let is_empty = |drawn, file: &[u8]| {
+            RejoinTokens::from_file(NodeId(1), Incarnation(drawn), file).tokens.is_empty()
+        };
         assert!(is_empty(2, &file));
         for at in 0..file.len() {
             let mut damaged = file.clone();

@@ -10,11 +10,13 @@ use crate::support::{Cluster, finish, one_cluster, until};
 #[test]
 fn removed_nodes_exit_and_a_node_that_was_away_admits_new_hosts_only_with_its_token() {
     let _one = one_cluster();
-    let mut cluster = Cluster::format_sharded(1, &format!("tls = \"require\"\nsuspect_after_ms = 2000\n{FILES}"));
+    let mut cluster =
+        Cluster::format_sharded(1, &format!("tls = \"require\"\nsuspect_after_ms = 2000\n{FILES}"));
     let ca = authority(&cluster, "ca");
     certify_client(&cluster, &ca, "ops", 3_600);
     let host = |node: u16| format!("127.0.0.{}", if node <= 3 { 1 } else { node });
-    let addresses: Vec<String> = (1..=5).map(|node| format!("{}:{}", host(node), cluster.port(node))).collect();
+    let addresses: Vec<String> =
+        (1..=5).map(|node| format!("{}:{}", host(node), cluster.port(node))).collect();
     let certify = |cluster: &Cluster, node| {
         let subject = Subject::node(None, &[&host(node)]).expect("a host");
         ca.issue(&subject, Validity::days(9), &cluster.node_dir(node).join("tls")).expect("a certificate");

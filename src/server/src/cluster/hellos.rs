@@ -35,7 +35,9 @@ impl Cluster {
             Err(error) => return sockets.refuse(conn, RefusedReason::Malformed, error.to_string()),
         };
         // The host of a removed node is forgotten. The node is told of its removal, and nothing that it says is used.
-        if self.is_of_removed_node(&said, group) && self.check_peer(conn, said.node, true, now, sockets).is_ok() {
+        if self.is_of_removed_node(&said, group)
+            && self.check_peer(conn, said.node, true, now, sockets).is_ok()
+        {
             tracing::info!(peer = %said.node, "told a node of its removal");
             return sockets.refuse(conn, RefusedReason::Outdated, Stranger::Left(said.node).to_string());
         }

@@ -104,7 +104,7 @@ impl Cluster {
         &self,
         id: ConnId,
         node: NodeId,
- any_host: bool,
+        any_host: bool,
         now: Time,
         sockets: &Sockets,
     ) -> Result<(), String> {

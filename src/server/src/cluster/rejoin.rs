@@ -95,7 +95,10 @@ impl Cluster {
         rejoin.due = now + if rejoin.saving.is_some() { POLL_EVERY } else { RETRY_EVERY };
         for (node, conn) in self.peers.admitted() {
             let understands = sockets.get(conn).is_some_and(|conn| conn.version >= VERSION_REJOIN);
-            if understands && is_encrypted(conn, sockets) && let Some(out) = sockets.out(conn) {
+            if understands
+                && is_encrypted(conn, sockets)
+                && let Some(out) = sockets.out(conn)
+            {
                 self.scratch.clear();
                 rejoin.tokens.encode_for(node, group.id, &mut self.scratch);
                 encode_peer(out, &[&self.scratch]);

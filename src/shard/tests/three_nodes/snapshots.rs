@@ -125,7 +125,7 @@ fn a_request_for_a_chunk_beyond_the_end_does_not_discard_the_snapshot() {
     let (session, leader) = (c.open(), c.leader().expect("a leader"));
     work(&mut c, session, 1..40);
     let id = c.nodes[leader].shard.snapshot().expect("one was taken");
-    let query = Query::SnapshotChunk { id, chunk: id.chunks };
+    let query = Query::ReadSnapshot { id, chunk: id.chunks };
     let reply = c.ask(leader, Request::Read { consistency: Consistency::Stale, query });
     assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
     assert_eq!(c.nodes[leader].shard.raft().snapshot(), Some(id));

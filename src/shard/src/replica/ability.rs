@@ -29,7 +29,8 @@ impl Replica {
     /// At the leader: what is wrong with a voter or a learner, which may be the leader itself.
     pub(crate) fn hindrance(&self, raft: &Status, node: NodeId) -> Option<Hindrance> {
         let peer = raft.peers.iter().find(|peer| peer.node == node);
-        if node != self.config.node && self.misses_peer(node) {
+        // A node that cannot hear the leader still sends requests for votes, but no answers.
+        if node != self.config.node && (self.misses_peer(node) || peer.is_none_or(|peer| !peer.answers)) {
             Some(Hindrance::Silent)
         } else if peer.is_some_and(|peer| peer.in_repair) {
             Some(Hindrance::InRepair)

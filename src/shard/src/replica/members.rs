@@ -12,6 +12,7 @@ use palisade_types::{LogIndex, MemberRecord, Members, MembersError, Mutant, Node
 
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
+use crate::replica::ability::Hindrance;
 
 impl Replica {
     /// The members in force, be they committed or not.
@@ -84,11 +85,8 @@ impl Replica {
         let is_close = |node| behind(node) <= BEHIND_MAX && raft.written_by(node).0 > 0;
         let is_well = |node| self.hindrance(&raft, node).is_none();
         if let Some(node) = come.filter(|node| !is_well(*node) || !is_close(*node)) {
-            return Err(Refusal::NotCaughtUp {
-                node,
-                behind: behind(node),
-                answers: !self.misses_peer(node),
-            });
+            let answers = self.hindrance(&raft, node) != Some(Hindrance::Silent);
+            return Err(Refusal::NotCaughtUp { node, behind: behind(node), answers });
         }
         // A cluster that depends on full disks must not come to depend on them even more.
         let weakens = come.is_none() && go.is_some_and(is_well);

@@ -22,7 +22,7 @@ fn id(at: usize) -> u32 {
 fn cluster(mutants: Mutants) -> (Cluster, [usize; 3]) {
     let settings = |config: &mut ShardConfig| {
         founded(config);
-        (config.wal.segment_bytes, config.mutants) = (512 << 10, mutants);
+        (config.wal.segment_bytes, config.mutants) = (256 << 10, mutants);
     };
     let mut c = Cluster::founded_with(settings);
     c.nodes.push(node(4, 3, &settings, c.now));

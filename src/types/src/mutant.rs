@@ -316,6 +316,10 @@ mutants! {
     /// A node takes the keys of other shards.
     SH6: OtherShardsKeyTaken = 185,
 
+    // Overload.
+    /// A connection whose deferred requests are all refused goes to the back of the line.
+    OV1: RefusalCostsTurn = 233,
+
     // Proxies.
     /// A proxy sends every renewal to the first shard.
     PX1: RenewalGoesToFirstShard = 195,

@@ -3,6 +3,7 @@
 //! A client may have only so many unanswered requests, so a late answer slows it down, whereas a refusal would come
 //! back as a retry. A deferred request has had no effect. It is checked when its turn comes, as if it arrived then.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_types::block::COMMANDS_MAX;
@@ -27,6 +28,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const TURNS_PER_BLOCK: usize = 64;
 /// The most requests that a turn of the event loop takes, and the most that it refuses from each queue.
 const STEP: usize = COMMANDS_MAX;
+/// In a lasting flood of releases, one other request is taken for so many releases.
+const RELEASES_PER_OTHER: usize = 4;
 
 struct Waiting {
     conn: ConnId,
@@ -39,42 +42,68 @@ struct Waiting {
 
 /// The deferred requests of a leader.
 pub(crate) struct Deferred {
-    /// These go before all others.
+    /// These go before the others, until `overtaken` reaches its limit.
     releases: FairQueue<Waiting>,
     others: FairQueue<Waiting>,
+    /// How many releases have overtaken other requests, beyond [`RELEASES_PER_OTHER`] for each of those.
+    overtaken: usize,
+    overtaken_max: usize,
+    /// Requests that have lost their room to a connection further ahead, and are yet to be refused.
+    displaced: Vec<(ConnId, RequestId)>,
     expire_at: Time,
 }
 
 impl Deferred {
     pub(crate) fn new(config: &ShardConfig) -> Deferred {
         let turn_bytes = (config.in_hand_min / TURNS_PER_BLOCK).max(1) * size_of::<Waiting>();
-        let queue =
-            |lane_items| FairQueue::new(Limits { bytes: config.deferred_bytes_max, lane_items, turn_bytes });
+        let queue = |lane_items| {
+            FairQueue::new(
+                Limits { bytes: config.deferred_bytes_max, lane_items, turn_bytes },
+                config.mutants,
+            )
+        };
         Deferred {
             releases: queue(usize::MAX),
             others: queue(config.deferred_per_connection),
+            overtaken: 0,
+            overtaken_max: RELEASES_PER_OTHER * config.in_hand_min,
+            displaced: Vec::new(),
             expire_at: Time::ZERO,
         }
     }
 
     /// Whether a request waits that a new one of this priority must not overtake.
     fn is_ahead_of(&self, priority: Priority) -> bool {
-        !self.releases.is_empty() || priority != Priority::Release && !self.others.is_empty()
+        !self.releases.is_empty()
+            || !self.others.is_empty()
+                && (priority != Priority::Release || self.overtaken >= self.overtaken_max)
+    }
+
+    fn is_turn_of_others(&self) -> bool {
+        self.releases.is_empty() || !self.others.is_empty() && self.overtaken >= self.overtaken_max
+    }
+
+    fn count_taken(&mut self, priority: Priority) {
+        if priority == Priority::Release {
+            self.overtaken += usize::from(!self.others.is_empty());
+        } else {
+            self.overtaken = self.overtaken.saturating_sub(RELEASES_PER_OTHER);
+        }
     }
 
     fn peek(&self) -> Option<&Waiting> {
-        self.releases.peek().or_else(|| self.others.peek())
+        if self.is_turn_of_others() { self.others.peek() } else { self.releases.peek() }
     }
 
     fn pop(&mut self) -> Option<Waiting> {
-        self.releases.pop().or_else(|| self.others.pop())
+        if self.is_turn_of_others() { self.others.pop() } else { self.releases.pop() }
     }
 
     fn push(&mut self, waiting: Waiting) -> Result<(), Refusal> {
         let Waiting { conn, priority, arrived: now, .. } = waiting;
         let queue = if priority == Priority::Release { &mut self.releases } else { &mut self.others };
         let bytes = size_of::<Waiting>() + heap_bytes(&waiting.request);
-        if queue.push(conn, waiting, bytes) {
+        if queue.push(conn, waiting, bytes, |other| self.displaced.push((other.conn, other.id))) {
             return Ok(());
         }
         // The slower the connection's requests move, the less often its retries come.
@@ -102,7 +131,9 @@ impl Deferred {
 
     /// Leadership was lost: sends all clients to the next leader.
     pub(crate) fn redirect_all(mut self, leader: Option<NodeId>, out: &mut Actions) {
-        while let Some(Waiting { conn, id, .. }) = self.pop() {
+        let displaced = core::mem::take(&mut self.displaced);
+        let waiting = core::iter::from_fn(|| self.pop()).map(|waiting| (waiting.conn, waiting.id));
+        for (conn, id) in waiting.chain(displaced) {
             out.replies.push((conn, id, Reply::Refused(Refusal::NotLeader { leader })));
         }
     }
@@ -128,6 +159,7 @@ impl Lead {
             return self.take_for_round(replica, now, (conn, id), proof, request);
         };
         if !self.deferred.is_ahead_of(priority) && self.has_capacity(replica, priority) {
+            self.deferred.count_taken(priority);
             return self.take_command(replica, now, (conn, id), proof, priority, request);
         }
         self.deferred.push(Waiting { conn, id, proof, priority, arrived: now, request })?;
@@ -144,9 +176,13 @@ impl Lead {
             let Some(Waiting { conn, id, proof, priority, arrived, request }) = self.deferred.pop() else {
                 break;
             };
+            self.deferred.count_taken(priority);
             if let Err(refusal) = self.take_command(replica, arrived, (conn, id), proof, priority, request) {
                 replica.refuse(conn, id, refusal, out);
             }
+        }
+        for (conn, id) in core::mem::take(&mut self.deferred.displaced) {
+            replica.refuse(conn, id, busy(RETRY_AFTER), out);
         }
         if now >= self.deferred.expire_at {
             self.deferred.expire(replica, now, out);
@@ -156,6 +192,7 @@ impl Lead {
     /// When [`Lead::take_deferred`] has work, if no commit makes room before.
     pub(crate) fn deferred_deadline(&self, replica: &Replica) -> Time {
         match self.deferred.peek() {
+            _ if !self.deferred.displaced.is_empty() => replica.seen,
             None => Time::FAR,
             Some(next) if self.has_capacity(replica, next.priority) => replica.seen,
             Some(_) => self.deferred.expire_at,

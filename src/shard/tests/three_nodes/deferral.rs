@@ -60,11 +60,56 @@ fn the_requests_of_a_closed_connection_are_dropped() {
 }
 
 #[test]
-fn a_leader_that_goes_redirects_them() {
-    let (mut c, leader, _, acquires) = flooded(4);
-    c.turn(leader, Some(Input::HandOver));
-    c.pass(Duration::from_millis(200));
-    for id in &acquires[1..] {
-        assert!(matches!(c.take(leader, *id), Some(Reply::Refused(Refusal::NotLeader { .. }))));
+fn a_leader_that_steps_down_redirects_deferred_acquires_and_releases() {
+    for is_planned in [true, false] {
+        let (mut c, leader, session, acquires) = flooded(4);
+        let releases = [1, 2, 3, 4].map(|n| c.send(leader, Request::Release { session, ticket: Ticket(n) }));
+        assert_eq!(c.nodes[leader].shard.counters().deferred, 6);
+        if is_planned {
+            c.turn(leader, Some(Input::HandOver));
+        } else {
+            c.isolate(leader);
+        }
+        c.pass_until(|c| !c.nodes[leader].shard.raft().leads());
+        c.pass(Duration::from_millis(200));
+        for id in acquires[1..].iter().chain(&releases[1..]) {
+            match c.take(leader, *id) {
+                Some(Reply::Refused(Refusal::NotLeader { .. })) => {}
+                Some(Reply::Refused(Refusal::Busy { .. })) if !is_planned => {}
+                other => panic!("{other:?}"),
+            }
+        }
     }
+}
+
+#[test]
+fn a_flood_of_releases_does_not_starve_an_acquire() {
+    let mut c = Cluster::new(|config| (config.in_hand_min, config.in_hand_max) = (2, 2));
+    let (session, leader) = (c.open(), c.leader().expect("a leader"));
+    for ticket in (2..60).map(Ticket) {
+        c.send(leader, Request::Release { session, ticket });
+    }
+    let id = c.send(leader, acquire(session, 1));
+    c.pass(Duration::from_secs(1));
+    // Four releases were in hand, and eight may overtake.
+    assert_eq!(answered(&c, leader).iter().position(|other| *other == id), Some(12));
+}
+
+#[test]
+fn a_retry_displaces_a_later_connection_from_a_full_queue_and_both_are_answered() {
+    let mut c = Cluster::new(|config| (config.in_hand_max, config.deferred_bytes_max) = (1, 1_000));
+    let leader = c.leader().expect("a leader");
+    let open = |c: &mut Cluster, n: u64| {
+        c.conn = ConnId(n);
+        let token = SessionToken(n.into());
+        c.send(leader, Request::OpenSession { token, ttl_ms: 0, owner: None, incarnation: None })
+    };
+    let mut ids = Vec::from_iter((1..=20).map(|n| open(&mut c, n)));
+    c.pass(Duration::from_millis(200));
+    assert!(matches!(c.take(leader, ids.remove(19)), Some(Reply::Refused(Refusal::Busy { .. }))));
+    ids.extend((21..=40).map(|n| open(&mut c, n)));
+    let retry = open(&mut c, 20);
+    c.pass(Duration::from_millis(200));
+    assert!(matches!(c.take(leader, retry), Some(Reply::Opened { .. })));
+    assert!(ids.iter().all(|id| c.take(leader, *id).is_some()));
 }

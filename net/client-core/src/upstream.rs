@@ -6,6 +6,8 @@
 mod calls;
 mod renewals;
 mod types;
+mod unsent;
+mod window;
 
 use ::core::time::Duration;
 use alloc::collections::BTreeMap;
@@ -24,7 +26,7 @@ use crate::config::{CoreConfig, Layout, NoEndpoints};
 use crate::io::{LinkError, Output};
 use calls::{Call, Calls};
 use renewals::Renewals;
-pub use types::{Action, Answer, Awaited, CallId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Route};
+pub use types::{Action, Answer, Awaited, CallId, CallerId, Failure, PATIENCE, PATIENCE_MAX, Renewal, Route};
 use types::{Channel, Subject};
 
 /// The callers' leases are not known here. The search for the leader goes as if the shortest had this much left.
@@ -91,7 +93,20 @@ impl Upstream {
     /// `wait` is over, and then gets the one or the other. A [`Request::Await`], whose tickets must be sorted, goes on
     /// until one of its claims has its end, `wait` is over, or the session has a later one.
     pub fn call_at(&mut self, now: Time, id: CallId, route: Route, request: Request, wait: Duration) {
-        let call = Call::new(now, request, wait);
+        self.call_for(now, CallerId::default(), id, route, request, wait);
+    }
+
+    /// [`Upstream::call_at`] for one of several callers.
+    pub fn call_for(
+        &mut self,
+        now: Time,
+        caller: CallerId,
+        id: CallId,
+        route: Route,
+        request: Request,
+        wait: Duration,
+    ) {
+        let call = Call::new(now, caller, request, wait);
         match self.route(now, route) {
             Some((shard, channel)) => shard.calls.add(channel, id, call),
             None => self.channel.emit(call.end(id, Err(REPLACED))),

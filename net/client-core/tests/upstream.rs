@@ -16,6 +16,9 @@ use palisade_wire::{Frames, Kind, Push, Request, ServerHello, VERSION_MAX, Wait,
 use crate::kit::cluster::{ALLOWED, Cluster, START, State};
 use crate::kit::{World, acquire_of, blind_refusals, endpoint, fence, holder, key, session_id};
 
+#[path = "upstream/turns.rs"]
+mod turns;
+
 const POLL: Duration = Duration::from_secs(10);
 
 /// An upstream whose every dial is accepted and greeted, while there are nodes.

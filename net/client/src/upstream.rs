@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_client_core::upstream::{self as core, Action, CallId, Route};
-pub use palisade_client_core::upstream::{Answer, Awaited, PATIENCE, Renewal};
+pub use palisade_client_core::upstream::{Answer, Awaited, CallerId, PATIENCE, Renewal};
 pub use palisade_client_core::{scatter, watched_shards};
 use palisade_types::{Refusal, SessionId, SessionToken, ShardId, Ticket};
 use palisade_wire::Request;
@@ -37,7 +37,7 @@ pub use watches::{News, WatchFrom, WatchId, Watches};
 /// The task ends when the last clone is dropped. Dropping a call's future withdraws the call from the proxy, but not
 /// from the cluster.
 #[derive(Clone)]
-pub struct Upstream(Arc<Inner>);
+pub struct Upstream(Arc<Inner>, CallerId);
 
 struct Inner {
     config: ClientConfig,
@@ -81,16 +81,16 @@ impl Upstream {
         let task = Task::new(upstream, links, known.clone(), registry.clone());
         tokio::spawn(task.run(inbox, Arc::clone(&counters)));
         let (config, known, calls) = (config.clone().settled(), known.clone(), AtomicU64::new(0));
-        Ok(Upstream(Arc::new(Inner {
-            config,
-            identity,
-            known,
-            registry,
-            diagnosis,
-            orders,
-            calls,
-            counters,
-        })))
+        Ok(Upstream(
+            Arc::new(Inner { config, identity, known, registry, diagnosis, orders, calls, counters }),
+            CallerId::default(),
+        ))
+    }
+
+    /// Returns a handle whose calls take turns with those of other callers when the connection is full.
+    #[must_use]
+    pub fn for_caller(&self, caller: CallerId) -> Upstream {
+        Upstream(Arc::clone(&self.0), caller)
     }
 
     /// Returns the number of shards in the cluster. This call waits only until the proxy's first handshake with a node.
@@ -128,7 +128,8 @@ impl Upstream {
     /// # Errors
     /// Returns a [`Failure`] if the call gets no answer or is refused.
     pub async fn call(&self, shard: ShardId, request: Request, wait: Duration) -> Result<Answer, Failure> {
-        let Action::Answered { result, .. } = self.ask(shard, Work::Call(request, wait)).await? else {
+        let Action::Answered { result, .. } = self.ask(shard, Work::Call(self.1, request, wait)).await?
+        else {
             return Err(Failure::Unavailable("an await is not an ordinary call".to_owned()));
         };
         result.map_err(|failure| self.explain(shard, failure))
@@ -149,7 +150,7 @@ impl Upstream {
         tickets.sort_unstable();
         tickets.dedup();
         let request = Request::WithToken { token, request: Box::new(Request::Await { session, tickets }) };
-        let Action::Awaited { result, .. } = self.ask(shard, Work::Call(request, wait)).await? else {
+        let Action::Awaited { result, .. } = self.ask(shard, Work::Call(self.1, request, wait)).await? else {
             unreachable!()
         };
         result.map_err(|failure| self.explain(shard, failure))

@@ -10,6 +10,7 @@ use palisade_types::SessionToken;
 use palisade_wire::Request;
 use tokio::time::Instant;
 
+use crate::asker::Asker;
 use crate::pool::{Entry, Key};
 use crate::precheck::Ingress;
 use crate::problem::Problem;
@@ -76,7 +77,7 @@ pub(crate) struct Arrival {
 impl Arrival {
     pub(crate) async fn admit(self) -> Result<Call, Problem> {
         let Arrival { shared, serving, entry, lane, pin, headers, .. } = self;
-        let entry = entry.expect("a public operation admits no caller");
+        let entry = Asker::new(entry.expect("a public operation admits no caller"), serving.link.peer);
         let caller = entry.key.token().map_or(Caller::Peer(serving.link.peer), Caller::Token);
         let permit = shared.quotas.admit(caller, lane, Instant::now())?;
         match pin? {
@@ -92,7 +93,7 @@ impl Arrival {
 /// A request in progress. It counts against its caller's quota, and keeps the entry in the pool, until it is dropped.
 pub(crate) struct Call {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) entry: Arc<Entry>,
+    pub(crate) entry: Asker,
     pub(crate) headers: HeaderMap,
     pub(crate) serving: Arc<Serving>,
     pub(crate) permit: Permit,
@@ -106,7 +107,7 @@ impl Call {
         Ok(Call {
             permit: self.permit.another_in(lane, now)?,
             shared: Arc::clone(&self.shared),
-            entry: Arc::clone(&self.entry),
+            entry: self.entry.clone(),
             headers: HeaderMap::new(),
             serving: Arc::clone(&self.serving),
             is_batched: true,

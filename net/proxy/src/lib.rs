@@ -5,6 +5,7 @@
 //! and `/openapi.json` are made from it.
 
 mod answer;
+mod asker;
 mod body;
 mod call;
 mod config;

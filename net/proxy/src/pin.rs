@@ -4,7 +4,8 @@ use axum::http::{HeaderMap, HeaderName};
 use palisade_client::upstream::{ClusterPin, KnownLayout};
 use tokio::time::timeout;
 
-use crate::pool::{Entry, HEAD_START};
+use crate::asker::Asker;
+use crate::pool::HEAD_START;
 use crate::problem::{Code, Problem};
 
 pub(crate) const HEADER: HeaderName = HeaderName::from_static("palisade-cluster");
@@ -24,7 +25,7 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<ClusterPin>, Problem> {
 }
 
 /// Learns which cluster the nodes belong to now. The last hello may be from before a restore.
-pub(crate) async fn identify(entry: &Entry) -> Result<(), Problem> {
+pub(crate) async fn identify(entry: &Asker) -> Result<(), Problem> {
     entry.shards().await?;
     // A dead shard 0 must not hold up the requests for other shards, so its last hello then stands.
     match timeout(HEAD_START, entry.upstreams.local()?.identify()).await {
@@ -34,7 +35,7 @@ pub(crate) async fn identify(entry: &Entry) -> Result<(), Problem> {
 }
 
 /// Lets a request pass only if this proxy is known to serve the caller's cluster.
-pub(crate) async fn admit(pin: ClusterPin, entry: &Entry, known: &KnownLayout) -> Result<(), Problem> {
+pub(crate) async fn admit(pin: ClusterPin, entry: &Asker, known: &KnownLayout) -> Result<(), Problem> {
     if known.fits(pin) == Some(true) {
         return Ok(());
     }

@@ -9,17 +9,15 @@ use std::sync::{Arc, OnceLock, RwLock};
 use std::time::Duration;
 
 use palisade_client::ClientConfig;
-use palisade_client::upstream::{Answer, Counters, Failure, Identity, KnownLayout, Registry, Upstream};
+use palisade_client::upstream::{Counters, Failure, Identity, KnownLayout, Registry, Upstream};
 use palisade_listener::{Peer, PerThread, Threads};
 use palisade_tls::TokenHash;
-use palisade_types::ShardId;
-use palisade_types::reply::Consistency;
-use palisade_wire::{Query, Request};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::asker::Asker;
 use crate::config::Config;
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 use crate::sync::{AtomicInstant, read, write};
 use crate::upstreams::Upstreams;
 use crate::watch::LazySource;
@@ -63,37 +61,6 @@ impl Entry {
             self.refused(why);
         }
         failure.into()
-    }
-
-    /// Asks the shard of the request's key or session.
-    pub(crate) async fn call(&self, request: Request) -> Result<Answer, Problem> {
-        self.claim(request, Duration::ZERO).await
-    }
-
-    /// The same, and waits so long for the end of a claim that is queued.
-    pub(crate) async fn claim(&self, request: Request, wait: Duration) -> Result<Answer, Problem> {
-        let shard = self.shard_for(&request).await?;
-        let upstream = self.upstreams.of_request(&request)?;
-        upstream.call(shard, request, wait).await.map_err(|failure| self.problem(failure))
-    }
-
-    pub(crate) async fn call_at(&self, shard: ShardId, request: Request) -> Result<Answer, Problem> {
-        let upstream = self.upstreams.of_request(&request)?;
-        upstream.call(shard, request, Duration::ZERO).await.map_err(|failure| self.problem(failure))
-    }
-
-    /// Whether the nodes accept the identity now.
-    pub(crate) async fn check(&self) -> Result<(), Problem> {
-        match self.ask_any(ShardId(0), HEAD_START, |shard| self.probe(shard, Consistency::Stale)).await {
-            // A name that is beyond its rate at the nodes is known there, and its renewals must pass.
-            Ok(_) | Err(Problem { code: Code::TooManyRequests, .. }) => Ok(()),
-            Err(problem) => Err(problem),
-        }
-    }
-
-    /// A read that needs no right.
-    pub(crate) async fn probe(&self, shard: ShardId, consistency: Consistency) -> Result<(), Problem> {
-        self.call_at(shard, Request::Read { consistency, query: Query::WhoAmI }).await.map(drop)
     }
 }
 
@@ -212,7 +179,7 @@ impl Pool {
         let (entry, (result, trial)) = (self.start(key, identity), watch::channel(None));
         state.trials.insert(key, (peer, trial.clone()));
         let pool = Arc::clone(self);
-        tokio::spawn(async move { result.send_replace(Some(pool.try_out(key, entry).await)) });
+        tokio::spawn(async move { result.send_replace(Some(pool.try_out(key, entry, peer).await)) });
         Ok(Found::OnTrial(trial))
     }
 
@@ -232,8 +199,8 @@ impl Pool {
         })
     }
 
-    async fn try_out(&self, key: Key, entry: Arc<Entry>) -> EntryResult {
-        let checked = entry.check().await;
+    async fn try_out(&self, key: Key, entry: Arc<Entry>, peer: Peer) -> EntryResult {
+        let checked = Asker::new(Arc::clone(&entry), peer).check().await;
         let (mut state, now) = (write(&self.state), Instant::now());
         state.trials.remove(&key);
         state.remember_refusal(key, &entry, now);

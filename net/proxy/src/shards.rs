@@ -11,7 +11,7 @@ use palisade_types::{SessionId, ShardId, shard_of};
 use palisade_wire::Request;
 use tokio::time::sleep;
 
-use crate::pool::Entry;
+use crate::asker::Asker;
 use crate::problem::{Code, Problem};
 
 /// Asks all shards concurrently. Dropping the result withdraws the questions that have no answer.
@@ -22,7 +22,7 @@ pub(crate) fn ask_each<F: Future>(
     all_shards(shards).map(|shard| join(ready(shard), ask(shard))).collect()
 }
 
-impl Entry {
+impl Asker {
     pub(crate) async fn shards(&self) -> Result<u32, Problem> {
         self.upstreams.local()?.shards().await.map_err(|failure| self.problem(failure))
     }

@@ -105,7 +105,7 @@ async fn watch(call: Call, request: WatchRequest) -> Result<Events, Problem> {
         served = watcher.served() => served.map_err(|end| problem(end, &call.entry))?,
         () = call.stopping() => return Err(Problem::stopping()),
     }
-    let entry = Arc::clone(&call.entry);
+    let entry = Arc::clone(&call.entry.pooled);
     let stop = Box::pin(async move { call.stopping().await });
     Ok(Events(axum::body::Body::new(Stream { watcher: Some(watcher), entry, stop })))
 }

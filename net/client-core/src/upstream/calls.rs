@@ -20,24 +20,15 @@ use palisade_types::reply::Consistency;
 use palisade_types::{Mutant, Refusal, Reply, RequestId, SessionId, SessionToken, Signature, Ticket, Time};
 use palisade_wire::{Log, Permission, Push, Request};
 
-use super::types::{Action, Answer, Awaited, CallId, Channel, Failure, Subject, Timeout};
+use super::types::{Action, Answer, Awaited, CallId, CallerId, Channel, Failure, Subject, Timeout};
+use super::unsent::{Rank, Sender, Unsent};
+use super::window::Window;
 use crate::channel::ConnectionId;
 use crate::retry::{covers_earlier_attempts, is_transient, pause_after};
 use crate::timers::Timers;
 
-/// So many calls may wait to be sent, beside those that free something.
-const UNSENT_MAX: usize = 65_536;
 /// A busy node is asked so often. Then the caller is told to come again.
 const ATTEMPTS_MAX: u32 = 3;
-
-/// Which calls are sent first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    /// Any node answers it, so it must not wait behind those that need a leader.
-    AnyNode,
-    Frees,
-    Usual,
-}
 
 /// Which claims of its session a call waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +52,7 @@ enum Stage {
 #[derive(Debug)]
 pub(super) struct Call {
     request: Request,
+    caller: CallerId,
     rank: Rank,
     claim: Option<(SessionId, WaitsFor)>,
     stage: Stage,
@@ -76,12 +68,13 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) fn new(now: Time, request: Request, wait: Duration) -> Call {
+    pub(super) fn new(now: Time, caller: CallerId, request: Request, wait: Duration) -> Call {
         let inner = request.inner();
         let rank = match (inner, inner.log()) {
             (Request::Status | Request::Read { consistency: Consistency::Stale, .. }, _) => Rank::AnyNode,
             (_, Log::Frees | Log::Ends(..)) => Rank::Frees,
-            _ => Rank::Usual,
+            (_, Log::None) => Rank::Read,
+            _ => Rank::Command,
         };
         let claim = match (inner, inner.permission()) {
             (Request::Await { session, .. }, _) => Some((*session, WaitsFor::Several)),
@@ -94,6 +87,7 @@ impl Call {
         let awaited = matches!(inner, Request::Await { .. }).then(Box::default);
         Call {
             request,
+            caller,
             rank,
             claim,
             stage,
@@ -125,6 +119,22 @@ impl Call {
         self.is_in_doubt || self.request.is_write() && matches!(self.stage, Stage::Sent(..))
     }
 
+    fn sender(&self) -> Sender {
+        Sender { caller: self.caller, session: self.token() }
+    }
+
+    fn is_in_window(&self) -> bool {
+        matches!((self.rank, &self.stage), (Rank::Command | Rank::Retry, Stage::Sent(..)))
+    }
+
+    /// Moves on to a stage, and returns the previous one.
+    fn enter(&mut self, stage: Stage, window: &mut Window) -> Stage {
+        window.sent -= usize::from(self.is_in_window());
+        let before = ::core::mem::replace(&mut self.stage, stage);
+        window.sent += usize::from(self.is_in_window());
+        before
+    }
+
     /// Of a command, the token of its session.
     fn token(&self) -> Option<SessionToken> {
         let Request::WithToken { token, .. } = self.request else { return None };
@@ -137,7 +147,8 @@ impl Call {
 pub(super) struct Calls {
     pub(super) connection: ConnectionId,
     all: BTreeMap<CallId, Call>,
-    unsent: BTreeSet<(Rank, CallId)>,
+    unsent: Unsent,
+    window: Window,
     by_claim: BTreeSet<(SessionId, WaitsFor, CallId)>,
     /// Commands on their way whose callers have left.
     orphans: BTreeSet<(SessionToken, CallId)>,
@@ -162,7 +173,7 @@ impl Calls {
     }
 
     pub(super) fn add(&mut self, channel: &mut Channel, id: CallId, mut call: Call) {
-        if self.unsent.len() >= UNSENT_MAX && call.rank != Rank::Frees {
+        if !self.unsent.admits(call.rank, call.caller) {
             return channel.emit(call.end(id, Err(Failure::Overloaded)));
         }
         let connection = channel.touch(self.connection);
@@ -171,13 +182,14 @@ impl Calls {
             self.take_equal(&call)
         {
             connection.reassign(request, Subject::Call(id));
-            (call.stage, call.is_in_doubt) = (Stage::Sent(request, early), is_in_doubt);
+            call.enter(Stage::Sent(request, early), &mut self.window);
+            call.is_in_doubt = is_in_doubt;
             // An offer has come meanwhile.
             if wait_until == Time::ZERO {
                 call.wait_until = wait_until;
             }
         } else {
-            self.unsent.insert((call.rank, id));
+            self.unsent.insert(call.rank, id, call.sender());
         }
         self.timers.set(id, &mut call.timer, call.timeout.until);
         self.by_claim.extend(call.claim.map(|(session, claims)| (session, claims, id)));
@@ -187,7 +199,14 @@ impl Calls {
     fn remove(&mut self, id: CallId) -> Option<Call> {
         let mut call = self.all.remove(&id)?;
         self.timers.set(id, &mut call.timer, Time::FAR);
-        self.unsent.remove(&(call.rank, id));
+        self.window.sent -= usize::from(call.is_in_window());
+        if let Stage::Unsent = call.stage {
+            self.unsent.remove(call.rank, id, call.sender());
+        }
+        if self.all.is_empty() {
+            debug_assert_eq!(self.window.sent, 0);
+            self.window = Window::default();
+        }
         if let Some((session, claims)) = call.claim {
             self.by_claim.remove(&(session, claims, id));
         }
@@ -237,8 +256,8 @@ impl Calls {
         self.remove_orphan(id);
         if let Some(call) = self.all.get_mut(&id) {
             call.is_in_doubt = call.may_have_written() && !channel.mutants.has(Mutant::ProxyForgetsAttempt);
-            call.stage = Stage::Unsent;
-            self.unsent.insert((call.rank, id));
+            call.enter(Stage::Unsent, &mut self.window);
+            self.unsent.insert(call.rank, id, call.sender());
         }
     }
 
@@ -249,23 +268,32 @@ impl Calls {
                 continue;
             }
             (call.stage, call.timeout) = (Stage::Unsent, Timeout::new(channel.now));
-            self.unsent.insert((call.rank, id));
+            self.unsent.insert(call.rank, id, call.sender());
             self.timers.set(id, &mut call.timer, call.timeout.until);
         }
     }
 
     pub(super) fn send(&mut self, channel: &mut Channel) {
-        while let Some(&(rank, id)) = self.unsent.first()
-            && let Some(peer) = channel.peer_with_room(self.connection)
-            && (peer.leads() || rank == Rank::AnyNode)
+        while !self.unsent.is_empty()
+            && let Some(peer) = channel.peer(self.connection)
         {
-            self.unsent.pop_first();
+            let has_room = channel.peer_with_room(self.connection).is_some();
+            if !has_room || !self.window.has_room() {
+                self.unsent.hold_back();
+            }
+            let can_send = |rank| match rank {
+                _ if !has_room => false,
+                Rank::AnyNode => true,
+                Rank::Command => peer.leads() && self.window.has_room(),
+                Rank::Frees | Rank::Retry | Rank::Read => peer.leads(),
+            };
+            let Some(id) = self.unsent.pop(can_send) else { break };
             let Some(call) = self.all.get_mut(&id) else { continue };
             match peer.too_new(&call.request) {
                 Some(refusal) => self.end(channel, id, Err(Failure::Refused(refusal))),
                 None => {
-                    call.stage =
-                        Stage::Sent(channel.send(self.connection, Subject::Call(id), &call.request), None)
+                    let request = channel.send(self.connection, Subject::Call(id), &call.request);
+                    call.enter(Stage::Sent(request, None), &mut self.window);
                 }
             }
         }
@@ -299,6 +327,9 @@ impl Calls {
     ) {
         self.remove_orphan(id);
         let (now, Some(call)) = (channel.now, self.all.get_mut(&id)) else { return };
+        if call.is_in_window() {
+            self.window.answered(matches!(reply, Reply::Refused(Refusal::Busy { .. })));
+        }
         match reply {
             Reply::Refused(refusal) if is_transient(&refusal) && call.attempts + 1 < ATTEMPTS_MAX => {
                 let again =
@@ -306,7 +337,11 @@ impl Calls {
                 if again >= call.timeout.until {
                     return self.end(channel, id, Err(Failure::Refused(refusal)));
                 }
-                (call.stage, call.attempts) = (Stage::Paused, call.attempts + 1);
+                call.enter(Stage::Paused, &mut self.window);
+                call.attempts += 1;
+                if call.rank == Rank::Command {
+                    call.rank = Rank::Retry;
+                }
                 self.timers.set(id, &mut call.timer, again);
             }
             Reply::Refused(refusal) => self.end(channel, id, Err(Failure::Refused(refusal))),
@@ -315,7 +350,7 @@ impl Calls {
                 let ask_again =
                     if let Reply::Awaiting { ask_again } = &reply { Some(ask_again.clone()) } else { None };
                 let (claim, queued) = (call.claim, Stage::Queued(Box::new(Answer { reply, signature })));
-                match ::core::mem::replace(&mut call.stage, queued) {
+                match call.enter(queued, &mut self.window) {
                     Stage::Sent(_, Some(end)) => self.end(channel, id, *end),
                     _ => self.timers.set(id, &mut call.timer, call.wait_until),
                 }

@@ -28,6 +28,10 @@ pub struct Route {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
+/// Names the caller that a call is made for. When calls have to wait, their callers take turns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CallerId(pub u64);
+
 /// What a node has answered, other than a refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {

@@ -5,7 +5,7 @@ use std::ops::Add;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
-use palisade_client_core::upstream::{Action, CallId, Route, Upstream};
+use palisade_client_core::upstream::{Action, CallId, CallerId, Route, Upstream};
 use palisade_client_core::{CoreConfig, Driven, NoEndpoints};
 use palisade_types::{ClusterId, SessionId, SessionToken, ShardId, Time, shard_of};
 use palisade_wire::Request;
@@ -70,7 +70,7 @@ pub(super) fn connect<C: Driven>(
 }
 
 pub(super) enum Work {
-    Call(Request, Duration),
+    Call(CallerId, Request, Duration),
     Renew(Vec<(SessionToken, SessionId)>),
     Greet,
 }
@@ -159,10 +159,10 @@ impl Task {
         };
         self.replies.insert(call, (route.shard, reply));
         match work {
-            Work::Call(request, wait) => {
+            Work::Call(caller, request, wait) => {
                 self.counters.requests += 1;
-                self.register(now, CallId(call.0 + 1), route, &request);
-                self.upstream.call_at(now, call, route, request, wait);
+                self.register(now, caller, CallId(call.0 + 1), route, &request);
+                self.upstream.call_for(now, caller, call, route, request, wait);
             }
             Work::Renew(sessions) => {
                 self.counters.renewals += sessions.len() as u64;
@@ -173,13 +173,13 @@ impl Task {
     }
 
     /// Registers the resource of an acquire, unless the acquire does that itself.
-    fn register(&mut self, now: Time, call: CallId, route: Route, request: &Request) {
+    fn register(&mut self, now: Time, caller: CallerId, call: CallId, route: Route, request: &Request) {
         if let Some((resource, key)) = self.upstream.unregistered(route.shard, request)
             && let Some(claim) = self.registrations.begin(now, call, resource, key)
         {
             self.counters.requests += 1;
             let route = Route { shard: shard_of(resource, route.shards.unwrap_or(1)), ..route };
-            self.upstream.call_at(now, call, route, claim, Duration::ZERO);
+            self.upstream.call_for(now, caller, call, route, claim, Duration::ZERO);
         }
     }
 

@@ -18,9 +18,10 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::answer::{Answer, Json, Shape, response};
+use crate::asker::Asker;
 use crate::call::{Arrival, Call};
 use crate::operation::Operation;
-use crate::pool::{Entry, HEAD_START, Key};
+use crate::pool::{HEAD_START, Key};
 use crate::problem::{Code, Problem};
 use crate::quota::Caller;
 use crate::shards::ask_each;
@@ -71,7 +72,7 @@ impl Answer for Probe {
 }
 
 /// The leader's verdict on its shard. A released node has none, and answers for a quorum.
-async fn verdict(entry: &Entry, shard: ShardId) -> Result<Option<Trouble>, Problem> {
+async fn verdict(entry: &Asker, shard: ShardId) -> Result<Option<Trouble>, Problem> {
     entry.probe(shard, Consistency::Linearizable).await?;
     match entry.call_at(shard, Request::Read { consistency: Consistency::Stale, query: Query::Health }).await
     {
@@ -114,7 +115,7 @@ impl Outlook {
         }
     }
 
-    async fn of_cluster(entry: &Entry, heard: Heard, until: Instant) -> Outlook {
+    async fn of_cluster(entry: &Asker, heard: Heard, until: Instant) -> Outlook {
         let shards = match timeout_at(until, entry.shards()).await {
             Ok(Ok(shards)) => shards,
             unknown => return Outlook::of(unknown.map(|failed| failed.map(|_| None))),
@@ -155,12 +156,12 @@ async fn look(arrival: &Arrival, heard: Heard) -> Result<Outlook, Problem> {
     }
     let until = Instant::now() + ANSWER_WITHIN;
     let own = match timeout_at(until, shared.pool.entry(Key::Own, Identity::Own, peer)).await {
-        Ok(Ok(entry)) => Outlook::of_cluster(&entry, heard, until).await,
+        Ok(Ok(entry)) => Outlook::of_cluster(&Asker::new(entry, peer), heard, until).await,
         failed => Outlook::of(failed.map(|entry| entry.map(|_| None))),
     };
     Ok(match (own, shared.pool.any()) {
         // The proxy has no name that the nodes admit, so it asks as one of its callers.
-        (Outlook::Refused, Some(entry)) => Outlook::of_cluster(&entry, heard, until).await,
+        (Outlook::Refused, Some(entry)) => Outlook::of_cluster(&Asker::new(entry, peer), heard, until).await,
         (outlook, _) => outlook,
     })
 }

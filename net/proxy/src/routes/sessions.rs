@@ -5,7 +5,6 @@
 //! caller opens further parts, each with a handle and tickets of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
@@ -18,10 +17,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::answer::{Empty, Json};
+use crate::asker::Asker;
 use crate::call::{Call, with_token};
 use crate::fields::{Name, Secret, Session, SessionName, Whole};
 use crate::operation::Operation;
-use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 
@@ -135,7 +134,7 @@ impl Open {
     /// Returns the session and its TTL.
     async fn send_to(
         &self,
-        entry: &Entry,
+        entry: &Asker,
         shard: ShardId,
         token: SessionToken,
     ) -> Result<(SessionId, u32), Problem> {
@@ -150,11 +149,11 @@ impl Open {
 }
 
 /// A session in one shard whose secret only the proxy knows. It is closed if its request fails, or its caller hangs up.
-pub(super) struct Untold(Option<(Arc<Entry>, Session)>);
+pub(super) struct Untold(Option<(Asker, Session)>);
 
 impl Untold {
-    pub(super) fn new(entry: &Arc<Entry>, session: Session) -> Untold {
-        Untold(Some((Arc::clone(entry), session)))
+    pub(super) fn new(entry: &Asker, session: Session) -> Untold {
+        Untold(Some((entry.clone(), session)))
     }
 
     pub(super) fn told(mut self) {
@@ -266,7 +265,7 @@ struct Renewed {
     lost: Option<Vec<Lost>>,
 }
 
-async fn by_shard(entry: &Entry, sessions: Handles) -> Result<BTreeMap<ShardId, Handles>, Problem> {
+async fn by_shard(entry: &Asker, sessions: Handles) -> Result<BTreeMap<ShardId, Handles>, Problem> {
     let mut shards = BTreeMap::<_, Handles>::new();
     for session in sessions {
         shards.entry(entry.shard_of_session(session.1).await?).or_default().push(session);
@@ -274,13 +273,13 @@ async fn by_shard(entry: &Entry, sessions: Handles) -> Result<BTreeMap<ShardId, 
     Ok(shards)
 }
 
-async fn renew_at(entry: &Entry, shard: ShardId, sessions: Handles) -> Result<Renewal, Problem> {
+async fn renew_at(entry: &Asker, shard: ShardId, sessions: Handles) -> Result<Renewal, Problem> {
     entry.upstreams.local()?.renew(shard, sessions).await.map_err(|failure| entry.problem(failure))
 }
 
 /// Succeeds only if all parts are renewed, and returns their lost claims. The end of one is told at once, and closes no
 /// other: the work under their locks may still be stopping.
-pub(super) async fn renew_parts(entry: &Entry, parts: Handles) -> Result<Vec<(SessionId, Ticket)>, Problem> {
+pub(super) async fn renew_parts(entry: &Asker, parts: Handles) -> Result<Vec<(SessionId, Ticket)>, Problem> {
     let renew = |(shard, parts)| async move {
         let Renewal { mut refused, lost } = renew_at(entry, shard, parts).await?;
         refused.pop().map_or(Ok(lost), |(_, refusal)| Err(Problem::from(refusal)))
@@ -341,7 +340,7 @@ impl Lost {
 }
 
 /// Renews what can be renewed, and also returns the sessions of the shards that have failed. It fails if all have.
-async fn renew_each(entry: &Entry, sessions: Handles) -> Result<(Renewal, Handles), Problem> {
+async fn renew_each(entry: &Asker, sessions: Handles) -> Result<(Renewal, Handles), Problem> {
     let mut shards = by_shard(entry, sessions).await?;
     let renew = |(shard, sessions)| async move { (shard, renew_at(entry, shard, sessions).await) };
     let answers = join_all(shards.clone().into_iter().map(renew)).await;
@@ -406,7 +405,7 @@ fn take_ambiguous(sessions: &mut Handles) -> BTreeSet<SessionId> {
 }
 
 /// Closes a part, unless it has ended.
-async fn end(entry: &Entry, token: SessionToken, session: SessionId) -> Result<(), Problem> {
+async fn end(entry: &Asker, token: SessionToken, session: SessionId) -> Result<(), Problem> {
     match entry.call(with_token(token, Request::CloseSession { session })).await {
         Err(problem) if problem.code != Code::SessionEnded => Err(problem),
         _ => Ok(()),
@@ -415,7 +414,7 @@ async fn end(entry: &Entry, token: SessionToken, session: SessionId) -> Result<(
 
 /// Closes the part that a session may have in a shard. Only an open finds it by the secret, and makes one if there is none.
 /// So an open that is still on its way finds the part ended.
-pub(super) async fn end_in(entry: &Entry, shard: ShardId, session: &Session) -> Result<(), Problem> {
+pub(super) async fn end_in(entry: &Asker, shard: ShardId, session: &Session) -> Result<(), Problem> {
     let token = session.token();
     if let Some(known) = session.part_in(shard) {
         return end(entry, token, known).await;

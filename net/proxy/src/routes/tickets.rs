@@ -10,16 +10,16 @@ use palisade_client::upstream::Answer;
 use palisade_types::{Refusal, Reply, SessionId, SessionToken, Ticket, shard_of};
 use palisade_wire::Request;
 
+use crate::asker::Asker;
 use crate::call::with_token;
 use crate::fields::Session;
-use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::rows::Outcome;
 
 /// Sends a claim or a write to the part in the shard of its key, once its ticket is spent in all others. So a ticket is
 /// never open in two parts, whatever its caller does, and what [`ask_all`] sends acts in one at most.
 pub(super) async fn ask_for_key(
-    entry: &Entry,
+    entry: &Asker,
     session: &Session,
     ticket: Ticket,
     key: &str,
@@ -39,7 +39,7 @@ pub(super) async fn ask_for_key(
 /// It sends a FinishRun whose `holds` is its own ticket. That finishes a new ticket, and can never touch a claim, however
 /// late it comes (net/PROTOCOL.md). A Cancel or a Release would give up a claim that has the ticket.
 async fn spend(
-    entry: &Entry,
+    entry: &Asker,
     token: SessionToken,
     session: SessionId,
     ticket: Ticket,
@@ -63,7 +63,7 @@ async fn spend(
 
 /// Sends what names no key to all parts, each of which finishes the ticket, and answers as the one that has the claim.
 pub(super) async fn ask_all(
-    entry: &Entry,
+    entry: &Asker,
     session: &Session,
     ticket: Ticket,
     request: impl Fn(SessionId) -> Request,

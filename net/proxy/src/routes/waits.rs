@@ -56,7 +56,7 @@ async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Js
     let (entry, handle) = (&call.entry, (session.token(), session.id()));
     let shard = entry.shard_of_session(session.id()).await?;
     let tickets = tickets.iter().map(|ticket| palisade_types::Ticket(ticket.0)).collect();
-    let upstream = entry.upstreams.of_session(session.token())?;
+    let upstream = entry.upstreams.of_session(session.token())?.for_caller(entry.caller);
     let awaited = tokio::select! {
         biased;
         awaited = upstream.await_any(shard, handle, tickets, Duration::from_millis(wait_ms.0)) => awaited,

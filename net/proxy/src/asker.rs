@@ -1,0 +1,71 @@
+//! How one caller asks the cluster, over the connections that all callers of its identity share.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use palisade_client::upstream::{Answer, CallerId};
+use palisade_listener::Peer;
+use palisade_types::ShardId;
+use palisade_types::reply::Consistency;
+use palisade_wire::{Query, Request};
+
+use crate::pool::{Entry, HEAD_START};
+use crate::problem::{Code, Problem};
+
+/// An [`Entry`] as one caller uses it. Callers with different addresses take turns on the entry's connections.
+#[derive(Clone)]
+pub(crate) struct Asker {
+    pub(crate) pooled: Arc<Entry>,
+    pub(crate) caller: CallerId,
+}
+
+impl Deref for Asker {
+    type Target = Entry;
+
+    fn deref(&self) -> &Entry {
+        &self.pooled
+    }
+}
+
+impl Asker {
+    pub(crate) fn new(pooled: Arc<Entry>, peer: Peer) -> Asker {
+        let caller = match peer {
+            Peer::Host(address) => BuildHasherDefault::<DefaultHasher>::default().hash_one(address),
+            Peer::User(id) => id.into(),
+        };
+        Asker { pooled, caller: CallerId(caller) }
+    }
+
+    /// Asks the shard of the request's key or session.
+    pub(crate) async fn call(&self, request: Request) -> Result<Answer, Problem> {
+        self.claim(request, Duration::ZERO).await
+    }
+
+    /// The same, and waits so long for the end of a claim that is queued.
+    pub(crate) async fn claim(&self, request: Request, wait: Duration) -> Result<Answer, Problem> {
+        let shard = self.shard_for(&request).await?;
+        let upstream = self.upstreams.of_request(&request)?.for_caller(self.caller);
+        upstream.call(shard, request, wait).await.map_err(|failure| self.problem(failure))
+    }
+
+    pub(crate) async fn call_at(&self, shard: ShardId, request: Request) -> Result<Answer, Problem> {
+        let upstream = self.upstreams.of_request(&request)?.for_caller(self.caller);
+        upstream.call(shard, request, Duration::ZERO).await.map_err(|failure| self.problem(failure))
+    }
+
+    /// Whether the nodes accept the identity now.
+    pub(crate) async fn check(&self) -> Result<(), Problem> {
+        match self.ask_any(ShardId(0), HEAD_START, |shard| self.probe(shard, Consistency::Stale)).await {
+            // A name that is beyond its rate at the nodes is known there, and its renewals must pass.
+            Ok(_) | Err(Problem { code: Code::TooManyRequests, .. }) => Ok(()),
+            Err(problem) => Err(problem),
+        }
+    }
+
+    /// A read that needs no right.
+    pub(crate) async fn probe(&self, shard: ShardId, consistency: Consistency) -> Result<(), Problem> {
+        self.call_at(shard, Request::Read { consistency, query: Query::WhoAmI }).await.map(drop)
+    }
+}

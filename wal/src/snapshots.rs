@@ -297,6 +297,13 @@ impl Snapshots {
         }
     }
 
+    pub(crate) fn drop_older(&mut self) -> bool {
+        let [older, _, ..] = self.kept[..] else { return false };
+        self.kept.remove(0);
+        self.removals.push_back(Removal::Snapshot(snapshot_file(self.owner.shard, older.id.last)));
+        true
+    }
+
     /// What is to be removed next; a file being worked on waits.
     pub(crate) fn next_removal(&mut self) -> Option<Removal> {
         if self.op.is_none()

@@ -181,8 +181,8 @@ stored! {
     ///
     /// Also 1 while a write is hanging.
     disk_slow: gauge "palisade_disk_slow" in health = shard.is_disk_slow();
-    /// 1 if the disk has no space for the next log segment.
-    disk_full: gauge "palisade_disk_full" in health = shard.wal().is_out_of_space();
+    /// 1 if the disk has no space for the next log segment or snapshot.
+    disk_full: gauge "palisade_disk_full" in health = shard.is_disk_full();
     /// 1 if this node is in repair, so it does not vote or count toward the quorum.
     in_repair: gauge "palisade_in_repair" in health = shard.repair().is_some();
     /// First log index that this node may have lost, while it is in repair. Otherwise 0.

@@ -16,6 +16,8 @@ use crate::shard::Shard;
 const LAG_MAX_S: u64 = LAG_MAX.as_secs();
 /// Above this share of a limit, the health status has a warning. The alert rules have the same threshold.
 const NEAR_LIMIT_PERCENT: u64 = 80;
+const MAKE_ROOM: &str =
+    "free disk space on that node, enlarge the disk, or delete keys with `palisade delete`";
 
 impl Shard {
     /// The health status, by all that a shard knows. A server adds what it knows of its host.
@@ -100,6 +102,10 @@ impl Replica {
         if self.wal.is_out_of_space() {
             return Some(Reason::DiskFull.because("this node's disk is full; hint: free disk space"));
         }
+        if self.lacks_room_for_snapshot() {
+            let text = format!("this node's disk has no room for a snapshot; hint: {MAKE_ROOM}");
+            return Some(Reason::DiskFull.because(text));
+        }
         if self.is_disk_stalled() {
             let seconds = self.raft.disk_wait().as_secs();
             let text = format!(
@@ -138,10 +144,10 @@ impl Replica {
             );
             return Some(Reason::NoQuorum.because(text));
         }
-        if let Some(node) = self.space.short_at {
+        let keeps_log_full = self.lacks_room_for_snapshot() && self.is_log_full();
+        if let Some(node) = self.space.short_at.or(keeps_log_full.then_some(self.config.node)) {
             return Some(
-                Reason::DiskFull
-                    .because(format!("the disk of node {node} is full; hint: free disk space on that node")),
+                Reason::DiskFull.because(format!("the disk of node {node} is full; hint: {MAKE_ROOM}")),
             );
         }
         let text = "the leader's log has reached `log_bytes_max`; hint: wait for the next snapshot, or raise \

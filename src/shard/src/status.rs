@@ -124,6 +124,11 @@ impl Shard {
         self.replica.is_log_full()
     }
 
+    /// Whether this node's disk has no room for the next segment of the log, or for a large snapshot.
+    pub fn is_disk_full(&self) -> bool {
+        self.replica.space.is_full
+    }
+
     /// The log, for checkers and metrics.
     pub fn wal(&self) -> &Wal {
         &self.replica.wal

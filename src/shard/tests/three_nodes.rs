@@ -24,6 +24,8 @@ mod access;
 mod agreement;
 #[path = "three_nodes/backups.rs"]
 mod backups;
+#[path = "three_nodes/cleanup.rs"]
+mod cleanup;
 #[path = "three_nodes/deferral.rs"]
 mod deferral;
 #[path = "three_nodes/health.rs"]

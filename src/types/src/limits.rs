@@ -46,6 +46,9 @@ pub const RESOURCES_PER_KEY_MAX: usize = 100;
 /// The most keys of a resource that a row of a listing names.
 pub const RESOURCE_KEYS_SHOWN: usize = 16;
 
+/// A session whose incarnation tag begins with this is for deleting keys, and can be opened although disks are full.
+pub const CLEANUP_INCARNATION: &str = "cleanup-";
+
 /// The most guards of one write.
 pub const WRITE_GUARDS_MAX: usize = 8;
 /// The most keys that one write changes.

@@ -87,6 +87,11 @@ impl Wal {
         self.snapshots.newest()
     }
 
+    /// Deletes the older of the two kept snapshots, to make room for a new one. Returns whether there were two.
+    pub fn drop_older_snapshot(&mut self) -> bool {
+        self.snapshots.drop_older()
+    }
+
     /// Lets whole segments go whose batches all end at or before `keep_after`: never what the newest
     /// snapshot needs, nor what the one before it would need should the newest rot. In the background,
     /// the oldest first.

@@ -3,13 +3,14 @@
 use std::ffi::OsString;
 
 use palisade_client::{CallError, Fence, LogIndex, Refusal, Session, WriteError, WriteRequest};
+use palisade_types::limits::CLEANUP_INCARNATION;
 
 use super::lookalikes::Lookalikes;
 use super::{check, value};
 use crate::args::{DeleteArgs, Global, GuardArgs, How, SetArgs, variable};
 use crate::connect::credentials::quoted;
 use crate::connect::{self, advice};
-use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name, unless_ended};
+use crate::exec::hold::{GOODBYE, check_name, farewell, under_own_name_with, unless_ended};
 use crate::exec::signals::Signals;
 use crate::exit::{self, Failure, with_hint};
 use crate::output::row::Brief;
@@ -52,7 +53,8 @@ async fn write(global: &Global, changes: Vec<Change>, guards: GuardArgs) -> Resu
         Some(None) => (Some(enclosing_fence(&changes)?), check::client_of_wrapper(global)?),
         given => (given.flatten(), connect::client(global)?),
     };
-    let opening = under_own_name(client.session().near(&changes[0].0))?;
+    let prefix = if changes.iter().all(|(_, value)| value.is_none()) { CLEANUP_INCARNATION } else { "" };
+    let opening = under_own_name_with(client.session().near(&changes[0].0), prefix)?;
     let lookalikes = Lookalikes::new(global, &client, How::default());
     let deleted = changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str());
     // The reads run while the session waits for the disks.

@@ -257,12 +257,17 @@ impl SessionArgs {
 
 /// Gives a session the owner and the incarnation of this process.
 pub(crate) fn under_own_name(session: SessionBuilder) -> Result<SessionBuilder, Failure> {
+    under_own_name_with(session, "")
+}
+
+/// The same, with a prefix for the incarnation tag.
+pub(crate) fn under_own_name_with(session: SessionBuilder, prefix: &str) -> Result<SessionBuilder, Failure> {
     let mut drawn = [0; 8];
     getrandom(&mut drawn, GetRandomFlags::empty())
         .map_err(|e| Failure::new(exit::OS, format!("cannot get a random number: {e}")))?;
     let incarnation = format!("{:016x}", u64::from_le_bytes(drawn));
     let owner = own_name(&connect::host(), std::process::id(), &incarnation, counts_as_its_host());
-    Ok(session.owner(owner).incarnation(incarnation))
+    Ok(session.owner(owner).incarnation(format!("{prefix}{incarnation}")))
 }
 
 /// How others know this process. In every container the first process is number 1, and many containers have one host

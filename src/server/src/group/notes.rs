@@ -51,7 +51,7 @@ impl Group {
                     %node,
                     dir = %self.dir.display(),
                     free_bytes = free,
-                    needed_bytes = needed,
+                    needed_bytes = (needed > 0).then_some(needed),
                     "the disk is full: unless enough other nodes have space, only requests that free \
                      something are accepted; hint: free disk space, and this node will resume automatically"
                 );

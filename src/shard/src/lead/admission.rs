@@ -46,7 +46,7 @@ impl Lead {
         let in_hand = self.pending.len() + self.open.count() as usize;
         let times = if priority == Priority::Release { 2 } else { 1 };
         let bytes = match priority {
-            Priority::Value => Command::BYTES_MAX + VALUES_LEAVE,
+            Priority::Value | Priority::Cleanup => Command::BYTES_MAX + VALUES_LEAVE,
             Priority::Growth => Command::PLAIN_BYTES_MAX + GROWTH_LEAVES.0,
             Priority::Release => Command::PLAIN_BYTES_MAX + ROLL_LEAVES.0,
         };
@@ -62,7 +62,7 @@ impl Lead {
         if !self.has_capacity(replica, priority) {
             return Err(BUSY);
         }
-        if priority == Priority::Release {
+        if !replica.space.refuses_growth || matches!(priority, Priority::Release | Priority::Cleanup) {
             return Ok(());
         }
         if let Some(node) = replica.space.short_at {

@@ -12,6 +12,8 @@ pub(crate) enum Priority {
     Value,
     /// It makes the state or the log grow.
     Growth,
+    /// It has the room of a value, but passes a full disk or log (`cleanup.rs`).
+    Cleanup,
     /// It frees something.
     Release,
 }

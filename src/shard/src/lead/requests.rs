@@ -14,6 +14,7 @@ use palisade_wire::{Request, Wait};
 
 use crate::lead::Lead;
 use crate::lead::callers::{delegated, on_record};
+use crate::lead::cleanup;
 use crate::lead::confirmation::Item;
 use crate::lead::pending::{Origin, Proof};
 use crate::lead::priority::Priority;
@@ -74,6 +75,8 @@ impl Lead {
         request: Request,
     ) -> Result<(), Refusal> {
         self.check_request(replica, conn, proof, &request)?;
+        let is_cleanup = replica.space.refuses_growth && cleanup::admits(replica, &request);
+        let priority = if is_cleanup { Priority::Cleanup } else { priority };
         let origin = Origin::Client { conn, id, wait_until: None, proof };
         match request {
             Request::CloseSession { session } => {

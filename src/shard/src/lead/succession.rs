@@ -100,7 +100,7 @@ impl Lead {
         self.succession.next_look = now + LOOK_EVERY;
         let is_unfit = lasts(&mut self.succession.unfit_since, now, replica.fitness.unfit.is_some(), GRACE);
         let reasons = [
-            replica.wal.is_out_of_space().then_some(Unfit::DiskFull),
+            replica.space.is_full.then_some(Unfit::DiskFull),
             replica.fitness.unfit.filter(|_| is_unfit),
             self.succession.is_unreached(now, replica.raft.stranded()).then_some(Unfit::Unreached),
         ];

@@ -8,6 +8,8 @@
 //! That half is kept for what frees something. A leader with a full disk hands over to a voter that has room. Where no
 //! majority has any, whoever leads takes releases, ends of sessions and the like, renews and reads, and refuses the rest. If
 //! snapshots were not enough others must make room. The log tries again every second, and all goes on by itself.
+//!
+//! If the state itself has filled the disks, deletes are the way out (`lead/cleanup.rs`, `snapshot/shortage.rs`).
 
 use core::time::Duration;
 
@@ -22,28 +24,52 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 const SNAPSHOTS: u32 = 3;
 /// Blocks proposed so that others, whose disks are full, have something to take them behind.
 const BLOCKS: u32 = 6;
+/// New snapshots are worth trying once the state has shrunk by one part in so many, and by at least so many bytes.
+const SHRUNK_PART: u64 = 16;
+const SHRUNK_BYTES_MIN: u64 = 64 << 10;
+
+pub(crate) fn has_shrunk(from: u64, to: u64) -> bool {
+    to + (from / SHRUNK_PART).max(SHRUNK_BYTES_MIN) <= from
+}
 
 /// How much room there is.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Space {
     /// This node's disk is full.
-    is_full: bool,
+    pub(crate) is_full: bool,
     /// This node's log is near its limit.
     is_long: bool,
     /// The voter whose full disk keeps the log of this leader from growing.
     pub(crate) short_at: Option<NodeId>,
+    /// A disk or the log was full at the last look.
+    pub(crate) refuses_growth: bool,
     /// When something is tried again.
     again_at: Time,
     /// Since this disk is full, or this log long.
     snapshots: u32,
     /// Since the disk of `short_at` is full.
     blocks: u32,
+    /// The largest size of the state since those two counts began.
+    state_bytes: u64,
+    /// The ordinary sessions that were opened although disks were full.
+    pub(crate) sessions: u64,
+}
+
+impl Space {
+    /// Snapshots can make more room than they could before.
+    pub(crate) fn try_again(&mut self) {
+        (self.snapshots, self.blocks, self.state_bytes) = (0, 0, 0);
+    }
 }
 
 impl Replica {
     /// Looks how much room there is, once a turn.
     pub(crate) fn look_for_room(&mut self, now: Time, out: &mut Actions) {
-        let is_full = self.wal.is_out_of_space();
+        self.retry_snapshot(now);
+        // The log leaves half a segment free for snapshots, so only a larger state needs more room kept for it.
+        let is_full = self.wal.is_out_of_space()
+            || self.lacks_room_for_snapshot()
+                && self.machine.state_bytes() > self.config.wal.segment_bytes / 2;
         if is_full != self.space.is_full {
             self.space = Space { is_full, snapshots: 0, again_at: now, ..self.space };
             self.raft.set_full(is_full);
@@ -54,6 +80,16 @@ impl Replica {
             self.space = Space { blocks: 0, again_at: now, ..self.space };
         }
         self.space.short_at = short_at;
+        if is_full || short_at.is_some() || self.lacks_room_for_snapshot() {
+            let bytes = self.machine.state_bytes();
+            if has_shrunk(self.space.state_bytes, bytes) {
+                self.space.try_again();
+            }
+            self.space.state_bytes = self.space.state_bytes.max(bytes);
+        } else {
+            (self.space.state_bytes, self.space.sessions) = (0, 0);
+        }
+        self.space.refuses_growth = short_at.is_some() || self.is_log_full();
     }
 
     /// Whether a leader should now propose a block that changes nothing, so that a full voter can take a snapshot behind it.

@@ -15,6 +15,7 @@
 mod backup;
 pub(crate) mod load;
 mod receive;
+mod shortage;
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -22,12 +23,13 @@ use core::time::Duration;
 
 use palisade_raft::ChunkWanted;
 use palisade_types::{Block, ClusterVersion, Edge, LogIndex, Mutant, SnapshotId, Time};
-use palisade_wal::{DiskFault, batch_span};
+use palisade_wal::{DiskFault, SnapshotLost, batch_span};
 
 use crate::action::{Actions, Note};
 use crate::replica::Replica;
 use crate::replica::snapshot::backup::Lent;
 use crate::replica::snapshot::receive::{Ready, Receiving};
+use crate::replica::snapshot::shortage::Shortage;
 
 /// A slice counts as at least so many bytes of a turn's share.
 const SLICE_BYTES: usize = 24 << 10;
@@ -50,6 +52,9 @@ pub(crate) struct Snapshots {
     unreadable: Option<SnapshotId>,
     /// The earliest time for the next attempt to replace that snapshot.
     replace_at: Time,
+    /// The end of the last block that was applied.
+    last_block: Option<Edge>,
+    shortage: Shortage,
     /// The index of an own snapshot whose chunks are not all made.
     pub(crate) taking: Option<LogIndex>,
     /// The last one of the own state whose chunks are all made.
@@ -111,6 +116,7 @@ impl Replica {
     pub(crate) fn mark_block(&mut self, now: Time, block: &Block, before: Edge) {
         self.snapshots.since += batch_span(block.bytes().len());
         self.snapshots.applied_in_turn += block.bytes().len();
+        self.snapshots.last_block = Some(block.edge());
         let is_mark = self.snapshots.since >= self.mark_every();
         if is_mark {
             self.snapshots.since = 0;
@@ -217,6 +223,15 @@ impl Replica {
             moved = true;
             match end {
                 Ok(id) => self.snapshot_durable(now, id, out),
+                Err(SnapshotLost::NoSpace)
+                    if self.snapshots.receiving.is_none() && self.snapshots.ready.is_none() =>
+                {
+                    // The retries of a lasting shortage are not logged.
+                    let mut unlogged = Actions::default();
+                    let notes = if self.lacks_room_for_snapshot() { &mut unlogged } else { &mut *out };
+                    self.give_up_snapshot(SnapshotLost::NoSpace.to_string(), notes);
+                    self.snapshot_did_not_fit(now);
+                }
                 Err(lost) => self.give_up_snapshot(lost.to_string(), out),
             }
         }
@@ -235,6 +250,7 @@ impl Replica {
 
     /// A snapshot is written, named and was read again.
     fn snapshot_durable(&mut self, now: Time, id: SnapshotId, out: &mut Actions) {
+        self.snapshot_did_fit();
         match &self.snapshots.ready {
             Some(ready) if ready.id == id => {
                 self.raft.on_snapshot_complete(now, id, ready.machine.members().cloned());

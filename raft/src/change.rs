@@ -12,7 +12,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use palisade_types::{Block, BlockBuilder, LogIndex, Members, Mutant, NodeId, Time};
+use palisade_types::{Block, BlockBuilder, LogIndex, Members, Mutant, NodeId, Term, Time};
 
 use crate::leader::Leadership;
 use crate::membership::Membership;
@@ -95,6 +95,12 @@ impl Raft {
     /// Where in the log the members in force stand; 0 before the first change.
     pub fn members_at(&self) -> LogIndex {
         self.changes.newest().map_or(LogIndex(0), |change| change.at)
+    }
+
+    /// The term and index of the log's last entry. [`Raft::members`] are the members as of that entry.
+    pub fn log_end(&self) -> (Term, LogIndex) {
+        let last = self.log.last();
+        (last.term, last.index)
     }
 
     /// Who votes, by the members in force.

@@ -11,6 +11,7 @@ pub(crate) mod drive;
 mod driven;
 mod endpoints;
 mod link;
+mod members;
 mod probe;
 
 use alloc::boxed::Box;
@@ -28,6 +29,7 @@ pub(crate) use drive::{ClusterEvent, ConnectionEvent, Owner, Readiness};
 pub(crate) use driven::driven;
 use endpoints::Endpoints;
 pub(crate) use link::{Peer, Pending};
+pub use members::Learned;
 use probe::Probe;
 
 /// The owner's name for a connection. The connection is made when the name is first used.
@@ -188,7 +190,9 @@ impl<S, E> Channel<S, E> {
     }
 
     fn with_endpoints(&mut self, id: ConnectionId) -> Option<(&mut Connection<S>, &mut Endpoints)> {
-        Some((&mut self.slots.get_mut(&id)?.connection, self.cluster.endpoints(id.shard)))
+        let connection = &mut self.slots.get_mut(&id)?.connection;
+        connection.mutants = self.mutants;
+        Some((connection, self.cluster.endpoints(id.shard)))
     }
 
     /// Takes the dials and hangups of a connection.

@@ -59,21 +59,14 @@ impl CoreConfig {
 
     /// The same for another shard of the cluster that a hello to this one has described.
     pub fn for_shard(&self, shard: ShardId, layout: &Layout) -> CoreConfig {
-        let moved = |m: &Member| Member { node: m.node, address: self.moved(&m.address, shard) };
-        let hints = layout.members.iter().map(moved).collect();
+        let hints = members_at(&layout.members, self.shard, shard);
         CoreConfig { hints, cluster: Some(layout.cluster), ..self.at_shard(shard) }
     }
 
     /// The same for another shard, of which nothing is known.
     pub(crate) fn at_shard(&self, shard: ShardId) -> CoreConfig {
-        let endpoints = self.endpoints.iter().map(|address| self.moved(address, shard)).collect();
+        let endpoints = self.endpoints.iter().map(|address| moved(address, self.shard, shard)).collect();
         CoreConfig { endpoints, shard, hints: Vec::new(), ..self.clone() }
-    }
-
-    /// An address without so many ports after it stays, so that a message can name it.
-    fn moved(&self, address: &str, shard: ShardId) -> String {
-        let node = node_address(address, self.shard);
-        node.and_then(|node| shard_address(&node, shard)).unwrap_or_else(|| address.into())
     }
 
     /// Each shard has a range of numbers, so that one I/O driver can serve them all.
@@ -85,6 +78,16 @@ impl CoreConfig {
     pub(crate) fn names_cluster(&self) -> bool {
         self.cluster.is_some() || self.identity.is_some()
     }
+}
+
+/// The members of one shard, at the ports of another shard.
+pub(crate) fn members_at(members: &[Member], from: ShardId, to: ShardId) -> Vec<Member> {
+    members.iter().map(|m| Member { node: m.node, address: moved(&m.address, from, to) }).collect()
+}
+
+/// An address without so many ports after it stays, so that a message can name it.
+fn moved(address: &str, from: ShardId, to: ShardId) -> String {
+    node_address(address, from).and_then(|node| shard_address(&node, to)).unwrap_or_else(|| address.into())
 }
 
 /// What a node's hello tells of its cluster.

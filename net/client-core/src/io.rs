@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use palisade_types::{NodeId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 
+use crate::channel::Learned;
 use crate::config::{Layout, NUMBER_BITS, SideLinks};
 
 /// A socket, or the attempt at one. Never reused.
@@ -153,4 +154,10 @@ pub trait Driven {
     fn relay(&self, link: LinkId) -> Option<&Relay>;
     /// What a node has told of the cluster. Members are named by their ports in the configured shard.
     fn layout(&self) -> Option<Layout>;
+    /// What this client knows about the members.
+    fn learned(&self) -> Learned;
+    /// Rises when a node's message has changed [`Driven::learned`].
+    fn learned_version(&self) -> u64;
+    /// Takes what another client with the same endpoints has learned, as far as that is newer.
+    fn learn(&mut self, learned: &Learned);
 }

@@ -35,6 +35,7 @@ pub use api::{
     AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Home, LostReason,
     OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
+pub use channel::Learned;
 pub use config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 pub use io::{Driven, Input, LinkError, LinkId, LinkRole, Output, Relay};
 pub use observe::{Leader, NotAnElection, Observed, Observer};

@@ -9,6 +9,7 @@ mod kit;
 mod links;
 mod losses;
 mod many_watches;
+mod members;
 mod modes;
 mod observers;
 mod once;

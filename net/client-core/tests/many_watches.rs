@@ -110,6 +110,7 @@ impl World {
             shard: ShardId(0),
             leader: Some(NodeId(1)),
             members: (1..=3).map(|n| Member { node: NodeId(n), address: endpoint(n) }).collect(),
+            members_at: None,
             frame_bytes_max: 1 << 20,
             inflight_max: INFLIGHT_MAX as u32,
             election_timeout_ms: 1_000,

@@ -292,7 +292,7 @@ fn standbys_follow_the_members_and_leave_released_nodes_out() {
     let (mut c, _) = lasting(1);
     let node = c.nodes.remove(&3).unwrap();
     c.nodes.insert(4, node);
-    c.push(1, &Push::MembersChanged { members: c.members() });
+    c.push(1, &Push::MembersChanged { members: c.members(), at: None });
     assert_eq!(c.standbys(), [2, 4]);
     c.node(4).version = 6;
     c.reset(4);

@@ -146,6 +146,7 @@ impl World {
             shard: ShardId(0),
             leader: Some(NodeId(1)),
             members,
+            members_at: None,
             frame_bytes_max: 1 << 20,
             inflight_max: 10,
             election_timeout_ms: 1_000,

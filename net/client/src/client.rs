@@ -96,6 +96,15 @@ impl Client {
         self.shared.diagnosis.cluster()
     }
 
+    /// Returns the endpoints to give to a client that starts now on this host, such as a child process.
+    ///
+    /// These are the configured endpoints until this client learns that the members have changed. The call sends no
+    /// request.
+    pub fn current_endpoints(&self) -> Vec<String> {
+        let ClientConfig { addresses, endpoints, .. } = &self.shared.given;
+        addresses.as_ref().map_or_else(|| endpoints.clone(), |book| book.endpoints(endpoints))
+    }
+
     /// Returns connection statistics for this client and its watches. Use them to measure the cost of a failover.
     pub fn link_counts(&self) -> LinkCounts {
         self.shared.dialer.tally.read()

@@ -5,6 +5,7 @@ use std::time::Duration;
 use palisade_client_core::{CoreConfig, NoEndpoints, SideLinks};
 use palisade_types::{ClusterId, ClusterIdentity, address};
 
+use crate::addresses::AddressBook;
 use crate::credentials::Credentials;
 use crate::error::ConnectError;
 use crate::pin::ClusterPin;
@@ -74,6 +75,9 @@ pub struct ClientConfig {
     /// The owner names of the processes that started this one, nearest first. Deadlock detection assumes that their
     /// locks may stay held while this client waits. The default is an empty list.
     pub parent_owners: Vec<String>,
+    /// If set, all clients that are made from this configuration share what they learn about the members.
+    #[doc(hidden)]
+    pub addresses: Option<AddressBook>,
 }
 
 impl ClientConfig {
@@ -93,6 +97,7 @@ impl ClientConfig {
             standbys: true,
             seeks_shards: true,
             parent_owners: Vec::new(),
+            addresses: None,
             call_timeout: Duration::from_secs(10),
             dial_timeout: Duration::from_secs(1),
             silence_timeout: Duration::from_secs(2),

@@ -88,6 +88,13 @@ impl Diagnosis {
         (notes.layout, notes.rejection) = (layout, None);
     }
 
+    /// The members may have changed since the last hello.
+    pub(crate) fn note_members(&self, layout: Layout) {
+        if let Some(known) = self.lock().layout.as_mut().filter(|known| known.cluster == layout.cluster) {
+            *known = layout;
+        }
+    }
+
     pub(crate) fn cluster(&self) -> Option<KnownCluster> {
         let Layout { cluster: id, members, .. } = self.lock().layout.clone()?;
         Some(KnownCluster { id, addresses: members.into_iter().map(|member| member.address).collect() })

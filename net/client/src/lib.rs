@@ -70,6 +70,7 @@
 // The modules are in layers, from the bottom up. No module imports from a later layer.
 
 // Plain data, errors and settings.
+mod addresses;
 mod clock;
 mod config;
 mod credentials;

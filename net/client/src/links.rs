@@ -14,6 +14,7 @@ use palisade_wire::RefusedReason;
 use tokio::io::ReadBuf;
 use tokio::sync::mpsc;
 
+use crate::addresses::{AddressBook, Seen};
 use crate::clock::{self, Alarm};
 use crate::config::ClientConfig;
 use crate::diagnosis::Diagnosis;
@@ -73,6 +74,8 @@ pub(crate) struct Links {
     pub(crate) diagnosis: Diagnosis,
     /// How often a node has rejected the client because of a limit.
     pub(crate) limits_met: usize,
+    addresses: AddressBook,
+    seen: Seen,
     alarm: Alarm,
     teller: mpsc::Sender<LinkEvent>,
     events: mpsc::Receiver<LinkEvent>,
@@ -91,6 +94,8 @@ impl Links {
             dialer,
             diagnosis,
             limits_met: 0,
+            addresses: config.addresses.clone().unwrap_or_default(),
+            seen: Seen::default(),
             alarm,
             teller,
             events,
@@ -107,6 +112,11 @@ impl Links {
 
     /// Does what the client asks of its sockets, up to the next thing that concerns the task.
     pub(crate) fn poll<C: Driven>(&mut self, client: &mut C, now: Time) -> Option<Notice<C::Event>> {
+        if self.addresses.exchange(client, &mut self.seen)
+            && let Some(layout) = client.layout()
+        {
+            self.diagnosis.note_members(layout);
+        }
         while let Some(output) = client.poll(now) {
             match output {
                 Output::Event(event) => return Some(Notice::Event(event)),

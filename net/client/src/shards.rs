@@ -38,7 +38,7 @@ impl Client {
     /// A client of its own for each node that may have this client's shard, for what each node keeps by itself.
     pub(crate) async fn each_node(&self, shard: ShardId) -> Vec<Client> {
         let known = self.known_cluster().into_iter().flat_map(|known| known.addresses);
-        let mut nodes: BTreeSet<String> = known.chain(self.config().endpoints).collect();
+        let mut nodes: BTreeSet<String> = known.chain(self.current_endpoints()).collect();
         // It may have moved to other hosts than the shard that has greeted.
         if self.shards().await.is_ok_and(|shards| shards > 1)
             && let Ok(report) = self.members().await
@@ -49,7 +49,7 @@ impl Client {
         }
         let connect = |endpoint| {
             let mut config = self.config();
-            config.endpoints = vec![endpoint];
+            (config.endpoints, config.addresses) = (vec![endpoint], None);
             Some(Client::connect(config).ok()?.shard(shard))
         };
         nodes.into_iter().filter_map(connect).collect()

@@ -38,7 +38,8 @@ pub(crate) struct Shared {
 impl Shared {
     /// Also returns the task, which the caller must run on the current runtime.
     pub(crate) fn new(config: ClientConfig) -> Result<(Arc<Shared>, Driver), ConnectError> {
-        let given = config.checked()?;
+        let mut given = config.checked()?;
+        given.addresses.get_or_insert_default();
         let (commands, orders) = mpsc::unbounded_channel();
         let (diagnosis, dialer) = (Diagnosis::new(given.endpoints.clone()), Dialer::of(&given));
         let side_links = given.side_links(u64::from_le_bytes(random()?));

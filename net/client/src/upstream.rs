@@ -18,6 +18,7 @@ use palisade_types::{Refusal, SessionId, SessionToken, ShardId, Ticket};
 use palisade_wire::Request;
 use tokio::sync::{mpsc, oneshot};
 
+pub use crate::addresses::AddressBook;
 use crate::clock;
 use crate::config::ClientConfig;
 pub use crate::credentials::Identity;
@@ -182,7 +183,10 @@ impl Upstream {
     }
 
     /// Waits for a connection, and returns the number of shards.
-    async fn greet(&self) -> Result<u32, Failure> {
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] if no node answers, or if the nodes refuse the identity.
+    pub async fn greet(&self) -> Result<u32, Failure> {
         let Action::Greeted { result, .. } = self.ask(ShardId(0), Work::Greet).await? else { unreachable!() };
         Ok(result.map_err(|failure| self.explain(ShardId(0), failure))?.shards)
     }

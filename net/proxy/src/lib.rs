@@ -12,6 +12,7 @@ mod config;
 mod echo;
 mod fields;
 mod handle;
+mod lookout;
 mod metrics;
 mod openapi;
 mod operation;

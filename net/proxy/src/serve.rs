@@ -22,7 +22,7 @@ use crate::config::{Config, StartError};
 use crate::precheck::Ingress;
 use crate::problem::Problem;
 use crate::shared::{CurrentTls, Shared};
-use crate::{router, routes};
+use crate::{lookout, router, routes};
 
 /// How often idle callers and identities are forgotten.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,7 +82,10 @@ impl Proxy {
     ///
     /// # Errors
     /// When the runtime does not take a socket, or a thread cannot be started.
-    pub async fn serve(self, stop: impl Future<Output = ()>) -> io::Result<()> {
+    pub async fn serve(mut self, stop: impl Future<Output = ()>) -> io::Result<()> {
+        // A node passes its own address book, and keeps that book current.
+        let needs_lookout = self.config.cluster.addresses.is_none();
+        self.config.cluster.addresses.get_or_insert_default();
         // All threads run until the last request has ended, because a request may use another thread's upstream.
         let (threads, _running) = Threads::start(self.config.threads, &self.setup)?;
         let shared = Shared::new(&self.config, &threads, self.tls, self.files.clone());
@@ -99,6 +102,9 @@ impl Proxy {
         let mut tasks = JoinSet::new();
         if let Some(files) = self.files {
             tasks.spawn(TlsSet::follow(files));
+        }
+        if needs_lookout {
+            tasks.spawn(lookout::run(Arc::clone(&shared.pool)));
         }
         tasks.spawn(sweep(Arc::clone(&shared)));
         shared.server.serve(ports, stop, END_WITHIN).await;

@@ -16,7 +16,7 @@ use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, Me
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
-pub const VERSION: u16 = 9;
+pub const VERSION: u16 = 10;
 /// The oldest version this build speaks.
 pub const VERSION_MIN: u16 = 1;
 /// From this version on a grant may carry a signature, and a node's status the identity of its cluster.
@@ -46,6 +46,8 @@ pub const VERSION_REJOIN: u16 = 10;
 pub const VERSION_REGISTERING: u16 = 9;
 /// From this version on nodes search and copy each other's history, and a host tells the state of its history.
 pub const VERSION_SHARED_HISTORY: u16 = 9;
+/// From this version on a list of members comes with its position in the log.
+pub const VERSION_MEMBERS_AT: u16 = 10;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 
@@ -96,6 +98,25 @@ pub struct Member {
     pub address: String,
 }
 
+/// The end of a node's log. Positions are ordered as Raft orders logs, so the position of an entry that was rolled back
+/// is lower than any position of the next leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogPosition {
+    pub term: Term,
+    pub index: LogIndex,
+}
+
+impl LogPosition {
+    pub(crate) fn encode(self, w: &mut Writer<'_>) {
+        w.u64(self.term.0);
+        w.u64(self.index.0);
+    }
+
+    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<LogPosition, DecodeError> {
+        Ok(LogPosition { term: Term(r.u64()?), index: LogIndex(r.u64()?) })
+    }
+}
+
 /// The answer to [`ClientHello`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerHello {
@@ -113,6 +134,9 @@ pub struct ServerHello {
     pub leader: Option<NodeId>,
     /// All nodes; at most [`LISTED_NODES_MAX`].
     pub members: Vec<Member>,
+    /// The position at which those are the members. `None` if the node's log does not have them yet, and before
+    /// [`VERSION_MEMBERS_AT`].
+    pub members_at: Option<LogPosition>,
     /// The longest frame this server takes, header included, in bytes.
     pub frame_bytes_max: u32,
     /// The most unanswered requests a connection may have; beyond them the server stops reading.
@@ -363,6 +387,9 @@ impl ServerHello {
             w.optional(self.identity.map(|identity| identity.0), Writer::u64);
             put_shard(&mut w, self.shard, self.shards);
         }
+        if self.version >= VERSION_MEMBERS_AT {
+            w.optional(self.members_at, |w, at| at.encode(w));
+        }
         open.finish(out);
     }
 
@@ -382,6 +409,8 @@ impl ServerHello {
             let term = Term(if version >= VERSION_STANDBYS { r.u64()? } else { 0 });
             let identity = if version >= VERSION_STANDBYS { opt_identity(&mut r)? } else { None };
             let shard = if version >= VERSION_SHARDS { shard(&mut r, shards)? } else { ShardId(0) };
+            let has_position = version >= VERSION_MEMBERS_AT && r.bool("presence")?;
+            let members_at = has_position.then(|| LogPosition::decode(&mut r)).transpose()?;
             Ok(ServerHello {
                 version,
                 node,
@@ -390,6 +419,7 @@ impl ServerHello {
                 shard,
                 leader,
                 members,
+                members_at,
                 frame_bytes_max,
                 inflight_max,
                 election_timeout_ms,

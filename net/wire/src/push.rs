@@ -14,8 +14,8 @@ use crate::once::{noted_grant, put_noted_grant, put_run, run};
 use crate::parts::{claim, fence, outcome, put_claim, put_fence, put_outcome};
 use crate::signed::{put_signature, signature};
 use crate::{
-    Group, Kind, Member, MessageError, VERSION_ACCESS, VERSION_MAX, VERSION_NOTES, VERSION_REGISTERING,
-    VERSION_SIGNED, VERSION_STANDBYS,
+    Group, Kind, LogPosition, Member, MessageError, VERSION_ACCESS, VERSION_MAX, VERSION_MEMBERS_AT,
+    VERSION_NOTES, VERSION_REGISTERING, VERSION_SIGNED, VERSION_STANDBYS,
 };
 
 /// Bytes of a push of events before the events.
@@ -100,6 +100,8 @@ pub enum Push {
     MembersChanged {
         /// All of them; at most [`crate::LISTED_NODES_MAX`].
         members: Vec<Member>,
+        /// See [`crate::ServerHello::members_at`].
+        at: Option<LogPosition>,
     },
     /// Something that a watch selects: changes, or rows of the present state.
     Events {
@@ -216,7 +218,12 @@ impl Push {
                 w.name(&conflict.other);
             }
             Push::Dismissed { retry_after_ms } => w.u32(*retry_after_ms),
-            Push::MembersChanged { members } => put_members(&mut w, members),
+            Push::MembersChanged { members, at } => {
+                put_members(&mut w, members);
+                if let Some(at) = at.filter(|_| version >= VERSION_MEMBERS_AT) {
+                    at.encode(&mut w);
+                }
+            }
             Push::Events { watch, present, coalesced, continued, upto, events } => {
                 w.u64(*watch);
                 let flag = |set: bool, bit: u8| if set { bit } else { 0 };
@@ -286,7 +293,10 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
             Push::Conflict(Box::new(ClaimConflict { session, ticket, key, resource, keys, other }))
         }
         Kind::PushDismissed => Push::Dismissed { retry_after_ms: r.u32()? },
-        Kind::PushMembersChanged => Push::MembersChanged { members: members(&mut r)? },
+        Kind::PushMembersChanged => Push::MembersChanged {
+            members: members(&mut r)?,
+            at: (r.remaining() > 0).then(|| LogPosition::decode(&mut r)).transpose()?,
+        },
         Kind::PushEvents => return events(r),
         Kind::PushProgress => Push::Progress { watch: r.u64()?, upto: LogIndex(r.u64()?) },
         Kind::PushWatchEnded => {

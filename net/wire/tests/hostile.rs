@@ -97,6 +97,9 @@ fn earlier_end(message: &Message, body: &[u8]) -> Option<usize> {
         Message::ClientHello(_, Some(Errand::Keep { .. } | Errand::Relay { .. })) => Some(body.len() - 5),
         Message::ClientHello(_, Some(_)) => Some(body.len() - 1),
         Message::Push(Push::LeaderChanged { .. }) => Some(4),
+        Message::Push(Push::MembersChanged { members, .. }) => {
+            Some(2 + members.iter().map(|member| 6 + member.address.len()).sum::<usize>())
+        }
         Message::HelloRefused(_, Some(_)) => Some(body.len() - 4),
         Message::Push(Push::Events { events, .. }) => {
             Some(body.len() - events.decode_with_actors().unwrap().pop()?.1?.trailer().len())
@@ -308,6 +311,7 @@ fn what_a_hello_carries_is_bounded() {
         shard: ShardId(0),
         leader: None,
         members: vec![Member { node: NodeId(1), address: "a".repeat(address) }; members],
+        members_at: None,
         frame_bytes_max: 1 << 20,
         inflight_max: 1_000,
         election_timeout_ms: 1_000,

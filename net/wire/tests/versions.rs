@@ -14,7 +14,7 @@ fn sample(name: &str) -> Message {
 
 #[test]
 fn what_version_1_knows_has_the_bytes_it_had() {
-    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 9, 9));
+    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 10, 10));
     let signature = Signature([9; 64]);
     for (name, message) in samples::up_to_version_4() {
         let Message::Reply(id, reply) = &message else { continue };
@@ -256,4 +256,10 @@ fn version_8_gets_a_history_without_details_a_plain_release_and_a_reason_that_it
     let mut health = Health::default();
     health.warn(Reason::Limit.because("near"));
     assert_eq!(palisade_wire::health_for(8, health).warning, Some(Reason::Degraded.because("near")));
+}
+
+#[test]
+fn a_client_before_version_10_gets_the_members_without_their_position() {
+    let bytes = sample("push members changed, with a position").encode_in(9);
+    assert_eq!(bytes, sample("push members changed").encode_in(4));
 }

@@ -4,6 +4,7 @@
 pub(crate) mod answers;
 pub(crate) mod bound;
 pub(crate) mod child;
+pub(crate) mod endpoints;
 pub(crate) mod hold;
 pub(crate) mod interrupt;
 pub(crate) mod launch;

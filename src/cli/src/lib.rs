@@ -70,7 +70,7 @@ fn explain(error: &clap::Error, mut arguments: impl Iterator<Item = OsString>) -
 }
 
 fn run(cli: Cli) -> Result<u8, Failure> {
-    let global = cli.global;
+    let mut global = cli.global;
     global.warnings.iter().for_each(|warning| output::warn(&global, warning));
     match cli.verb {
         // The server brings its own threads and its own log set-up.
@@ -97,6 +97,9 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                 .map_err(|e| Failure::new(exit::OS, format!("cannot start the runtime: {e}")))?;
             // Everything runs on this, the main thread: children of `dev` are bound to its life.
             let task = async {
+                if let Some(current) = exec::endpoints::of_wrapper(&global.endpoints, global.timeout).await {
+                    global.endpoints = current;
+                }
                 let end = match verb {
                     Verb::Demo => demo::run(&global).await,
                     Verb::Dev(args) => dev::run(&global, args).await,

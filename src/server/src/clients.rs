@@ -7,8 +7,9 @@ pub(crate) mod socket_cores;
 
 use std::sync::Arc;
 
+use palisade_client::upstream::AddressBook;
 use palisade_shard::admission_queue::AdmissionQueue;
-use palisade_shard::{Actions, Input};
+use palisade_shard::{Actions, Announcement, Input};
 use palisade_types::reply::{Difference, LinkStatus};
 use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
 use palisade_wire::{Push, Query, Request, ServerHello};
@@ -27,6 +28,9 @@ pub(crate) struct Clients {
     queue: AdmissionQueue,
     /// What a client is greeted with, but for its version and the leader.
     hello: ServerHello,
+    announcement: Announcement,
+    /// Tells the HTTP threads of the members, even while those threads have no connection.
+    addresses: AddressBook,
     cluster_name: Name,
     /// The clients in this slot and behind it are still to be told of the members.
     telling_members: Option<usize>,
@@ -49,14 +53,18 @@ impl Clients {
         cores: SocketCores,
         max: usize,
         hello: ServerHello,
+        announcement: Announcement,
+        addresses: AddressBook,
         cluster_name: Name,
         metrics: Arc<Metrics>,
     ) -> Clients {
         let queue = AdmissionQueue::new(hello.node, max);
-        Clients {
+        let mut clients = Clients {
             cores,
             queue,
             hello,
+            announcement,
+            addresses,
             cluster_name,
             telling_members: None,
             rights: None,
@@ -65,7 +73,9 @@ impl Clients {
             differences: Vec::new(),
             settings: String::new(),
             metrics,
-        }
+        };
+        clients.update_hello();
+        clients
     }
 
     /// Hands the group what the sockets of any core report, and empties `news`.

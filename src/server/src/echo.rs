@@ -56,6 +56,7 @@ impl Echo {
                 shard: ShardId(0),
                 leader: Some(node),
                 members: vec![Member { node, address: address.to_string() }],
+                members_at: None,
                 frame_bytes_max: FRAME_BYTES_MAX as u32,
                 inflight_max: LIMITS.in_flight as u32,
                 election_timeout_ms: 1_000,

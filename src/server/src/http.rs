@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
+use palisade_client::upstream::AddressBook;
 use palisade_client::{ClientConfig, Credentials};
 use palisade_datadir::config::{self, ConfigError, HttpAddress, NodeConfig, TlsMode};
 use palisade_proxy::{Address, Config, CurrentTls, Proxy, StartError};
@@ -23,6 +24,7 @@ pub(crate) fn bind(
     all: &NodeConfig,
     guard: &Arc<Guard>,
     cluster: ClusterId,
+    addresses: AddressBook,
     files: usize,
     threads: usize,
 ) -> Result<Proxy, ServeError> {
@@ -33,6 +35,7 @@ pub(crate) fn bind(
     };
     let mut config = Config::new(ClientConfig::new(all.base.peers.values().chain(&all.http_endpoints)));
     config.cluster.cluster = Some(cluster);
+    config.cluster.addresses = Some(addresses);
     let mut plain = config.cluster.clone();
     // The addresses in `peers` may all be of the past. A certificate would not name this one.
     plain.endpoints.push(reachable(all.base.listen).to_string());

@@ -9,6 +9,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 
+use palisade_client::upstream::AddressBook;
 use palisade_datadir::config::{Config, NodeConfig};
 use palisade_datadir::damage;
 use palisade_datadir::directory::{self, DirectoryError};
@@ -16,7 +17,7 @@ use palisade_datadir::format::read_random;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
-use palisade_shard::{Machine, StateLoader, version_needed};
+use palisade_shard::{Announcement, Machine, StateLoader, version_needed};
 use palisade_types::{Block, NodeId, ShardId, Term, Time};
 use palisade_wal::{Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
@@ -94,6 +95,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let dealt = startup.cores.deal(identity.node, shards.iter().map(|own| own.shard), identity.shards);
     dealt.map_err(|error| ServeError::Host { what: "cannot create an eventfd", error })?;
     let (mut shares, founders) = (Vec::new(), Founders::default());
+    let addresses = AddressBook::default();
     for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {
         let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
         // A damaged copy of its identity is mended here.
@@ -104,20 +106,30 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
         if !met.is_empty() {
             founders.get_or_init(|| met);
         }
-        let founders = Arc::clone(&founders);
+        let (founders, addresses) = (Arc::clone(&founders), addresses.clone());
         guard.set_rights(shard.shard, Rights { document: None, is_joining: !identity.is_founder() });
         let signing_key =
             config.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir, path)).transpose()?;
         let listener = listen(config.base.listen)?;
         shares.push((
-            Share { shard, config, signing_key, founders, room, listener, view, plan: plan.clone() },
+            Share {
+                shard,
+                config,
+                signing_key,
+                founders,
+                addresses,
+                room,
+                listener,
+                view,
+                plan: plan.clone(),
+            },
             lock,
         ));
     }
     // Whoever looks after this process learns at once that it lives, however long the log is.
     startup.administer(config.listen)?;
     let proxy = (for_http > 0)
-        .then(|| http::bind(dir, &all, &guard, identity.cluster, for_http, http_cpus.len()))
+        .then(|| http::bind(dir, &all, &guard, identity.cluster, addresses, for_http, http_cpus.len()))
         .transpose()?;
     // The other nodes serve its callers while this one reads its log.
     let http = proxy.map(|proxy| http::Serving::start(proxy, http_cpus)).transpose()?;
@@ -133,6 +145,8 @@ pub(crate) struct Share {
     pub(crate) config: NodeConfig,
     pub(crate) signing_key: Option<SigningKey>,
     pub(crate) founders: Founders,
+    /// Where the HTTP threads look for the members.
+    pub(crate) addresses: AddressBook,
     pub(crate) room: Room,
     pub(crate) listener: TcpListener,
     pub(crate) view: CoreView,
@@ -149,6 +163,7 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         config,
         signing_key,
         founders,
+        addresses,
         room,
         listener,
         view,
@@ -198,7 +213,9 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     view.socket_heartbeats.get_or_init(|| socket_cores.heartbeats());
 
     let CoreView { inbox, heartbeat, metrics, pending, .. } = view.clone();
-    let hello = hello(config, &identity, id);
+    let cluster_id = members.is_formed().then(|| members.cluster_identity());
+    let hello = ServerHello { identity: cluster_id, ..hello(config, &identity, id) };
+    let announcement = Announcement::at_start(&shard, hello.members.clone(), &recovered, state.as_ref());
     let cluster = Cluster::new(
         members,
         hello.members.clone(),
@@ -208,8 +225,15 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
         Arc::clone(&inbox),
         Arc::clone(&metrics),
     );
-    let mut clients =
-        Clients::new(socket_cores, room.clients, hello, identity.cluster_name.clone(), Arc::clone(&metrics));
+    let mut clients = Clients::new(
+        socket_cores,
+        room.clients,
+        hello,
+        announcement,
+        addresses,
+        identity.cluster_name.clone(),
+        Arc::clone(&metrics),
+    );
     clients.settings.clone_from(portable);
     let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
     let group = Group::new(id, parts, disk, history, identity, dir);
@@ -249,7 +273,7 @@ fn open_sockets(
     Ok(sockets)
 }
 
-/// What clients are told of this node.
+/// The hello for clients, as far as the configuration determines it.
 fn hello(config: &Config, identity: &Identity, shard: ShardId) -> ServerHello {
     let member = |(node, address): (&NodeId, &String)| Member { node: *node, address: address.clone() };
     ServerHello {
@@ -260,6 +284,7 @@ fn hello(config: &Config, identity: &Identity, shard: ShardId) -> ServerHello {
         shard,
         leader: None,
         members: config.peers.iter().map(member).collect(),
+        members_at: None,
         frame_bytes_max: FRAME_BYTES_MAX as u32,
         inflight_max: u32::try_from(config.inflight_max).unwrap_or(u32::MAX),
         election_timeout_ms: u32::try_from(config.election_min.as_millis()).unwrap_or(u32::MAX),

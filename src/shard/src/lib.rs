@@ -28,6 +28,7 @@ extern crate std;
 
 mod action;
 pub mod admission_queue;
+mod announcement;
 mod apply;
 mod config;
 mod counters;
@@ -55,6 +56,7 @@ mod turn;
 mod watch;
 
 pub use action::{Actions, Note, Passed, Stage, Stop};
+pub use announcement::Announcement;
 pub use config::{Founding, ShardConfig};
 pub use counters::Counters;
 pub use formation::{Formation, PeerDecision, Stranger};

@@ -302,6 +302,10 @@ mutants! {
     /// A node that is full takes nobody in a visitor's place.
     A4: VisitorsKeepPlaces = 117,
 
+    // Clients that follow the members.
+    /// A starting node announces the peers of its configuration, and a client takes any list of members.
+    FM1: OlderMembersTaken = 240,
+
     // Several shards.
     /// A session's deadline is the latest of its parts'.
     SH1: DeadlineOfLatestPart = 180,

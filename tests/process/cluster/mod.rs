@@ -1,6 +1,7 @@
 //! Members, leaders, failovers and upgrades.
 
 mod cut_from_leader;
+mod following;
 pub(crate) mod forming;
 pub(crate) mod kill;
 mod limits;

@@ -329,6 +329,7 @@ impl World {
             shard: ShardId(0),
             leader,
             members,
+            members_at: None,
             frame_bytes_max: palisade_wire::FRAME_BYTES_MAX as u32,
             inflight_max: 1_000,
             election_timeout_ms: self.options.raft.election_min.as_millis() as u32,

@@ -11,7 +11,8 @@ use palisade_types::{ClusterId, ClusterIdentity, Refusal, SHARDS_MAX, ShardId, s
 use palisade_wire::Member;
 
 use super::endpoints::Endpoints;
-use crate::config::{CoreConfig, Layout, NoEndpoints};
+use super::members::{Learned, Sender};
+use crate::config::{CoreConfig, Layout, NoEndpoints, members_at};
 
 /// Which shards a channel uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub(crate) struct Cluster {
     count: Option<u32>,
     /// The cluster ID in the last hello. A node shows none before its cluster is formed.
     pub(crate) identity: Option<ClusterIdentity>,
+    /// See [`crate::Driven::learned_version`].
+    pub(crate) learned_version: u64,
 }
 
 impl Cluster {
@@ -38,7 +41,7 @@ impl Cluster {
             return Err(NoEndpoints);
         }
         let endpoints = BTreeMap::from([(config.shard, Box::new(Endpoints::new(&config)))]);
-        Ok(Cluster { config, scope, endpoints, count: None, identity: None })
+        Ok(Cluster { config, scope, endpoints, count: None, identity: None, learned_version: 0 })
     }
 
     /// The shard that listens at the configured endpoints. Work waits there until the layout is known.
@@ -80,7 +83,7 @@ impl Cluster {
     }
 
     pub(crate) fn members(&self, shard: ShardId) -> &[Member] {
-        self.endpoints.get(&shard).map_or(&[], |endpoints| &endpoints.members)
+        self.endpoints.get(&shard).map_or(&[], |endpoints| &endpoints.list.members)
     }
 
     /// Whether a node of this shard lives, although it does not let the client in.
@@ -111,34 +114,80 @@ impl Cluster {
         if !self.endpoints.contains_key(&shard) {
             self.endpoints.insert(shard, Box::new(Endpoints::new(&self.config_of(shard))));
             self.spread();
+            if let Some(newest) = self.newest() {
+                self.hint(newest, |other| other == shard);
+            }
         }
         self.endpoints.get_mut(&shard).expect("it has just been inserted")
     }
 
-    /// Takes the layout from a hello in this shard, if that is the first. Returns whether it is.
+    /// Takes the layout from a hello in this shard, if that is the first. Returns whether it is. Also passes a new list of
+    /// members on to the other shards.
     pub(super) fn learn(&mut self, shard: ShardId) -> bool {
-        if self.is_known() {
-            return false;
+        let was_known = self.is_known();
+        if !was_known {
+            self.count = self.endpoints(shard).shards;
+            self.spread();
         }
-        self.count = self.endpoints(shard).shards;
-        self.spread();
-        self.is_known()
+        if self.endpoints.get_mut(&shard).is_some_and(|it| ::core::mem::take(&mut it.has_news)) {
+            self.learned_version += 1;
+            self.hint(shard, |other| other != shard);
+        }
+        self.is_known() && !was_known
+    }
+
+    pub(crate) fn learned(&self) -> Learned {
+        let heard = self.endpoints.iter().filter(|(_, it)| it.list.cluster.is_some());
+        Learned {
+            lists: heard.map(|(shard, it)| (*shard, it.list.clone())).collect(),
+            reach: self.endpoints.values().map(|it| it.reach).max().unwrap_or_default(),
+        }
+    }
+
+    /// Takes only addresses. Which cluster this channel uses is still decided by its first hello.
+    pub(crate) fn take_learned(&mut self, learned: &Learned) {
+        let own = self.id();
+        for (&shard, list) in learned.lists.iter().filter(|(_, list)| own.is_none() || own == list.cluster) {
+            let endpoints = self.endpoints(shard);
+            endpoints.reach = endpoints.reach.max(learned.reach);
+            endpoints.merge(list.clone(), Sender::Informed);
+        }
+        if let Some(newest) = self.newest() {
+            self.hint(newest, |other| other != newest);
+        }
+    }
+
+    /// The shard whose list has the most recently added node.
+    fn newest(&self) -> Option<ShardId> {
+        let heard = self.endpoints.iter().filter(|(_, it)| it.list.cluster.is_some());
+        heard.max_by_key(|(_, it)| it.list.highest).map(|(shard, _)| *shard)
+    }
+
+    /// Lets other shards be sought at the members of this shard.
+    fn hint(&mut self, from: ShardId, is_meant: impl Fn(ShardId) -> bool) {
+        let Some(source) = self.endpoints.get(&from).filter(|_| self.config.takes_hints) else { return };
+        let (members, reach) = (source.list.members.clone(), source.reach);
+        for (&shard, endpoints) in self.endpoints.iter_mut().filter(|(shard, _)| is_meant(**shard)) {
+            endpoints.reach = endpoints.reach.max(reach);
+            endpoints.hint(members_at(&members, from, shard));
+        }
     }
 
     /// Takes a layout as if a hello in the home shard had told it.
     pub(super) fn adopt(&mut self, layout: &Layout) {
         let home = self.endpoints(self.home());
-        (home.cluster, home.shards) = (Some(layout.cluster), Some(layout.shards));
-        home.set_members(layout.members.clone());
+        home.pin(layout.cluster);
+        home.shards = Some(layout.shards);
+        home.hint(layout.members.clone());
     }
 
     /// The shards that have had no hello take only the known cluster, and are also sought at its members.
     fn spread(&mut self) {
         let Some(layout) = self.layout() else { return };
         for (shard, endpoints) in self.endpoints.iter_mut().filter(|(_, it)| it.shards.is_none()) {
-            endpoints.cluster = Some(layout.cluster);
+            endpoints.pin(layout.cluster);
             if self.config.takes_hints {
-                endpoints.set_members(self.config.for_shard(*shard, &layout).hints);
+                endpoints.hint(members_at(&layout.members, self.config.shard, *shard));
             }
         }
     }

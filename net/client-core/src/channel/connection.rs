@@ -12,11 +12,12 @@ use ::core::time::Duration;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
-use palisade_types::{NodeId, RequestId, Rng, Term, Time};
-use palisade_wire::{Errand, Request, ServerHello};
+use palisade_types::{Mutant, Mutants, NodeId, RequestId, Rng, Term, Time};
+use palisade_wire::{Errand, LogPosition, Member, Request, ServerHello};
 
 use crate::channel::endpoints::Endpoints;
 use crate::channel::link::{Arrival, Link, Peer, Stage};
+use crate::channel::members::{MemberList, Sender};
 use crate::config::{CoreConfig, SideLinks};
 use crate::io::{LinkError, LinkId, LinkRole};
 use crate::timeouts::{Wait, timeout};
@@ -94,6 +95,7 @@ pub(crate) enum Change<T> {
 pub(crate) struct Connection<T> {
     config: CoreConfig,
     rng: Rng,
+    pub(super) mutants: Mutants,
     link: Option<Link<T>>,
     /// Where the main link leads, or else the next one will.
     address: String,
@@ -117,6 +119,7 @@ impl<T> Connection<T> {
         Connection {
             config,
             rng,
+            mutants: Mutants::NONE,
             link: None,
             address,
             search: Search::new(now),
@@ -253,11 +256,36 @@ impl<T> Connection<T> {
         let link = self.link.as_mut().ok_or(LinkError::Closed)?;
         let peer = link.greeted(&hello, (endpoints.cluster, &self.config), self.term)?;
         endpoints.record_hello(&self.address, &hello);
-        self.set_members(hello.members, endpoints);
+        let id = link.id;
+        self.hear_members(id, hello.members, hello.members_at, endpoints);
         self.note_leader(peer.leader, false, endpoints);
         self.joined(peer);
         self.say_if_relayed();
         Ok(peer)
+    }
+
+    /// The node of a link has listed the members, in its hello or in a push.
+    pub(super) fn hear_members(
+        &mut self,
+        id: LinkId,
+        members: Vec<Member>,
+        at: Option<LogPosition>,
+        endpoints: &mut Endpoints,
+    ) {
+        let Some(link) = self.link.iter_mut().chain(self.sides.links()).find(|link| link.id == id) else {
+            return;
+        };
+        let sender = match link.peer() {
+            Some(peer) if peer.leads() => Sender::Leader(peer.term),
+            Some(Peer { leader: Some(_), .. }) => Sender::Informed,
+            _ => Sender::Leaderless,
+        };
+        if self.mutants.has(Mutant::OlderMembersTaken) {
+            endpoints.list = MemberList::default();
+        }
+        let list = MemberList::new(endpoints.cluster, link.identity, members, at);
+        endpoints.has_news |= endpoints.merge(list, sender);
+        self.sides.look_again();
     }
 
     /// Whether the node has greeted, and takes another request.

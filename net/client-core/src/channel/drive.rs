@@ -112,6 +112,8 @@ pub(crate) fn handle(owner: &mut impl Owner, now: Time, input: Input<'_>) {
         }
     };
     if let Err(error) = result {
+        // A list of members may have come before the error.
+        learn(owner, id);
         leave(owner, id, error);
     }
 }
@@ -264,7 +266,9 @@ fn receive<O: Owner>(owner: &mut O, id: ConnectionId, link: LinkId, bytes: &[u8]
                     leader_changed(owner, id, before)?;
                 }
             }
-            Arrival::Push(Push::MembersChanged { members }, _) => connection.set_members(members, endpoints),
+            Arrival::Push(Push::MembersChanged { members, at }, _) => {
+                connection.hear_members(link, members, at, endpoints)
+            }
             Arrival::Unwanted => {}
             Arrival::Reply(
                 request,

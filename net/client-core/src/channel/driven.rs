@@ -39,6 +39,15 @@ macro_rules! driven {
         impl $crate::Driven for $type {
             type Event = $event;
             driven!(@methods [$($field)?]);
+            fn learned(&self) -> $crate::Learned {
+                self$(.$field)?.channel().cluster.learned()
+            }
+            fn learned_version(&self) -> u64 {
+                self$(.$field)?.channel().cluster.learned_version
+            }
+            fn learn(&mut self, learned: &$crate::Learned) {
+                self$(.$field)?.channel_mut().cluster.take_learned(learned);
+            }
             fn poll(&mut self, now: Time) -> Option<$crate::Output<$event>> {
                 drive::poll(&mut (*self)$(.$field)?, now)
             }

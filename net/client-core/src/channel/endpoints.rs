@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use palisade_types::{ClusterId, ClusterIdentity, NodeId, Time};
 use palisade_wire::{Member, ServerHello};
 
+use super::members::{MemberList, Reach, Sender};
 use crate::config::{CoreConfig, Layout};
 use crate::io::LinkId;
 
@@ -77,7 +78,9 @@ impl Endpoint {
 pub(crate) struct Endpoints {
     /// The given ones, then the announced ones. Never empty, and no address is in it twice.
     all: Vec<Endpoint>,
-    pub(crate) members: Vec<Member>,
+    pub(crate) list: MemberList,
+    /// A node has changed `list` or `reach`, and the other shards have not been told.
+    pub(crate) has_news: bool,
     pub(crate) cluster: Option<ClusterId>,
     /// As in the last hello.
     pub(crate) identity: Option<ClusterIdentity>,
@@ -87,8 +90,7 @@ pub(crate) struct Endpoints {
     pub(crate) election: Duration,
     /// The addresses whose nodes refused the last hello.
     pub(crate) refusing: BTreeSet<String>,
-    /// An address that was only announced has answered.
-    is_proven: bool,
+    pub(crate) reach: Reach,
     links: u64,
 }
 
@@ -96,22 +98,23 @@ impl Endpoints {
     pub(crate) fn new(config: &CoreConfig) -> Endpoints {
         let mut endpoints = Endpoints {
             all: Vec::new(),
-            members: Vec::new(),
+            list: MemberList::default(),
+            has_news: false,
             cluster: config.cluster,
             identity: None,
             shards: None,
             election: Duration::from_secs(1),
             refusing: BTreeSet::new(),
-            is_proven: false,
+            reach: Reach::Unproven,
             links: config.first_number(),
         };
         config.endpoints.iter().for_each(|address| endpoints.add(address, true));
-        endpoints.set_members(config.hints.clone());
+        endpoints.hint(config.hints.clone());
         endpoints
     }
 
     pub(crate) fn layout(&self) -> Option<Layout> {
-        Some(Layout { cluster: self.cluster?, shards: self.shards?, members: self.members.clone() })
+        Some(Layout { cluster: self.cluster?, shards: self.shards?, members: self.list.members.clone() })
     }
 
     fn add(&mut self, address: &str, is_given: bool) {
@@ -138,15 +141,39 @@ impl Endpoints {
     }
 
     fn is_alias(&self, endpoint: &Endpoint) -> bool {
-        self.members.iter().all(|member| member.address != endpoint.address)
+        self.list.all().all(|member| member.address != endpoint.address)
+    }
+
+    fn is_listed(&self, endpoint: &Endpoint) -> bool {
+        self.list.members.iter().any(|member| member.address == endpoint.address)
+    }
+
+    /// Whether an address probably leads to no member: it is a spare, or the given address of a node that has left.
+    fn is_outdated(&self, endpoint: &Endpoint) -> bool {
+        self.list.cluster.is_some()
+            && (!endpoint.is_given || self.reach == Reach::Direct)
+            && !self.is_listed(endpoint)
+            && !matches!(endpoint.greeter, Greeter::One(node) if self.is_member(node))
+    }
+
+    /// A better address than one that was chosen without the present list of members.
+    pub(crate) fn instead_of(&self, now: Time, address: &str) -> Option<&Endpoint> {
+        let is_outdated = self.get(address).is_none_or(|e| self.is_outdated(e) && self.prefers_members());
+        is_outdated.then(|| self.best(now, None, address))?.filter(|best| !self.is_outdated(best))
+    }
+
+    /// Outdated addresses get their turn once the members have had theirs, because the list may be the older one.
+    fn prefers_members(&self) -> bool {
+        let failures = || self.all.iter().filter(|e| self.is_listed(e)).map(|e| e.failures);
+        failures().min() == Some(0) && failures().max() < Some(FALLBACK_AFTER)
     }
 
     pub(crate) fn is_unproven(&self, endpoint: &Endpoint) -> bool {
-        !endpoint.is_given && !self.is_proven && self.all.iter().any(|e| self.is_alias(e))
+        !endpoint.is_given && self.reach == Reach::Unproven && self.all.iter().any(|e| self.is_alias(e))
     }
 
     fn announced(&self, node: NodeId) -> Option<&Endpoint> {
-        self.get(&self.members.iter().find(|member| member.node == node)?.address)
+        self.get(&self.list.all().find(|member| member.node == node)?.address)
     }
 
     /// The usual route to a node: the given address at which it has greeted, or else its own.
@@ -155,7 +182,7 @@ impl Endpoints {
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
-        self.members.iter().any(|member| member.node == node)
+        self.list.has(node)
     }
 
     /// The node that an address leads to, if that is known.
@@ -163,7 +190,7 @@ impl Endpoints {
         match self.get(address)?.greeter {
             Greeter::One(node) => Some(node),
             Greeter::Several => None,
-            Greeter::Nobody => self.members.iter().find(|m| m.address == address).map(|member| member.node),
+            Greeter::Nobody => self.list.all().find(|m| m.address == address).map(|member| member.node),
         }
     }
 
@@ -174,7 +201,7 @@ impl Endpoints {
                 self.is_member(node) && self.route(node).is_some_and(|usual| usual.address == e.address)
             })
         };
-        self.all.iter().filter(is_route).map(|e| e.address.clone()).collect()
+        self.all.iter().filter(|e| !self.is_outdated(e)).filter(is_route).map(|e| e.address.clone()).collect()
     }
 
     /// Whether a new link to this address may be the only way to this leader: it may be a load balancer.
@@ -205,7 +232,7 @@ impl Endpoints {
 
     /// Whether to seek a node at another address than its usual one.
     fn is_fallback(&self, endpoint: &Endpoint, node: NodeId, usual: &Endpoint) -> bool {
-        let is_own = self.announced(node).is_some_and(|own| own.address == endpoint.address);
+        let is_own = self.list.all().any(|own| own.node == node && own.address == endpoint.address);
         usual.failures >= FALLBACK_AFTER
             && match endpoint.greeter {
                 Greeter::One(other) => other == node,
@@ -218,12 +245,14 @@ impl Endpoints {
     pub(crate) fn best(&self, now: Time, node: Option<NodeId>, last: &str) -> Option<&Endpoint> {
         let has_answering =
             self.all.iter().any(|e| e.is_given && matches!(e.health, Health::Fine | Health::Full));
+        let prefers_members = self.prefers_members();
         // Whether it is a last resort, when it can be dialed, and how far it is from the first choice.
         let rank = |e: &Endpoint| {
             let ready = e.not_before.max(now);
             let Some(node) = node else {
                 let is_unproven = self.is_unproven(e);
-                return Some((is_unproven && has_answering, ready, u32::from(is_unproven)));
+                let is_unlikely = is_unproven || prefers_members && self.is_outdated(e);
+                return Some((is_unproven && has_answering, ready, u32::from(is_unlikely)));
             };
             match self.route(node)? {
                 usual if usual.address == e.address => Some((false, ready, 0)),
@@ -250,13 +279,43 @@ impl Endpoints {
             Greeter::One(before) if before == hello.node => Greeter::One(before),
             Greeter::One(_) | Greeter::Several => Greeter::Several,
         };
-        self.is_proven |= !endpoint.is_given;
+        if !endpoint.is_given && self.reach == Reach::Unproven {
+            (self.reach, self.has_news) = (Reach::Proven, true);
+        }
     }
 
-    pub(crate) fn set_members(&mut self, members: Vec<Member>) {
-        self.all.retain(|e| e.is_given || members.iter().any(|member| member.address == e.address));
-        members.iter().for_each(|member| self.add(&member.address, false));
-        self.members = members;
+    /// Takes a list of members if it is newer. Returns whether anything but the list's position has changed.
+    pub(crate) fn merge(&mut self, list: MemberList, sender: Sender) -> bool {
+        let known =
+            |it: &Endpoints| (it.list.cluster, it.list.members.clone(), it.list.spares.clone(), it.reach);
+        let before = known(self);
+        self.list.merge(list, sender);
+        self.follow_list();
+        if self.all.iter().all(|e| !e.is_given || self.is_listed(e)) {
+            self.reach = Reach::Direct;
+        }
+        known(self) != before
+    }
+
+    /// See [`MemberList::hint`].
+    pub(crate) fn hint(&mut self, hints: Vec<Member>) {
+        self.list.hint(hints);
+        self.follow_list();
+    }
+
+    /// Accepts only this cluster from now on.
+    pub(crate) fn pin(&mut self, cluster: ClusterId) {
+        self.cluster = Some(cluster);
+        if self.list.cluster.is_some_and(|other| other != cluster) {
+            self.list = MemberList::default();
+        }
+    }
+
+    fn follow_list(&mut self) {
+        let list = ::core::mem::take(&mut self.list);
+        self.all.retain(|e| e.is_given || list.all().any(|member| member.address == e.address));
+        list.all().for_each(|member| self.add(&member.address, false));
+        self.list = list;
     }
 
     /// A connection has ended. With `relay_at`, its node was not reached.
@@ -302,15 +361,15 @@ impl Endpoints {
         let no_other_answers = self.all.iter().all(|e| is_foreign(e) || !e.is_given && e.failures > 0);
         let count =
             |of: &dyn Fn(&Endpoint) -> bool| self.all.iter().filter(|e| is_foreign(e) && of(e)).count();
-        let foreign = count(&|e| !self.is_alias(e)).max(count(&|e| e.is_given && no_other_answers));
+        let foreign = count(&|e| self.is_listed(e)).max(count(&|e| e.is_given && no_other_answers));
         // Of a cluster that was never met there is nothing to lose.
-        !self.members.is_empty() && foreign > self.members.len() / 2
+        !self.list.members.is_empty() && foreign > self.list.members.len() / 2
     }
 
     /// Whichever cluster answers next is ours.
     pub(crate) fn forget_cluster(&mut self) {
         (self.cluster, self.identity, self.shards) = (None, None, None);
-        self.members.clear();
+        (self.list, self.reach) = (MemberList::default(), self.reach.min(Reach::Proven));
         self.all.iter_mut().for_each(|e| *e = Endpoint::new(&e.address, e.is_given));
     }
 }

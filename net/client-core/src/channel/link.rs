@@ -4,11 +4,13 @@ use ::core::time::Duration;
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use palisade_types::{ClusterId, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time};
+use palisade_types::{
+    ClusterId, ClusterIdentity, ClusterVersion, NodeId, Refusal, Reply, RequestId, Signature, Term, Time,
+};
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
     RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MIN,
-    VERSION_NOTES, VERSION_RELAYS, VERSION_STANDBYS, decode_reply, signature_of,
+    VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS, VERSION_STANDBYS, decode_reply, signature_of,
 };
 
 use crate::config::CoreConfig;
@@ -135,6 +137,7 @@ fn cluster_version_of(protocol: u16) -> ClusterVersion {
         VERSION_ACCESS => ClusterVersion::ACCESS,
         VERSION_STANDBYS => ClusterVersion::LIMITS,
         VERSION_RELAYS => ClusterVersion::WRITES,
+        VERSION_REGISTERING => ClusterVersion::REGISTERING,
         _ => ClusterVersion::NEWEST,
     }
 }
@@ -150,6 +153,8 @@ pub(crate) enum Stage {
 pub(crate) struct Link<T> {
     pub(crate) id: LinkId,
     pub(crate) stage: Stage,
+    /// The cluster ID in the hello.
+    pub(crate) identity: Option<ClusterIdentity>,
     /// Present if it leads through a follower.
     pub(crate) relay: Option<Relay>,
     /// By when the stage must be over, or what the owner of the connection expects must have come.
@@ -190,6 +195,7 @@ impl<T> Link<T> {
         Link {
             id,
             stage: Stage::Dialing,
+            identity: None,
             relay: None,
             due,
             heard: now,
@@ -252,7 +258,7 @@ impl<T> Link<T> {
         let term = if version >= VERSION_STANDBYS { hello.term } else { newest };
         let inflight_max = (hello.inflight_max as usize).max(1);
         let peer = Peer { node, version, leader, term, registers: false, inflight_max };
-        (self.stage, self.due) = (Stage::Up(peer), Time::FAR);
+        (self.stage, self.due, self.identity) = (Stage::Up(peer), Time::FAR, hello.identity);
         Ok(peer)
     }
 

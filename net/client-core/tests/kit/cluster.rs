@@ -10,8 +10,8 @@ use palisade_client_core::{
 };
 use palisade_types::{ClusterIdentity, LogIndex, NodeId, Refusal, Reply, RequestId, ShardId, Term, Time};
 use palisade_wire::{
-    ClientHello, Errand, Frames, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
-    VERSION_MAX, encode_reply,
+    ClientHello, Errand, Frames, HelloRefused, Kind, LogPosition, Member, Push, RefusedReason, Request,
+    ServerHello, VERSION_MAX, encode_reply,
 };
 
 use super::server::Server;
@@ -96,6 +96,13 @@ pub(crate) struct Node {
     pub(crate) leader: Option<u32>,
 }
 
+#[derive(Clone, Default)]
+pub(crate) struct List {
+    pub(crate) members: Vec<Member>,
+    pub(crate) at: Option<LogPosition>,
+    pub(crate) identity: Option<ClusterIdentity>,
+}
+
 pub(crate) struct Conn {
     pub(crate) node: u32,
     pub(crate) is_standby: bool,
@@ -108,6 +115,8 @@ pub(crate) struct Cluster<C: Client> {
     pub(crate) client: C,
     pub(crate) now: Time,
     pub(crate) nodes: BTreeMap<u32, Node>,
+    /// What these nodes announce, in place of all nodes.
+    pub(crate) lists: BTreeMap<u32, List>,
     pub(crate) conns: BTreeMap<LinkId, Conn>,
     pub(crate) server: Server,
     pub(crate) told: Vec<C::Action>,
@@ -125,6 +134,7 @@ impl<C: Client> Cluster<C> {
             client,
             now: START,
             nodes: (1..=3).map(|id| (id, node())).collect(),
+            lists: BTreeMap::new(),
             conns: BTreeMap::new(),
             server: Server::default(),
             told: Vec::new(),
@@ -195,7 +205,16 @@ impl<C: Client> Cluster<C> {
         let (members, conn) = (self.members(), self.conns.get_mut(&link).unwrap());
         let Node { state, version, term, leader } = self.nodes[&conn.node];
         conn.is_greeted = true;
-        let hello = ServerHello { version, term: Term(term), members, ..World::hello(conn.node, leader) };
+        let List { members, at: members_at, identity } =
+            self.lists.get(&conn.node).cloned().unwrap_or(List { members, ..List::default() });
+        let hello = ServerHello {
+            version,
+            term: Term(term),
+            members,
+            members_at,
+            identity,
+            ..World::hello(conn.node, leader)
+        };
         match state {
             State::Distrusted => self.close(link),
             State::Crowded if conn.is_standby => {

@@ -234,6 +234,7 @@ impl World {
             shard: ShardId(0),
             leader: leader.map(NodeId),
             members: (1..=3).map(|n| Member { node: NodeId(n), address: endpoint(n) }).collect(),
+            members_at: None,
             frame_bytes_max: 1 << 20,
             inflight_max: 1000,
             election_timeout_ms: 1000,

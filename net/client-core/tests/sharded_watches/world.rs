@@ -373,6 +373,7 @@ fn hello(cluster: u64, shards: u32, link: &Link) -> ServerHello {
         shard: ShardId(link.shard as u32),
         leader: Some(NodeId(1)),
         members: (1..=3).map(|n| Member { node: NodeId(n), address: address(n, link.shard) }).collect(),
+        members_at: None,
         frame_bytes_max: 1 << 20,
         inflight_max: 64,
         election_timeout_ms: 1_000,

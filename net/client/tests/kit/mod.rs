@@ -154,6 +154,7 @@ pub(crate) fn hello(address: &str) -> ServerHello {
         shard: ShardId(0),
         leader: Some(NodeId(1)),
         members: vec![Member { node: NodeId(1), address: address.to_owned() }],
+        members_at: None,
         frame_bytes_max: 1 << 20,
         inflight_max: 64,
         election_timeout_ms: 1_000,

@@ -36,6 +36,7 @@ pub(super) fn hellos() -> Vec<(String, Message)> {
                     Member { node: NodeId(1), address: "127.0.0.1:7401".to_string() },
                     Member { node: NodeId(2), address: "[::1]:7402".to_string() },
                 ],
+                members_at: None,
                 frame_bytes_max: 1 << 20,
                 inflight_max: 4096,
                 election_timeout_ms: 1000,

@@ -13,6 +13,7 @@ mod members;
 pub(crate) mod notes;
 mod parts;
 mod pools;
+mod positions;
 mod record;
 mod resources;
 mod search;
@@ -150,7 +151,12 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [up_to_version_4(), notes::all(), access::all(), version_7(), version_8(), version_9()].concat()
+    [up_to_version_4(), notes::all(), access::all(), version_7(), version_8(), version_9(), version_10()]
+        .concat()
+}
+
+pub(crate) fn version_10() -> Vec<(String, Message)> {
+    [positions::all()].concat()
 }
 
 pub(crate) fn version_9() -> Vec<(String, Message)> {
@@ -554,7 +560,7 @@ fn pushes() -> Vec<(&'static str, Push)> {
         ("session ended", Push::SessionEnded { session, cause: Cause::Expired { silent_ms: 31_000 } }),
         ("leader changed", Push::LeaderChanged { leader: Some(NodeId(2)), term: Term(0) }),
         ("leader changed, none known", Push::LeaderChanged { leader: None, term: Term(0) }),
-        ("members changed", Push::MembersChanged { members: members::members() }),
+        ("members changed", Push::MembersChanged { members: members::members(), at: None }),
         (
             "events",
             Push::Events {

@@ -18,6 +18,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         shard,
         leader: Some(node),
         members: vec![Member { node, address: "db1:7402".to_owned() }],
+        members_at: None,
         frame_bytes_max: 1 << 20,
         inflight_max: 4096,
         election_timeout_ms: 1000,

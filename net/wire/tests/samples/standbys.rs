@@ -16,6 +16,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
         shard: ShardId(0),
         leader,
         members: vec![],
+        members_at: None,
         frame_bytes_max: 1 << 20,
         inflight_max: 4096,
         election_timeout_ms: 1000,

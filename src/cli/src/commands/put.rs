@@ -3,7 +3,7 @@
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-use palisade_client::{LostReason, Renewals, Session};
+use palisade_client::{Client, LostReason, Renewals, Session};
 use palisade_types::limits::VALUE_BYTES_MAX;
 
 use crate::args::{Global, PutArgs};
@@ -68,7 +68,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
     let mixture_check = MixtureCheck::start(global, &client);
     let present = Present { key: args.key.to_owned(), session };
     let end = match put {
-        Ok(Ok(())) => keep(global, &present, launch.as_mut(), &mixture_check, &mut signals).await,
+        Ok(Ok(())) => keep(global, &client, &present, launch.as_mut(), &mixture_check, &mut signals).await,
         Ok(Err(error)) => Err(connect::failure(&error)),
         Err(code) => Ok(code),
     };
@@ -79,6 +79,7 @@ pub(crate) async fn run(global: &Global, args: PutArgs) -> Result<u8, Failure> {
 
 async fn keep(
     global: &Global,
+    client: &Client,
     present: &Present,
     launch: Option<&mut Launch<'_>>,
     mixture_check: &MixtureCheck,
@@ -93,12 +94,8 @@ async fn keep(
         let lasts = format!("{} exists", present.key);
         return hold(present, (line, &lasts), signals).await;
     };
-    let mut environment = vec![
-        ("PALISADE_KEY", present.key.clone()),
-        ("PALISADE_SESSION", session),
-        ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
-    ];
+    let mut environment = vec![("PALISADE_KEY", present.key.clone()), ("PALISADE_SESSION", session)];
     environment.extend(global.credentials.environment());
     environment.extend(mixture_check.for_check());
-    run_command(present, launch, &environment, signals).await
+    run_command(client, present, launch, &environment, signals).await
 }

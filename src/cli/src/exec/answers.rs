@@ -95,7 +95,7 @@ fn is_elsewhere(name: &str, network: Option<u64>) -> bool {
 }
 
 /// The leading zero byte says: no file.
-fn address(name: &str) -> OsString {
+pub(super) fn address(name: &str) -> OsString {
     OsString::from_vec([b"\0", name.as_bytes()].concat())
 }
 

@@ -187,7 +187,7 @@ pub(crate) async fn in_session<G: Granted>(
                     environment.push(notes.variable());
                     tokio::select! {
                         biased;
-                        end = run_command(&held, launch, &environment, signals) => end,
+                        end = run_command(client, &held, launch, &environment, signals) => end,
                         never = notes.serve(client, &held) => match never {},
                     }
                 }
@@ -547,7 +547,6 @@ fn environment(global: &Global, guard: &Guard) -> Vec<(&'static str, String)> {
         ("PALISADE_SESSION", guard.session().to_string()),
         (nesting::VARIABLE, nesting::and(guard.session())),
         nesting::holding(fence),
-        ("PALISADE_ENDPOINTS", global.endpoints.join(",")),
     ];
     always.into_iter().chain(signature).chain(place).chain(global.credentials.environment()).collect()
 }

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
-use palisade_client::LostReason;
+use palisade_client::{Client, LostReason};
 use palisade_os::{clock, stdio};
 use palisade_types::Moment;
 
 use super::answers::{self, Answers};
 use super::child::Job;
+use super::endpoints::EndpointSocket;
 use super::hold::Held;
 use super::interrupt;
 use super::launch::Launch;
@@ -37,6 +38,7 @@ enum Over {
 /// Runs a command to its end, or to the loss of what is held; nothing of it is left then, but what may be at its own
 /// end.
 pub(crate) async fn run_command(
+    client: &Client,
     held: &impl Held,
     launch: &mut Launch<'_>,
     environment: &[(&str, String)],
@@ -48,9 +50,14 @@ pub(crate) async fn run_command(
         return Err(held.failure(LostReason::DeadlinePassed));
     }
     let answers = Answers::open()?;
-    let asked_at = [(answers::VARIABLE, answers.name().to_owned())];
+    let endpoints = EndpointSocket::open(&answers, client)?;
+    let asked_at = [(answers::VARIABLE, answers.name().to_owned()), endpoints.variable()];
     let mut job = Job::start(launch, &[environment, &asked_at].concat(), reach(held))?;
-    let over = follow(held, &mut job, &answers, signals).await;
+    let over = tokio::select! {
+        biased;
+        over = follow(held, &mut job, &answers, signals) => over,
+        never = endpoints.serve() => match never {},
+    };
     // Nobody answers any more, whatever the end.
     drop(answers);
     let all_gone = match &over {

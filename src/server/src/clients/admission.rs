@@ -5,7 +5,7 @@ use palisade_shard::Shard;
 use palisade_shard::admission_queue::Admission;
 use palisade_types::{ClusterIdentity, ConnId, Term, Time};
 use palisade_wire::{
-    ClientHello, Errand, Frame, HelloRefused, Member, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
+    ClientHello, Errand, Frame, HelloRefused, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
     VERSION_MEMBERS, VERSION_MIN, VERSION_RELAYS, VERSION_SHARDS, VERSION_STANDBYS, common_version,
 };
 
@@ -76,9 +76,19 @@ impl Clients {
         self.queue.closed(id);
     }
 
-    /// Greets with these members from now on, and tells those who are in.
-    pub(crate) fn on_members(&mut self, members: &[Member]) {
-        (self.hello.members, self.telling_members) = (members.to_vec(), Some(0));
+    /// Keeps the members in the hello current, and tells the connected clients of a change.
+    pub(crate) fn follow_members(&mut self, group: &Group) {
+        if group.shard().is_some_and(|shard| self.announcement.follow(shard)) {
+            self.update_hello();
+            self.telling_members = Some(0);
+        }
+        self.hello.members_at = self.announcement.position();
+    }
+
+    pub(super) fn update_hello(&mut self) {
+        self.hello.members = self.announcement.members().to_vec();
+        self.hello.members_at = self.announcement.position();
+        self.addresses.announce(&self.hello);
     }
 
     /// The cluster is formed: its ID goes into every greeting.
@@ -197,7 +207,7 @@ impl Clients {
         if let Some(at) = self.telling_members {
             let (clients, next) = sockets.clients_from(at, SLOTS_PER_TURN, VERSION_MEMBERS);
             self.telling_members = next;
-            self.tell(clients, &Push::MembersChanged { members: self.hello.members.clone() }, now, sockets);
+            self.tell(clients, &self.announcement.push(), now, sockets);
         }
     }
 

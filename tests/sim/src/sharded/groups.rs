@@ -112,6 +112,7 @@ impl Group {
                 node: NODE,
                 address: format!("node:{}", u32::from(FIRST_PORT) + self.id.0),
             }],
+            members_at: None,
             frame_bytes_max: FRAME_BYTES_MAX as u32,
             inflight_max: 1_000,
             election_timeout_ms: 1_000,

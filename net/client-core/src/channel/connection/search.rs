@@ -262,6 +262,12 @@ impl<T> Connection<T> {
 
     /// Makes the next main link. Returns its node, if that has greeted already.
     fn dial(&mut self, now: Time, demand: Demand, endpoints: &mut Endpoints) -> Option<Peer> {
+        if self.search.aim.is_none()
+            && self.search.reason != Reason::Named
+            && let Some(better) = endpoints.instead_of(now, &self.address)
+        {
+            (self.address, self.search.reason) = (better.address.clone(), Reason::Ranked);
+        }
         let relay = if demand.leader { self.next_relay(now, endpoints) } else { None };
         let wait = match endpoints.get(&self.address) {
             Some(endpoint) if endpoints.is_unproven(endpoint) && relay.is_none() => {

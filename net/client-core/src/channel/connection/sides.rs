@@ -8,7 +8,7 @@ use ::core::time::Duration;
 use alloc::string::String;
 use alloc::vec::Vec;
 use palisade_types::{NodeId, Time};
-use palisade_wire::{Member, Push, RefusedReason, Request};
+use palisade_wire::{Push, RefusedReason, Request};
 
 use super::{Command, Connection, Need, next_request};
 use crate::channel::endpoints::{Endpoints, Health};
@@ -113,6 +113,11 @@ impl<T> Sides<T> {
     /// Standbys wait for the next quiet time.
     pub(super) fn main_left(&mut self) {
         (self.ripe_at, self.look_at) = (Time::FAR, Time::ZERO);
+    }
+
+    /// Other addresses may be worth dialing now.
+    pub(super) fn look_again(&mut self) {
+        self.look_at = Time::ZERO;
     }
 
     fn wanted(&self, need: Need) -> usize {
@@ -223,7 +228,7 @@ impl<T> Connection<T> {
 
     /// Dials the nodes that no link leads to, until there are so many side links.
     fn dial_sides(&mut self, now: Time, wanted: usize, is_standby: bool, endpoints: &mut Endpoints) {
-        let others = endpoints.members.len().checked_sub(1).unwrap_or(SCOUTS_MAX);
+        let others = endpoints.list.members.len().checked_sub(1).unwrap_or(SCOUTS_MAX);
         self.sides.rests.retain(|rest| endpoints.get(&rest.address).is_some());
         self.sides.look_at = Time::FAR;
         for address in endpoints.routes() {
@@ -350,9 +355,7 @@ impl<T> Connection<T> {
                         address.clone(),
                     );
                     endpoints.record_hello(&address, &hello);
-                    if self.peer().is_none() {
-                        self.set_members(hello.members, endpoints);
-                    }
+                    self.hear_members(id, hello.members, hello.members_at, endpoints);
                     // Two addresses can lead to one node.
                     if self.sides.peers().chain(self.peer()).filter(|other| other.node == peer.node).count()
                         > 1
@@ -369,7 +372,9 @@ impl<T> Connection<T> {
                         self.note_news(peer, endpoints);
                     }
                 }
-                Arrival::Push(Push::MembersChanged { members }, _) => self.set_members(members, endpoints),
+                Arrival::Push(Push::MembersChanged { members, at }, _) => {
+                    self.hear_members(id, members, at, endpoints)
+                }
                 Arrival::Push(Push::Dismissed { retry_after_ms }, _) => {
                     link.set_retry_after(Some(retry_after_ms));
                     return Err(LinkError::Refused { reason: RefusedReason::Full, text: String::new() });
@@ -379,11 +384,6 @@ impl<T> Connection<T> {
             }
         }
         Ok(())
-    }
-
-    pub(crate) fn set_members(&mut self, members: Vec<Member>, endpoints: &mut Endpoints) {
-        endpoints.set_members(members);
-        self.sides.look_at = Time::ZERO;
     }
 
     /// Gives a side link up. Its address rests, unless the link had only died unnoticed and others are needed now.

@@ -1,0 +1,78 @@
+//! The members that a node announces to its clients, in hellos and in pushes.
+//!
+//! The list comes from the log, even before the shard has started. The configuration file is never updated, so it may
+//! name only nodes that have left.
+
+use alloc::vec::Vec;
+
+use palisade_machine::Machine;
+use palisade_types::{Block, MemberRecord, Members, Mutant};
+use palisade_wal::Recovered;
+use palisade_wire::{LogPosition, Member, Push};
+
+use crate::{Shard, ShardConfig};
+
+/// A node's list of members, and the position in the log at which the list is true.
+#[derive(Clone, Debug)]
+pub struct Announcement {
+    configured: Vec<Member>,
+    /// The newest record of members, unless it is from before this node was added.
+    recorded: Option<Vec<Member>>,
+    /// An initial member's configuration is the true list until the log has a record.
+    is_initial_member: bool,
+    log_end: LogPosition,
+    /// Raft's version of the members in `recorded`.
+    version: Option<u64>,
+}
+
+impl Announcement {
+    /// Reads the members from what a start has recovered. `state` is the state of the snapshot.
+    pub fn at_start(
+        config: &ShardConfig,
+        configured: Vec<Member>,
+        recovered: &Recovered,
+        state: Option<&Machine>,
+    ) -> Announcement {
+        let logged = recovered.blocks.iter().rev().find_map(Block::members);
+        let record = logged.as_ref().or_else(|| state?.members());
+        let end = recovered.blocks.last().map_or(recovered.base, Block::edge);
+        Announcement {
+            configured,
+            recorded: listed(config, record).filter(|_| !config.mutants.has(Mutant::OlderMembersTaken)),
+            is_initial_member: config.raft.voters.contains(&config.node),
+            log_end: LogPosition { term: end.term, index: end.index },
+            version: None,
+        }
+    }
+
+    /// Call this in each turn, before any hello. Returns whether the connected clients need [`Announcement::push`].
+    pub fn follow(&mut self, shard: &Shard) -> bool {
+        let raft = &shard.replica.raft;
+        let (term, index) = raft.log_end();
+        self.log_end = LogPosition { term, index };
+        if self.version.replace(raft.members_version()) == Some(raft.members_version()) {
+            return false;
+        }
+        let before = core::mem::replace(&mut self.recorded, listed(&shard.replica.config, raft.members()));
+        before != self.recorded
+    }
+
+    pub fn members(&self) -> &[Member] {
+        self.recorded.as_ref().unwrap_or(&self.configured)
+    }
+
+    /// `None` at a joining node that has only its configuration.
+    pub fn position(&self) -> Option<LogPosition> {
+        (self.recorded.is_some() || self.is_initial_member).then_some(self.log_end)
+    }
+
+    pub fn push(&self) -> Push {
+        Push::MembersChanged { members: self.members().to_vec(), at: self.position() }
+    }
+}
+
+/// A joining node passes through records that are older than its configuration.
+fn listed(config: &ShardConfig, record: Option<&Members>) -> Option<Vec<Member>> {
+    let member = |m: &MemberRecord| Member { node: m.node, address: m.address.as_str().into() };
+    Some(record.filter(|record| config.node <= record.highest())?.nodes().iter().map(member).collect())
+}

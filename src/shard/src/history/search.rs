@@ -140,7 +140,7 @@ impl Question {
         let mut found_after = [LogIndex(u64::MAX); Kind::ALL.len()];
         let (mut covers, mut budget) = (Vec::new(), SEARCH_BYTES_MAX);
         for file in files {
-            let kinds = if file.omitted.may_have(sources) { &[] } else { file.stream.kinds() };
+            let kinds = if file.omitted.may_have(&sources) { &[] } else { file.stream.kinds() };
             let may_add = file.len > 0
                 && page.next.is_none_or(|next| next < top(file))
                 && HistoryPosition::above(file.span.after) < below

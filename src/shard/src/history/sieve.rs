@@ -4,16 +4,17 @@
 
 use alloc::vec::Vec;
 
-use palisade_types::LogIndex;
+use palisade_types::{ClusterVersion, LogIndex};
 
 use super::file::{Piece, Span, put_encoded, rows_after, tenures};
 use super::source::{LEVELS, Sources};
 use super::stream::{Kind, Stream};
 
-/// The least average time between the grants of a source that is rarely used, for each level of [`Sources`].
-const RARE_EVERY_MS: [u64; LEVELS] = [600_000, 60_000, 30_000, 15_000];
+/// The least average time between the grants of a source that is rarely used, for each level of [`Sources`]. Each level
+/// allows a higher rate and burst than the level before it, so a flood is refused before it fills a wider source.
+const RARE_EVERY_MS: [u64; LEVELS] = [600_000, 60_000, 30_000, 20_000, 15_000, 7_500, 3_750];
 /// The same for the stream of ordinary grants.
-const ORDINARY_EVERY_MS: [u64; LEVELS] = [500, 50, 25, 12];
+const ORDINARY_EVERY_MS: [u64; LEVELS] = [500, 50, 25, 16, 12, 6, 3];
 /// So many grants of a rarely used key may come at once.
 const KEY_BURST: u64 = 32;
 /// A row counts as one more grant for each so many bytes.
@@ -55,6 +56,8 @@ struct Selection {
 }
 
 pub struct Sieve {
+    /// Tells whether an older release may still read the filters.
+    pub version: ClusterVersion,
     /// The stretch of the log whose selections wait here.
     span: Span,
     /// By the number of the stream.
@@ -66,7 +69,15 @@ impl Sieve {
     pub fn new(after: LogIndex, bytes_max: u64) -> Sieve {
         let (span, burst) = (Span::empty(after), (bytes_max >> 13).clamp(128, 2_048));
         let meters = |every_ms: [u64; LEVELS], factor: u64| {
-            let limits = every_ms.into_iter().zip([KEY_BURST, burst, 2 * burst, 4 * burst]);
+            let limits = every_ms.into_iter().zip([
+                KEY_BURST,
+                burst,
+                2 * burst,
+                3 * burst,
+                4 * burst,
+                8 * burst,
+                16 * burst,
+            ]);
             limits
                 .map(|(every_ms, burst)| Meter { every_ms, burst: factor * burst, sets: Vec::new() })
                 .collect()
@@ -78,7 +89,7 @@ impl Sieve {
         for kind in Kind::ALL {
             selections[Stream::rare(kind).index()].meters = meters(RARE_EVERY_MS, 1);
         }
-        Sieve { span, selections }
+        Sieve { version: ClusterVersion::FIRST, span, selections }
     }
 
     /// The stretch that is sifted, but not yet taken.
@@ -101,18 +112,23 @@ impl Sieve {
             return finished;
         }
         for (head, row) in tenures(rows_after(rows, self.span.upto)) {
-            let (kind, sources, mut is_kept) = (Kind::of(&head), Sources::of_row(&head), true);
+            let (kind, sources, mut busy) = (Kind::of(&head), Sources::of_row(&head), None);
             let weight = (1 + row.len() / LARGE_ROW) as u64;
             for stream in [Stream::of(kind), Stream::rare(kind)] {
                 let Selection { meters, piece } = &mut self.selections[stream.index()];
-                let mut levels = meters.iter_mut().zip(sources.0);
-                is_kept =
-                    is_kept && levels.all(|(meter, source)| meter.admits(source, weight, head.until_ms));
-                if is_kept {
-                    piece.span.earliest_ms = piece.span.earliest_ms.min(head.from_ms);
-                    put_encoded(&mut piece.rows, row);
-                } else {
-                    piece.omitted.add(sources);
+                let refuses = |(meter, source): (&mut Meter, Option<u64>)| {
+                    source.is_some_and(|source| !meter.admits(source, weight, head.until_ms))
+                };
+                busy = busy.or_else(|| meters.iter_mut().zip(sources.levels).position(refuses));
+                match busy {
+                    None => {
+                        piece.span.earliest_ms = piece.span.earliest_ms.min(head.from_ms);
+                        put_encoded(&mut piece.rows, row);
+                    }
+                    Some(level) if self.version >= ClusterVersion::RESERVES => {
+                        piece.omitted.add(&sources, sources.group(level))
+                    }
+                    Some(_) => piece.omitted.add(&sources, sources.first_separator),
                 }
             }
         }

@@ -4,9 +4,10 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
-use palisade_types::Rng;
+use palisade_types::{ClusterVersion, Rng};
 
 use super::*;
+use crate::history::source::{Omitted, Sources};
 
 const BYTES_MAX: u64 = 1 << 20;
 
@@ -115,6 +116,49 @@ fn no_flood_pushes_out_a_quiet_key_or_gives_it_a_gap() {
         );
         assert!(node.catalog.notable_since_ms() == Some(1) && node.catalog.since_ms(Stream::ALL) > Some(1));
     }
+}
+
+#[test]
+fn a_shared_separator_tag_or_first_word_does_not_make_a_quiet_key_busy() {
+    let cases: [(&str, &[&str]); 9] = [
+        ("/users/NAME/cart", &["/backup/nightly", "/backup"]),
+        ("::users::NAME::cart", &["::backup::nightly"]),
+        ("/app/users/NAME/cart", &["/app/backup/nightly"]),
+        ("app/users/NAME/cart", &["app/backup/nightly"]),
+        ("{eu}/users/NAME/cart", &["{eu}/backup/nightly", "{us}/users/root"]),
+        ("/{site:eu}users/NAME/cart", &["/{site:eu}backup", "/{site:us}users/root"]),
+        ("{shop}/NAME/cart", &["{backup}/nightly"]),
+        ("{NAME}/cart", &["{backup}/nightly"]),
+        ("/NAME/cart", &["backup/nightly"]),
+    ];
+    for (flood, quiet) in cases {
+        let (mut node, mut rng) = (Node::new(), Rng::new(1));
+        node.sieve.version = ClusterVersion::NEWEST;
+        let mut hold_next = |node: &mut Node| {
+            let key = flood.replace("NAME", &letters(rng.below(u64::MAX)));
+            node.hold(&key, 1);
+            key
+        };
+        let busy = (0..8_000).map(|_| hold_next(&mut node)).fold(String::new(), |_, key| key);
+        let held: Vec<u64> = quiet.iter().map(|key| node.hold(key, 1)).collect();
+        (0..20_000).for_each(|_| _ = hold_next(&mut node));
+        for (key, epoch) in quiet.iter().zip(held) {
+            let page = node.all(key);
+            assert_eq!((epochs(&page), page.gaps), (vec![epoch], vec![]), "{key}, {flood}");
+        }
+        assert_eq!(causes(&node.all(&busy)), [GapCause::Thinned], "{busy}");
+    }
+}
+
+#[test]
+fn filters_have_the_group_of_older_releases_until_the_cluster_version_rises() {
+    let (mut node, key, mut released) = (Node::new(), "/users/ann/cart", Omitted::NONE);
+    node.sieve.version = ClusterVersion::REGISTERING;
+    (0..40).for_each(|_| _ = node.hold(key, 1));
+    let sources = Sources::of_search(key);
+    released.add(&sources[0], Sources::of_search("/")[0].first_separator);
+    assert_eq!(node.files()[Stream::rare(Kind::Ordinary).index()].0.omitted, released);
+    assert!(released.may_have(&sources));
 }
 
 #[test]

@@ -3,14 +3,18 @@
 
 mod reader;
 mod store;
+#[cfg(test)]
+mod tests;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_listener::metrics::Metric;
+use palisade_shard::history::file::Header;
 use palisade_shard::history::{Job, Message, Search, Slice};
 use palisade_types::history::{HistoryStatus, HistoryStop};
 use palisade_types::{NodeId, Reply};
@@ -60,11 +64,17 @@ struct Shared {
     searches: AtomicUsize,
     /// The questions of peers that wait for the reader.
     questions: AtomicUsize,
+    /// The files that the reader could not read in full, by name, until the writer has checked them.
+    suspects: Mutex<BTreeMap<String, Header>>,
     /// The number of the writer's [`HistoryStop`], or 0.
     stop: Metric,
 }
 
 impl Shared {
+    fn suspects(&self) -> MutexGuard<'_, BTreeMap<String, Header>> {
+        self.suspects.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn tell(&self, peer: NodeId, message: &Message) {
         self.inbox.send(Event::ForKeeper(peer, message.encode(self.settings.shard)));
     }
@@ -99,6 +109,7 @@ impl Keeper {
             waiting_bytes: 0.into(),
             searches: 0.into(),
             questions: 0.into(),
+            suspects: Mutex::default(),
             stop: Metric::default(),
         });
         let thread = |job| std::thread::Builder::new().name(view.thread_name(job));
@@ -142,7 +153,7 @@ impl Keeper {
         status.bytes = metrics.history_bytes.get();
         status.reach_s = metrics.history_reach.get();
         status.notable_reach_s = metrics.history_notable_reach.get();
-        status.is_copying = metrics.history_copying.get() > 0;
+        status.is_copying = !self.shared.suspects().is_empty() || metrics.history_copying.get() > 0;
         status.stopped = self.stop();
         self.shared.settings.is_on().then_some(status)
     }

@@ -11,7 +11,7 @@ use palisade_types::{ClusterIdentity, LogIndex, NodeId, Time};
 
 use super::{Shared, Visitor};
 
-/// The files as the writer had them, or `None` if the history is off. Files only grow, so a header stays true.
+/// The files as the writer had them, or `None` if the history is off. A header stays true unless its file is damaged.
 pub(super) type Files = Option<Vec<Header>>;
 
 pub(super) enum Read {
@@ -40,7 +40,13 @@ pub(super) fn run(shared: &Shared, reads: &Receiver<(Time, Read)>, seed: u64) {
 }
 
 fn serve(shared: &Shared, read: Read, merges: &mut Merges<Visitor>, giver: &mut Giver) {
-    let load = &mut |file: &Header| shared.settings.load(file);
+    let load = &mut |file: &Header| {
+        let bytes = shared.settings.load(file);
+        if file.read(bytes.as_deref().unwrap_or_default(), |_| ()) != *file {
+            shared.suspects().insert(file.name(), *file);
+        }
+        bytes
+    };
     let (to, answer) = match read {
         Read::Search { mut search, visitor, files, peers } => {
             search.run(files.as_deref(), load);

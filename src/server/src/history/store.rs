@@ -1,5 +1,7 @@
 //! The files of one shard's history. Nothing here is synced: the log has what a power loss takes away, or else it is a gap.
 
+mod damage;
+
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
@@ -68,10 +70,15 @@ impl Settings {
 
     /// The bytes of a file, or as many as can be read. `None` if the file has been deleted.
     pub(super) fn load(&self, file: &Header) -> Option<Vec<u8>> {
+        let (bytes, _) = self.read(file);
+        (bytes.len() as u64 == file.size() || !self.is_gone(file)).then_some(bytes)
+    }
+
+    fn read(&self, file: &Header) -> (Vec<u8>, io::Result<()>) {
         let mut bytes = Vec::with_capacity(file.size().min(2 * FILE_BYTES) as usize);
         let read = |handle| Pace::beside(&self.log).read(&handle, file.size() as usize, &mut bytes);
-        let _ = File::open(self.path(file)).and_then(read);
-        (bytes.len() as u64 == file.size() || !self.is_gone(file)).then_some(bytes)
+        let result = File::open(self.path(file)).and_then(read);
+        (bytes, result)
     }
 
     /// Finds the files of this cluster. Those of another cluster or format are deleted: nothing else would bound them.
@@ -111,6 +118,8 @@ pub(super) struct Store {
     pub(super) has_unsifted_files: bool,
     /// The peers should be asked again.
     pub(super) has_new_gap: bool,
+    /// Damage that a power loss does not explain, until the writer has reported it.
+    pub(super) disk_damage: Option<String>,
     /// The end of the last slice that came, whether it was written or not.
     pub(super) end: LogIndex,
     has_room: bool,
@@ -120,33 +129,27 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn open(settings: Settings, cluster: ClusterIdentity) -> Store {
-        let mut catalog = Catalog::new(settings.find_files(cluster), settings.bytes_max);
-        // A power loss may have cut the newest files. The replay of the log then writes their ends again.
-        for stream in Stream::each() {
-            let Some(&newest) = catalog.of(stream).back() else { continue };
-            let intact = newest.read(&settings.load(&newest).unwrap_or_default(), |_| ());
-            catalog.remove(&newest);
-            if intact.span.is_empty() {
-                let _ = fs::remove_file(settings.path(&newest));
-            } else {
-                catalog.insert(intact);
-            }
-        }
-        Store {
+        let mut store = Store {
             pace: Pace::beside(&settings.log),
-            sieve: Sieve::new(catalog.sifted(), settings.bytes_max),
-            has_unsifted_files: catalog
-                .of(Stream::ALL)
-                .back()
-                .is_some_and(|it| it.span.upto > catalog.sifted()),
+            catalog: Catalog::new(settings.find_files(cluster), settings.bytes_max),
+            sieve: Sieve::new(LogIndex(0), settings.bytes_max),
+            has_unsifted_files: false,
             settings,
             cluster,
-            catalog,
+            disk_damage: None,
             has_new_gap: false,
             end: LogIndex(0),
             has_room: true,
             is_failing: Default::default(),
-        }
+        };
+        // A power loss may have cut the newest files. The replay of the log then writes their ends again.
+        let newest = Vec::from_iter(Stream::each().filter_map(|it| store.catalog.of(it).back().copied()));
+        newest.iter().for_each(|file| store.verify(file));
+        let sifted = store.catalog.sifted();
+        store.sieve = Sieve::new(sifted, store.settings.bytes_max);
+        store.has_unsifted_files =
+            store.catalog.of(Stream::ALL).back().is_some_and(|it| it.span.upto > sifted);
+        store
     }
 
     /// Writes what is new in a slice. What cannot be written becomes a gap.
@@ -171,6 +174,9 @@ impl Store {
         if let Some(file) = next {
             let (intact, rows) = file.rows(&self.settings.load(&file).unwrap_or_default());
             self.sift(intact, &rows);
+            if intact != file.span {
+                self.verify(&file);
+            }
         }
         // Passes over what is damaged or was never written.
         self.sift(Span::empty(next.map_or(self.end, |file| file.span.upto)), &[]);
@@ -324,4 +330,4 @@ impl Store {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

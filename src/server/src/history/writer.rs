@@ -12,11 +12,12 @@ use super::reader::{Files, Read};
 use super::store::Store;
 use super::{Shared, Work};
 use crate::disk::free_bytes;
+use crate::repair::report_damage;
 
 /// How often the selections are written, old files are deleted, and the free space is checked.
 const TIDY_EVERY: Duration = Duration::from_secs(1);
 /// So many questions of peers may wait for the reader. Further questions get no answer.
-const QUESTIONS_MAX: usize = 32;
+pub(super) const QUESTIONS_MAX: usize = 32;
 
 struct Writer<'a> {
     shared: &'a Shared,
@@ -115,6 +116,15 @@ impl Writer<'_> {
         let (Some(store), Shared { settings, metrics, stop, .. }) = (&mut self.store, self.shared) else {
             return Time::FAR;
         };
+        if !self.shared.suspects().is_empty() {
+            // This comes first, so that the status never calls a damaged history complete.
+            metrics.history_copying.set(1);
+            let suspects = std::mem::take(&mut *self.shared.suspects());
+            suspects.values().for_each(|file| store.verify(file));
+        }
+        if let Some(what) = store.disk_damage.take() {
+            report_damage(&settings.shard_dir, metrics, &what);
+        }
         let today_ms = clock::wall_ms();
         if now >= self.next_tidy {
             self.next_tidy = now + TIDY_EVERY;

@@ -101,7 +101,7 @@ pub struct Header {
     pub len: u32,
     pub stream: Stream,
     pub omitted: Omitted,
-    /// Such a file is read, but never written.
+    /// Such a file is read, but never extended.
     pub is_first_format: bool,
 }
 
@@ -128,16 +128,18 @@ impl Header {
         if self.is_first_format { FIRST_HEADER_BYTES } else { HEADER_BYTES }
     }
 
-    /// Its [`HEADER_BYTES`] bytes.
+    /// Its bytes: [`HEADER_BYTES`], or fewer in the first format.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = MAGIC.to_vec();
+        let mut bytes = if self.is_first_format { FIRST_MAGIC } else { MAGIC }.to_vec();
         let mut w = Writer(&mut bytes);
         w.u64(self.cluster.0);
         w.u32(self.shard.0);
         self.span.encode(&mut w);
         w.u32(self.len);
-        w.u8(self.stream.index() as u8);
-        w.0.extend_from_slice(&self.omitted.0);
+        if !self.is_first_format {
+            w.u8(self.stream.index() as u8);
+            w.0.extend_from_slice(&self.omitted.0);
+        }
         let checksum = crc32fast::hash(w.0);
         w.u32(checksum);
         bytes

@@ -28,7 +28,7 @@ fn open(dir: &TempDir, cluster: ClusterIdentity) -> Store {
 }
 
 /// One grant ends at each revision after `after`, on this day.
-fn slice(after: u64, upto: u64, day: u64) -> Slice {
+pub(in crate::history) fn slice(after: u64, upto: u64, day: u64) -> Slice {
     let (mut rows, key, at_ms) = (Vec::new(), Key::new("k").unwrap(), day * DAY_MS);
     for revision in (after + 1..=upto).map(LogIndex) {
         let tenure = TenureRef {
@@ -169,7 +169,8 @@ fn a_file_of_the_first_format_is_read_and_sifted_but_never_changed() {
     let path = dir.path().join(HISTORY_DIR).join("00000000000000000000.grants");
     fs::create_dir(path.parent().unwrap()).unwrap();
     fs::write(&path, golden).unwrap();
-    let Header { cluster, span, .. } = Header::decode(golden).unwrap();
+    let header @ Header { cluster, span, .. } = Header::decode(golden).unwrap();
+    assert!(golden.starts_with(&header.encode()));
     open(&dir, cluster).append(slice(span.upto.0, span.upto.0 + 1, span.upto_ms / DAY_MS));
     let store = open(&dir, cluster);
     let keys = |stream| Vec::from_iter(rows_of(&store, stream).iter().map(|it| it.key.to_string()));
@@ -197,4 +198,36 @@ fn a_large_slice_goes_to_the_disk_immediately_and_is_read_in_pieces() {
     store.append(large.clone());
     assert!(store.pace.moved() >= large.rows.len() as u64);
     assert_eq!(kept(&store), Vec::from_iter(1..=6_000));
+}
+
+#[test]
+fn known_damage_stays_missing_across_a_restart_until_it_is_copied() {
+    /// What happens to a file with two chunks, the last intact revision, and whether the disk is to blame.
+    type Damage = (fn(&mut Vec<u8>), u64, bool);
+    let damages: [Damage; 5] = [
+        (|bytes| bytes[HEADER_BYTES + 30] ^= 1, 0, true),
+        (|bytes| *bytes.last_mut().unwrap() ^= 1, 2, true),
+        (|bytes| _ = bytes.pop(), 2, false),
+        (|bytes| bytes[HEADER_BYTES..].fill(0), 0, false),
+        (Vec::clear, 0, false),
+    ];
+    for (damage, intact, is_disk_fault) in damages {
+        let dir = TempDir::new().unwrap();
+        let mut store = open(&dir, CLUSTER);
+        [slice(0, 2, 1), slice(2, 4, 1), slice(4, 6, 2)].into_iter().for_each(|it| store.append(it));
+        store.write_selections();
+        let file = store.catalog.of(Stream::ALL)[0];
+        let (path, mut bytes) = (store.settings.path(&file), store.settings.load(&file).unwrap());
+        damage(&mut bytes);
+        if bytes.is_empty() { fs::remove_file(path) } else { fs::write(path, bytes) }.unwrap();
+        store.verify(&file);
+        assert_eq!((store.has_new_gap, store.disk_damage.take().is_some()), (true, is_disk_fault));
+        let lack = Lack { stream: Stream::ALL, after: LogIndex(intact), upto: LogIndex(4) };
+        assert_eq!(open(&dir, CLUSTER).catalog.lacks(LogIndex(6)), [lack]);
+        let Slice { span, rows, .. } = slice(intact, 4, 1);
+        assert!(store.fill(&Piece::new(Stream::ALL, span, rows)));
+        // A search that began before the copy reports the file again.
+        store.verify(&file);
+        assert_eq!((kept(&store), store.disk_damage), (Vec::from_iter(1..=6), None));
+    }
 }

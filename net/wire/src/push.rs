@@ -295,7 +295,7 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Push, DecodeError> {
         Kind::PushDismissed => Push::Dismissed { retry_after_ms: r.u32()? },
         Kind::PushMembersChanged => Push::MembersChanged {
             members: members(&mut r)?,
-            at: (r.remaining() > 0).then(|| LogPosition::decode(&mut r)).transpose()?,
+            at: (r.remaining() >= 2 * size_of::<u64>()).then(|| LogPosition::decode(&mut r)).transpose()?,
         },
         Kind::PushEvents => return events(r),
         Kind::PushProgress => Push::Progress { watch: r.u64()?, upto: LogIndex(r.u64()?) },

@@ -260,6 +260,8 @@ fn version_8_gets_a_history_without_details_a_plain_release_and_a_reason_that_it
 
 #[test]
 fn a_client_before_version_10_gets_the_members_without_their_position() {
-    let bytes = sample("push members changed, with a position").encode_in(9);
+    let Message::Push(push) = sample("push members changed, with a position") else { panic!("not a push") };
+    let mut bytes = Vec::new();
+    push.encode_in(9, None, &mut bytes);
     assert_eq!(bytes, sample("push members changed").encode_in(4));
 }

@@ -84,6 +84,7 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
     let signing_key =
         all.base.fence_signing_key.as_ref().map(|path| signing::read_key(dir.path(), path).unwrap());
     let share = Share {
+        addresses: Default::default(),
         shard,
         config: all,
         signing_key,

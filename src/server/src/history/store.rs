@@ -78,7 +78,7 @@ impl Settings {
         let mut bytes = Vec::with_capacity(file.size().min(2 * FILE_BYTES) as usize);
         let read = |handle| Pace::beside(&self.log).read(&handle, file.size() as usize, &mut bytes);
         let result = File::open(self.path(file)).and_then(read);
-        (bytes, result)
+        (bytes, result.map(drop))
     }
 
     /// Finds the files of this cluster. Those of another cluster or format are deleted: nothing else would bound them.

@@ -22,7 +22,7 @@
 //! Asked in step 4 whether they reach 4, both would say no. B would then vote for C, which lacks the committed 3.
 //! Without step 6, no leader could be elected if C had lost the same batch as B.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use palisade_types::{Edge, LogIndex, Mutant, NodeId, Term, Time};
@@ -33,6 +33,9 @@ use crate::repair::{InDoubt, Repair};
 
 /// A query is repeated so often, in heartbeats.
 const ASK_BEATS: u32 = 4;
+
+/// A witness counts as silent after so many queries without an answer.
+const SILENT_QUERIES: u32 = 4;
 
 /// The tag of a query has the number of the node's start below this, and counts queries above it.
 const NEXT_TAG: u64 = 1 << 40;
@@ -50,22 +53,43 @@ pub(crate) struct TailQuery {
     tag: u64,
     /// The witnesses that said no.
     without: BTreeSet<NodeId>,
+    /// When each witness last answered, to this question or an earlier one. Only operators are told of it.
+    answered_at: BTreeMap<NodeId, Time>,
     ask_at: Time,
 }
 
 impl TailQuery {
     pub(crate) fn new(start: u64, last: Edge, now: Time) -> TailQuery {
         let kept = (last.term, last.index);
-        TailQuery { kept, beyond: kept, tag: start, without: BTreeSet::new(), ask_at: now }
+        TailQuery {
+            kept,
+            beyond: kept,
+            tag: start,
+            without: BTreeSet::new(),
+            answered_at: BTreeMap::new(),
+            ask_at: now,
+        }
     }
 
     fn ask(&mut self, beyond: Position, now: Time) {
-        let tag = self.tag.wrapping_add(NEXT_TAG);
-        *self = TailQuery { kept: self.kept, beyond, tag, without: BTreeSet::new(), ask_at: now };
+        (self.beyond, self.tag, self.ask_at) = (beyond, self.tag.wrapping_add(NEXT_TAG), now);
+        self.without.clear();
     }
 }
 
 impl Raft {
+    /// The silent witnesses that a tail in doubt waits for. Empty while a leader is heard, which will end the doubt.
+    pub fn awaited_witnesses(&self) -> Vec<NodeId> {
+        let repair = self.repair.as_ref().filter(|_| self.leader.is_none() || self.vigil.suspects());
+        let Some(Repair { in_doubt: InDoubt::Tail { .. }, over: false, query, .. }) = repair else {
+            return Vec::new();
+        };
+        let patience = self.config.heartbeat * ASK_BEATS * SILENT_QUERIES;
+        let is_silent =
+            |node: &NodeId| query.answered_at.get(node).is_none_or(|at| *at + patience < self.now);
+        self.witnesses().into_iter().filter(|node| !query.without.contains(node) && is_silent(node)).collect()
+    }
+
     /// When the witnesses are asked next.
     pub(crate) fn doubt_deadline(&self) -> Time {
         match &self.repair {
@@ -143,6 +167,7 @@ impl Raft {
         if !witnesses.contains(&from) || m.start != query.tag {
             return;
         }
+        query.answered_at.insert(from, self.now);
         if m.holds {
             query.without.remove(&from);
             return;

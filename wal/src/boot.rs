@@ -8,7 +8,7 @@ use palisade_types::{
 
 use crate::error::RecoverError;
 use crate::identity::{Identity, STORED_NODES_MAX};
-use crate::page::WHOLE_NODE;
+use crate::page::{WHOLE_NODE, read_counter};
 use crate::slots::{SlotValue, Slots};
 use crate::source::Source;
 
@@ -57,7 +57,7 @@ impl SlotValue for BootRecord {
     }
 
     fn decode(r: &mut Reader<'_>) -> Result<BootRecord, DecodeError> {
-        let number = r.u64()?;
+        let number = read_counter(r)?;
         let mut members = Vec::new();
         for _ in 0..count(r, "members", STORED_NODES_MAX)? {
             members.push((NodeId(r.u32()?), Incarnation(r.u128()?)));

@@ -249,8 +249,18 @@ impl SimDisk {
     }
 
     /// The process ends, the power stays: what it had begun is written in part, but nothing is
-    /// garbled. Recovery syncs what it reads, so what is left is durable.
+    /// garbled. The parts of a write keep their order. Recovery syncs what it reads, so what is left is durable.
     pub fn kill(&mut self, rng: &mut Rng) {
+        for op in self.begun.values_mut() {
+            let (DiskOp::Write { id, file, parts } | DiskOp::Fill { id, file, parts }) = op else { continue };
+            let whole = rng.between(0, parts.len() as u64) as usize;
+            self.filled.push(DiskOp::Fill {
+                id: *id,
+                file: file.clone(),
+                parts: parts.drain(..whole).collect(),
+            });
+            parts.truncate(1);
+        }
         self.lose(rng, Harm::Process);
     }
 

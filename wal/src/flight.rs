@@ -66,6 +66,8 @@ pub(crate) fn restart_body(edge: &Edge) -> Bytes {
 }
 
 /// A batch and its mark as parts of one write; the blocks' bytes are shared, not copied.
+///
+/// The mark is last, because a mark without its batch puts the tail in doubt.
 pub(crate) fn batch_parts(header: &BatchHeader, head: Vec<u8>, body: &[Bytes], span: u64) -> Vec<Part> {
     let mark = Mark {
         segment: header.segment,
@@ -85,5 +87,5 @@ pub(crate) fn batch_parts(header: &BatchHeader, head: Vec<u8>, body: &[Bytes], s
         buffers.push(zeros(padding));
     }
     let mark = vec![Bytes::from(mark.encode(&header.owner))];
-    vec![(mark_offset(header.seq), mark), (header.offset, buffers)]
+    vec![(header.offset, buffers), (mark_offset(header.seq), mark)]
 }

@@ -63,6 +63,7 @@ mod free;
 pub mod hard;
 pub mod identity;
 mod inspect;
+mod lineage;
 mod note;
 pub mod op;
 pub mod page;
@@ -90,6 +91,7 @@ pub use identity::{
     IDENTITY_FILE, Identity, IdentityRead, format_files, identity_file, identity_file_of, read_identity,
 };
 pub use inspect::{HardView, SegmentView, ShardView, SnapshotView, inspect_shard};
+pub use lineage::{Boot, BootWrites, Lineage, begin_start, vouch_for_starts};
 pub use note::Note;
 pub use op::{DiskFault, DiskOp, DiskResult, OpId, Part};
 pub use page::{FORMAT, Owner, PAGE};

@@ -44,8 +44,10 @@ pub enum DiskOp {
         /// The first bytes, a multiple of 4096 of them.
         header: Bytes,
     },
-    /// Writes all parts, in any order and to their last byte (a short write is completed), then
-    /// syncs the data once. A part may lie behind the end of the file, which then grows.
+    /// Writes all parts to their last byte (a short write is completed), then syncs the data once. A part may lie
+    /// beyond the end of the file, which then grows.
+    ///
+    /// If the process is killed, a part is written only if all earlier parts are. A power cut keeps no such order.
     Write {
         id: OpId,
         /// The file, which exists.

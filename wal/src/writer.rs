@@ -509,11 +509,11 @@ impl Wal {
             commit_hint: header.commit_hint,
         });
         self.seal_at = None;
-        Some(DiskOp::Write {
-            id,
-            file: segment_file(self.config.shard, self.active.number),
-            parts: batch_parts(&header, head, &body, span),
-        })
+        let mut parts = batch_parts(&header, head, &body, span);
+        if self.config.mutants.has(Mutant::MarkBeforeBatch) {
+            parts.reverse();
+        }
+        Some(DiskOp::Write { id, file: segment_file(self.config.shard, self.active.number), parts })
     }
 
     /// Sees to it that a batch of so many bytes fits behind the last; moves on to the spare if not.

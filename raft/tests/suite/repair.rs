@@ -482,3 +482,18 @@ fn a_newcomer_that_loses_its_tail_before_it_knows_the_voters_is_repaired_by_the_
     assert_eq!(cluster.node(4).memory(), cluster.node(1).memory());
     assert_eq!(cluster.status(4).in_doubt, None);
 }
+
+#[test]
+fn a_tail_in_doubt_names_only_the_witnesses_that_are_silent() {
+    let logs: [&[u64]; 3] = [&[1, 1, 1], &[1, 1], &[1, 1]];
+    let mut cluster = Cluster::with_logs(&logs, 1, |_| ());
+    cluster.damage(1, 3, tail(1, 4));
+    cluster.damage(2, 2, tail(1, 4));
+    let mut awaited_among = |running: &[u32]| -> Vec<u32> {
+        cluster.run(running, 10_000);
+        cluster.node(2).raft.awaited_witnesses().iter().map(|node| node.0).collect()
+    };
+    assert_eq!(awaited_among(&[1, 2]), [3]);
+    assert_eq!(awaited_among(&[2]), [1, 3], "node 1 has said that it has more");
+    assert!(awaited_among(&[1, 2, 3]).is_empty());
+}

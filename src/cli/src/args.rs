@@ -310,7 +310,7 @@ pub(crate) enum Verb {
     ///
     /// The command recommends changes to the host's settings, but does not make them.
     Doctor(DoctorArgs),
-    /// Inspect or verify the data directory of a stopped node.
+    /// Inspect, verify or rescue the data directory of a stopped node.
     Log(LogArgs),
     /// Back up a cluster.
     ///

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use palisade_shard::StateError;
 use palisade_types::shards::all_shards;
-use palisade_types::{ClusterVersion, SHARDS_MAX, StartNonce};
+use palisade_types::{ClusterVersion, Mutants, SHARDS_MAX, StartNonce};
 use palisade_wal::{
-    BOOT_FILE, BootRecord, IDENTITY_FILE, Identity, IdentityRead, RecoverError, Slots, Source, SourceError,
-    identity_file_of, read_boot, read_identity, shard_dir,
+    BOOT_FILE, Boot, BootRecord, BootWrites, IDENTITY_FILE, Identity, IdentityRead, RecoverError, Slots,
+    Source, SourceError, begin_start, identity_file_of, read_boot, read_identity, shard_dir,
 };
 use rustix::fs::{Advice, fadvise};
 
@@ -315,26 +315,31 @@ pub(crate) fn is_of_log(name: &str) -> bool {
 /// # Errors
 /// See [`DirectoryError`].
 pub fn boot(dir: &Path, identity: &Identity) -> Result<Slots<BootRecord>, DirectoryError> {
+    with_boot(dir, |bytes| read_boot(identity, bytes))
+}
+
+/// Reads the `BOOT` file, and passes its bytes to `read`.
+pub(crate) fn with_boot<T>(
+    dir: &Path,
+    read: impl FnOnce(&[u8]) -> Result<T, RecoverError>,
+) -> Result<T, DirectoryError> {
     let recover = |error| DirectoryError::Recover { dir: dir.to_owned(), error };
     let bytes = DirectorySource::new(dir).read(BOOT_FILE).map_err(|e| match e {
         SourceError::NotFound { file } => recover(RecoverError::Missing { file }),
         other => recover(RecoverError::Source(other)),
     })?;
-    read_boot(identity, &bytes).map_err(recover)
+    read(&bytes).map_err(recover)
 }
 
 /// Counts a start, with a nonce drawn for it, durably and returns the record then in force.
 ///
 /// # Errors
 /// See [`DirectoryError`].
-pub fn raise_boot(dir: &Path, mut slots: Slots<BootRecord>) -> Result<Slots<BootRecord>, DirectoryError> {
-    if slots.is_incomplete() {
-        tracing::info!(file = BOOT_FILE, "one copy of the boot record was only partly written; replacing it");
-        write_boot(dir, &mut slots, |_| ())?;
-    }
+pub fn raise_boot(dir: &Path, identity: &Identity) -> Result<Boot, DirectoryError> {
     let nonce = draw_nonce()?;
-    write_boot(dir, &mut slots, |record| record.starts.begin(nonce))?;
-    Ok(slots)
+    let (boot, writes) = with_boot(dir, |bytes| begin_start(identity, bytes, nonce, Mutants::NONE))?;
+    write_boot(dir, &writes)?;
+    Ok(boot)
 }
 
 fn draw_nonce() -> Result<StartNonce, DirectoryError> {
@@ -343,22 +348,13 @@ fn draw_nonce() -> Result<StartNonce, DirectoryError> {
     Ok(StartNonce(u128::from_le_bytes(bytes)))
 }
 
-/// Writes the next generation: one copy, a sync, the other copy, a sync.
-fn write_boot(
-    dir: &Path,
-    slots: &mut Slots<BootRecord>,
-    change: impl FnOnce(&mut BootRecord),
-) -> Result<(), DirectoryError> {
+pub(crate) fn write_boot(dir: &Path, writes: &BootWrites) -> Result<(), DirectoryError> {
     let path = dir.join(BOOT_FILE);
     let file = OpenOptions::new().write(true).open(&path).map_err(failed(&path, "open"))?;
-    let mut record = slots.value().clone();
-    change(&mut record);
-    let staged = slots.stage(record);
-    for (offset, page) in &staged.copies {
+    for (offset, page) in writes {
         file.write_all_at(page, *offset).map_err(failed(&path, "write"))?;
         file.sync_data().map_err(failed(&path, "fdatasync"))?;
     }
-    slots.commit(staged);
     Ok(())
 }
 

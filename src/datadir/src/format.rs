@@ -377,11 +377,7 @@ mod tests {
         let identity = format(dir.path(), &spec()).unwrap();
         for boots in 1..=3 {
             assert_eq!(
-                directory::raise_boot(dir.path(), directory::boot(dir.path(), &identity).unwrap())
-                    .unwrap()
-                    .value()
-                    .starts
-                    .number,
+                directory::raise_boot(dir.path(), &identity).unwrap().slots.value().starts.number,
                 boots
             );
         }

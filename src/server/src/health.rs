@@ -5,7 +5,7 @@ use std::path::Path;
 use palisade_datadir::config::TlsMode;
 use palisade_shard::Shard;
 use palisade_types::health::{Health, Reason, Trouble};
-use palisade_types::{NodeId, Time};
+use palisade_types::{NodeId, Time, doubt};
 
 use crate::tls::Guard;
 use crate::warnings::Seldom;
@@ -64,6 +64,8 @@ pub(crate) fn unusable(guard: &Guard) -> Option<Trouble> {
 pub(crate) struct Journal {
     /// The reasons last logged: of the node, of the cluster, and of the warning. `None` until the node is first ready.
     said: Option<[Option<Reason>; 3]>,
+    /// Whom a tail in doubt was waiting for at the last two looks, the older look first.
+    awaited: [Vec<NodeId>; 2],
     looked: Seldom,
 }
 
@@ -73,7 +75,23 @@ impl Journal {
         self.looked.is_time(now)
     }
 
+    /// Logs the awaited nodes at the second look that finds them, because no peer has answered right after a start.
+    fn note_awaited(&mut self, health: &Health, node: NodeId) {
+        let awaited = health.node.as_ref().and_then(|it| doubt::awaited(&it.text)).unwrap_or_default();
+        let [older, last] = std::mem::take(&mut self.awaited);
+        if !awaited.is_empty() && awaited == last && awaited != older {
+            let nodes = doubt::named(awaited.clone());
+            tracing::warn!(
+                %node,
+                "waiting for {nodes}, which may have the only copy of this node's last log write; hint: start \
+                 or reconnect {nodes}. If that is impossible, see `palisade log drop-tail --help`"
+            );
+        }
+        self.awaited = [last, awaited];
+    }
+
     pub(crate) fn note(&mut self, health: &Health, node: NodeId, dir: &Path) {
+        self.note_awaited(health, node);
         // Every start is without a leader and behind, and has lines of its own for that.
         let is_start = |it: &Trouble| {
             matches!(it.reason, Reason::Starting | Reason::Forming | Reason::NoLeader | Reason::Repair)

@@ -80,6 +80,13 @@ fn say(recovered: &Recovered) {
         tracing::warn!(%note, "recovery");
     }
     let Some(repair) = &recovered.repair else { return };
+    if !repair.is_anew() {
+        return tracing::warn!(
+            what = %repair,
+            "in repair: the last log write is unreadable, which is normal after a power cut. The repair ends \
+             when a leader has brought this node up to date, or when all other voters have answered"
+        );
+    }
     tracing::error!(
         what = %repair,
         first_suspect = repair.first_suspect.0,

@@ -19,7 +19,7 @@ use palisade_fence::SigningKey;
 use palisade_os::clock;
 use palisade_shard::{Announcement, Machine, StateLoader, version_needed};
 use palisade_types::{Block, NodeId, ShardId, Term, Time};
-use palisade_wal::{Identity, Recovered};
+use palisade_wal::{BOOT_FILE, Identity, Recovered};
 use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
 
 use crate::check::{check_members, pass_trials, place};
@@ -28,7 +28,7 @@ use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;
 use crate::cluster::members::{Founders, Members};
 use crate::cluster::rejoin::Rejoin;
-use crate::disk::{Disk, OpenError, Plan};
+use crate::disk::{Disk, OpenError, Plan, await_earlier_writes};
 use crate::error::{CoreError, ServeError};
 use crate::exit::fatal;
 use crate::group::{Group, Parts, shard_config};
@@ -172,7 +172,10 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     let (all, dir, view) = (&config, dir.as_path(), &view);
     let NodeConfig { base: config, cores, portable, .. } = all;
     let settings = Settings::new(all, signing_key.as_ref());
-    let boot = directory::boot(dir, &identity)?;
+    if directory::boot(dir, &identity)?.is_incomplete() {
+        tracing::info!(file = BOOT_FILE, "one copy of the boot record was only partly written; replacing it");
+    }
+    await_earlier_writes(dir, id);
     let mut shard = shard_config(id, config, &identity, random_u64()?, random_u64()?);
     let (mut loader, began) = (StateLoader::new(&shard), clock::now());
     let recovered = repair::recover(dir, &identity, id, &mut |number, chunk| loader.push(number, chunk))?;
@@ -186,14 +189,15 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     if version > supports {
         return Err(DirectoryError::Ahead { dir: dir.to_owned(), version, supports }.into());
     }
-    let boot = directory::raise_boot(dir, boot)?;
-    (shard.boot, shard.raft.boot) = (boot.value().starts.number, boot.value().starts.number);
+    let boot = directory::raise_boot(dir, &identity)?;
+    let start = boot.slots.value().starts.number;
+    (shard.boot, shard.raft.boot) = (start, start);
     let last = recovered.blocks.last().map_or(recovered.base.index, Block::last);
     tracing::info!(
         node = %identity.node,
         cluster = %identity.cluster_name,
         cluster_id = %identity.cluster,
-        boot = boot.value().starts.number,
+        boot = start,
         listen = %config.listen,
         last = last.0,
         snapshot = recovered.snapshot.map_or(0, |id| id.last.0),

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use palisade_raft::Status;
 use palisade_types::NodeId;
+use palisade_types::doubt::waiting_for;
 use palisade_types::health::{Health, Reason, Trouble};
 
 use crate::replica::Replica;
@@ -63,9 +64,14 @@ impl Shard {
 }
 
 impl Replica {
+    /// What this node may have lost, and whom it waits for.
+    pub(crate) fn describe_repair(&self) -> Option<String> {
+        Some(format!("{}{}", self.repair.as_ref()?, waiting_for(self.raft.awaited_witnesses())))
+    }
+
     fn node_trouble(&self) -> Option<Trouble> {
         let (applied, commit) = (self.applied, self.raft.leader_commit());
-        if let Some(repair) = &self.repair {
+        if let Some(repair) = self.describe_repair() {
             return Some(Reason::Repair.because(format!("in repair: {repair}")));
         }
         if self.is_left_behind() && self.is_disk_stalled() {

@@ -8,6 +8,9 @@
 //! draws other nonces for the same numbers, so wherever a later start is on record it is found out,
 //! however often it is started, and so is the second of two copies.
 //!
+//! A record can be older than the nonces that are shown. The peer then asks about that start, and the node, which
+//! remembers all of its starts, adds the nonce to its next hello.
+//!
 //! What that proves, and what it does not. Of a start that is rolled back, every vote and every block it
 //! confirmed was counted by a peer that had let it in, and that peer has it on record: no peer that
 //! counted on the lost start ever counts on the copy. A peer that never saw the lost start has nothing to
@@ -31,6 +34,8 @@ pub enum Showing {
     Later(Start),
     /// It has no nonce, and none is on record: of a version that draws none.
     Plain,
+    /// The peer remembers a start that is on record, but has not shown it. The peer must be asked first.
+    Unasked,
 }
 
 /// Why a start is not let in.
@@ -48,10 +53,12 @@ pub enum Astray {
         /// The number of the start on record.
         known: u64,
     },
-    /// The record is older than all that is shown.
+    /// The record is older than all starts that the node remembers.
     #[error(
-        "cannot prove that its start number {shown} follows the recorded start {known}; hint: let the node \
-         connect to the other members, or replace the node, using a new node ID"
+        "cannot prove that its start number {shown} follows the recorded start {known}; hint: if the node's \
+         data directory was never copied or rolled back, stop the node, upgrade it if it runs 0.1.2 or \
+         earlier, run `palisade log vouch DIR`, and start it again. Otherwise replace the node, using a new \
+         node ID"
     )]
     Unproven {
         /// The number of the start that is shown.
@@ -68,18 +75,38 @@ impl Astray {
     }
 }
 
+/// The records that a member is asked about: this node's own, and the newest of the other members' if that is newer.
+pub fn questions(known: Option<Start>, heard: &[Start]) -> impl Iterator<Item = Start> + use<> {
+    let newest = heard.iter().copied().max_by_key(|record| record.number);
+    known.into_iter().chain(newest.filter(|newest| known.is_none_or(|known| known.number < newest.number)))
+}
+
 /// Judges what a member shows by the start on record here, and by those that other members have on record.
+/// `earlier` has the oldest start that the member remembers, and its answers to [`questions`].
 ///
 /// # Errors
-/// Why it is not let in. What others have on record only refuses or, where the own record is too old, proves.
-pub fn judge(known: Option<Start>, heard: &[Start], shown: &Starts) -> Result<Showing, Astray> {
+/// Why it is not let in. What others have on record only refuses or, where the own record is forgotten, proves.
+pub fn judge(
+    known: Option<Start>,
+    heard: &[Start],
+    shown: &Starts,
+    earlier: &[Start],
+) -> Result<Showing, Astray> {
+    let nonce_of = |number| {
+        shown.nonce_of(number).or_else(|| Some(earlier.iter().find(|start| start.number == number)?.nonce))
+    };
     let mut proven = false;
     for record in known.iter().chain(heard) {
-        match shown.nonce_of(record.number) {
+        match nonce_of(record.number) {
             Some(nonce) if nonce == record.nonce => proven = true,
             None if shown.number > record.number => {}
             _ => return Err(Astray::Outdated { shown: shown.number, known: record.number }),
         }
+    }
+    let is_remembered = |number| earlier.iter().any(|start| start.number <= number);
+    if questions(known, heard).any(|record| nonce_of(record.number).is_none() && is_remembered(record.number))
+    {
+        return Ok(Showing::Unasked);
     }
     let Some(present) = shown.present() else {
         // Without a nonce nothing was proven, and nothing may be on record.
@@ -102,6 +129,11 @@ mod tests {
     use palisade_types::{STARTS_MAX, StartNonce};
 
     use super::*;
+
+    /// For a member that remembers only the starts that it shows.
+    fn judge(known: Option<Start>, heard: &[Start], shown: &Starts) -> Result<Showing, Astray> {
+        super::judge(known, heard, shown, &[])
+    }
 
     /// Every history of at most `deep` starts: at each the nonce is one of two, as in a fork.
     fn histories(deep: u32) -> Vec<Starts> {
@@ -141,7 +173,7 @@ mod tests {
                         Ok(Showing::Later(start)) => {
                             assert!(follows && known != shown.present() && Some(start) == shown.present());
                         }
-                        Ok(Showing::Plain) => panic!("it has a nonce"),
+                        Ok(Showing::Plain | Showing::Unasked) => panic!("it shows all nonces"),
                         Err(why) => assert!(!follows && why.is_final(), "{known:?} {heard:?} {shown:?}"),
                     }
                     let kind = match verdict {

@@ -28,8 +28,7 @@ impl Shard {
             node: self.replica.config.node,
             role: self
                 .replica
-                .repair
-                .as_ref()
+                .describe_repair()
                 .map_or_else(|| role_name(raft.role).into(), |r| alloc::format!("{REPAIR_ROLE}{r}")),
             term: raft.term,
             leader: raft.leader,

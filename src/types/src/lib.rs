@@ -16,6 +16,7 @@ pub mod caller;
 pub mod cause;
 mod cluster_limit;
 pub mod codec;
+pub mod doubt;
 pub mod event;
 pub mod fence;
 pub mod findings;

@@ -89,6 +89,10 @@ mutants! {
     M4: StandWithLostTail = 83,
     /// One voter without a tail in doubt is enough to forget it.
     M5: OneWitnessClearsTail = 84,
+    /// A node remembers only as many of its starts as a hello shows.
+    M6: ForgetOldStarts = 85,
+    /// A mark is written before its batch, so a killed process can leave a tail in doubt.
+    M7: MarkBeforeBatch = 86,
     /// A replica whose state differs from that of a quorum goes on.
     G1: DivergedReplicaGoesOn = 113,
 

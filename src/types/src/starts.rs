@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::{LogIndex, NodeId, StartNonce, Term};
 
-/// How many starts a node can prove, this one included.
+/// How many of its last starts a node shows in every hello, the present start included.
 pub const STARTS_MAX: usize = 32;
 
 /// One start of a node.

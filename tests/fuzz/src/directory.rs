@@ -9,13 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use palisade_types::block::Seal;
 use palisade_types::{
-    BlockBuilder, ClusterId, ClusterLimits, Edge, HardState, Incarnation, LogIndex, Mutants, NodeId, ShardId,
-    Term, Time,
+    BlockBuilder, ClusterId, ClusterLimits, Edge, HardState, Incarnation, LogIndex, Mutants, NodeId,
+    STARTS_MAX, ShardId, StartNonce, Term, Time,
 };
 use palisade_wal::{
-    BOOT_FILE, DATA_START, DiskOp, IDENTITY_FILE, Identity, PAGE, Preparation, Recovered, Scrub, SimDisk,
-    Source, Wal, WalConfig, format_files, identity_file_of, inspect_shard, prepare_shard, read_boot,
-    read_identity, read_snapshot, reseed_steps, scrub_files,
+    BOOT_FILE, DATA_START, DiskOp, IDENTITY_FILE, Identity, OpId, PAGE, Preparation, Recovered, Scrub,
+    SimDisk, Source, Wal, WalConfig, begin_start, format_files, identity_file_of, inspect_shard,
+    prepare_shard, read_identity, read_snapshot, reseed_steps, scrub_files,
 };
 
 use crate::checksums::{length_at, seal, seal_blocks};
@@ -25,6 +25,17 @@ const SHARD: ShardId = ShardId(0);
 const BATCH_HEADER: usize = 168;
 const CHUNK_HEADER: usize = 76;
 const EDITS_MAX: usize = 16;
+
+/// Returns whether `BOOT` is readable.
+fn count_start(disk: &mut SimDisk, identity: &Identity) -> bool {
+    let begin = |bytes: Vec<u8>| begin_start(identity, &bytes, StartNonce(7), Mutants::NONE);
+    let Ok(Ok((boot, writes))) = disk.read(BOOT_FILE).map(begin) else { return false };
+    let present = boot.slots.value().starts.present().expect("a start");
+    assert_eq!(boot.lineage.answer(present), Some(present));
+    let parts = writes.into_iter().map(|(at, page)| (at, vec![page])).collect();
+    disk.begin(DiskOp::Write { id: OpId(0), file: BOOT_FILE.to_owned(), parts });
+    disk.complete(OpId(0)).is_ok()
+}
 
 /// A running log.
 struct Node {
@@ -122,6 +133,8 @@ static DIRECTORIES: LazyLock<Vec<Directory>> = LazyLock::new(|| {
     };
     let mut disk = SimDisk::new();
     format_files(&identity).iter().for_each(|(file, bytes)| disk.put(file, bytes));
+    // Enough starts for a page of old ones.
+    (0..=STARTS_MAX).for_each(|_| assert!(count_start(&mut disk, &identity)));
     let mut node = restart(disk);
     node.grow(1);
     let edge = node.end;
@@ -228,7 +241,7 @@ pub(crate) fn start(input: &[u8]) -> bool {
     let identity = read.identity;
     let again = read_identity(&identity_file_of(&identity, read.shard)).expect("an identity");
     assert_eq!((&again.identity, again.shard), (&identity, read.shard));
-    let has_boot = disk.read(BOOT_FILE).is_ok_and(|bytes| read_boot(&identity, &bytes).is_ok());
+    let has_boot = count_start(&mut disk, &identity);
     let _ = inspect_shard(&disk, &identity, SHARD);
     let mut scrub = Scrub::new(&identity, SHARD);
     scrub_files(&disk, SHARD).iter().flatten().for_each(|file| drop(scrub.look(&disk, file)));

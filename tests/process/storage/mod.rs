@@ -6,5 +6,6 @@ mod identity;
 mod recovery;
 pub(crate) mod repair;
 mod reset;
+mod restarts;
 mod ring;
 pub(crate) mod snapshots;

@@ -10,6 +10,7 @@ mod keep;
 mod large_snapshots;
 mod ordering;
 mod repair;
+mod restarts;
 mod reuse;
 mod rot;
 mod scrub;

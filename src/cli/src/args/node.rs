@@ -122,6 +122,31 @@ pub(crate) enum LogVerb {
     /// from the other nodes), or if a file that is not currently needed is damaged. The status is 78 if the node would
     /// refuse to start.
     Verify(DirArgs),
+    /// Confirm that the directory is not an old copy, so that the other nodes admit it.
+    ///
+    /// Use this command if the other nodes report that this node "cannot prove" its start number. That happens after a
+    /// crash loop under release 0.1.2 or earlier. The command does not change the log.
+    ///
+    /// Never vouch for a directory that came from a file backup or a disk snapshot. The cluster could lose writes.
+    Vouch(DirArgs),
+    /// Give up an unreadable last write, so that the node stops waiting for a lost node.
+    ///
+    /// Use this command only if `palisade status` says that the cluster is waiting for a node, and that node or its
+    /// data is permanently lost. Stop each waiting node, run the command on it, and start it again. Then replace the
+    /// lost node.
+    ///
+    /// If a power cut interrupted the write, nothing is lost. If the disk damaged the write later, the cluster may lose
+    /// acknowledged changes, and may grant the locks and fences in that write a second time.
+    DropTail(DropTailArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DropTailArgs {
+    /// The node's data directory.
+    pub(crate) dir: PathBuf,
+    /// Give up the write. Without this option, the command only shows the write, and exits with status 1.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Args, Debug)]

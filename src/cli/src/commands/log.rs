@@ -1,5 +1,7 @@
 //! `log inspect` and `log verify`: the directory of a stopped node.
 
+mod rescue;
+
 use palisade_datadir::directory::{self, DirectoryError};
 use palisade_datadir::inspect::{NodeView, inspect};
 use palisade_datadir::shards::{lacking, shard_dirs};
@@ -30,10 +32,18 @@ fn record(record: &str, fields: Record<'_>) -> impl Serialize {
     merged(Record::Kind { record }, fields)
 }
 
-/// Shows or checks a directory.
+fn refused(error: DirectoryError) -> Failure {
+    Failure::new(exit::CONFIG, error.to_string())
+}
+
+/// Shows, checks or rescues a directory.
 pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
-    let (LogVerb::Inspect(at) | LogVerb::Verify(at)) = &args.verb;
-    let refused = |e: DirectoryError| Failure::new(exit::CONFIG, e.to_string());
+    let (at, verifies) = match &args.verb {
+        LogVerb::Inspect(at) => (at, false),
+        LogVerb::Verify(at) => (at, true),
+        LogVerb::Vouch(at) => return rescue::vouch(global, &at.dir),
+        LogVerb::DropTail(at) => return rescue::drop_tail(global, &at.dir, at.force),
+    };
     let mut views = Vec::new();
     // What is wrong with the identity of the only shard, its own inspection says.
     if let Some(identity) = directory::peek_identity(&at.dir).ok().filter(|identity| identity.shards > 1) {
@@ -49,12 +59,9 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
     }
     let (mut out, mut code) = (Output::new(global.json), 0);
     for view in &views {
-        code = code.max(match args.verb {
-            LogVerb::Inspect(_) => show(&mut out, view)?,
-            LogVerb::Verify(_) => verify(&mut out, view)?,
-        });
+        code = code.max(if verifies { verify(&mut out, view)? } else { show(&mut out, view)? });
     }
-    if code == 0 && matches!(args.verb, LogVerb::Verify(_)) {
+    if code == 0 && verifies {
         out.line(Record::Kind { record: "ok" }, || "everything was read and is intact".to_owned())?;
     }
     out.flush()?;

@@ -209,14 +209,7 @@ fn degradation(survey: &Survey) -> Option<(ShardId, String)> {
 }
 
 fn warnings(survey: &Survey) -> impl Iterator<Item = String> {
-    let (in_repair, all) =
-        (survey.answers().filter(|status| status.repair().is_some()).count(), survey.seen.len());
-    let repair = (in_repair * 2 >= all.max(2)).then(|| {
-        format!(
-            "{in_repair} of {all} nodes are in repair, so no majority is left to repair them; hint: run \
-             `palisade log inspect` on each node, and restore the lost data from a backup"
-        )
-    });
+    let repair = survey.beyond_repair();
     let stops =
         survey.seen.iter().filter_map(|it| history::stop_warning(it.node?, it.host.as_ref()?.history?));
     survey.seen.iter().flat_map(expiry_warnings).chain(repair).chain(stops).chain(settings_warnings(survey))

@@ -9,6 +9,7 @@ use palisade_client::{
     NodeStatus, Overview, Reason, ShardId, Suffrage,
 };
 use palisade_os::clock;
+use palisade_types::doubt;
 use palisade_types::shards::{node_address, shard_address};
 
 use crate::connect::{self, CLUSTER, Meant, client_of_node, shards};
@@ -297,15 +298,53 @@ impl Survey {
         self.answers().max_by_key(|status| (status.term, status.applied))
     }
 
-    /// How many answer whose word counts, of how many, and how many are needed.
+    /// The voters that answer with such a status.
+    fn voters_with(&self, is_meant: impl Fn(&NodeStatus) -> bool) -> BTreeSet<NodeId> {
+        let voters = self.voters();
+        let nodes = self.answers().filter(|status| is_meant(status)).map(|status| status.node);
+        nodes.filter(|node| voters.is_empty() || voters.contains(node)).collect()
+    }
+
+    /// How many voters answer, of how many, and how many are needed.
     fn count(&self) -> (usize, usize, usize) {
         let voters = self.voters();
-        let counts = |status: &&NodeStatus| {
-            status.repair().is_none() && (voters.is_empty() || voters.contains(&status.node))
-        };
-        let there = self.answers().filter(counts).map(|status| status.node).collect::<BTreeSet<_>>().len();
         let all = if voters.is_empty() { self.seen.len() } else { voters.len() };
-        (there + self.refusals().count(), all, all / 2 + 1)
+        (self.voters_with(|_| true).len() + self.refusals().count(), all, all / 2 + 1)
+    }
+
+    /// The voters that only a leader can repair. A tail in doubt is not damage.
+    fn damaged(&self) -> BTreeSet<NodeId> {
+        self.voters_with(|status| status.repair().is_some_and(|what| doubt::awaited(what).is_none()))
+    }
+
+    /// Advises a restore if the undamaged voters are too few for a quorum, even if all of them run.
+    pub(crate) fn beyond_repair(&self) -> Option<String> {
+        let (damaged, (_, all, _)) = (self.damaged().len(), self.count());
+        (damaged * 2 >= all.max(2)).then(|| {
+            format!(
+                "{damaged} of {all} nodes are in repair, so no majority is left to repair them; hint: run \
+                 `palisade log inspect` on each node, and restore the lost data from a backup"
+            )
+        })
+    }
+
+    /// Which nodes have a tail in doubt, and whom they wait for.
+    fn doubt(&self) -> Option<String> {
+        let awaited_by = |status: &NodeStatus| doubt::awaited(status.repair()?);
+        let waiting = self.voters_with(|status| awaited_by(status).is_some());
+        let mut awaited: BTreeSet<NodeId> = self.answers().filter_map(awaited_by).flatten().collect();
+        if awaited.is_empty() && self.newest()?.leader.is_none() {
+            // Releases up to 0.1.2 do not say whom they wait for.
+            awaited = &self.voters() - &self.voters_with(|_| true);
+        }
+        (!waiting.is_empty() && !awaited.is_empty()).then(|| {
+            let (waiting, awaited) = (doubt::named(waiting), doubt::named(awaited));
+            format!(
+                "the cluster is waiting for {awaited}, which may have the only copy of a write that is \
+                 unreadable on {waiting}; hint: start or reconnect {awaited}. If that is impossible, or the \
+                 data there is lost, see `palisade log drop-tail --help`"
+            )
+        })
     }
 
     /// Why nothing can be locked, in a sentence; none where it seems that it can.
@@ -326,6 +365,17 @@ impl Survey {
             return Some(format!(
                 "{answering}, but the cluster has not formed yet; hint: start all initial members"
             ));
+        }
+        let damaged = self.damaged();
+        if there - damaged.len() < needed {
+            return Some(format!(
+                "{answering}, but a quorum needs {needed} that are not in repair (in repair: {})",
+                doubt::named(damaged)
+            ));
+        }
+        let in_repair = self.voters_with(|status| status.repair().is_some()).len();
+        if let Some(doubt) = self.doubt().filter(|_| there - in_repair < needed) {
+            return Some(format!("{answering}, but {doubt}"));
         }
         let Some(leader) = self.newest().and_then(|status| status.leader) else {
             return Some(format!(

@@ -342,7 +342,7 @@ fn the_variables_of_forming_count_at_every_start_and_stale_ones_stop_no_upgraded
     assert!(with("listen", "nowhere").is_err());
     assert_eq!(with("peers", "1=127.0.0.2:9,2=b:1").unwrap().base.listen.to_string(), "127.0.0.2:9");
 
-    crate::directory::raise_boot(dir, crate::directory::boot(dir, &identity).unwrap()).unwrap();
+    crate::directory::raise_boot(dir, &identity).unwrap();
     for (key, stale) in [
         ("listen", "nowhere"),
         ("listen", "127.0.0.2:9"),

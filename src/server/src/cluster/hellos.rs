@@ -131,6 +131,14 @@ impl Cluster {
                 }
                 self.waiting.push(hello);
             }
+            Ok(Met::Ask) if hello.is_answer => {
+                self.peers.on_busy(node, "the peer has not yet shown its recorded start", now);
+                sockets.close(conn);
+            }
+            Ok(Met::Ask) => {
+                self.say_hello(conn, node, sockets);
+                sockets.close_when_sent(conn);
+            }
             Ok(Met::In { out }) => {
                 self.let_out(out, sockets);
                 self.let_in(&hello, now, sockets);

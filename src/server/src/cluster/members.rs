@@ -7,16 +7,18 @@ use std::sync::{Arc, OnceLock};
 use palisade_shard::{Astray, Formation, Founding, PeerDecision, Showing, Stranger, starts};
 use palisade_types::{
     Acquaintance, Charter, ClusterIdentity, ClusterVersion, Holding, Incarnation, Members as MemberList,
-    Name, NodeId, ShardId, Start, Starts,
+    Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
 };
 use palisade_wal::slots::Staged;
-use palisade_wal::{BOOT_FILE, BootRecord, DiskOp, Identity, OpId, Slots};
+use palisade_wal::{BOOT_FILE, Boot, BootRecord, DiskOp, Identity, Lineage, OpId, Slots};
 use palisade_wire::{PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
 
 use crate::exit::start_again;
 
 /// Starts of nodes that the log does not know yet, at most: with all members they fit BOOT.
 const NEWCOMERS_MAX: usize = 16;
+/// See [`starts::questions`].
+const QUESTIONS_MAX: usize = 2;
 
 /// Those with whom the first of a node's shards was formed. The others must be formed with the same, or they would differ
 /// in the identity of the cluster, of which cursors and signed fences know only one.
@@ -28,6 +30,9 @@ pub(crate) struct Members {
     identity: Identity,
     /// What is durable.
     boot: Slots<BootRecord>,
+    lineage: Lineage,
+    /// This node's starts that each peer has asked about in its last hello.
+    answers: BTreeMap<NodeId, Vec<Start>>,
     /// What is to be.
     wanted: BootRecord,
     formation: Formation,
@@ -58,6 +63,9 @@ pub(crate) enum Met {
     In { out: Vec<NodeId> },
     /// Its start is not durable here yet: ask again after the next [`Members::on_written`].
     Wait,
+    /// The peer is not admitted until it shows an older start. This node's hello says which: answer with that hello,
+    /// unless the peer has it already, and close the connection.
+    Ask,
 }
 
 impl Members {
@@ -65,7 +73,7 @@ impl Members {
     pub(crate) fn new(
         shard: ShardId,
         identity: Identity,
-        boot: Slots<BootRecord>,
+        Boot { slots: boot, lineage }: Boot,
         holds: Holding,
         supports: ClusterVersion,
         founders: Founders,
@@ -78,6 +86,8 @@ impl Members {
             shard,
             identity,
             boot,
+            lineage,
+            answers: BTreeMap::new(),
             wanted,
             formation,
             founders,
@@ -129,6 +139,7 @@ impl Members {
         let stays = |node: &NodeId| !self.formation.has_left(*node);
         self.wanted.known.retain(|known| stays(&known.node));
         self.shown.retain(|node, _| stays(node));
+        self.answers.retain(|node, _| stays(node));
         self.heard.retain(|(from, of), _| stays(from) && stays(of));
     }
 
@@ -166,11 +177,33 @@ impl Members {
             incarnation: self.identity.incarnation,
             starts: self.boot.value().starts.clone(),
             expects: self.formation.known(to),
-            // Before that a member may be formatted anew, and what is on record of it then means nothing.
-            known: if self.is_formed() { self.boot.value().known.clone() } else { Vec::new() },
+            known: self.records_for(to),
             holds: Some(self.holds),
             supports: self.supports,
         }
+    }
+
+    /// The starts that a hello lists: those of third members, the questions to the peer, and the answers to the peer's.
+    fn records_for(&self, to: NodeId) -> Vec<Acquaintance> {
+        let (stored, mut records) = (self.boot.value(), Vec::new());
+        // Before that a member may be formatted again, and what is on record of it then means nothing.
+        if self.is_formed() {
+            let questions = starts::questions(starts_of(&stored.known, to).next(), &self.heard_of(to));
+            records.extend(stored.known.iter().filter(|known| known.node != to));
+            records.extend(questions.map(|start| Acquaintance { node: to, start }));
+        }
+        // A peer takes any record as a sign of a formed cluster, and only a formed peer asks.
+        let oldest = self.lineage.oldest().filter(|_| self.is_formed());
+        let own = oldest.iter().chain(self.answers.get(&to).into_iter().flatten());
+        let earlier = own.filter(|start| stored.starts.nonce_of(start.number).is_none());
+        records.extend(earlier.map(|&start| Acquaintance { node: self.identity.node, start }));
+        records
+    }
+
+    /// This node's own starts with the numbers that a hello asks about.
+    fn answers_to(&self, hello: &PeerHello) -> Vec<Start> {
+        let questions = starts_of(&hello.known, self.identity.node).take(QUESTIONS_MAX);
+        questions.filter_map(|record| self.lineage.answer(record)).collect()
     }
 
     /// Why a peer of this cluster is none of this shard. What it has on record of this node is then of another directory.
@@ -192,8 +225,9 @@ impl Members {
         }
         // `expects` alone proves nothing: the peer may have dialled another node at this one's address.
         let own = &self.boot.value().starts;
-        let known = hello.known.iter().find(|k| k.node == self.identity.node)?;
-        let why = starts::judge(Some(known.start), &[], own).err().filter(Astray::is_final)?;
+        let records: Vec<Start> = starts_of(&hello.known, self.identity.node).collect();
+        let why =
+            starts::judge(None, &records, own, &self.answers_to(hello)).err().filter(Astray::is_final)?;
         if hello.expects.is_some_and(|e| e != self.identity.incarnation) {
             let text = "this data directory was reformatted; hint: start the node with its original \
                         directory, or replace the node, using a new node ID";
@@ -249,8 +283,15 @@ impl Members {
             self.shown.remove(&node);
             self.heard.retain(|(_, of), _| *of != node);
         }
-        let known = self.wanted.known.iter().find(|k| k.node == node).map(|k| k.start);
-        match starts::judge(known, &self.heard_of(node), &hello.starts) {
+        self.answers.insert(node, self.answers_to(hello));
+        // An unformed node cannot ask about an old start. It need not, because it has counted no vote and no write.
+        let is_binding = |record: &Start| {
+            self.is_formed() || hello.starts.number.saturating_sub(record.number) < STARTS_MAX as u64
+        };
+        let known = starts_of(&self.wanted.known, node).find(is_binding);
+        let earlier: Vec<Start> = starts_of(&hello.known, node).collect();
+        match starts::judge(known, &self.heard_of(node), &hello.starts, &earlier) {
+            Ok(Showing::Unasked) => return Ok(Met::Ask),
             Err(why) => {
                 let reason = if why.is_final() { RefusedReason::Outdated } else { RefusedReason::Stranger };
                 return Err((reason, format!("node {node} {why}")));
@@ -362,7 +403,7 @@ impl Members {
             self.heard.insert((hello.node, known.node), known.start);
         }
         let astray = |(node, shown): (&NodeId, &Starts)| {
-            let why = starts::judge(None, &self.heard_of(*node), shown).err()?;
+            let why = starts::judge(None, &self.heard_of(*node), shown, &[]).err()?;
             // One that has been started since is another matter: it comes by itself.
             let older = self.heard_of(*node).iter().all(|start| start.number <= shown.number);
             (why.is_final() && older).then_some(*node)
@@ -398,6 +439,10 @@ impl Members {
         }
         (self.write(), true)
     }
+}
+
+fn starts_of(records: &[Acquaintance], node: NodeId) -> impl Iterator<Item = Start> {
+    records.iter().filter(move |record| record.node == node).map(|record| record.start)
 }
 
 /// What is said of a start that holds less than the node has shown before.

@@ -10,6 +10,7 @@ use palisade_types::Time;
 use palisade_types::time::nanos;
 use palisade_wal::{DiskFault, OpId, Part};
 
+use super::earlier::announce_writes;
 use super::files::{Files, fault, write_pages};
 use super::sys::Pages;
 use super::{failed, is_segment, is_snapshot};
@@ -73,6 +74,7 @@ impl OpenFiles {
             return Ok(Arc::clone(open));
         }
         let open = Arc::new(files.open_to_write(name)?);
+        announce_writes(&open);
         self.0.insert(name.to_owned(), Arc::clone(&open));
         // Their numbers are padded: the order of the names is that of the numbers.
         let segments: Vec<String> = self.0.keys().filter(|f| is_segment(f)).cloned().collect();

@@ -13,6 +13,7 @@
 
 mod background;
 mod batch;
+mod earlier;
 mod executor;
 mod files;
 mod progress;
@@ -38,6 +39,7 @@ use crate::inbox::{Done, Event, Inbox, Owner};
 use crate::metrics::Metrics;
 use background::Lane;
 use batch::{Batch, OpenFiles};
+pub(crate) use earlier::await_earlier_writes;
 use executor::Executor;
 use files::Files;
 use ring::RingWriter;

@@ -5,6 +5,10 @@
 //!
 //! Where the file system is known to honour it, the log's parts carry `RWF_DSYNC` and no fdatasync follows. The disk then
 //! needs no second step from a core that may be busy, and no worker thread of the ring.
+//!
+//! A kill cancels the writes that wait for a worker thread, but not those that the device has. So a mark must not reach the
+//! device before its batch. Linking the two would ensure that, but the mark would wait for the batch to end. Instead the
+//! batch is issued inline before the mark is submitted. If the kernel cannot do that, both go through the only worker.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,10 +20,10 @@ use palisade_wal::{DiskFault, PAGE};
 use super::batch::Batch;
 use super::progress::{Next, Progress};
 use super::shortage::{Shortage, is_passing};
-use super::sys::{Completion, Pages, Ring, Tag};
+use super::sys::{Completion, Issue, Mode, Pages, Ring, Tag};
 use super::{io_fault, is_segment};
 
-/// Operations in flight at most; each batch has two or three parts, and few are under way at once.
+/// Operations in flight at most; each batch has one or two parts, and few are under way at once.
 const ENTRIES: u32 = 64;
 
 /// The writes under way.
@@ -51,8 +55,25 @@ impl RingWriter {
     /// # Errors
     /// When it could not be started. Some of it may be under way: the process must end.
     pub(super) fn write(&mut self, batch: Batch, parts: &[Part]) -> Result<(), DiskFault> {
-        assert!(!parts.is_empty(), "a batch has a part");
+        assert!(matches!(parts.len(), 1 | 2), "a write has one part, or a batch and its mark");
+        // Only ext4 and XFS are known to say immediately whether they can take a write inline.
+        let mut issue = if self.has_dsync || parts.len() == 1 { Issue::Inline } else { Issue::Worker };
+        loop {
+            let started = self.start(&batch, parts, issue);
+            match started.map_err(|e| io_fault(&batch.name, "io_uring_enter", e.raw_os_error()))? {
+                Some(progress) => {
+                    self.batches.insert(self.started, (batch, progress));
+                    return Ok(());
+                }
+                None => issue = Issue::Worker,
+            }
+        }
+    }
+
+    /// Submits the parts under a new number. `None` if the first could not be issued inline, so nothing is under way.
+    fn start(&mut self, batch: &Batch, parts: &[Part], issue: Issue) -> io::Result<Option<Vec<Progress>>> {
         self.started += 1;
+        let syncs = parts_sync(self.has_dsync, batch);
         let mut progress = Vec::with_capacity(parts.len());
         for (part, (at, buffers)) in parts.iter().enumerate() {
             assert!(at.is_multiple_of(PAGE as u64), "parts begin at pages");
@@ -60,18 +81,19 @@ impl RingWriter {
             pages.fill(buffers);
             progress.push(Progress::new(*at, pages.len()));
             assert!(self.ring.has_room(), "the log has few batches under way");
-            self.ring.write(
-                Tag { batch: self.started, part: Some(part) },
-                &batch.file,
-                *at,
-                0,
-                pages,
-                parts_sync(self.has_dsync, &batch),
-            );
+            let tag = Tag { batch: self.started, part: Some(part) };
+            // Nothing can overtake the last part.
+            let issue = if issue == Issue::Inline && part + 1 == parts.len() { Issue::Any } else { issue };
+            self.ring.write(tag, &batch.file, *at, 0, pages, Mode { syncs, issue });
+            if issue == Issue::Inline {
+                self.submit()?;
+                if self.ring.would_block(tag) {
+                    return Ok(None);
+                }
+            }
         }
-        self.submit().map_err(|e| io_fault(&batch.name, "io_uring_enter", e.raw_os_error()))?;
-        self.batches.insert(self.started, (batch, progress));
-        Ok(())
+        self.submit()?;
+        Ok(Some(progress))
     }
 
     fn submit(&mut self) -> io::Result<()> {
@@ -90,7 +112,8 @@ impl RingWriter {
         while let Some(completion) = self.ring.next() {
             let number = completion.tag.batch;
             let Some((batch, parts)) = self.batches.get_mut(&number) else {
-                // A part of a batch that has already failed.
+                // A part of a batch that has already failed, or was started again.
+                self.pool.extend(completion.pages);
                 continue;
             };
             let syncs = parts_sync(self.has_dsync, batch);
@@ -145,7 +168,14 @@ fn step(
     let progress = &mut parts[part];
     match n.map_or(Ok(progress.again()), |n| progress.advance(&batch.name, n))? {
         Next::Done => pool.push(pages),
-        Next::Again(from) => ring.write(tag, &batch.file, progress.at(), from, pages, parts_sync),
+        Next::Again(from) => ring.write(
+            tag,
+            &batch.file,
+            progress.at(),
+            from,
+            pages,
+            Mode { syncs: parts_sync, issue: Issue::Any },
+        ),
     }
     if parts.iter().all(Progress::is_done) {
         if !batch.sync || parts_sync {

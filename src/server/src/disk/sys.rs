@@ -4,6 +4,7 @@
 
 use std::fs::File;
 use std::io;
+use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
@@ -77,6 +78,25 @@ pub(super) struct Tag {
     pub(super) part: Option<usize>,
 }
 
+/// Who passes a write to the device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Issue {
+    /// The submitting call. The write fails if that call would have to wait.
+    Inline,
+    /// The ring's worker thread, in the order of submission.
+    Worker,
+    /// Whichever the kernel chooses.
+    Any,
+}
+
+/// How a write is carried out.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Mode {
+    /// The write ends only when its pages are durable.
+    pub(super) syncs: bool,
+    pub(super) issue: Issue,
+}
+
 /// What an operation in flight must not lose.
 struct Held {
     tag: Tag,
@@ -114,6 +134,9 @@ impl Ring {
         if !probe.is_supported(opcode::Tee::CODE) {
             return Err(io::Error::other("the kernel is older than 5.8"));
         }
+        // A second worker could overtake the first. Kernels without this call (before 5.15) never run two writes to one
+        // file on different workers.
+        let _ = uring.submitter().register_iowq_max_workers(&mut [1, 0]);
         uring.submit()?;
         Ok(Ring { uring, held: (0..entries).map(|_| None).collect() })
     }
@@ -124,7 +147,7 @@ impl Ring {
     }
 
     /// Queues a write of the pages from `first` on, to their place in a stretch that begins at byte
-    /// `at`. If it `syncs`, it ends only when these pages are durable.
+    /// `at`.
     pub(super) fn write(
         &mut self,
         tag: Tag,
@@ -132,14 +155,16 @@ impl Ring {
         at: u64,
         first: usize,
         pages: Pages,
-        syncs: bool,
+        Mode { syncs, issue }: Mode,
     ) {
         let rest = &pages.0[first..];
         let len = u32::try_from(rest.len() * PAGE).expect("a batch is far below 4 GiB");
+        let nowait = if issue == Issue::Inline { libc::RWF_NOWAIT } else { 0 };
         let op = opcode::Write::new(Fd(file.as_raw_fd()), rest.as_ptr().cast(), len)
             .offset(at + (first * PAGE) as u64)
-            .rw_flags(if syncs { libc::RWF_DSYNC } else { 0 })
-            .build();
+            .rw_flags(nowait | if syncs { libc::RWF_DSYNC } else { 0 })
+            .build()
+            .flags(if issue == Issue::Worker { squeue::Flags::ASYNC } else { squeue::Flags::empty() });
         self.push(op, Held { tag, _file: Arc::clone(file), pages: Some(pages) });
     }
 
@@ -173,6 +198,16 @@ impl Ring {
             }
         }
         Ok(())
+    }
+
+    /// Whether an [`Issue::Inline`] write was turned down. Its completion stays in the queue.
+    pub(super) fn would_block(&mut self, tag: Tag) -> bool {
+        // Only dropping the queue tells the kernel that its entries were taken.
+        let mut ended = ManuallyDrop::new(self.uring.completion());
+        ended.any(|done| {
+            matches!(-done.result(), libc::EAGAIN | libc::EOPNOTSUPP)
+                && self.held[done.user_data() as usize].as_ref().is_some_and(|held| held.tag == tag)
+        })
     }
 
     /// The next operation that has ended.

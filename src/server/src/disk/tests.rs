@@ -199,3 +199,20 @@ fn a_large_file_is_freed_in_pieces_unless_it_has_another_name() {
         assert_eq!(file.metadata().unwrap().len(), left);
     }
 }
+
+/// A write that extends its file cannot be issued inline.
+#[test]
+fn a_batch_that_must_wait_is_written_with_its_mark_under_a_lock() {
+    in_both_forms(|mut disk, inbox, path| {
+        let file = "./wal-1";
+        done(&mut disk, &inbox, create(1, file, 4096, 0, false)).unwrap();
+        for n in 1..100u8 {
+            let part = |page: u8| (u64::from(page) * 4096, vec![Bytes::from(vec![n; 4096])]);
+            let op = DiskOp::Write { id: OpId(2), file: file.into(), parts: vec![part(n), part(0)] };
+            done(&mut disk, &inbox, op).unwrap();
+            let bytes = std::fs::read(path.join(file)).unwrap();
+            assert_eq!((bytes[0], bytes[usize::from(n) * 4096]), (n, n));
+        }
+        assert!(std::fs::File::open(path.join(file)).unwrap().try_lock().is_err());
+    });
+}

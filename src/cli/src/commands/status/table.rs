@@ -176,12 +176,9 @@ fn remarks(seen: &EndpointStatus) -> impl Iterator<Item = String> {
     let said = [
         seen.answer.as_ref().err().map(|error| endpoint_status::why(&seen.endpoint, error)),
         status.filter(|s| s.is_recovering()).map(|_| "recovering: it is applying its log".to_owned()),
-        status.and_then(NodeStatus::repair).map(|what| {
-            format!(
-                "in repair, so it does not vote or count toward the quorum until a leader has brought it up \
-                 to date: {what}"
-            )
-        }),
+        status
+            .and_then(NodeStatus::repair)
+            .map(|what| format!("in repair, so it does not count toward the quorum: {what}")),
         status.filter(|s| s.supports > s.version).map(|s| {
             format!("supports cluster version {}, but the cluster is at version {}", s.supports, s.version)
         }),

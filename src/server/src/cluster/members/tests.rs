@@ -1,5 +1,7 @@
-use palisade_types::{ClusterId, ClusterLimits, LogIndex, Name, StartNonce, Term};
-use palisade_wal::{boot_file, read_boot};
+use core::ops::RangeInclusive;
+
+use palisade_types::{ClusterId, ClusterLimits, LogIndex, Mutants, Name, StartNonce, Term};
+use palisade_wal::begin_start;
 
 use super::*;
 
@@ -17,11 +19,29 @@ fn identity(node: u32, incarnation: u128) -> Identity {
 
 /// A node started on what it had on record, with this nonce.
 fn start(identity: Identity, record: BootRecord, nonce: u128) -> Members {
-    let mut boot = read_boot(&identity, &boot_file(&identity, &[])).unwrap();
-    let mut record = record;
-    record.starts.begin(StartNonce(nonce));
-    boot.commit(boot.stage(record));
-    Members::new(ShardId(0), identity, boot, Holding::default(), ClusterVersion::NEWEST, Founders::default())
+    start_often(identity, record, nonce..=nonce)
+}
+
+/// The same after a start for each nonce.
+fn start_often(identity: Identity, record: BootRecord, nonces: RangeInclusive<u128>) -> Members {
+    let (mut file, mut last) = (Slots::create(identity.owner(ShardId(u32::MAX)), record).0, None);
+    for nonce in nonces {
+        let (boot, writes) = begin_start(&identity, &file, StartNonce(nonce), Mutants::NONE).unwrap();
+        for (at, page) in writes {
+            let (from, to) = (at as usize, at as usize + page.len());
+            file.resize(file.len().max(to), 0);
+            file[from..to].copy_from_slice(&page);
+        }
+        last = Some(boot);
+    }
+    Members::new(
+        ShardId(0),
+        identity,
+        last.unwrap(),
+        Holding::default(),
+        ClusterVersion::NEWEST,
+        Founders::default(),
+    )
 }
 
 fn first(node: u32) -> Members {
@@ -47,6 +67,7 @@ impl Members {
                     return Ok(out);
                 }
                 Ok(Met::Wait) => self.settle(),
+                Ok(Met::Ask) => return Err(RefusedReason::Stranger),
                 Err((reason, text)) => {
                     assert!(!text.is_empty());
                     return Err(reason);
@@ -324,4 +345,69 @@ fn all_shards_of_a_node_are_formed_with_the_same_founders() {
         late.met(&first(peer).hello(NodeId(1))).unwrap();
     }
     assert!(late.is_formed() && late.cluster_identity() == early.cluster_identity());
+}
+
+fn after_crash_loop(members: &Members, starts: u128) -> Members {
+    start_often(members.identity.clone(), members.boot.value().clone(), 5_001..=5_000 + starts)
+}
+
+/// Whether `to` admits `from` by its second attempt.
+fn is_admitted(from: &mut Members, to: &mut Members) -> bool {
+    (0..2).any(|_| {
+        let is_in = to.met(&from.hello(to.identity.node)).is_ok();
+        let _ = from.met(&to.hello(from.identity.node));
+        is_in
+    })
+}
+
+const LOOPS: [u128; 7] = [1, 31, 32, 33, 64, 65, 400];
+
+#[test]
+fn two_nodes_admit_each_other_after_any_number_of_starts() {
+    let mut all = formed();
+    // Node 2 never learns that this start was recorded.
+    let recorded = again(&all[1], 201);
+    all[0].met(&recorded.hello(NodeId(1))).unwrap();
+    for (of_one, of_two) in LOOPS.into_iter().flat_map(|starts| [(1, starts), (starts, starts)]) {
+        let (mut one, mut two) = (after_crash_loop(&all[0], of_one), after_crash_loop(&recorded, of_two));
+        assert_eq!(two.is_outdated(&one.hello(NodeId(2))), None);
+        assert!(is_admitted(&mut two, &mut one) && is_admitted(&mut one, &mut two), "{of_one} {of_two}");
+    }
+}
+
+#[test]
+fn a_crash_loop_does_not_prevent_the_formation() {
+    for is_formed in [false, true] {
+        let (mut one, mut two) = (first(1), first(2));
+        assert!(is_admitted(&mut two, &mut one));
+        assert!(!is_formed || is_admitted(&mut first(3), &mut one));
+        let mut two = after_crash_loop(&two, 100);
+        assert!(is_admitted(&mut two, &mut one));
+        assert!(is_admitted(&mut two, &mut first(3)));
+    }
+}
+
+#[test]
+fn an_old_copy_is_refused_and_stops_however_often_it_is_started() {
+    for starts in LOOPS {
+        let [mut one, two, mut three] = formed().try_into().ok().unwrap();
+        one.met(&again(&two, 201).hello(NodeId(1))).unwrap();
+        // Node 3 only hears of the lost start.
+        three.met(&one.hello(NodeId(3))).unwrap();
+        for peer in [&mut one, &mut three] {
+            let mut copy = after_crash_loop(&two, starts);
+            assert!(!is_admitted(&mut copy, peer), "{starts}");
+            assert_eq!(peer.met(&copy.hello(peer.identity.node)), Err(RefusedReason::Outdated));
+            assert!(copy.is_outdated(&peer.hello(NodeId(2))).is_some());
+        }
+    }
+}
+
+#[test]
+fn a_member_that_was_deceived_by_a_copy_does_not_convince_another() {
+    let [mut one, two, mut three] = formed().try_into().ok().unwrap();
+    one.met(&again(&two, 201).hello(NodeId(1))).unwrap();
+    let mut copy = after_crash_loop(&two, 100);
+    assert!(is_admitted(&mut copy, &mut three) && is_admitted(&mut three, &mut one));
+    assert!(!is_admitted(&mut copy, &mut one));
 }

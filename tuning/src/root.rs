@@ -47,6 +47,10 @@ impl Root {
         Root(PathBuf::from("/"))
     }
 
+    pub(crate) fn is_host(&self) -> bool {
+        self.0 == Path::new("/")
+    }
+
     fn path(&self, path: &str) -> PathBuf {
         self.0.join(path.trim_start_matches('/'))
     }

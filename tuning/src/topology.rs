@@ -26,9 +26,10 @@ impl Topology {
     pub(crate) fn read(root: &Root) -> Result<Topology, Unread> {
         const STATUS: &str = "/proc/self/status";
         let status = root.read(STATUS)?;
-        let cores = parse::field(&status, "Cpus_allowed_list")
+        let mut cores = parse::field(&status, "Cpus_allowed_list")
             .and_then(parse::cpu_list)
             .ok_or_else(|| Unread::strange(STATUS, "no Cpus_allowed_list"))?;
+        cores.retain(is_online(root));
         let mut siblings: Vec<Vec<usize>> = Vec::new();
         for &cpu in cores.iter().filter(|_| root.has("/sys/devices/system/cpu")) {
             let path = format!("/sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list");
@@ -47,6 +48,17 @@ impl Topology {
     }
 }
 
+/// Tells the CPUs that run from those that are offline or could be hot-plugged, which a CPU set can list too. If the host
+/// does not say, all CPUs count.
+pub(crate) fn is_online(root: &Root) -> impl Fn(&usize) -> bool {
+    let mut online = root.parse("/sys/devices/system/cpu/online", parse::cpu_list).ok();
+    // A container can show a renumbered list. The CPUs that `sched_getaffinity` returns are online in any case.
+    if let Some(online) = online.as_mut().filter(|_| root.is_host()) {
+        online.extend(core_affinity::get_core_ids().into_iter().flatten().map(|core| core.id));
+    }
+    move |cpu| online.as_ref().is_none_or(|online| online.contains(cpu))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,6 +75,17 @@ mod tests {
         assert_eq!(topology.cores, [0, 1, 2]);
         assert_eq!(topology.siblings, [vec![0, 2], vec![1]]);
         assert!(topology.shares());
+    }
+
+    #[test]
+    fn offline_and_absent_cpus_do_not_count() {
+        let fixture = Fixture::new(&[
+            ("/proc/self/status", "Cpus_allowed_list:\t1-127\n"),
+            ("/sys/devices/system/cpu/online", "0-1,4\n"),
+            ("/sys/devices/system/cpu/cpu1/topology/thread_siblings_list", "1,3\n"),
+        ]);
+        let topology = Topology::read(&fixture.root()).unwrap();
+        assert_eq!(topology, Topology { cores: vec![1, 4], siblings: vec![vec![1], vec![4]] });
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::check::Check;
 use crate::parse;
 use crate::placement::plan;
 use crate::root::{Root, Unread};
-use crate::topology::Topology;
+use crate::topology::{Topology, is_online};
 
 /// Read without leaving the process.
 const FAST: &[&str] = &["tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter"];
@@ -76,8 +76,8 @@ pub(super) fn governor(root: &Root) -> Check {
         Err(error) => return Check::unread(names::GOVERNOR, &error, why),
     };
     let mut governors = BTreeSet::new();
-    for cpu in cpus.iter().filter(|c| c.starts_with("cpu")) {
-        match root.read(&format!("{CPUS}/{cpu}/cpufreq/scaling_governor")) {
+    for cpu in cpus.iter().filter_map(|name| name.strip_prefix("cpu")?.parse().ok()).filter(is_online(root)) {
+        match root.read(&format!("{CPUS}/cpu{cpu}/cpufreq/scaling_governor")) {
             Ok(governor) => drop(governors.insert(governor)),
             Err(Unread::Absent(_)) => {}
             Err(error) => return Check::unread(names::GOVERNOR, &error, why),

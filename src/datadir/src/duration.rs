@@ -27,11 +27,24 @@ fn span(text: &str) -> Result<Duration, String> {
     if !text.starts_with('P') && text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
         return Err("the unit M is ambiguous; write m for minutes, or 30d for a month".to_owned());
     }
+    if has_thousands_comma(text) {
+        return Err(
+            "a comma before three digits is ambiguous; write 3600s or 3.6s instead of 3,600s".to_owned()
+        );
+    }
     let span: Span = text.to_ascii_lowercase().parse().map_err(|_| FORMS)?;
     let signed = span
         .to_duration(SpanRelativeTo::days_are_24_hours())
         .map_err(|_| "months and years have no fixed length; write days, such as 30d")?;
     signed.try_into().map_err(|_| "a duration cannot be negative".to_owned())
+}
+
+/// Whether a comma may separate thousands. jiff would read it as a decimal point.
+fn has_thousands_comma(text: &str) -> bool {
+    text.match_indices(',').any(|(at, _)| {
+        text[..at].ends_with(|c: char| c.is_ascii_digit())
+            && text[at + 1..].bytes().take_while(u8::is_ascii_digit).count() == 3
+    })
 }
 
 /// Reads the value of an option or a setting that has a unit in its name, such as `ms`. A number alone has that unit.
@@ -57,7 +70,7 @@ mod tests {
             (0, "0|0s"),
             (500, "500ms|.5|.5s|0.5 sec|500000us|500000µs"),
             (5_000, "5|5.| 5s |5S|5 seconds"),
-            (5_400_000, "1h30m|90min|1.5h|1h30m0s|1 hour, 30 minutes|PT1H30M|01:30:00"),
+            (5_400_000, "1h30m|90min|1.5h|1,5h|1,50h|88m, 120s|1h30m0s|1 hour, 30 minutes|PT1H30M|01:30:00"),
             (129_600_000, "1.5d|1d12h|1 day 12 hours"),
             (604_800_000, "1w|7 days"),
         ] {
@@ -80,7 +93,7 @@ mod tests {
     fn an_unclear_duration_is_rejected_with_the_reason() {
         for (reason, spellings) in [
             ("such as", "|s|-1|1.2.3|1:30|1h30|1e3|inf|5 é"),
-            ("ambiguous", "1M"),
+            ("ambiguous", "1M|3,600s|30,000ms|1,440 min|1h 1,800s|PT3,600S|1,000,000us|3,600|1,000d"),
             ("no fixed length", "1 month|1y|P1M"),
             ("negative", "-1s|1h ago"),
             ("too long", "99999999999999999999h"),

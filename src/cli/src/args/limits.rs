@@ -57,7 +57,9 @@ pub(super) fn amount(text: &str, is_size: bool) -> Option<u64> {
         number.trim().split_once('.').filter(|_| power > 0).unwrap_or((number.trim(), ""));
     // And a comma that groups no three digits may be meant as a point.
     let groups: Vec<&str> = whole.split([',', '_', ' ']).collect();
-    if groups[1..].iter().any(|group| group.len() != 3) {
+    // So may the commas in 0,500G and 1536,000M, because no grouped number begins like that.
+    let begins_badly = groups[0].starts_with('0') || !(1..=3).contains(&groups[0].len());
+    if groups[1..].iter().any(|group| group.len() != 3) || (whole.contains(',') && begins_badly) {
         return None;
     }
     let digits: u64 = (groups.concat() + fraction).parse().ok()?;
@@ -99,6 +101,9 @@ mod tests {
             ("sessions=1é", "a number such as"),
             ("sessions=99999999999999999999", "a number such as"),
             ("state-bytes=1,5GiB", "a size such as"),
+            ("state-bytes=0,050GiB", "a size such as"),
+            ("sessions=,500k", "a number such as"),
+            ("sessions=1000,500k", "a number such as"),
             ("sessions=0", "from 1 to 20000000"),
             ("sessions=4294967297", "from 1 to 20000000"),
             ("state-bytes=4", "from 16384 to"),

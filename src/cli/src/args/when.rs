@@ -66,6 +66,10 @@ impl When {
 pub(crate) fn when(text: &str) -> Result<When, String> {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     read(text.trim(), timestamp(clock::wall_ms()).unwrap_or_default(), &zone).ok_or_else(|| {
+        if may_be_range(text) {
+            return "this is ambiguous, because it can be a range or a time with an offset; for a range, use --since \
+                    and --until, and for an offset, write '03:00 -0400'".to_owned();
+        }
         let date = text.split_whitespace().next().unwrap_or_default();
         match date.split(['/', '.', '-']).map(|number| number.parse::<u16>().ok()).collect::<Vec<_>>()[..] {
             [Some(..=31), Some(..=31), Some(_)] => {
@@ -91,6 +95,9 @@ fn timestamp(ms: u64) -> Option<Timestamp> {
 
 fn read(text: &str, now: Timestamp, local: &TimeZone) -> Option<When> {
     let now_ms = u64::try_from(now.as_millisecond()).ok()?;
+    if may_be_range(text) {
+        return None;
+    }
     if let Some(age) = age_ms(text) {
         return When::new(timestamp(now_ms.saturating_sub(age))?, 1, false);
     }
@@ -111,6 +118,17 @@ fn read(text: &str, now: Timestamp, local: &TimeZone) -> Option<When> {
     let midnight = |day: Date| zone.to_timestamp(day.to_datetime(Time::midnight())).ok();
     let (start, end) = (midnight(day)?, midnight(day.checked_add(days.days()).ok()?)?);
     When::new(start, end.as_millisecond().abs_diff(start.as_millisecond()), is_absolute)
+}
+
+/// Whether the offset in a text such as `03:00-04:00` may be the end of a range. What programs print is not: it has a `T`,
+/// or seconds only before the hyphen, or an offset of four digits.
+fn may_be_range(text: &str) -> bool {
+    let colons = |clock: &str| clock.matches(':').count();
+    text.split_whitespace().filter_map(|word| word.rsplit_once('-')).any(|(start, end)| {
+        let is_clock = !start.contains(['T', 't']) && (colons(start) > 0 || start.ends_with(['m', 'M']));
+        let is_end = end.split(':').next().is_some_and(|hour| hour.len() <= 2 && hour.parse::<u8>().is_ok());
+        is_clock && is_end && colons(start) <= colons(end).max(1)
+    })
 }
 
 /// Reads `now`, `8h`, `-8h` or `an hour ago`. An age needs a unit, because `3` could mean 03:00.

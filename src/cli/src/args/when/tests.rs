@@ -100,3 +100,20 @@ fn a_time_for_several_hosts_needs_a_date_and_a_zone() {
         assert!(absolute_seconds(text).is_err(), "{text}");
     }
 }
+
+#[test]
+fn a_range_is_not_read_as_a_time_with_an_offset() {
+    for text in "03:00-04:00|3:00-04|3am-04:00|03:00:00-04:00:00|yesterday 03:00-04:00|2026-12-28 03:00-04:00"
+        .split('|')
+    {
+        assert!(when(text).is_err_and(|why| why.contains("a range")), "{text}");
+    }
+    for time in "T03:00-04:00| 03:00:00-04:00| 03:00:00-04| 03:00-0400| 03:00 -0400| 03:00 -04:00".split('|')
+    {
+        assert_eq!(
+            *when(&format!("2026-12-28{time}")).unwrap().period.start(),
+            utc("2026-12-28T07:00"),
+            "{time}"
+        );
+    }
+}

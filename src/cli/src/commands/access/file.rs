@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use toml::Spanned;
 
+use super::tags;
 use crate::exit::{self, Failure};
 use crate::output::remark;
 use crate::output::row::rows;
@@ -81,7 +82,7 @@ fn slips(document: &Document) -> impl Iterator<Item = String> {
         .filter(is_list)
         .map(|name| format!("{name:?} is read as a single name; hint: put each name in its own quotes"));
     let padded = prefixes.filter(|prefix| prefix.trim() != *prefix);
-    lists.chain(padded.map(|prefix| {
+    lists.chain(tags::warnings(document)).chain(padded.map(|prefix| {
         format!("the prefix {prefix:?} begins or ends with a space, so it matches only keys with that space")
     }))
 }
@@ -154,11 +155,15 @@ fn parse(text: &str) -> Result<Document, String> {
         rules.push(Rule::new(who, &may.iter().map(verb).collect::<Result<Vec<_>, _>>()?, keys));
     }
     let limits = file.limit.iter().map(|table| table.get_ref().limit()).collect();
-    Document::new(rules, limits).map_err(|error| match error {
+    let document = Document::new(rules, limits).map_err(|error| match error {
         DocumentError::Rule(number, _) => at(allow[number - 1].span().start, &error.to_string()),
         DocumentError::Limit(number, _) => at(file.limit[number - 1].span().start, &error.to_string()),
         _ => error.to_string(),
-    })
+    })?;
+    let misspelled = |(rule, table): (&Rule, &Spanned<AllowTable>)| {
+        Some(at(table.span().start, &tags::misspelling(rule)?))
+    };
+    document.rules().iter().zip(&allow).find_map(misspelled).map_or(Ok(document), Err)
 }
 
 impl LimitTable {
@@ -247,6 +252,23 @@ mod tests {
             [1; 3]
         );
         assert_eq!(slips_of("cn:Lee, Ann", "my keys/"), 0);
+    }
+
+    #[test]
+    fn a_misspelled_placeholder_is_refused_in_a_file_and_stays_a_tag_in_a_stored_policy() {
+        let file = |prefix| RULE.replace("a/", prefix).replace("zoë", "{ns}/{app}");
+        for prefix in ["{ns}/{ap}/", "{sn}/{app}/", "{ns}/{App}/", "{ns}/{ app }/", "{{ns}}/x/{apps}"] {
+            assert!(parse(&file(prefix)).is_err_and(|why| why.contains("does not define")), "{prefix}");
+            assert!(
+                Document::new(vec![Rule::new(&["cn:{ns}/{app}"], &[Verb::Lock], &[prefix])], vec![]).is_ok()
+            );
+        }
+        let warnings = |text: String| slips(&parse(&text).unwrap()).count();
+        assert_eq!(
+            ["{ns}/", "{ns}/{{app}}/", "{apps}/{ns}/{app}/", "{ns}/{service}/"].map(file).map(warnings),
+            [0, 0, 0, 1]
+        );
+        assert_eq!(warnings(file("{app}/") + "[[limit]]\nprefix = '{ap}/'\nkeys = 1"), 1);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `palisade access`: shows, checks, applies and tests the access document.
 
 mod file;
+mod tags;
 
 use palisade_client::{AccessReport, Caller, Client, Document, LogIndex, Need, Rule, Verb};
 use palisade_types::Name;

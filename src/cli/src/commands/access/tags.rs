@@ -1,0 +1,54 @@
+//! Finds tags in a policy file that were probably meant as placeholders.
+//!
+//! The cluster reads any undefined `{word}` beside a placeholder as a tag, and stored policies rely on that. So these
+//! checks apply only to files.
+
+use palisade_client::{Document, Rule};
+use palisade_datadir::spelling::nearest;
+
+/// The words that stand in the innermost braces of a text.
+fn braced(text: &str) -> impl Iterator<Item = &str> {
+    text.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0))
+}
+
+fn placeholders(rule: &Rule) -> impl Iterator<Item = &str> {
+    rule.who.iter().flat_map(|name| braced(name))
+}
+
+/// Each prefix of a rule, with each of its tags and each placeholder that the prefix does not use.
+fn suspects(rule: &Rule) -> impl Iterator<Item = (&String, &str, &str)> {
+    rule.keys.iter().flat_map(move |prefix| {
+        let tags = braced(prefix).filter(|word| !placeholders(rule).any(|it| it == *word));
+        let unused = || placeholders(rule).filter(|it| !braced(prefix).any(|word| word == *it));
+        tags.flat_map(move |tag| unused().map(move |placeholder| (prefix, tag, placeholder)))
+    })
+}
+
+/// Why a rule is refused, if it has a tag that is spelled almost like an unused placeholder.
+pub(super) fn misspelling(rule: &Rule) -> Option<String> {
+    let (prefix, tag, meant) =
+        suspects(rule).find(|(_, tag, meant)| nearest(tag.trim(), [*meant]).is_some())?;
+    Some(format!(
+        "the key prefix {prefix:?} uses {{{tag}}}, but `who` does not define it; hint: write {{{meant}}}, or if \
+         {{{tag}}} is a tag, give the placeholder {{{meant}}} a less similar name"
+    ))
+}
+
+/// Warnings about tags that are less certain to be mistakes.
+pub(super) fn warnings(document: &Document) -> impl Iterator<Item = String> {
+    let of_rules = document.rules().iter().flat_map(suspects).map(|(prefix, tag, unused)| {
+        format!(
+            "{{{tag}}} in the key prefix {prefix:?} is read as a tag, so clients that differ only in {{{unused}}} \
+             share these keys"
+        )
+    });
+    let of_limits = document.limits().iter().filter_map(|limit| {
+        let prefix = limit.prefix.as_ref()?;
+        let tag = braced(prefix)
+            .find(|tag| nearest(tag, document.rules().iter().flat_map(placeholders)).is_some())?;
+        Some(format!(
+            "{{{tag}}} in the limit prefix {prefix:?} is read as a tag; a limit cannot use placeholders"
+        ))
+    });
+    of_rules.chain(of_limits)
+}

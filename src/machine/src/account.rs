@@ -6,10 +6,14 @@
 //! leave counts until it is released.
 
 use palisade_types::limits::{CLAIM_COST, KEPT_SHARE, KEY_COST, SESSION_COST, VALUE_COST};
+use palisade_types::name::NAME_BYTES_MAX;
 use palisade_types::{Key, LimitKind, Name, Refusal};
 
 use crate::machine::{LastingCounts, Machine};
 use crate::records::locks::bytes_of;
+
+/// The values of candidates may use the limit of the state divided by this, even if the state is full.
+const CANDIDATES_SHARE: u64 = 16;
 
 /// What the first acquire of a key without a record adds: the record and the claim, which both name the
 /// resource.
@@ -50,5 +54,13 @@ impl Machine {
     pub(crate) fn over_quota(&self, more: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes;
         (self.live_bytes() + more > limit).then(|| LimitKind::StateBytes.exceeded(limit))
+    }
+
+    /// Like [`Machine::over_quota`], for a candidate's value of `len` bytes in an election that has a record. Such an
+    /// election goes on in a full state. Short values are bounded by the limit on claims, like the resources of locks.
+    pub(crate) fn over_quota_as_candidate(&self, len: u64, more: u64) -> Option<Refusal> {
+        let is_reserved = len <= NAME_BYTES_MAX as u64
+            || self.candidates.bytes() + more <= self.limits.state_bytes / CANDIDATES_SHARE;
+        if is_reserved && self.has_reserves() { None } else { self.over_quota(more) }
     }
 }

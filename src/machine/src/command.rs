@@ -214,6 +214,8 @@ pub enum CommandRef<'a> {
         /// What becomes of the place should the session die with it.
         on_death: OnDeath,
     },
+    /// See [`Command::PinResource`].
+    PinResource { resource: &'a str, key: &'a str, pinned: bool },
     /// See [`Command::Date`].
     Date {
         /// Since 1970.

@@ -55,7 +55,7 @@ pub struct Applied {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The answer to the command itself. Comes first; exactly one for every command but the empty
-    /// one, the sweep, the raise of the version, the date and those of roll calls, which nobody asked for.
+    /// one, the sweep, the raise of the version, the date, pins and those of roll calls, which nobody asked for.
     Reply(Reply),
     /// A waiter now holds the key, by another's release or end.
     Granted {
@@ -433,6 +433,7 @@ impl Machine {
                 return Err(ApplyError::Newer { index: at.index, version });
             }
             CommandRef::RaiseVersion { version } => self.raise_version(version),
+            CommandRef::PinResource { resource, key, pinned } => self.pin_resource(resource, key, pinned),
             CommandRef::Date { ms } => self.calendar.set(at.clock_ms, ms),
             CommandRef::Heard { sessions } => self.hear(sessions),
             CommandRef::Leaderships { began } => self.learn_leaderships(began, effects),

@@ -209,6 +209,8 @@ pub struct Model {
     noted: Option<NoteEvent>,
     /// Which key claims which resource, the claim that was not made again for longest ahead.
     resources: Vec<(Name, Key)>,
+    /// The pinned claims, which are not among `resources`.
+    pins: Vec<(Name, Key)>,
     roll: roll::Roll,
     in_force: Option<InForce>,
     /// Of every session that ever had a name.
@@ -249,6 +251,7 @@ impl Model {
             news: Vec::new(),
             noted: None,
             resources: Vec::new(),
+            pins: Vec::new(),
             roll: roll::Roll::default(),
             in_force: None,
             callers: BTreeMap::new(),
@@ -370,6 +373,7 @@ impl Model {
             Command::FinishRun { session, ticket, holds, status, stopped } => {
                 self.finish_run(at, (session, ticket, holds), (status, stopped), effects);
             }
+            Command::PinResource { resource, key, pinned } => self.pin((resource, key), pinned),
             Command::Date { ms } => self.set_date(at, ms),
             Command::SetNote { session, ticket, holds, value, release } => {
                 self.set_note(at, (session, ticket, holds), value, release, effects);

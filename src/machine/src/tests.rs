@@ -31,6 +31,7 @@ mod pools;
 mod quarantine;
 mod random;
 mod repeats;
+mod reserves;
 mod resources;
 mod restored;
 mod rights;
@@ -100,6 +101,7 @@ impl World {
             Command::Sweep { .. }
                 | Command::RaiseVersion { .. }
                 | Command::Date { .. }
+                | Command::PinResource { .. }
                 | Command::Heard { .. }
                 | Command::Leaderships { .. }
         );

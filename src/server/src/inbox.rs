@@ -50,6 +50,8 @@ pub(crate) enum Event {
     Searched(ConnId, RequestId, Box<Reply>),
     /// The keeper of the history has the body of a frame for the keeper of a peer.
     ForKeeper(NodeId, Vec<u8>),
+    /// Another shard of this node reports held locks, or asks about them.
+    Pins(palisade_shard::PinMessage),
     /// The name of a peer was looked up.
     Resolved {
         address: String,

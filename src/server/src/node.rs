@@ -32,6 +32,7 @@ use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
 use crate::startup::Pending;
 use crate::tls::trials::Place;
+use crate::views::Cores;
 
 /// A loop that did not run for so long was held up.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -48,6 +49,8 @@ const IN_HTTP: &str = "the address answers in HTTP, so it is probably an admin p
 /// What a node is told at its start, and shares with the other threads.
 pub(crate) struct Context {
     pub(crate) inbox: Arc<Inbox>,
+    /// All shards of this process.
+    pub(crate) siblings: Cores,
     pub(crate) heartbeat: Arc<Heartbeat>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) pending: Pending,
@@ -214,6 +217,10 @@ impl Node {
             self.cluster.carry_out(actions, group.id, &mut self.sockets);
             group.start_disk(actions);
             self.clients.carry_out(actions, now, &mut self.sockets, group);
+            actions
+                .pins
+                .drain(..)
+                .for_each(|(shard, message)| self.context.siblings.offer(shard, Event::Pins(message)));
         });
     }
 
@@ -274,6 +281,7 @@ impl Node {
                     drop(reply.send(shard.all_waits(now, from)));
                 }
             }
+            Event::Pins(message) => self.group.handle(now, Input::Pins(message)),
             Event::Searched(conn, id, reply) => self.group.reply(conn, id, *reply),
             Event::ForKeeper(peer, body) => self.cluster.tell_keeper(peer, &body, &mut self.sockets),
             Event::Resolved { address, result } => self.cluster.peers.on_resolved(&address, result, now),

@@ -40,7 +40,7 @@ use crate::settings::Settings;
 use crate::sockets::{Secure, SocketLimits, Sockets};
 use crate::startup::{Startup, listen};
 use crate::tls::{self, Handshakes, Rights};
-use crate::views::CoreView;
+use crate::views::{CoreView, Cores};
 use crate::{http, repair, scrub, shard_threads, signing, sys};
 
 /// How to serve, beyond what the configuration says.
@@ -157,7 +157,7 @@ pub(crate) struct Share {
 /// before anything is changed.
 ///
 /// Call it before the thread is pinned: the threads for the disk, for handshakes and for sockets inherit its CPUs.
-pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
+pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError> {
     let Share {
         shard: ShardDir { shard: id, dir, identity },
         config,
@@ -242,6 +242,7 @@ pub(crate) fn prepare(share: Share) -> Result<Node, ServeError> {
     let parts = Parts { config: shard, recovered, state, seed: random_u64()? };
     let group = Group::new(id, parts, disk, history, identity, dir);
     let context = Context {
+        siblings,
         inbox,
         heartbeat,
         metrics,

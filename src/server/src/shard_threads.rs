@@ -103,7 +103,7 @@ impl ShardThreads {
         }
         self.started.wait();
         affinity::move_near(&cores);
-        let mut node = prepare(share)?;
+        let mut node = prepare(share, self.cores.clone())?;
         if self.unprepared.fetch_sub(1, Ordering::AcqRel) == 1 {
             if view.shards > 1 {
                 begin_heaps_whole(true);

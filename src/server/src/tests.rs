@@ -94,7 +94,9 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
         view: view.clone(),
         plan: Plan::Ring { is_required: false, glommio_fits: true },
     };
-    let thread = Some(std::thread::spawn(|| assert!(prepare(share).unwrap().run().unwrap().is_none())));
+    let cores = crate::views::Cores::new().unwrap();
+    let thread =
+        Some(std::thread::spawn(|| assert!(prepare(share, cores).unwrap().run().unwrap().is_none())));
     Node { _dir: dir, address, view, identity, thread }
 }
 

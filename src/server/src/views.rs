@@ -7,10 +7,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use palisade_types::{NodeId, ShardId};
 
 use crate::heartbeat::{Heartbeat, PULSE, SocketHeartbeats};
-use crate::inbox::Inbox;
+use crate::inbox::{Event, Inbox};
 use crate::metrics::Metrics;
 use crate::startup::Pending;
 use crate::tls::Guard;
+
+/// A core with so many events in its inbox is stalled, or still reads its log.
+const BACKLOG: usize = 256;
 
 /// What can be seen of one core.
 #[derive(Clone)]
@@ -125,6 +128,13 @@ impl Cores {
         let all = own.map(view).collect::<io::Result<_>>()?;
         self.known.get_or_init(|| all);
         Ok(())
+    }
+
+    /// Leaves an event for a shard's next turn, without waking the shard. Drops the event if the shard takes no turns here.
+    pub(crate) fn offer(&self, shard: ShardId, event: Event) {
+        if let Some(core) = self.iter().find(|core| core.shard == shard && core.inbox.len() < BACKLOG) {
+            core.inbox.send_weighed(event, 0);
+        }
     }
 
     /// Those that have not ended.

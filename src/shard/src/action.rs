@@ -32,6 +32,8 @@ pub struct Actions {
     pub peers: Vec<(NodeId, Message)>,
     /// Hashes of the state, for other nodes to compare with theirs.
     pub reports: Vec<(NodeId, StateReport)>,
+    /// Messages to the other shards of this node, which take them as [`crate::Input::Pins`]. They may be dropped.
+    pub pins: Vec<(palisade_types::ShardId, crate::PinMessage)>,
     /// Operations for the disk.
     pub disk: Vec<DiskOp>,
     /// For the keeper of the history, in order. There are none unless the [`crate::ShardConfig`] asks for them.
@@ -57,6 +59,7 @@ impl Actions {
             && self.shed.is_empty()
             && self.peers.is_empty()
             && self.reports.is_empty()
+            && self.pins.is_empty()
             && self.disk.is_empty()
             && self.history.is_empty()
             && self.drain.is_none()

@@ -62,6 +62,8 @@ pub enum Input {
     HandOver,
     /// What this node's wall clock shows, in milliseconds since 1970. It dates records, and decides nothing.
     Date { ms: u64 },
+    /// A message from another shard of this node: see [`crate::Actions::pins`].
+    Pins(crate::PinMessage),
     /// How this node or its leader sees the cluster. It is only passed on to who asks.
     Overview(Box<Overview>),
     /// Something that bears on whether this node is fit to lead.

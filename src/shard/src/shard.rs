@@ -14,6 +14,7 @@ use crate::history::Collector;
 use crate::input::Input;
 use crate::lead::Lead;
 use crate::lead::leftovers::Leftovers;
+use crate::pins::PinWalks;
 use crate::reads::follower::FollowerReads;
 use crate::reads::queue::ReadQueue;
 use crate::replica::Replica;
@@ -40,6 +41,7 @@ pub struct Shard {
     /// Tables of past leaderships, which are freed in steps.
     pub(crate) garbage: Garbage,
     pub(crate) leftovers: Leftovers,
+    pub(crate) pin_walks: PinWalks,
     /// The leader that was suspected at the end of the last turn.
     suspect: Option<NodeId>,
     /// The last persist that Raft was told is durable.
@@ -80,6 +82,7 @@ impl Shard {
             high_water: HighWaterMarks::default(),
             garbage: Garbage::default(),
             leftovers: Leftovers::default(),
+            pin_walks: PinWalks::default(),
             suspect: None,
             effects: Vec::new(),
         })
@@ -92,6 +95,7 @@ impl Shard {
             Input::Request { conn, id, request } => self.handle_request(now, conn, id, request, out),
             Input::Overview(overview) => self.replica.note_overview(now, overview),
             Input::Date { ms } => self.replica.clock.note_date(now, ms),
+            Input::Pins(message) => self.on_pin_message(message, out),
             Input::Identified { conn, caller } => self.replica.clients.open(conn, caller),
             Input::ConnClosed { conn } => {
                 self.replica.clients.close(conn);
@@ -164,6 +168,7 @@ impl Shard {
             lead.act_on_due(&mut self.replica, now, out);
             lead.take_deferred(&mut self.replica, now, out);
         }
+        self.walk_pins(now, out);
         self.reads.begin_turn();
         self.serve_reads(now, out);
         self.give_up_reads(now, out);

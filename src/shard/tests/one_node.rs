@@ -26,6 +26,8 @@ mod golden;
 mod history;
 #[path = "one_node/once.rs"]
 mod once;
+#[path = "one_node/pins.rs"]
+mod pins;
 #[path = "one_node/pools.rs"]
 mod pools;
 #[path = "one_node/roaming.rs"]
@@ -47,6 +49,7 @@ struct Node {
     next_id: u64,
     replies: Vec<(ConnId, RequestId, Reply)>,
     pushes: Vec<(ConnId, Push)>,
+    pins: Vec<(ShardId, palisade_shard::PinMessage)>,
     /// Cores that own sockets, all of which answer a drain at once; or nobody does, and it stays here.
     cores: u16,
     deaf: bool,
@@ -97,9 +100,10 @@ impl Node {
         disk.put(&hard_state_file(SHARD), &initial_hard_state(&identity, SHARD));
         let now = Time::from_millis(1000);
         let shard = boot(&identity, &disk, 1, now, change);
-        let (replies, pushes) = (Vec::new(), Vec::new());
+        let (replies, pushes, pins) = Default::default();
         let (cores, deaf, drain) = (1, false, None);
-        let mut node = Node { identity, disk, shard, now, next_id: 0, replies, pushes, cores, deaf, drain };
+        let mut node =
+            Node { identity, disk, shard, now, next_id: 0, replies, pushes, pins, cores, deaf, drain };
         node.lead();
         node
     }
@@ -133,6 +137,7 @@ impl Node {
             assert_eq!(out.stop, None);
             self.replies.append(&mut out.replies);
             self.pushes.append(&mut out.pushes);
+            self.pins.append(&mut out.pins);
             let ops = std::mem::take(&mut out.disk);
             self.drain = out.drain.take().or(self.drain);
             let drained = self.drain.take_if(|_| !self.deaf);

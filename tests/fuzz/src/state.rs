@@ -29,13 +29,14 @@ pub(crate) const LIMITS: ClusterLimits = ClusterLimits {
     state_bytes: 20_000,
     resource_claims: 6,
 };
-const GOLDEN: [&[u8]; 6] = [
+const GOLDEN: [&[u8]; 7] = [
     include_bytes!("../../../src/machine/src/tests/snapshot_v1.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v2.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v3.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v4.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v5.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v6.golden"),
+    include_bytes!("../../../src/machine/src/tests/snapshot_v6_pins.golden"),
 ];
 const CHUNK_HEADER: usize = 20;
 
@@ -157,6 +158,8 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         Command::Release { session: b, ticket: t(4) },
         Command::ReleaseOverheld { session: b, ticket: t(4) },
         Command::ClaimResource { resource: name("r"), key: name("k") },
+        Command::PinResource { resource: name("r"), key: name("k"), pinned: true },
+        Command::PinResource { resource: name("r"), key: name("k"), pinned: false },
         Command::Date { ms: 1 << 40 },
         Command::Heard { sessions: vec![a.opened.0.to_le_bytes()] },
         Command::Leaderships { began: vec![[1; 16]] },

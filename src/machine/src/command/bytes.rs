@@ -32,6 +32,8 @@
 //! 26 write        session, ticket u64, and the rest as in `palisade_types::write`
 //! 27 release, overheld  as 5
 //! 28 end session, after an outage  as 2, then from_ms u64, until_ms u64
+//! 29 pin resource    as 13
+//! 30 unpin resource  as 13
 //! session: shard u32, opened u64
 //! ```
 
@@ -76,6 +78,8 @@ const DATE: u8 = 25;
 const WRITE: u8 = 26;
 const RELEASE_OVERHELD: u8 = 27;
 const END_AFTER_OUTAGE: u8 = 28;
+const PIN_RESOURCE: u8 = 29;
+const UNPIN_RESOURCE: u8 = 30;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -172,10 +176,9 @@ impl<'a> CommandRef<'a> {
                 put_claim(&mut w, DELETE, session, ticket);
                 w.name(key);
             }
-            CommandRef::ClaimResource { resource, key } => {
-                w.u8(CLAIM_RESOURCE);
-                w.name(resource);
-                w.name(key);
+            CommandRef::ClaimResource { resource, key } => put_pair(&mut w, CLAIM_RESOURCE, resource, key),
+            CommandRef::PinResource { resource, key, pinned } => {
+                put_pair(&mut w, if pinned { PIN_RESOURCE } else { UNPIN_RESOURCE }, resource, key)
             }
             CommandRef::RaiseVersion { version } => {
                 put_number(&mut w, RAISE_VERSION, &version.0.to_le_bytes())
@@ -313,6 +316,11 @@ impl<'a> CommandRef<'a> {
                 CommandRef::Write { session, ticket, write: WriteRef::decode(&mut r)? }
             }
             ACQUIRE_PLACE => get_place(&mut r)?,
+            kind @ (PIN_RESOURCE | UNPIN_RESOURCE) => CommandRef::PinResource {
+                resource: r.name_str()?,
+                key: r.name_str()?,
+                pinned: kind == PIN_RESOURCE,
+            },
             DATE => CommandRef::Date { ms: r.u64()? },
             CLAIM_RESOURCE => CommandRef::ClaimResource { resource: r.name_str()?, key: r.name_str()? },
             RAISE_VERSION => CommandRef::RaiseVersion { version: ClusterVersion(r.u16()?) },
@@ -486,4 +494,10 @@ fn get_name(bytes: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
 fn put_number(w: &mut Writer<'_>, kind: u8, number: &[u8]) {
     w.u8(kind);
     w.0.extend_from_slice(number);
+}
+
+fn put_pair(w: &mut Writer<'_>, kind: u8, resource: &str, key: &str) {
+    w.u8(kind);
+    w.name(resource);
+    w.name(key);
 }

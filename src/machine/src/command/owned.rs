@@ -211,6 +211,8 @@ pub enum Command {
     },
     /// Changes keys together, if all guards are true.
     Write { session: SessionId, ticket: Ticket, write: Write },
+    /// Keeps the claim of a key to a resource on record because the key is held, or ends that. It has no answer.
+    PinResource { resource: Name, key: Key, pinned: bool },
     /// Says what the leader's wall clock shows. It dates records, and decides nothing.
     Date {
         /// Since 1970.
@@ -315,6 +317,9 @@ impl Command {
             Command::Write { session, ticket, ref write } => {
                 CommandRef::Write { session, ticket, write: write.as_ref() }
             }
+            Command::PinResource { ref resource, ref key, pinned } => {
+                CommandRef::PinResource { resource, key, pinned }
+            }
             Command::Date { ms } => CommandRef::Date { ms },
             Command::Named { ref bytes } => CommandRef::Named { bytes },
             Command::Heard { ref sessions } => CommandRef::Heard { sessions },
@@ -405,6 +410,9 @@ impl CommandRef<'_> {
             }
             CommandRef::Write { session, ticket, write } => {
                 Command::Write { session, ticket, write: write.to_write() }
+            }
+            CommandRef::PinResource { resource, key, pinned } => {
+                Command::PinResource { resource: Name::new(resource)?, key: Key::new(key)?, pinned }
             }
             CommandRef::Date { ms } => Command::Date { ms },
             CommandRef::Named { bytes } => Command::Named { bytes: crate::Named::decode(bytes)?.to_bytes() },

@@ -153,7 +153,7 @@ impl Machine {
     /// refused for its sake.
     fn over_value(&self, wish: &Wish<'_>) -> Option<Refusal> {
         let more = wish.value_bytes();
-        if more == 0 { None } else { self.over_quota(more) }
+        if more == 0 { None } else { self.over_quota_as_candidate(more, more) }
     }
 
     /// A new claim that nothing speaks against: it is granted or queued.

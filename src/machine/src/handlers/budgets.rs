@@ -2,6 +2,9 @@
 //!
 //! That is the records of idle keys, and the registry of resources. Each [`Rank`] of idle keys has its own budget, so a
 //! stream of new keys pushes out only other new keys.
+//!
+//! A full state grants only keys that have a record. So from [`ClusterVersion::RESERVES`] on, only the records of
+//! [`Rank::Brief`] give way to growth. The others keep their budgets, and the growth is refused instead.
 
 use palisade_types::ClusterVersion;
 
@@ -23,6 +26,11 @@ impl Machine {
         self.version >= ClusterVersion::BUDGETS
     }
 
+    #[inline]
+    pub(crate) fn has_reserves(&self) -> bool {
+        self.version >= ClusterVersion::RESERVES
+    }
+
     pub(crate) fn registry_budget(&self) -> u64 {
         self.limits.state_bytes / REGISTRY_SHARE
     }
@@ -34,6 +42,14 @@ impl Machine {
 
     /// The part of [`Machine::state_bytes`] that gives way.
     pub(crate) fn remembered_bytes(&self) -> u64 {
+        if self.has_reserves() {
+            let excess = |rank| self.locks.idle_bytes(rank).saturating_sub(self.budget_of(rank));
+            let of_registry = self.resources.bytes().saturating_sub(self.registry_budget());
+            return self.locks.idle_bytes(Rank::Brief)
+                + excess(Rank::Notable)
+                + excess(Rank::Reused)
+                + of_registry;
+        }
         let idle: u64 = Rank::ALL.into_iter().map(|rank| self.locks.idle_bytes(rank)).sum();
         if self.has_budgets() { idle + self.resources.bytes() } else { 0 }
     }
@@ -61,8 +77,12 @@ impl Machine {
         if self.resources.bytes() > self.registry_budget() {
             return self.resources.forget_one(true);
         }
-        self.state_bytes() > self.limits.state_bytes
-            && (Rank::ALL.into_iter().any(|rank| self.locks.forget_oldest(rank))
-                || self.resources.forget_one(true))
+        if self.state_bytes() <= self.limits.state_bytes {
+            return false;
+        }
+        if self.has_reserves() {
+            return self.locks.forget_oldest(Rank::Brief);
+        }
+        Rank::ALL.into_iter().any(|rank| self.locks.forget_oldest(rank)) || self.resources.forget_one(true)
     }
 }

@@ -67,7 +67,7 @@ impl Machine {
         let before = self.candidates.by_claim.get(&claim).map_or(0, Candidate::proclaimed_len);
         match value.len().saturating_sub(before) as u64 {
             0 => Ok(claim),
-            more => self.over_quota(more).map_or(Ok(claim), Err),
+            more => self.over_quota_as_candidate(value.len() as u64, more).map_or(Ok(claim), Err),
         }
     }
 

@@ -4,6 +4,8 @@
 //! Nearly every resource has one key, whose record names it anyway. An acquire *registers* that record as the claim, and
 //! the two are forgotten together. All other claims are in the registry (`records/registry.rs`): those in a conflict, a key's
 //! earlier resources, and those that came as commands of their own. No resource is in both places.
+//!
+//! The registry forgets its oldest claims. To keep the claim of a lock that is still held, the leader *pins* the claim.
 
 use alloc::vec::Vec;
 
@@ -15,6 +17,11 @@ use crate::containers::slab::Slot;
 use crate::machine::{Applied, Machine};
 use crate::records::limits::EVICTIONS_MAX;
 use crate::records::registry;
+
+/// The part of a limit that pinned claims may use. The rest is for new claims, which would otherwise be forgotten at once.
+fn pinned_share(limit: u64) -> u64 {
+    limit * 3 / 4
+}
 
 impl Machine {
     /// Puts the resource of an acquire on record, after it was granted or queued.
@@ -39,7 +46,7 @@ impl Machine {
                 self.resources.remove(&resource, &key);
             }
             self.locks.register(lock);
-        } else if is_known || self.has_room_for_resource(&key) {
+        } else if is_known || self.make_room_for_resource(&key) {
             self.add_to_registry(resource.clone(), key.clone());
         } else {
             return;
@@ -55,8 +62,34 @@ impl Machine {
         row.detail.push_str(resource);
     }
 
-    fn has_room_for_resource(&self, key: &str) -> bool {
-        self.resources.resources_of(key).len() < RESOURCES_PER_KEY_MAX
+    /// Returns whether a key can have one more claim in the registry. From version 9 on, its oldest claim gives way.
+    fn make_room_for_resource(&mut self, key: &Key) -> bool {
+        let is_full = self.resources.resources_of(key).len() >= RESOURCES_PER_KEY_MAX;
+        if is_full && self.has_reserves() {
+            self.resources.forget_oldest_of(key);
+        }
+        !is_full || self.has_reserves()
+    }
+
+    /// Whether a claim needs the registry, is not pinned yet, and fits beside the other pins.
+    pub(crate) fn can_pin(&self, resource: &str, key: &str) -> bool {
+        let registry = &self.resources;
+        let of_key = || registry.resources_of(key).iter().filter(|it| registry.has_pin(it, key)).count();
+        self.has_reserves()
+            && (registry.pins() as u64) < pinned_share(self.limits.resource_claims.into())
+            && registry.pin_bytes() + registry::cost(resource, key) <= pinned_share(self.registry_budget())
+            && !self.is_registered(resource, key)
+            && !registry.has_pin(resource, key)
+            && (of_key() as u64) < pinned_share(RESOURCES_PER_KEY_MAX as u64)
+    }
+
+    /// Pins a claim, and puts it back on record if it was forgotten. A claim that is unpinned becomes the newest.
+    pub(crate) fn pin_resource(&mut self, resource: &str, key: &str, pinned: bool) {
+        let (resource, key) = self.share_names(resource, key).expect("checked when the command was decoded");
+        let changes = if pinned { self.can_pin(&resource, &key) } else { self.has_pin(&resource, &key) };
+        if changes && (self.resources.find(&resource, &key).is_some() || self.make_room_for_resource(&key)) {
+            self.put_in_registry(resource, key, pinned);
+        }
     }
 
     /// Gives a record the resource of its latest grant. Its claim to the resource before stays on record.
@@ -71,17 +104,25 @@ impl Machine {
 
     fn move_to_registry(&mut self, lock: Slot) {
         let (resource, key) = self.locks.registration(lock);
-        if self.has_room_for_resource(key) {
-            self.resources.claim(resource.clone(), key.clone());
+        let (resource, key) = (resource.clone(), key.clone());
+        if self.make_room_for_resource(&key) {
+            self.resources.claim(resource, key, false);
         }
         self.locks.unregister(lock);
     }
 
+    /// Makes a claim the newest, unless it is pinned.
     fn add_to_registry(&mut self, resource: Name, key: Key) {
+        if !self.has_pin(&resource, &key) {
+            self.put_in_registry(resource, key, false);
+        }
+    }
+
+    fn put_in_registry(&mut self, resource: Name, key: Key, pinned: bool) {
         if let Some(other) = self.locks.registered_for(&resource) {
             self.move_to_registry(other);
         }
-        self.resources.claim(resource, key);
+        self.resources.claim(resource, key, pinned);
         self.trim_registry();
     }
 
@@ -112,7 +153,7 @@ impl Machine {
             let (resource, key) =
                 self.share_names(resource, key).expect("checked when the command was decoded");
             if self.resources.find(&resource, &key).is_none() {
-                if !self.has_room_for_resource(&key) {
+                if !self.make_room_for_resource(&key) {
                     return Reply::Refused(LimitKind::ResourcesPerKey.exceeded(RESOURCES_PER_KEY_MAX as u64));
                 }
                 if !self.has_budgets()

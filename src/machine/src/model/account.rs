@@ -29,6 +29,14 @@ impl Model {
             + self.registry_cost()
     }
 
+    /// Whether a candidate of a known election may add this value whatever the size of the state.
+    pub(super) fn is_reserved(&self, len: u64, more: u64) -> bool {
+        let claims = self.locks.values().flat_map(|lock| lock.holders.iter().chain(&lock.queue));
+        let values = claims.flat_map(|claim| [&claim.value, &claim.proclaimed]).flatten();
+        let all: u64 = values.map(|value| value.len() as u64).sum();
+        self.version.0 >= 9 && (len <= 512 || all + more <= self.limits.state_bytes / 16)
+    }
+
     pub(super) fn over_quota(&self, more: u64) -> Option<Refusal> {
         let limit = self.limits.state_bytes;
         let what = "the state in bytes".to_string();

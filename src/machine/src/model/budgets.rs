@@ -13,7 +13,15 @@ impl Model {
 
     pub(super) fn remembered(&self) -> u64 {
         let all = (0..3).map(|rank| self.idle_cost(rank)).sum::<u64>() + self.registry_cost();
-        if self.version.0 >= 8 { all } else { 0 }
+        let limit = self.limits.state_bytes;
+        let reserved = self.idle_cost(1).min(limit / 32)
+            + self.idle_cost(2).min(limit / 8)
+            + self.registry_cost().min(limit / 16);
+        match self.version.0 {
+            ..8 => 0,
+            8 => all,
+            _ => all - reserved,
+        }
     }
 
     fn forget_idle(&mut self, rank: usize) {
@@ -32,6 +40,10 @@ impl Model {
     }
 
     pub(super) fn forget_claim(&mut self) {
+        if self.resources.is_empty() {
+            self.pins.remove(0);
+            return;
+        }
         let is_evidence = |at: &usize| (2..=16).contains(&self.keys_of(&self.resources[*at].0).len());
         let others: Vec<usize> = (0..self.resources.len()).filter(|at| !is_evidence(at)).collect();
         let spares = self.version.0 >= 8 && others.len() > 1 && others.len() > self.resources.len() / 8;

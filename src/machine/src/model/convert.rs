@@ -73,7 +73,8 @@ impl Model {
             Err(refusal) => refusal,
             Ok((key, claim)) => {
                 let more = value.len().saturating_sub(claim.proclaimed.map_or(0, |said| said.len())) as u64;
-                let over = if more > 0 { self.over_quota(more) } else { None };
+                let over =
+                    self.over_quota(more).filter(|_| more > 0 && !self.is_reserved(value.len() as u64, more));
                 let lock = self.locks.get_mut(&key).expect("held");
                 if let Some(refusal) = over.filter(|_| lock.class == Class::Election) {
                     self.finish(session, ticket, Outcome::Refused);

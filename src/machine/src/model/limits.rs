@@ -55,7 +55,7 @@ impl Model {
                 ClusterLimit::IdleKeys => self.idle.len(),
                 ClusterLimit::Claims => self.locks.values().map(|l| l.holders.len() + l.queue.len()).sum(),
                 ClusterLimit::EndedSessions => self.ended.len(),
-                ClusterLimit::ResourceClaims => self.resources.len(),
+                ClusterLimit::ResourceClaims => self.registry().count(),
                 ClusterLimit::LastingKeys => self.values.of(values::LASTING),
                 _ => return None,
             };

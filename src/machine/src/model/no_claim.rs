@@ -92,6 +92,7 @@ impl Model {
         let said = claim.value.as_ref().map_or(0, |value| value.len() as u64);
         let more = match lock {
             None => 448 + key.len() as u64 + 96 + 2 * len(&claim.resource) + said,
+            Some(_) if self.is_reserved(said, said) => 0,
             Some(_) => said,
         };
         let over = if more > 0 { self.over_quota(more) } else { None };

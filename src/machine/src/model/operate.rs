@@ -9,10 +9,10 @@ impl Model {
             OperatorAct::Retire { key, epoch: epoch @ Epoch::MAX }
                 if self.version.0 >= 6
                     && !self.locks.contains_key(key)
-                    && self.resources.iter().any(|(_, claimant)| claimant == key) =>
+                    && self.registry().any(|(_, claimant)| claimant == key) =>
             {
                 *epoch = Epoch(self.epoch_floor);
-                self.resources.retain(|(_, claimant)| claimant != key);
+                self.retain_claims(|(_, claimant)| claimant != key);
                 Ok(at.index)
             }
             act => self.operate(at, act, now, effects),
@@ -123,12 +123,12 @@ impl Model {
         let Some(lock) = self.locks.get(key).filter(|lock| lock.epoch == epoch.0) else {
             let refusal = Refusal::NotAtEpoch { asked: epoch, last: Epoch(last) };
             let known = self.locks.contains_key(key);
-            let claims = self.resources.iter().any(|(_, claimant)| claimant == key);
+            let claims = self.registry().any(|(_, claimant)| claimant == key);
             if let Some(action) = self.done_before(act) {
                 return Ok(action);
             }
             if !known && last == epoch.0 && claims {
-                self.resources.retain(|(_, claimant)| claimant != key);
+                self.retain_claims(|(_, claimant)| claimant != key);
                 return Ok(action);
             }
             return Err(refusal);
@@ -145,7 +145,7 @@ impl Model {
         self.change_note(key, session, None, Value::from([]));
         self.locks.remove(key);
         self.idle.retain(|k| k != key);
-        self.resources.retain(|(_, claimant)| claimant != key);
+        self.retain_claims(|(_, claimant)| claimant != key);
         Ok(action)
     }
 

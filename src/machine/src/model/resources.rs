@@ -1,4 +1,4 @@
-//! The registry of resources in the naive machine: one vector of pairs.
+//! The registry of resources in the naive machine: two vectors of pairs.
 
 use palisade_types::access::{Need, Verb};
 
@@ -6,7 +6,7 @@ use super::*;
 
 impl Model {
     pub(super) fn registry_cost(&self) -> u64 {
-        self.resources.iter().map(|(resource, key)| 256 + (resource.len() + key.len()) as u64).sum()
+        self.registry().map(|(resource, key)| 256 + (resource.len() + key.len()) as u64).sum()
     }
 
     pub(super) fn claim_resource(
@@ -17,7 +17,7 @@ impl Model {
         key: &Key,
     ) -> Reply {
         let known = self.claims_resource(resource, key);
-        if !known && self.has_most_claims(key) {
+        if !known && !self.makes_room(key) {
             let what = "the resources of one key".into();
             return Reply::Refused(Refusal::QuotaExceeded { what, limit: 100 });
         }
@@ -25,14 +25,48 @@ impl Model {
         if let Some(refusal) = over.filter(|_| !known && self.version.0 < 8) {
             return Reply::Refused(refusal);
         }
-        self.add_claim(resource, key);
+        self.add_claim(resource, key, false);
         self.resource_claimed(revision, resource, key, |other| {
             self.lacks(caller, Need::Key(Verb::Read, other)).is_none()
         })
     }
 
-    fn has_most_claims(&self, key: &Key) -> bool {
-        self.resources.iter().filter(|(_, of)| of == key).count() >= 100
+    pub(super) fn registry(&self) -> impl Iterator<Item = &(Name, Key)> {
+        self.resources.iter().chain(&self.pins)
+    }
+
+    pub(super) fn retain_claims(&mut self, stays: impl Fn(&(Name, Key)) -> bool) {
+        self.resources.retain(&stays);
+        self.pins.retain(&stays);
+    }
+
+    fn makes_room(&mut self, key: &Key) -> bool {
+        let is_full = |model: &Model| model.registry().filter(|(_, of)| of == key).count() >= 100;
+        if self.version.0 >= 9 && is_full(self) {
+            let oldest = self.resources.iter().position(|(_, of)| of == key).expect("not all are pinned");
+            self.resources.remove(oldest);
+        }
+        !is_full(self)
+    }
+
+    pub(super) fn pin(&mut self, pair: (Name, Key), pinned: bool) {
+        let (resource, key) = &pair;
+        if self.version.0 < 9 || self.pins.contains(&pair) == pinned || self.registered().any(|it| it == pair)
+        {
+            return;
+        }
+        if !pinned {
+            self.pins.retain(|other| *other != pair);
+            return self.add_claim(resource, key, false);
+        }
+        let after = || self.pins.iter().chain([&pair]);
+        let bytes: usize = after().map(|(resource, key)| 256 + resource.len() + key.len()).sum();
+        let fits = after().count() <= self.limits.resource_claims as usize * 3 / 4
+            && bytes as u64 <= self.limits.state_bytes / 16 * 3 / 4
+            && after().filter(|(_, of)| of == key).count() <= 75;
+        if fits && (self.claims_resource(resource, key) || self.makes_room(key)) {
+            self.add_claim(resource, key, true);
+        }
     }
 
     fn registered(&self) -> impl Iterator<Item = (Name, Key)> {
@@ -41,31 +75,33 @@ impl Model {
     }
 
     fn all_claims(&self) -> impl Iterator<Item = (Name, Key)> {
-        self.resources.iter().cloned().chain(self.registered())
+        self.registry().cloned().chain(self.registered())
     }
 
-    fn add_claim(&mut self, resource: &Name, key: &Key) {
+    fn add_claim(&mut self, resource: &Name, key: &Key, pinned: bool) {
         let pair = (resource.clone(), key.clone());
         let registered = self.registered().find(|(of, _)| of == resource);
         match registered {
             Some((_, same)) if same == *key => return,
             Some((_, other)) => _ = self.unregister(&other),
+            None if self.pins.contains(&pair) => return,
             None => {}
         }
         self.resources.retain(|other| *other != pair);
-        self.resources.push(pair);
+        if pinned { &mut self.pins } else { &mut self.resources }.push(pair);
         self.trim_claims();
     }
 
     pub(super) fn trim_claims(&mut self) {
-        for _ in 0..limits::evictions(self.resources.len(), self.limits.resource_claims) {
+        for _ in 0..limits::evictions(self.registry().count(), self.limits.resource_claims) {
             self.forget_claim();
         }
     }
 
     /// Moves the claim in a key's record to the others; says whether there was one.
     pub(super) fn unregister(&mut self, key: &Key) -> bool {
-        let pair = self.registered().find(|(_, of)| of == key).filter(|_| !self.has_most_claims(key));
+        let pair = self.registered().find(|(_, of)| of == key);
+        let pair = pair.filter(|_| self.makes_room(key));
         self.resources.extend(pair);
         core::mem::take(&mut self.locks.get_mut(key).expect("a record").is_registered)
     }
@@ -78,10 +114,10 @@ impl Model {
         };
         let keys = self.keys_of(&resource);
         if self.locks[&key].resource.as_ref() == Some(&resource) && keys.iter().all(|other| *other == key) {
-            self.resources.retain(|(of, _)| *of != resource);
+            self.retain_claims(|(of, _)| *of != resource);
             self.locks.get_mut(&key).expect("a record").is_registered = true;
-        } else if keys.contains(&key) || !self.has_most_claims(&key) {
-            self.add_claim(&resource, &key);
+        } else if keys.contains(&key) || self.makes_room(&key) {
+            self.add_claim(&resource, &key, false);
         }
     }
 

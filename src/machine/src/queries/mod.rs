@@ -13,6 +13,7 @@ pub(crate) mod limits;
 pub(crate) mod news;
 pub(crate) mod notes;
 pub(crate) mod page;
+pub(crate) mod pins;
 pub(crate) mod pools;
 pub(crate) mod resources;
 pub(crate) mod roll;

@@ -34,18 +34,23 @@ impl Machine {
         Reply::ResourceClaimed { revision, keys: keys as u32, other }
     }
 
-    /// The answer to a claim that need not be made again: it is in its key's record, or among the newer half of what the
-    /// registry has room for.
-    pub fn fresh_claim(&self, resource: &str, key: &str, rights: Option<&Rights>) -> Option<Reply> {
+    /// How many claims of this size fit in the registry.
+    pub(crate) fn registry_room(&self, resource: &str, key: &str) -> u64 {
         let mut room = u64::from(self.limits.resource_claims);
         if self.has_budgets() {
             room = room.min(self.registry_budget() / registry::cost(resource, key));
         }
+        room
+    }
+
+    /// The answer to a claim that need not be made again: it is in its key's record, pinned, or among the newer half of what the
+    /// registry has room for.
+    pub fn fresh_claim(&self, resource: &str, key: &str, rights: Option<&Rights>) -> Option<Reply> {
+        let room = self.registry_room(resource, key);
         let is_fresh = self.is_registered(resource, key)
-            || self
-                .resources
-                .find(resource, key)
-                .is_some_and(|number| self.resources.last() - number < room / 2);
+            || self.resources.find(resource, key).is_some_and(|number| {
+                registry::is_pinned(number) || self.resources.last() - number < room / 2
+            });
         is_fresh.then(|| self.resource_claimed(self.applied, resource, key, rights))
     }
 

@@ -15,6 +15,13 @@ use crate::containers::index::Index;
 use crate::containers::slab::{Record, Slab, Slot};
 use crate::records::idle::exceeds_reserve;
 
+/// The bit in the number of a claim whose lock is held. Pinned claims thus sort after all others, and are forgotten last.
+const PINNED: u64 = 1 << 63;
+
+pub(crate) fn is_pinned(number: u64) -> bool {
+    number & PINNED != 0
+}
+
 /// The only claim to a resource.
 struct Sole {
     resource: Name,
@@ -44,12 +51,15 @@ pub(crate) struct Registry {
     /// The resources that have several keys, with the number of each claim.
     conflicts: BTreeMap<Name, BTreeMap<Key, u64>>,
     by_key: Index<Claimant>,
-    /// The numbers of the claims that are forgotten first: see [`is_expendable`].
+    /// The numbers of the claims that are forgotten first: see [`is_expendable`]. None of them is pinned.
     expendable: BTreeSet<u64>,
     /// The number of the last claim.
     last: u64,
     /// What all claims count in the account of the state.
     bytes: u64,
+    /// The number of pinned claims, and their part of `bytes`.
+    pins: usize,
+    pin_bytes: u64,
 }
 
 pub(crate) fn cost(resource: &str, key: &str) -> u64 {
@@ -65,7 +75,18 @@ impl Registry {
     pub(crate) fn new(hasher: FixedState) -> Registry {
         let (by_age, conflicts, by_key, expendable) = Default::default();
         let (sole, sole_by_resource) = (Slab::new(), Catalog::new(hasher));
-        Registry { by_age, sole, sole_by_resource, conflicts, by_key, expendable, last: 0, bytes: 0 }
+        Registry {
+            by_age,
+            sole,
+            sole_by_resource,
+            conflicts,
+            by_key,
+            expendable,
+            last: 0,
+            bytes: 0,
+            pins: 0,
+            pin_bytes: 0,
+        }
     }
 
     /// How many claims there are.
@@ -89,7 +110,24 @@ impl Registry {
         self.last
     }
 
-    /// All claims, the oldest first.
+    pub(crate) fn pins(&self) -> usize {
+        self.pins
+    }
+
+    pub(crate) fn pin_bytes(&self) -> u64 {
+        self.pin_bytes
+    }
+
+    pub(crate) fn has_pin(&self, resource: &str, key: &str) -> bool {
+        self.pins > 0 && self.find(resource, key).is_some_and(is_pinned)
+    }
+
+    /// The pinned claims from this number on.
+    pub(crate) fn pins_from(&self, number: u64) -> impl Iterator<Item = (&u64, &(Name, Key))> {
+        self.by_age.range(number | PINNED..)
+    }
+
+    /// All claims in the order of their numbers.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Name, &Key)> {
         self.by_age.iter().map(|(number, (resource, key))| (*number, resource, key))
     }
@@ -130,14 +168,24 @@ impl Registry {
     }
 
     /// Makes this the newest claim, whether or not it was there.
-    pub(crate) fn claim(&mut self, resource: Name, key: Key) {
+    pub(crate) fn claim(&mut self, resource: Name, key: Key, pinned: bool) {
         self.remove(&resource, &key);
         self.last += 1;
-        self.add(resource, key);
+        self.add(if pinned { self.last | PINNED } else { self.last }, resource, key);
     }
 
-    fn add(&mut self, resource: Name, key: Key) {
-        let number = self.last;
+    /// Forgets the oldest claim of a key that is not pinned.
+    pub(crate) fn forget_oldest_of(&mut self, key: &Key) {
+        if let Some(oldest) = self.resources_of(key).iter().find(|it| !self.has_pin(it, key)).cloned() {
+            self.remove(&oldest, key);
+        }
+    }
+
+    fn add(&mut self, number: u64, resource: Name, key: Key) {
+        if is_pinned(number) {
+            self.pins += 1;
+            self.pin_bytes += cost(&resource, &key);
+        }
         self.bytes += cost(&resource, &key);
         self.by_age.insert(number, (resource.clone(), key.clone()));
         let hash = spread(self.sole_by_resource.hash(key.as_bytes()));
@@ -157,14 +205,16 @@ impl Registry {
         };
         keys.insert(key, number);
         if keys.len() == RESOURCE_KEYS_SHOWN + 1 {
-            self.expendable.extend(keys.values());
-        } else if is_expendable(keys.len()) {
+            self.expendable.extend(keys.values().filter(|number| !is_pinned(**number)));
+        } else if is_expendable(keys.len()) && !is_pinned(number) {
             self.expendable.insert(number);
         }
     }
 
     fn add_sole(&mut self, sole: Sole) {
-        self.expendable.insert(sole.number);
+        if !is_pinned(sole.number) {
+            self.expendable.insert(sole.number);
+        }
         let slot = self.sole.insert(sole);
         self.sole_by_resource.insert(slot, |slot| self.sole[slot].resource.as_bytes());
     }
@@ -204,12 +254,16 @@ impl Registry {
         }
         self.by_age.remove(&number);
         self.bytes -= cost(resource, key);
+        if is_pinned(number) {
+            self.pins -= 1;
+            self.pin_bytes -= cost(resource, key);
+        }
         true
     }
 
     /// Forgets the oldest claim, or with `spares_conflicts` the oldest expendable one. False if there is no claim.
     pub(crate) fn forget_one(&mut self, spares_conflicts: bool) -> bool {
-        let has_enough = spares_conflicts && exceeds_reserve(self.expendable.len(), self.len());
+        let has_enough = spares_conflicts && exceeds_reserve(self.expendable.len(), self.len() - self.pins);
         let number = if has_enough { self.expendable.first() } else { self.by_age.keys().next() };
         let claim = number.map(|number| self.by_age[number].clone());
         claim.is_some_and(|(resource, key)| self.remove(&resource, &key))
@@ -228,18 +282,18 @@ impl Registry {
 
     /// The next of a snapshot's claims. False if their numbers do not ascend, or it is there already.
     pub(crate) fn restore(&mut self, number: u64, resource: Name, key: Key) -> bool {
-        let is_next = number > self.last || self.by_age.is_empty();
-        self.last = number;
+        let is_next = self.by_age.last_key_value().is_none_or(|(before, _)| number > *before);
+        self.last = self.last.max(number & !PINNED);
         if !is_next || self.find(&resource, &key).is_some() {
             return false;
         }
-        self.add(resource, key);
+        self.add(number, resource, key);
         true
     }
 
     /// The number of the last claim that was made, whether or not it is still there. False if there is a later one.
     pub(crate) fn restore_last(&mut self, last: u64) -> bool {
-        core::mem::replace(&mut self.last, last) <= last
+        core::mem::replace(&mut self.last, last) <= last && !is_pinned(last)
     }
 
     pub(crate) fn discard(self, garbage: &mut Garbage) {
@@ -257,15 +311,17 @@ impl Registry {
         self.sole_by_resource.check(|slot| self.sole[slot].resource.as_bytes());
         for (number, resource, key) in self.iter() {
             assert!(
-                number <= self.last && self.find(resource, key) == Some(number),
+                number & !PINNED <= self.last && self.find(resource, key) == Some(number),
                 "a claim has one number"
             );
             assert!(self.resources_of(key).contains(resource));
         }
         let expendable =
-            self.by_age.iter().filter(|(_, (resource, _))| is_expendable(self.keys_len(resource)));
+            self.by_age.range(..PINNED).filter(|(_, (resource, _))| is_expendable(self.keys_len(resource)));
         assert!(expendable.map(|(number, _)| number).eq(&self.expendable));
         assert_eq!(self.bytes, self.iter().map(|(_, resource, key)| cost(resource, key)).sum::<u64>());
+        let pins = || self.pins_from(0).map(|(_, (resource, key))| cost(resource, key));
+        assert_eq!((self.pins, self.pin_bytes), (pins().count(), pins().sum()));
         assert_eq!(self.sole.len() + self.conflicts.values().map(BTreeMap::len).sum::<usize>(), self.len());
         assert!(self.conflicts.values().all(|keys| keys.len() > 1), "a conflict has several keys");
         let keys: BTreeSet<&Key> = self.iter().map(|(_, _, key)| key).collect();

@@ -36,7 +36,8 @@ impl Machine {
             && self.holders.groups_mut().is_whole(budget).await;
         require(is_whole, "a table entry is both used and free, or neither")?;
         require(
-            self.resources.restore_last(seen.resources_last),
+            self.resources.restore_last(seen.resources_last)
+                && (self.has_reserves() || self.resources.pins() == 0),
             "a resource claim is newer than the snapshot",
         )?;
         let waiting = self.link_claims(budget).await?;

@@ -99,6 +99,8 @@ fn samples() -> Vec<Command> {
         },
         pools::resize(&caller, "gpus", 8, 10_000),
         Command::Date { ms: pools::DATE },
+        Command::PinResource { resource: name("db"), key: name("k"), pinned: true },
+        Command::PinResource { resource: name("db"), key: name("k"), pinned: false },
         writes::write(session, 9, &[], &[writes::set("k")]),
         longest_write(session),
         Command::Cancel { session, ticket, timeout: true },

@@ -8,24 +8,24 @@ use palisade_types::{LimitKind, OperatorAct};
 use super::*;
 
 /// One session that locks keys.
-struct App {
-    w: World,
-    session: SessionId,
+pub(super) struct App {
+    pub(super) w: World,
+    pub(super) session: SessionId,
     ticket: u64,
 }
 
 impl App {
     fn new(limits: ClusterLimits) -> App {
-        App::at(ClusterVersion::BUDGETS, limits)
+        App::at(ClusterVersion::NEWEST, limits)
     }
 
-    fn at(version: ClusterVersion, limits: ClusterLimits) -> App {
+    pub(super) fn at(version: ClusterVersion, limits: ClusterLimits) -> App {
         let mut w = World::with(limits);
         w.apply(&Command::RaiseVersion { version });
         App { session: w.open(1), w, ticket: 0 }
     }
 
-    fn acquire(&mut self, key: &str, resource: &str) -> Reply {
+    pub(super) fn acquire(&mut self, key: &str, resource: &str) -> Reply {
         self.ticket += 1;
         self.w.reply(&Command::Acquire {
             session: self.session,
@@ -41,7 +41,7 @@ impl App {
     }
 
     /// Holds a key for so long, and returns the epoch.
-    fn hold(&mut self, key: &str, resource: &str, ms: u64) -> u64 {
+    pub(super) fn hold(&mut self, key: &str, resource: &str, ms: u64) -> u64 {
         let reply = self.acquire(key, resource);
         let Reply::Granted { fence, .. } = reply else { panic!("{reply:?}") };
         self.w.clock_ms += ms;
@@ -65,7 +65,7 @@ impl App {
         self.w.describe(key).class.is_some()
     }
 
-    fn keys_of(&self, resource: &str) -> Vec<Key> {
+    pub(super) fn keys_of(&self, resource: &str) -> Vec<Key> {
         self.w.compare(&[]);
         let rows = self.w.machine.list_resources(false, None, 1_000).0;
         rows.into_iter().filter(|row| *row.resource == *resource).flat_map(|row| row.keys).collect()
@@ -76,11 +76,11 @@ impl App {
     }
 }
 
-fn few_bytes() -> ClusterLimits {
+pub(super) fn few_bytes() -> ClusterLimits {
     ClusterLimits { state_bytes: 128 << 10, ..ClusterLimits::default() }
 }
 
-fn few_records() -> ClusterLimits {
+pub(super) fn few_records() -> ClusterLimits {
     ClusterLimits { idle_keys: 30, resource_claims: 30, ..ClusterLimits::default() }
 }
 
@@ -163,13 +163,19 @@ fn as_many_locks_fit_after_a_stream_as_in_a_new_cluster() {
         });
         count.count()
     };
-    let mut used = App::new(few_bytes());
+    let mut used = App::at(ClusterVersion::BUDGETS, few_bytes());
     for (bytes, ms) in [(8, 0), (512, 0), (256, 5_000)] {
         used.stream(bytes, ms);
         assert!(used.w.machine.state_bytes() <= few_bytes().state_bytes / 10);
     }
     (0..100).for_each(|n| _ = used.hold(&format!("{}", n / 2), "db", 0));
-    assert_eq!(fitting(&mut used), fitting(&mut App::new(few_bytes())));
+    let in_new_cluster = fitting(&mut App::new(few_bytes()));
+    assert_eq!(fitting(&mut used), in_new_cluster);
+
+    // From version 9 on, this holds only for brief locks. The session's first key keeps its record.
+    let mut used = App::new(few_bytes());
+    used.stream(8, 0);
+    assert!(fitting(&mut used) >= in_new_cluster - 1);
 }
 
 #[test]
@@ -204,7 +210,7 @@ fn a_state_that_an_older_version_filled_with_free_keys_grants_again_and_shrinks_
 
 /// Keys of each rank, and claims in records and in the registry.
 pub(super) fn some_of_everything() -> World {
-    let mut app = App::new(random::small());
+    let mut app = App::at(ClusterVersion::BUDGETS, random::small());
     app.w.apply(&set_limits::set(
         &rights::admin(),
         &[(palisade_types::ClusterLimit::StateBytes, 1 << 20)],

@@ -38,6 +38,8 @@ struct Shape {
     service: u64,
     /// Whether the cluster has budgets from the start, and most acquires name one of many resources.
     budgets: bool,
+    /// Whether the cluster has reserves from the start, and claims to resources are pinned and unpinned.
+    reserves: bool,
 }
 
 struct Run {
@@ -70,6 +72,10 @@ impl Run {
             let token = SessionToken(u128::from(rng.below(shape.tokens)));
             let ttl_ms = [0, 500, 40_000, 3][(rng.below(1000) / 300) as usize];
             return Command::OpenSession { token, ttl_ms, owner: tags(rng), incarnation: tags(rng) };
+        }
+        if shape.reserves && rng.per_mille(120) {
+            let [resource, key] = [(); 2].map(|()| self.keys[rng.below(shape.keys) as usize].clone());
+            return Command::PinResource { resource, key, pinned: rng.per_mille(300) };
         }
         if rng.per_mille(2) {
             let version = rng.between(1, u64::from(ClusterVersion::NEWEST.0)) as u16;
@@ -299,6 +305,7 @@ fn run_world(seed: u64, shape: &Shape, is_compared: bool) -> Run {
         (shape.pooled > 0, ClusterVersion::POOLS),
         (shape.repeats > 0 || shape.writes > 0, ClusterVersion::REPEATS),
         (shape.budgets, ClusterVersion::BUDGETS),
+        (shape.reserves, ClusterVersion::RESERVES),
     ];
     for (_, version) in raises.into_iter().filter(|(is_needed, _)| *is_needed) {
         run.world.apply(&Command::RaiseVersion { version });
@@ -434,7 +441,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 19] {
+fn shapes() -> [Shape; 21] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     let usual = Shape {
         limits: small(),
@@ -452,6 +459,7 @@ fn shapes() -> [Shape; 19] {
         writes: 0,
         service: 0,
         budgets: false,
+        reserves: false,
     };
     [
         Shape { tokens: 30, keys: 7, ends: 30, fresh: false, ..usual },
@@ -490,6 +498,16 @@ fn shapes() -> [Shape; 19] {
             ..usual
         },
         Shape { limits: roomy, keys: 40, ends: 40, writes: 10, budgets: true, ..usual },
+        Shape { keys: 6, pooled: 60, writes: 60, budgets: true, reserves: true, ..usual },
+        Shape {
+            limits: ClusterLimits { resource_claims: 12, ..roomy },
+            keys: 5,
+            changing: true,
+            writes: 10,
+            budgets: true,
+            reserves: true,
+            ..usual
+        },
     ]
 }
 

@@ -38,6 +38,7 @@ impl Lead {
             Origin::Sweep => self.sweeping = false,
             Origin::Raise => self.raising = false,
             Origin::Date => self.date_due = now + DATE_EVERY,
+            Origin::Pin => self.pins_proposed -= 1,
             Origin::Ages => self.ages_logged(),
             Origin::Roll { is_last: true } => self.roll_called(replica),
             _ => {}
@@ -197,6 +198,7 @@ impl Lead {
                 | Origin::Sweep
                 | Origin::Raise
                 | Origin::Date
+                | Origin::Pin
                 | Origin::Ages
                 | Origin::Roll { .. },
             )

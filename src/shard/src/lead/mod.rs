@@ -109,6 +109,8 @@ pub(crate) struct Lead {
     sweeping: bool,
     /// A raise of the cluster's version is on its way through the log.
     raising: bool,
+    /// Commands that pin or unpin a resource claim, and are not applied yet.
+    pins_proposed: usize,
     /// When the date is looked at next; never while one is on its way through the log.
     date_due: Time,
     /// This leader has appended an access document.
@@ -150,6 +152,7 @@ impl Lead {
             orders: Vec::new(),
             sweeping: false,
             raising: false,
+            pins_proposed: 0,
             date_due: Time::ZERO,
             has_set_access: false,
             outages: Outages::new(),

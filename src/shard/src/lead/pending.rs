@@ -59,6 +59,8 @@ pub(crate) enum Origin {
     Raise,
     /// The leader's own: what its wall clock shows.
     Date,
+    /// The leader's own: a resource claim is pinned or unpinned.
+    Pin,
     /// The leader's own: how long ago leaderships began.
     Ages,
     /// The leader's own: who was heard.
@@ -92,6 +94,7 @@ impl Origin {
             | Origin::Sweep
             | Origin::Raise
             | Origin::Date
+            | Origin::Pin
             | Origin::Ages
             | Origin::Roll { .. } => None,
         }

@@ -30,6 +30,9 @@ use crate::lead::priority::Priority;
 use crate::refusals::BUSY;
 use crate::replica::Replica;
 
+/// The most pins that are proposed and not yet applied.
+const PINS_PROPOSED_MAX: usize = 256;
+
 /// Warns the connection that has asked for a claim, if it may read another key that protects the same resource.
 #[inline]
 pub(super) fn push_conflict(
@@ -115,6 +118,26 @@ impl Lead {
         // Withdrawn, grown old or forbidden since it arrived.
         if let Err(refusal) = self.propose_claim(replica, conn, id, resource, key) {
             out.replies.push((conn, id, Reply::Refused(refusal)));
+        }
+    }
+
+    /// Proposes to pin or unpin those of the claims that need it. What does not fit now is reported again later.
+    pub(crate) fn propose_pins(&mut self, replica: &Replica, pairs: &[(Name, Key)], pinned: bool) {
+        if !self.serving || replica.space.short_at.is_some() || replica.is_log_full() {
+            return;
+        }
+        let machine = &replica.machine;
+        for (resource, key) in pairs {
+            // Pins matter most in a flood of new keys, which takes all the capacity that growth may use.
+            if self.pins_proposed == PINS_PROPOSED_MAX || !self.has_capacity(replica, Priority::Release) {
+                return;
+            }
+            let is_needed =
+                if pinned { machine.needs_pin(resource, key) } else { machine.has_pin(resource, key) };
+            if is_needed {
+                self.pins_proposed += 1;
+                self.push(replica, CommandRef::PinResource { resource, key, pinned }, Origin::Pin);
+            }
         }
     }
 

@@ -323,8 +323,19 @@ fn goes_on(file: &str, version: ClusterVersion) {
     let now = Time::from_millis(1000);
     let shard = Shard::new(config_of(&identity), recovered, Some(start), 9, now).expect("a shard");
     let (replies, pushes) = (Vec::new(), Vec::new());
-    let mut node =
-        Node { identity, disk, shard, now, next_id: 0, replies, pushes, cores: 1, deaf: false, drain: None };
+    let mut node = Node {
+        identity,
+        disk,
+        shard,
+        now,
+        next_id: 0,
+        replies,
+        pushes,
+        pins: vec![],
+        cores: 1,
+        deaf: false,
+        drain: None,
+    };
     node.lead();
     let session = node.open(3, 0);
     assert!(node.epoch(session, 1, "a new key") > 0);

@@ -236,6 +236,7 @@ pub(crate) fn kind_of_command(command: &Command) -> &'static str {
         Command::Acquire { mode: Mode::Exclusive, .. } => "acquire",
         Command::Acquire { mode: Mode::Shared, .. } => "acquire shared",
         Command::AcquirePlace { .. } => "acquire place",
+        Command::PinResource { .. } => "pin resource",
         Command::Date { .. } => "date",
         Command::Release { .. } | Command::ReleaseOverheld { .. } => "release",
         Command::Cancel { timeout: true, .. } => "time out",

@@ -638,6 +638,7 @@ fn subject_of_command(command: Command) -> Option<Subject> {
         },
         Command::Sweep { .. }
         | Command::Date { .. }
+        | Command::PinResource { .. }
         | Command::RaiseVersion { .. }
         | Command::Heard { .. }
         | Command::Leaderships { .. } => None,

@@ -215,6 +215,15 @@ impl Sharded {
             group.inbox.push(Input::ConnClosed { conn });
             self.ways.answer(now, conn, Parcel::End);
         }
+        for (shard, message) in out.pins {
+            if let Some(other) = self
+                .groups
+                .get_mut(shard.0 as usize)
+                .filter(|other| now >= other.down_until.max(other.stands_until))
+            {
+                other.inbox.push(Input::Pins(message));
+            }
+        }
         for note in out.notes {
             if let Note::SessionEnded { session, cause } = note
                 && self.groups[at].ended.insert(session)

@@ -32,11 +32,18 @@ pub(crate) struct Ballot {
     pub(crate) answers: BTreeMap<NodeId, bool>,
     pub(crate) began: Time,
     resend_at: Time,
+    /// A pre-vote under a leader that is still heard (`impasse.rs`).
+    pub(crate) is_for_impasse: bool,
 }
 
 impl Ballot {
     fn new(now: Time, pause: Duration) -> Ballot {
-        Ballot { answers: BTreeMap::new(), began: now, resend_at: now + pause }
+        Ballot { answers: BTreeMap::new(), began: now, resend_at: now + pause, is_for_impasse: false }
+    }
+
+    /// The questions go out after the pause.
+    pub(crate) fn for_impasse(now: Time, own: NodeId, pause: Duration) -> Ballot {
+        Ballot { answers: BTreeMap::from([(own, true)]), is_for_impasse: true, ..Ballot::new(now, pause) }
     }
 
     /// Whether to ask again. The pauses double, up to a heartbeat.
@@ -169,8 +176,10 @@ impl Raft {
     fn count_pre_vote(&mut self, from: NodeId, granted: bool) {
         let Some(ballot) = &mut self.pre_vote else { return };
         match ballot.count(&self.membership, from, granted) {
+            // In an impasse the leader may hold a lease, so this node must not stand yet. A new term deposes the leader.
+            Tally::Won if ballot.is_for_impasse => self.adopt_term(self.term.next()),
             Tally::Won => self.start_vote(None),
-            Tally::Lost if !self.vigil.suspects() => self.pre_vote = None,
+            Tally::Lost if !self.vigil.suspects() && !ballot.is_for_impasse => self.pre_vote = None,
             Tally::Lost | Tally::Open => {}
         }
     }
@@ -226,7 +235,7 @@ impl Raft {
         }
         self.ask_about_candidate((m.last_term, m.last_index));
         let granted = m.term > self.term
-            && !self.is_sticky()
+            && (!self.is_sticky() || self.sees_impasse(m.last_term, m.last_index))
             && !self.election_awaits_disk()
             && !self.prefers_another(from, (m.last_term, m.last_index))
             && self.is_as_new(m.last_term, m.last_index)

@@ -84,8 +84,8 @@ impl Raft {
             self.contradict(from);
             return false;
         }
+        self.look_for_impasse();
         self.leader = Some(from);
-        self.pre_vote = None;
         self.hear_leader();
         self.draw_election_at();
         // No timeout ends a silence that is still to be borne.

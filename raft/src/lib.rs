@@ -93,6 +93,7 @@ mod contradiction;
 mod election;
 mod follower;
 mod follower_reads;
+mod impasse;
 mod leader;
 mod lease;
 mod ledger;

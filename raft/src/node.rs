@@ -482,7 +482,7 @@ impl Raft {
     }
 
     /// Somebody is in a later term: follow into it.
-    fn adopt_term(&mut self, term: Term) {
+    pub(crate) fn adopt_term(&mut self, term: Term) {
         let stood_down = matches!(self.state, State::Leader(_));
         self.set_term(term, None);
         self.confirmed = None;

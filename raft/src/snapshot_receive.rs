@@ -37,6 +37,7 @@ impl Raft {
             self.reply_to_snapshot(from, m.id, 0);
             return;
         }
+        self.vigil.advance.at = self.now;
         if !self.follow(from) {
             return;
         }

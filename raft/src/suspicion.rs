@@ -19,6 +19,7 @@ use core::time::Duration;
 
 use palisade_types::{LogIndex, Mutant, NodeId, Term, Time};
 
+use crate::impasse::Advance;
 use crate::node::{Raft, State};
 
 /// The turns of a heartbeat.
@@ -39,6 +40,7 @@ pub(crate) struct Vigil {
     suspicion: Option<Suspicion>,
     /// The node that was backed last in this term, and until when.
     backed: Option<(NodeId, Time)>,
+    pub(crate) advance: Advance,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +139,7 @@ impl Raft {
     /// When this node asks for pre-votes out of suspicion.
     pub(crate) fn turn_at(&self) -> Time {
         let Some(Suspicion { leader, from }) = self.vigil.suspicion else { return Time::FAR };
-        if self.pre_vote.is_some() || !self.is_able_to_stand() {
+        if self.pre_vote.as_ref().is_some_and(|ballot| !ballot.is_for_impasse) || !self.is_able_to_stand() {
             return Time::FAR;
         }
         let voters = self.membership.voters();

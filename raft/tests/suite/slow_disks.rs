@@ -102,6 +102,32 @@ fn a_leader_whose_disk_hangs_confirms_rounds_unless_a_quorum_of_the_others_does_
 }
 
 #[test]
+fn followers_replace_a_leader_whose_disk_hangs_and_that_hears_too_few_of_them() {
+    let cuts = [&[(3, 1)][..], &[(1, 3)], &[(1, 3), (3, 1)], &[(4, 1), (5, 1)], &[(1, 4), (5, 1)]];
+    for (cuts, voters) in cuts.into_iter().zip([3, 3, 3, 5, 5]) {
+        for leases in [false, true] {
+            let mut timed = Timed::led_by(1, voters, 1, |config| config.leases = leases);
+            timed.cut.extend(cuts);
+            timed.run(ms(5_000));
+            assert_eq!(timed.cluster.leaders(), [1], "the links alone are no reason");
+            timed.sync.insert(1, ms(600_000));
+            timed.cluster.propose(1, "stuck").unwrap();
+            assert!(timed.fail_over(ms(5_000)).is_some(), "{cuts:?}");
+        }
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_stays_if_a_follower_is_dead() {
+    let mut timed = Timed::led_by(1, 3, 1, |_| ());
+    timed.kill(3);
+    timed.sync.insert(1, ms(600_000));
+    timed.cluster.propose(1, "stuck").unwrap();
+    timed.run(ms(20_000));
+    assert!(timed.all_follow(1));
+}
+
+#[test]
 fn a_leader_whose_disk_alone_hangs_hands_over_when_it_has_stalled() {
     let mut timed = Timed::led_by(1, 3, 1, |_| ());
     timed.sync.insert(1, ms(60_000));

@@ -510,6 +510,7 @@ impl Node {
             .shard()
             .into_iter()
             .flat_map(|shard| shard.limit_warnings())
+            .chain(self.clients.limit_warning())
             .for_each(|it| health.warn(it));
         health
     }

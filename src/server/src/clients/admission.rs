@@ -3,6 +3,7 @@
 
 use palisade_shard::Shard;
 use palisade_shard::admission_queue::Admission;
+use palisade_types::health::{Reason, Trouble};
 use palisade_types::{ClusterIdentity, ConnId, Term, Time};
 use palisade_wire::{
     ClientHello, Errand, Frame, HelloRefused, Push, RefusedReason, VERSION_ERRANDS, VERSION_MAX,
@@ -179,6 +180,13 @@ impl Clients {
         if let Some(out) = sockets.out(id) {
             self.hello.encode(out);
         }
+    }
+
+    /// The warning of a node that has no room for new clients.
+    pub(crate) fn limit_warning(&self) -> Option<Trouble> {
+        let text = "this node is at its connection limit, and rejects new clients; hint: raise `connections_max` or \
+                    the limit on open files";
+        (self.queue.is_full() && self.queue.standbys() == 0).then(|| Reason::Limit.because(text))
     }
 
     fn turn_away(&self, id: ConnId, retry_after_ms: u32, sockets: &mut Sockets) {

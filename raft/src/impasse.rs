@@ -9,7 +9,7 @@
 //!
 //! A follower whose disk is slow or hangs is not idle, so a stall of shared storage causes no election.
 
-use palisade_types::{LogIndex, Term, Time};
+use palisade_types::{LogIndex, Mutant, Term, Time};
 
 use crate::election::Ballot;
 use crate::node::Raft;
@@ -37,6 +37,7 @@ impl Raft {
             && last_term == self.term
             && last_index > self.told_commit
             && !self.is_advancing()
+            && !self.config.mutants.has(Mutant::ImpasseIgnored)
     }
 
     /// The leader is heard. That ends any pre-vote, except in an impasse.

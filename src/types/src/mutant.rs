@@ -49,6 +49,8 @@ mutants! {
     B8: StaleSyncCounts = 8,
     /// After a disk stall, a node waits for the other votes for longer than the stall lasted.
     EL1: WaitOutlivesStall = 249,
+    /// Followers keep a leader that sends heartbeats but cannot commit.
+    EL2: ImpasseIgnored = 248,
     /// Entries of a term reach the disk before the term itself.
     B9: EntriesBeforeTerm = 9,
     /// The leader counts its own copy before its disk has it.

@@ -206,6 +206,9 @@ impl World {
             }
             Admission::TurnAway { conn, retry_after_ms } => {
                 self.admission_counts.turned_away += 1;
+                if shard.is_serving() && self.nodes[node].listener.queue.is_full() {
+                    self.calm.probes.rejected.insert(self.links.get(conn).client);
+                }
                 self.turn_away(conn, retry_after_ms);
             }
             Admission::Dismiss { conn, retry_after_ms } => {

@@ -91,7 +91,9 @@ impl World {
         self.trace.line(|| format!("the storm is over, outside the quorum: {outside:?}"));
         let is_outside = |from, to| [from, to].iter().any(|end: &usize| outside.get(*end) == Some(&true));
         let kept = self.network.pairs().filter(|&(f, t)| is_outside(f, t) && !self.network.is_open(f, t));
-        let kept = kept.collect();
+        // Only a relay helps a client that cannot reach the leader, and some runs have switched relays off.
+        let kept =
+            kept.filter(|&(from, to)| self.options.followers_relay || from.max(to) < outside.len()).collect();
         self.heal_cuts();
         self.cut_permanently(kept);
         self.network.keep_order(is_outside);
@@ -118,15 +120,15 @@ impl World {
 
     /// Most storms leave few faults behind, so a node outside the quorum usually gets another.
     fn add_fault(&mut self, node: usize) -> Checked {
-        match self.rng.below(10) {
+        if self.rng.per_mille(250) {
+            self.trace.line(|| format!("n{}'s disk hangs", node + 1));
+            self.nodes[node].drag.hang(self.now);
+        }
+        match self.rng.below(11) {
             // A crash could take the last intact copy of what a damaged node has lost.
             0..3 if !self.nodes.iter().any(|n| n.rotten) => return self.crash_node(node, None),
             0..4 => self.pause_node(node, None),
-            4 => {
-                self.trace.line(|| format!("n{}'s disk hangs", node + 1));
-                self.nodes[node].drag.hang(self.now);
-            }
-            5..9 => {
+            4..9 => {
                 let mut directions = self.peer_directions(node);
                 directions.retain(|_| self.rng.per_mille(500));
                 self.cut_permanently(directions);
@@ -162,7 +164,7 @@ impl World {
             behind: self.healed(),
             budget: self.budget(),
         });
-        self.replace_probes(Probes::new(self.options.workload.clients, self.http.callers()))
+        self.replace_probes(Probes::new(self.now, self.options.workload.clients, self.http.callers()))
     }
 
     fn unmet_goals(&self, round: &mut Round) -> Vec<Goal> {
@@ -220,7 +222,7 @@ impl World {
                 return self.begin_round();
             }
             if let Goal::Lock { client } = goal {
-                self.calm.probes.give_up(client);
+                self.calm.probes.settle(client);
             }
         }
         if !is_over {

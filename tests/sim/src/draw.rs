@@ -59,7 +59,7 @@ impl Options {
             workload: draw_workload(&mut rng),
             admission: AdmissionOptions::WIDE,
             proxies: None,
-            followers_relay: false,
+            followers_relay: profile == Profile::Swarm && seed % 4 == 2,
             http: None,
             upgrades: Vec::new(),
             old_build: ClusterVersion::FIRST,

@@ -4,9 +4,9 @@
 use core::time::Duration;
 
 use palisade_client_core::AcquireSpec;
-use palisade_types::{Class, Key, Rng, Time};
-use palisade_wire::Wait;
+use palisade_types::{Class, Rng, Time};
 
+use crate::calm::free_key;
 use crate::options::{FaultOptions, Options, Rate};
 use crate::world::World;
 
@@ -35,20 +35,26 @@ pub(crate) fn aim(options: &mut Options, rng: &mut Rng) {
     (options.shard.in_hand_max, options.shard.deferred_bytes_max) = (2, 1 << 20);
     (options.limits.sessions, options.limits.claims, options.limits.state_bytes) = (200, 400, 1 << 20);
     let load = &mut options.workload;
-    (load.clients, load.readers, load.sessions) = (rng.between(24, 36) as usize, 0, 1);
+    (load.clients, load.readers, load.sessions) = (rng.between(16, 24) as usize, 0, 1);
     [load.gap, load.ttl_min, load.ttl_max] = [300, 9_000, 10_000].map(Duration::from_millis);
 }
 
 impl World {
-    /// A client of the flood tries once more for the key that they all want.
+    /// A client of the flood releases the locks that it has got, and asks for another free one.
     pub(crate) fn flood_step(&mut self, client: usize) {
+        if self.clients[client].sessions.is_empty() {
+            self.open_session(client);
+        }
+        while let Some(claim) = self.draw_held(client, |_| true) {
+            self.calm.probes.on_lock(client, self.clients[client].claims[&claim].since);
+            self.release(client, claim);
+        }
         let floods = client >= MODEST && self.now + LEAD >= Time::ZERO + self.options.storm;
         if floods
             && self.clients[client].claims.len() < UNDER_WAY
             && let Some(session) = self.draw_session(client)
         {
-            let spec = AcquireSpec::new(Key::new("flooded").expect("a name"), Class::Advisory);
-            self.acquire(client, session, AcquireSpec { wait: Wait::No, ..spec });
+            self.acquire(client, session, AcquireSpec::new(free_key(client, self.now), Class::Advisory));
         }
     }
 }

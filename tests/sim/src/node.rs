@@ -85,6 +85,8 @@ pub struct Node {
     pub(crate) fail_next: bool,
     /// Its disk was harmed, and it is not known to be whole again.
     pub(crate) rotten: bool,
+    /// It has lost power or had a failed write since it last started with an intact log.
+    may_be_torn: bool,
     /// An operation failed because it was told to.
     failed: bool,
     /// It dies in the midst of its next turn with something to do, for so long.
@@ -132,6 +134,7 @@ impl Node {
             drag: Drag::default(),
             fail_next: false,
             rotten: false,
+            may_be_torn: false,
             failed: false,
             die_in_turn: None,
             pending_ops: BTreeMap::new(),
@@ -231,6 +234,11 @@ impl World {
         if !self.forgotten {
             self.raft.on_start(node, hard_state, snapshot, base, &recovered.blocks)?;
         }
+        let n = &mut self.nodes[node];
+        demand(recovered.repair.is_none() || n.may_be_torn || n.rotten || self.forgotten, "L12", || {
+            format!("node {} was only killed, and starts with {:?}", n.id, recovered.repair)
+        })?;
+        n.may_be_torn &= recovered.repair.is_some();
         if recovered.repair.is_none() {
             self.raft.on_whole(node);
             self.nodes[node].rotten = false;
@@ -567,6 +575,7 @@ impl World {
             true => n.disk.crash(&mut self.rng),
             false => n.disk.kill(&mut self.rng),
         }
+        n.may_be_torn |= power || n.failed;
         n.pending_ops.clear();
         n.cores = Cores::default();
         n.inbox.clear();

@@ -34,6 +34,7 @@ impl Options {
         options.workload.clients = clients;
         options.workload.readers = 0;
         options.leases = false;
+        options.followers_relay = false;
         options.upgrades.clear();
         options.slew_ppm = 0;
         options.workload.sessions = 0;

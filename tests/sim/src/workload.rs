@@ -175,12 +175,16 @@ impl World {
             self.call(client, request);
             return self.after_client(client);
         }
-        if c.sessions.len() < o.sessions {
-            self.open_session(client);
-            return self.after_client(client);
-        }
         if self.options.profile == Profile::Floods {
             self.flood_step(client);
+            return self.after_client(client);
+        }
+        if self.calm.probes.holds_back(client, now) {
+            self.release_old(client);
+            return self.after_client(client);
+        }
+        if c.sessions.len() < o.sessions {
+            self.open_session(client);
             return self.after_client(client);
         }
         if c.host.is_some() {

@@ -24,6 +24,8 @@ pub enum Obstacle {
     LogFull,
     /// The committed state had no room for the client's last attempt.
     StateFull,
+    /// Other clients had all the connections that the leader allows.
+    ConnectionsFull,
 }
 
 impl Obstacle {
@@ -62,7 +64,7 @@ impl World {
             Some(LimitKind::Log) if is_too_small => Some(Obstacle::LogFull),
             // S8 has compared the refusal with a replay of the committed log.
             Some(LimitKind::StateBytes) => Some(Obstacle::StateFull),
-            _ => None,
+            _ => self.calm.probes.rejected.contains(&client).then_some(Obstacle::ConnectionsFull),
         })
     }
 

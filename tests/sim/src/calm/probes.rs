@@ -1,6 +1,7 @@
 //! Probes: beside its usual work and on the same connection, each client tries to lock a key that nobody else wants.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use palisade_client_core::{
     AcquireSpec, ClaimId, ClaimResult, Event as Told, LostReason, SessionHandle, SessionSpec,
@@ -13,9 +14,13 @@ use crate::world::World;
 /// The TTL of a probe's session, which must be able to expire before the run ends.
 const TTL: Duration = Duration::from_secs(10);
 
+/// Turns are fair among connections, but not within one. So a client that has waited for so long adds no more requests
+/// of its own, while the clients that were served keep up the load.
+const PATIENCE: Duration = Duration::from_secs(3);
+
 /// A key that has never been used. Many of the access policies allow its prefix.
 pub(crate) fn free_key(client: usize, now: Time) -> Key {
-    Key::new(&format!("hot-0/{client}/{}", now.since(Time::ZERO).as_millis())).expect("a name")
+    Key::new(&format!("hot-0/{client}/{}", now.since(Time::ZERO).as_micros())).expect("a name")
 }
 
 /// One client's attempts to get a free lock.
@@ -40,18 +45,31 @@ impl<A> Probe<A> {
 /// The probes of a round.
 #[derive(Default)]
 pub(crate) struct Probes {
+    began: Time,
+    /// The clients that a leader has rejected at its connection limit.
+    pub(crate) rejected: BTreeSet<usize>,
     clients: Vec<Probe<(SessionHandle, ClaimId)>>,
     callers: Vec<Probe<(SessionId, Ticket)>>,
 }
 
 impl Probes {
-    pub(super) fn new(clients: usize, callers: usize) -> Probes {
-        Probes { clients: vec![Probe::NEW; clients], callers: vec![Probe::NEW; callers] }
+    pub(super) fn new(began: Time, clients: usize, callers: usize) -> Probes {
+        Probes {
+            began,
+            rejected: BTreeSet::new(),
+            clients: vec![Probe::NEW; clients],
+            callers: vec![Probe::NEW; callers],
+        }
     }
 
     /// The probe of a caller of the HTTP API that has yet to be served.
     pub(crate) fn of_caller(&mut self, caller: usize) -> Option<&mut Probe<(SessionId, Ticket)>> {
         self.callers.get_mut(caller).filter(|probe| !probe.is_served)
+    }
+
+    /// Whether a client does nothing but wait for its lock.
+    pub(crate) fn holds_back(&self, client: usize, now: Time) -> bool {
+        self.clients.get(client).is_some_and(|probe| !probe.is_served && now >= self.began + PATIENCE)
     }
 
     pub(super) fn unserved(&self) -> impl Iterator<Item = usize> {
@@ -64,7 +82,15 @@ impl Probes {
         self.clients.iter().map(|it| it.limit).chain(self.callers.iter().map(|it| it.limit)).nth(client)?
     }
 
-    pub(super) fn give_up(&mut self, client: usize) {
+    /// A client whose usual work is to lock free keys has got one at this time.
+    pub(crate) fn on_lock(&mut self, client: usize, granted: Time) {
+        if let Some(probe) = self.clients.get_mut(client) {
+            probe.is_served |= granted > self.began;
+        }
+    }
+
+    /// Demands no more for this client.
+    pub(super) fn settle(&mut self, client: usize) {
         match client.checked_sub(self.clients.len()) {
             Some(caller) => self.callers[caller].is_served = true,
             None => self.clients[client].is_served = true,

@@ -1,9 +1,9 @@
 //! The other nodes: who they are, the links to them, and the messages of Raft on those links.
 
 mod boot;
+pub(crate) mod founders;
 mod hellos;
 mod links;
-pub(crate) mod members;
 mod messages;
 mod names;
 mod peers;
@@ -12,13 +12,12 @@ pub(crate) mod rejoin;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use palisade_types::{LogIndex, MemberRecord, NodeId, Time};
+use palisade_shard::roster::{INTRODUCTIONS, Roster, to_follow};
+use palisade_types::{LogIndex, NodeId, Time};
 use palisade_wire::Member;
 
 use self::hellos::Hello;
-use self::members::Members;
 use self::peers::Peers;
 use self::rejoin::Rejoin;
 use crate::group::Group;
@@ -27,11 +26,8 @@ use crate::metrics::Metrics;
 use crate::sockets::Sockets;
 use crate::sockets::conn::Role;
 
-/// How long a node that has started waits for the others to let it in. Those who are there do so at once.
-const INTRODUCTIONS: Duration = Duration::from_secs(1);
-
 pub(crate) struct Cluster {
-    pub(crate) members: Members,
+    pub(crate) members: Roster,
     pub(crate) peers: Peers,
     rejoin: Rejoin,
     /// The members in force, this node included: those of the configuration until the log says otherwise.
@@ -51,7 +47,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(
-        members: Members,
+        members: Roster,
         in_force: Vec<Member>,
         rejoin: Rejoin,
         now: Time,
@@ -141,30 +137,6 @@ impl Cluster {
     }
 }
 
-/// The members of a record, unless it is from before this node was added. A node that catches up passes through such
-/// records, and they may lack the leader that its configuration names.
-fn to_follow(record: &palisade_types::Members, own: NodeId) -> Option<Vec<Member>> {
-    let member = |m: &MemberRecord| Member { node: m.node, address: m.address.as_str().to_owned() };
-    (own <= record.highest()).then(|| record.nodes().iter().map(member).collect())
-}
-
 fn addresses(members: &[Member]) -> BTreeMap<NodeId, String> {
     members.iter().map(|member| (member.node, member.address.clone())).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use palisade_types::{Incarnation, Name};
-
-    use super::*;
-
-    #[test]
-    fn a_node_follows_records_of_members_only_from_the_one_that_adds_it() {
-        let [one, two] = ["one:7400", "two:7400"].map(|address| Name::new(address).unwrap());
-        let founders = palisade_types::Members::initial(vec![(NodeId(1), Incarnation(1), one)]);
-        let added = founders.add_learner(NodeId(2), Incarnation(2), two).unwrap();
-        let followed = |record, own| to_follow(record, NodeId(own)).map(|members| members.len());
-        assert_eq!([followed(&founders, 1), followed(&founders, 2)], [Some(1), None]);
-        assert_eq!([followed(&added, 1), followed(&added, 2), followed(&added, 3)], [Some(2), Some(2), None]);
-    }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use palisade_datadir::damage;
 use palisade_datadir::directory::{DirectoryError, DirectorySource, create_private, failed, sync_dir};
 use palisade_os::clock;
-use palisade_types::{Block, Holding, LogIndex, Mutants, ShardId};
+use palisade_types::{Mutants, ShardId};
 use palisade_wal::{
     ChunkSink, DiskOp, Identity, Note, Preparation, RecoverError, Recovered, RepairKind, prepare_shard_into,
     reseed_steps,
@@ -19,17 +19,6 @@ use crate::metrics::Metrics;
 
 /// Marker, setting aside, and a second time for what only shows then; more is a fault that does not go away.
 const ROUNDS_MAX: usize = 8;
-
-/// What this node says that it holds. What has been damaged was held: nobody is to take the damage for an older copy.
-pub(super) fn holding(recovered: &Recovered) -> Holding {
-    let end = recovered.blocks.last().map_or(recovered.base.index, Block::last);
-    let last = match recovered.repair.as_ref().map(|repair| repair.kind) {
-        None => end,
-        Some(RepairKind::Suspect { index, .. }) => end.max(index),
-        Some(RepairKind::Damaged | RepairKind::Whole) => LogIndex(u64::MAX),
-    };
-    Holding { term: recovered.hard_state.term, last }
-}
 
 /// Reads the shard's files and opens what there is of a log; where others can help, in repair.
 ///

@@ -17,6 +17,7 @@ use palisade_datadir::format::read_random;
 use palisade_datadir::shards::{ShardDir, lacking, shard_dirs};
 use palisade_fence::SigningKey;
 use palisade_os::clock;
+use palisade_shard::roster::{Roster, holding};
 use palisade_shard::{Announcement, Machine, StateLoader, version_needed};
 use palisade_types::{Block, NodeId, ShardId, Term, Time};
 use palisade_wal::{BOOT_FILE, Identity, Recovered};
@@ -26,7 +27,7 @@ use crate::check::{check_members, pass_trials, place};
 use crate::clients::Clients;
 use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;
-use crate::cluster::members::{Founders, Members};
+use crate::cluster::founders::SharedFounders;
 use crate::cluster::rejoin::Rejoin;
 use crate::disk::{Disk, OpenError, Plan, await_earlier_writes};
 use crate::error::{CoreError, ServeError};
@@ -94,7 +95,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
     let room = host::room(config.connections_max, for_http + taken.sum::<usize>(), shards.len())?;
     let dealt = startup.cores.deal(identity.node, shards.iter().map(|own| own.shard), identity.shards);
     dealt.map_err(|error| ServeError::Host { what: "cannot create an eventfd", error })?;
-    let (mut shares, founders) = (Vec::new(), Founders::default());
+    let (mut shares, founders) = (Vec::new(), Arc::<SharedFounders>::default());
     let addresses = AddressBook::default();
     for ((shard, config), view) in shards.into_iter().zip(configs).zip(startup.cores.iter().cloned()) {
         let lock = (shard.dir != dir).then(|| directory::lock(&shard.dir)).transpose()?;
@@ -104,7 +105,7 @@ fn run(mut startup: Startup, dir: &Path, options: &ServeOptions) -> Result<(), S
             .damage_found_at
             .set(damage::last_found(dir).max(damage::last_found(&shard.dir)).unwrap_or(0));
         if !met.is_empty() {
-            founders.get_or_init(|| met);
+            founders.0.get_or_init(|| met);
         }
         let (founders, addresses) = (Arc::clone(&founders), addresses.clone());
         guard.set_rights(shard.shard, Rights { document: None, is_joining: !identity.is_founder() });
@@ -144,7 +145,7 @@ pub(crate) struct Share {
     /// With its own ports and CPUs.
     pub(crate) config: NodeConfig,
     pub(crate) signing_key: Option<SigningKey>,
-    pub(crate) founders: Founders,
+    pub(crate) founders: Arc<SharedFounders>,
     /// Where the HTTP threads look for the members.
     pub(crate) addresses: AddressBook,
     pub(crate) room: Room,
@@ -203,7 +204,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         snapshot = recovered.snapshot.map_or(0, |id| id.last.0),
         "starting"
     );
-    let members = Members::new(id, identity.clone(), boot, repair::holding(&recovered), supports, founders);
+    let members = Roster::new(id, identity.clone(), boot, holding(&recovered), supports, Some(founders));
     // Whatever names it, in the log too, means the same from everywhere.
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;

@@ -24,7 +24,6 @@ use palisade_wire::{
     ServerHello,
 };
 
-use crate::cluster::members::Founders;
 use crate::disk::Plan;
 use crate::inbox::Event;
 use crate::process::host::Room;
@@ -88,7 +87,7 @@ fn node_with(members: u32, pending: usize, change: impl FnOnce(&mut NodeConfig))
         shard,
         config: all,
         signing_key,
-        founders: Founders::default(),
+        founders: Default::default(),
         room,
         listener,
         view: view.clone(),

@@ -6,10 +6,11 @@
 use alloc::vec::Vec;
 
 use palisade_machine::Machine;
-use palisade_types::{Block, MemberRecord, Members, Mutant};
+use palisade_types::{Block, Members, Mutant};
 use palisade_wal::Recovered;
 use palisade_wire::{LogPosition, Member, Push};
 
+use crate::roster::to_follow;
 use crate::{Shard, ShardConfig};
 
 /// A node's list of members, and the position in the log at which the list is true.
@@ -73,6 +74,5 @@ impl Announcement {
 
 /// A joining node passes through records that are older than its configuration.
 fn listed(config: &ShardConfig, record: Option<&Members>) -> Option<Vec<Member>> {
-    let member = |m: &MemberRecord| Member { node: m.node, address: m.address.as_str().into() };
-    Some(record.filter(|record| config.node <= record.highest())?.nodes().iter().map(member).collect())
+    to_follow(record?, config.node)
 }

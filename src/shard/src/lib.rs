@@ -6,7 +6,7 @@
 //!
 //! Read `shard.rs`, `turn.rs` and `apply.rs` first. They drive `lead/`, which exists while this node leads, and
 //! `replica/`, which every node has. `reads/` and `watch/` serve clients at any node, if `health.rs` lets them.
-//! `formation.rs`, `starts.rs`,
+//! `roster.rs`, `formation.rs`, `starts.rs`,
 //! `high_water.rs` and `admission_queue.rs` decide which peers and clients a driver lets in.
 //!
 //! What it holds to:
@@ -49,6 +49,7 @@ mod rejoin;
 mod replica;
 mod request;
 mod restored;
+pub mod roster;
 mod shard;
 pub mod starts;
 mod status;

@@ -2,11 +2,11 @@
 //! Each lets the other in only when its BOOT record has the other's start.
 
 use palisade_shard::Stranger;
-use palisade_types::{ClusterVersion, ConnId, Holding, NodeId, Time};
+use palisade_shard::roster::{Met, Refusal};
+use palisade_types::{ConnId, NodeId, Time};
 use palisade_wire::{Frame, HelloRefused, PeerHello, RefusedReason};
 
 use super::Cluster;
-use super::members::{Met, Refusal};
 use super::rejoin::is_encrypted;
 use crate::group::Group;
 use crate::sockets::Sockets;
@@ -158,26 +158,15 @@ impl Cluster {
         }
     }
 
-    /// Refuses a build that is behind the cluster. For the rest, see [`super::Members::meet`].
     fn judge(
         &mut self,
         Hello { conn, said, .. }: &Hello,
         sockets: &Sockets,
         group: &Group,
     ) -> Result<Met, Refusal> {
-        let present = group.shard().map_or(ClusterVersion::FIRST, |shard| shard.machine().version());
-        if said.supports < present {
-            let text = format!(
-                "the cluster is at version {present}, but node {} supports up to {}; hint: run a build that \
-                 supports version {present}, and remove any lower `hold_version`",
-                said.node, said.supports
-            );
-            return Err((RefusedReason::Version, text));
-        }
         let has_another =
             self.peers.incoming(said.node).is_some_and(|id| id != *conn && sockets.get(id).is_some());
-        let high_water = group.shard().map_or_else(Holding::default, |shard| shard.high_water_of(said.node));
-        self.members.meet(said, has_another, high_water)
+        self.members.judge(said, has_another, group.shard())
     }
 
     fn let_in(&mut self, hello: &Hello, now: Time, sockets: &mut Sockets) {

@@ -5,6 +5,16 @@ use palisade_wal::begin_start;
 
 use super::*;
 
+impl Founders for std::sync::OnceLock<Vec<(NodeId, Incarnation)>> {
+    fn get(&self) -> &[(NodeId, Incarnation)] {
+        self.get().map_or(&[], Vec::as_slice)
+    }
+
+    fn settle(&self, founders: &[(NodeId, Incarnation)]) {
+        assert_eq!(self.get_or_init(|| founders.to_vec()), founders);
+    }
+}
+
 fn identity(node: u32, incarnation: u128) -> Identity {
     Identity {
         cluster: ClusterId(5),
@@ -18,12 +28,12 @@ fn identity(node: u32, incarnation: u128) -> Identity {
 }
 
 /// A node started on what it had on record, with this nonce.
-fn start(identity: Identity, record: BootRecord, nonce: u128) -> Members {
+fn start(identity: Identity, record: BootRecord, nonce: u128) -> Roster {
     start_often(identity, record, nonce..=nonce)
 }
 
 /// The same after a start for each nonce.
-fn start_often(identity: Identity, record: BootRecord, nonces: RangeInclusive<u128>) -> Members {
+fn start_often(identity: Identity, record: BootRecord, nonces: RangeInclusive<u128>) -> Roster {
     let (mut file, mut last) = (Slots::create(identity.owner(ShardId(u32::MAX)), record).0, None);
     for nonce in nonces {
         let (boot, writes) = begin_start(&identity, &file, StartNonce(nonce), Mutants::NONE).unwrap();
@@ -34,21 +44,14 @@ fn start_often(identity: Identity, record: BootRecord, nonces: RangeInclusive<u1
         }
         last = Some(boot);
     }
-    Members::new(
-        ShardId(0),
-        identity,
-        last.unwrap(),
-        Holding::default(),
-        ClusterVersion::NEWEST,
-        Founders::default(),
-    )
+    Roster::new(ShardId(0), identity, last.unwrap(), Holding::default(), ClusterVersion::NEWEST, None)
 }
 
-fn first(node: u32) -> Members {
+fn first(node: u32) -> Roster {
     start(identity(node, u128::from(node) * 11), BootRecord::default(), u128::from(node) * 100)
 }
 
-impl Members {
+impl Roster {
     /// All that is to be written is written.
     fn settle(&mut self) {
         let mut op = self.write();
@@ -78,8 +81,8 @@ impl Members {
 }
 
 /// Three nodes that have all met.
-fn formed() -> Vec<Members> {
-    let mut all: Vec<Members> = (1..=3).map(first).collect();
+fn formed() -> Vec<Roster> {
+    let mut all: Vec<Roster> = (1..=3).map(first).collect();
     for _ in 0..2 {
         for to in 0..3 {
             for from in (0..3).filter(|from| *from != to) {
@@ -88,12 +91,12 @@ fn formed() -> Vec<Members> {
             }
         }
     }
-    assert!(all.iter().all(Members::is_formed));
+    assert!(all.iter().all(Roster::is_formed));
     all
 }
 
 /// The same node, started again on what is durable.
-fn again(members: &Members, nonce: u128) -> Members {
+fn again(members: &Roster, nonce: u128) -> Roster {
     start(members.identity.clone(), members.boot.value().clone(), nonce)
 }
 
@@ -172,7 +175,7 @@ fn a_node_that_replays_the_changes_of_members_forgets_only_those_who_have_left()
     let one = &mut all[0];
     one.met(&newest).unwrap();
     let member = |n: u32| (NodeId(n), Incarnation(u128::from(n) * 11), Name::new(&format!("{n}:1")).unwrap());
-    let mut members = MemberList::initial((1..=3).map(member).collect());
+    let mut members = Members::initial((1..=3).map(member).collect());
     for (new, old) in [(4, 2), (5, 3)] {
         let (node, incarnation, address) = member(new);
         let added = members.add_learner(node, incarnation, address).unwrap();
@@ -335,7 +338,8 @@ fn a_peer_of_another_shard_is_a_wrong_address_and_ends_nobody() {
 #[test]
 fn all_shards_of_a_node_are_formed_with_the_same_founders() {
     let (mut early, mut late) = (first(1), first(1));
-    late.founders = Arc::clone(&early.founders);
+    early.founders = Some(Arc::new(std::sync::OnceLock::new()));
+    late.founders.clone_from(&early.founders);
     for peer in [2, 3] {
         early.met(&first(peer).hello(NodeId(1))).unwrap();
     }
@@ -347,12 +351,12 @@ fn all_shards_of_a_node_are_formed_with_the_same_founders() {
     assert!(late.is_formed() && late.cluster_identity() == early.cluster_identity());
 }
 
-fn after_crash_loop(members: &Members, starts: u128) -> Members {
+fn after_crash_loop(members: &Roster, starts: u128) -> Roster {
     start_often(members.identity.clone(), members.boot.value().clone(), 5_001..=5_000 + starts)
 }
 
 /// Whether `to` admits `from` by its second attempt.
-fn is_admitted(from: &mut Members, to: &mut Members) -> bool {
+fn is_admitted(from: &mut Roster, to: &mut Roster) -> bool {
     (0..2).any(|_| {
         let is_in = to.met(&from.hello(to.identity.node)).is_ok();
         let _ = from.met(&to.hello(from.identity.node));
@@ -410,4 +414,14 @@ fn a_member_that_was_deceived_by_a_copy_does_not_convince_another() {
     let mut copy = after_crash_loop(&two, 100);
     assert!(is_admitted(&mut copy, &mut three) && is_admitted(&mut three, &mut one));
     assert!(!is_admitted(&mut copy, &mut one));
+}
+
+#[test]
+fn a_node_follows_records_of_members_only_from_the_one_that_adds_it() {
+    let [one, two] = ["one:7400", "two:7400"].map(|address| Name::new(address).unwrap());
+    let founders = Members::initial(vec![(NodeId(1), Incarnation(1), one)]);
+    let added = founders.add_learner(NodeId(2), Incarnation(2), two).unwrap();
+    let followed = |record, own| to_follow(record, NodeId(own)).map(|members| members.len());
+    assert_eq!([followed(&founders, 1), followed(&founders, 2)], [Some(1), None]);
+    assert_eq!([followed(&added, 1), followed(&added, 2), followed(&added, 3)], [Some(2), Some(2), None]);
 }

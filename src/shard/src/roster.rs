@@ -1,19 +1,31 @@
 //! The cluster's members as this node sees them: how it introduces itself, which peers it admits, and how the
 //! cluster forms. The result of the formation is stored in BOOT before the node votes.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use alloc::{format, vec};
+use core::time::Duration;
 
-use palisade_shard::{Astray, Formation, Founding, PeerDecision, Showing, Stranger, starts};
 use palisade_types::{
-    Acquaintance, Charter, ClusterIdentity, ClusterVersion, Holding, Incarnation, Members as MemberList,
-    Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
+    Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, Holding, Incarnation, LogIndex,
+    MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
 };
 use palisade_wal::slots::Staged;
-use palisade_wal::{BOOT_FILE, Boot, BootRecord, DiskOp, Identity, Lineage, OpId, Slots};
-use palisade_wire::{PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
+use palisade_wal::{
+    BOOT_FILE, Boot, BootRecord, DiskOp, Identity, Lineage, OpId, Recovered, RepairKind, Slots,
+};
+use palisade_wire::{Member, PeerHello, RefusedReason, VERSION_MAX, VERSION_MIN, common_version};
 
-use crate::exit::start_again;
+use crate::config::Founding;
+use crate::formation::{Formation, PeerDecision, Stranger};
+use crate::shard::Shard;
+use crate::starts::{self, Astray, Showing};
+
+/// How long a node that has started waits for the others to let it in. Those who are there do so at once.
+pub const INTRODUCTIONS: Duration = Duration::from_secs(1);
 
 /// Starts of nodes that the log does not know yet, at most: with all members they fit BOOT.
 const NEWCOMERS_MAX: usize = 16;
@@ -22,10 +34,16 @@ const QUESTIONS_MAX: usize = 2;
 
 /// Those with whom the first of a node's shards was formed. The others must be formed with the same, or they would differ
 /// in the identity of the cluster, of which cursors and signed fences know only one.
-pub(crate) type Founders = Arc<OnceLock<Vec<(NodeId, Incarnation)>>>;
+pub trait Founders: Send + Sync {
+    /// Empty until a shard has formed.
+    fn get(&self) -> &[(NodeId, Incarnation)];
+
+    /// A shard is about to store these. It must not return if another shard has settled on others.
+    fn settle(&self, founders: &[(NodeId, Incarnation)]);
+}
 
 /// The members as this node knows them.
-pub(crate) struct Members {
+pub struct Roster {
     shard: ShardId,
     identity: Identity,
     /// What is durable.
@@ -36,7 +54,8 @@ pub(crate) struct Members {
     /// What is to be.
     wanted: BootRecord,
     formation: Formation,
-    founders: Founders,
+    /// A node with one shard needs none.
+    founders: Option<Arc<dyn Founders>>,
     storing: Option<Storing>,
     /// What others have on record of members: by who said so, and of whom.
     heard: BTreeMap<(NodeId, NodeId), Start>,
@@ -54,35 +73,35 @@ struct Storing {
 }
 
 /// Why a peer is not let in: the code and the text it is told.
-pub(crate) type Refusal = (RefusedReason, String);
+pub type Refusal = (RefusedReason, String);
 
 /// What an introduction came to.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Met {
+pub enum Met {
     /// The peer is let in. So are no longer, by what it has said, these.
     In { out: Vec<NodeId> },
-    /// Its start is not durable here yet: ask again after the next [`Members::on_written`].
+    /// Its start is not durable here yet: ask again after the next [`Roster::on_written`].
     Wait,
     /// The peer is not admitted until it shows an older start. This node's hello says which: answer with that hello,
     /// unless the peer has it already, and close the connection.
     Ask,
 }
 
-impl Members {
-    /// From the directory. Ask [`Members::write`] next: a node that is alone has something to write.
-    pub(crate) fn new(
+impl Roster {
+    /// From the directory. Ask [`Roster::write`] next: a node that is alone has something to write.
+    pub fn new(
         shard: ShardId,
         identity: Identity,
         Boot { slots: boot, lineage }: Boot,
         holds: Holding,
         supports: ClusterVersion,
-        founders: Founders,
-    ) -> Members {
+        founders: Option<Arc<dyn Founders>>,
+    ) -> Roster {
         let formation =
             Formation::new(identity.node, identity.incarnation, &identity.voters, &boot.value().members);
         let wanted = boot.value().clone();
         let (heard, shown) = (BTreeMap::new(), BTreeMap::new());
-        let mut members = Members {
+        let mut members = Roster {
             shard,
             identity,
             boot,
@@ -104,17 +123,17 @@ impl Members {
     }
 
     /// Whether this node may vote and answer.
-    pub(crate) fn is_formed(&self) -> bool {
+    pub fn is_formed(&self) -> bool {
         self.formation.is_formed()
     }
 
     /// The members not met yet.
-    pub(crate) fn missing(&self) -> Vec<NodeId> {
+    pub fn missing(&self) -> Vec<NodeId> {
         self.formation.missing()
     }
 
     /// How the cluster was formed, and the members it began with as far as their addresses are configured.
-    pub(crate) fn founding(&self, addresses: &BTreeMap<NodeId, String>) -> Founding {
+    pub fn founding(&self, addresses: &BTreeMap<NodeId, String>) -> Founding {
         let founders = &self.boot.value().members;
         let Identity { cluster, cluster_name, shards, limits, .. } = &self.identity;
         let charter = Charter {
@@ -128,13 +147,13 @@ impl Members {
             Some((*node, *incarnation, Name::new(addresses.get(node)?).ok()?))
         };
         let members: Option<Vec<_>> = founders.iter().map(founder).collect();
-        let members = members.filter(|_| self.identity.is_founder()).map(MemberList::initial);
+        let members = members.filter(|_| self.identity.is_founder()).map(Members::initial);
         Founding { charter, members: members.unwrap_or_default() }
     }
 
     /// The log names the members, and that is committed. What is known of those who have left is of no use any more.
     /// Who is newer than this entry stays on record, or its next hello would look like that of a second process.
-    pub(crate) fn on_members(&mut self, members: &MemberList) {
+    pub fn on_members(&mut self, members: &Members) {
         self.formation.on_members(members.clone());
         let stays = |node: &NodeId| !self.formation.has_left(*node);
         self.wanted.known.retain(|known| stays(&known.node));
@@ -144,29 +163,29 @@ impl Members {
     }
 
     /// See [`Formation::on_link_lost`].
-    pub(crate) fn on_link_lost(&mut self, node: NodeId) {
+    pub fn on_link_lost(&mut self, node: NodeId) {
         self.formation.on_link_lost(node);
     }
 
     /// Whether a node was a member and is none any more.
-    pub(crate) fn has_left(&self, node: NodeId) -> bool {
+    pub fn has_left(&self, node: NodeId) -> bool {
         self.formation.has_left(node)
     }
 
     /// Whose directory this is.
-    pub(crate) fn identity(&self) -> &Identity {
+    pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
     /// What cursors carry: the cluster and the incarnations of its initial members. Known once the
     /// cluster is formed.
-    pub(crate) fn cluster_identity(&self) -> ClusterIdentity {
+    pub fn cluster_identity(&self) -> ClusterIdentity {
         let members: BTreeMap<NodeId, Incarnation> = self.boot.value().members.iter().copied().collect();
         ClusterIdentity::of(self.identity.cluster, members.into_values())
     }
 
     /// How this node introduces itself to a peer.
-    pub(crate) fn hello(&self, to: NodeId) -> PeerHello {
+    pub fn hello(&self, to: NodeId) -> PeerHello {
         PeerHello {
             version_min: VERSION_MIN,
             version_max: VERSION_MAX,
@@ -218,7 +237,7 @@ impl Members {
     }
 
     /// Why this node must not go on, if a peer has a start of it on record that is none of its own.
-    pub(crate) fn is_outdated(&self, hello: &PeerHello) -> Option<String> {
+    pub fn is_outdated(&self, hello: &PeerHello) -> Option<String> {
         let stranger = self.formation.known(hello.node).is_some_and(|known| known != hello.incarnation);
         if hello.cluster != self.identity.cluster || hello.shard != self.shard || stranger {
             return None;
@@ -244,22 +263,38 @@ impl Members {
         self.formation.known(node) == Some(incarnation)
     }
 
-    /// Judges a peer's introduction; `connected` tells that an earlier one of it still has its connection, and
-    /// `high_water` what its directory must at least hold, by what this node has heard of its earlier starts. There may be something to write then: see [`Members::write`].
+    /// Decides on a peer's hello. `connected` says that an earlier connection from the peer is still open, and `shard` is
+    /// this node's shard once that has started. Call [`Roster::write`] afterwards.
     ///
     /// # Errors
-    /// Why the peer is not let in.
-    pub(crate) fn meet(
+    /// Why the peer is not admitted.
+    pub fn judge(
         &mut self,
         hello: &PeerHello,
         connected: bool,
-        high_water: Holding,
+        shard: Option<&Shard>,
     ) -> Result<Met, Refusal> {
+        let present = shard.map_or(ClusterVersion::FIRST, |shard| shard.machine().version());
+        if hello.supports < present {
+            let text = format!(
+                "the cluster is at version {present}, but node {} supports up to {}; hint: run a build that \
+                 supports version {present}, and remove any lower `hold_version`",
+                hello.node, hello.supports
+            );
+            return Err((RefusedReason::Version, text));
+        }
+        let high_water = shard.map_or_else(Holding::default, |shard| shard.high_water_of(hello.node));
+        self.meet(hello, connected, high_water)
+    }
+
+    /// `high_water` is the least that the peer's directory must hold, by what its earlier starts have said.
+    fn meet(&mut self, hello: &PeerHello, connected: bool, high_water: Holding) -> Result<Met, Refusal> {
         self.fits(hello)?;
         let node = hello.node;
         // Once it is formed, nobody is let in with another directory than the one on record.
         let same_incarnation = self.is_formed() || self.is_ours(node, hello.incarnation);
-        let founder = self.founders.get().into_iter().flatten().find(|(founder, _)| *founder == node);
+        let founder =
+            self.founders.iter().flat_map(|shared| shared.get()).find(|(founder, _)| *founder == node);
         let decision = match founder {
             Some(&(_, known)) if !self.is_formed() && known != hello.incarnation => {
                 PeerDecision::Refuse(Stranger::OtherIncarnation { node, shown: hello.incarnation, known })
@@ -268,10 +303,10 @@ impl Members {
         };
         match decision {
             PeerDecision::Accept => {}
-            PeerDecision::Store(all) if *self.founders.get_or_init(|| all.clone()) != all => {
-                start_again("an initial member was reformatted while the shards were forming")
+            PeerDecision::Store(all) => {
+                self.founders.iter().for_each(|shared| shared.settle(&all));
+                self.wanted.members = all;
             }
-            PeerDecision::Store(all) => self.wanted.members = all,
             PeerDecision::Refuse(stranger @ (Stranger::OtherIncarnation { .. } | Stranger::Left(_))) => {
                 return Err((RefusedReason::Outdated, stranger.to_string()));
             }
@@ -414,7 +449,7 @@ impl Members {
     }
 
     /// What to write next, if something is to be written and nothing is being.
-    pub(crate) fn write(&mut self) -> Option<DiskOp> {
+    pub fn write(&mut self) -> Option<DiskOp> {
         if self.storing.is_some() || self.wanted == *self.boot.value() {
             return None;
         }
@@ -425,7 +460,7 @@ impl Members {
     }
 
     /// A write of BOOT is durable. Returns whether a record is in force now that was not before.
-    pub(crate) fn on_written(&mut self) -> (Option<DiskOp>, bool) {
+    pub fn on_written(&mut self) -> (Option<DiskOp>, bool) {
         let Some(mut storing) = self.storing.take() else { return (None, false) };
         storing.written += 1;
         if storing.written < storing.staged.copies.len() {
@@ -443,6 +478,24 @@ impl Members {
 
 fn starts_of(records: &[Acquaintance], node: NodeId) -> impl Iterator<Item = Start> {
     records.iter().filter(move |record| record.node == node).map(|record| record.start)
+}
+
+/// What this node says that it holds. What has been damaged was held: nobody is to take the damage for an older copy.
+pub fn holding(recovered: &Recovered) -> Holding {
+    let end = recovered.blocks.last().map_or(recovered.base.index, Block::last);
+    let last = match recovered.repair.as_ref().map(|repair| repair.kind) {
+        None => end,
+        Some(RepairKind::Suspect { index, .. }) => end.max(index),
+        Some(RepairKind::Damaged | RepairKind::Whole) => LogIndex(u64::MAX),
+    };
+    Holding { term: recovered.hard_state.term, last }
+}
+
+/// The members of a record, unless it is from before this node was added. A node that catches up passes through such
+/// records, and they may lack the leader that its configuration names.
+pub fn to_follow(record: &Members, own: NodeId) -> Option<Vec<Member>> {
+    let member = |m: &MemberRecord| Member { node: m.node, address: m.address.as_str().to_owned() };
+    (own <= record.highest()).then(|| record.nodes().iter().map(member).collect())
 }
 
 /// What is said of a start that holds less than the node has shown before.

@@ -114,7 +114,8 @@ impl Raft {
         let doubt = Doubt { start: query.tag, term, index: index.next() };
         let witnesses = self.witnesses();
         // A lone voter has no other copy to wait for. A new node that knows nobody yet waits for its leader.
-        if witnesses.is_empty() && self.is_voter(self.config.id) {
+        let votes = self.is_voter(self.config.id) || self.config.mutants.has(Mutant::NewcomerClearsOwnTail);
+        if witnesses.is_empty() && votes {
             return self.end_repair();
         }
         for node in witnesses {

@@ -266,6 +266,12 @@ mutants! {
     /// A pool counts its epochs anew when its size changes.
     PL2: ResizedPoolCountsAnew = 201,
 
+    // Joining nodes.
+    /// A new node compares its state with the others' before it knows the voters, and finds no majority.
+    JN1: NewcomerJudgedEarly = 220,
+    /// A new node that knows no voters takes itself for the only copy, and ends the repair of its tail.
+    JN2: NewcomerClearsOwnTail = 221,
+
     // Socket cores.
     /// The first core that has read its sockets answers for all.
     Y1: FirstCoreEndsDrain = 108,

@@ -115,6 +115,11 @@ impl Listener {
         self.known.remove(&conn);
     }
 
+    /// The clients that are told of changes.
+    pub(crate) fn clients(&self) -> impl Iterator<Item = ConnId> {
+        self.known.keys().copied()
+    }
+
     /// The client has been told who leads.
     pub(crate) fn told(&mut self, conn: ConnId, leader: Option<NodeId>) {
         self.known.insert(conn, leader);

@@ -20,6 +20,9 @@ impl World {
         if stale {
             return Ok(());
         }
+        if n.shard.is_none() && n.is_running() {
+            return self.serve_without_shard(node, input);
+        }
         if n.shard.is_none() {
             if let NodeInput::Connect { conn } = input {
                 self.refuse(conn);

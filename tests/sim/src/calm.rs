@@ -15,6 +15,7 @@ use self::deadline::Budget;
 pub use self::obstacle::Obstacle;
 use self::probes::Probes;
 pub(crate) use self::probes::free_key;
+use crate::check::raft::is_majority;
 use crate::check::tally::Rule;
 use crate::check::{Checked, Violation};
 use crate::world::{Event, Phase, World};
@@ -60,12 +61,12 @@ pub(crate) struct Calm {
 impl World {
     /// The nodes that belong to the cluster.
     pub(crate) fn members(&self) -> Vec<usize> {
-        (0..self.nodes.len()).collect()
+        self.raft.members().nodes().iter().map(|member| member.node.0 as usize - 1).collect()
     }
 
-    /// Whether the nodes for which this holds are a quorum.
+    /// Whether the nodes for which this holds are a quorum, however a change of members ends.
     pub(crate) fn is_quorum(&self, holds: impl Fn(usize) -> bool) -> bool {
-        (0..self.nodes.len()).filter(|node| holds(*node)).count() >= self.options.quorum()
+        self.raft.possible_members().all(|members| is_majority(members, &holds))
     }
 
     /// Leaves members outside for as long as the rest are a quorum.
@@ -77,7 +78,7 @@ impl World {
         }
     }
 
-    fn healed(&self) -> Vec<usize> {
+    pub(crate) fn healed(&self) -> Vec<usize> {
         self.members().into_iter().filter(|node| !self.outside[*node]).collect()
     }
 
@@ -140,6 +141,7 @@ impl World {
 
     fn mend_node(&mut self, node: usize) -> Checked {
         self.mend_disk(node);
+        self.mend_host(node);
         self.nodes[node].fail_next = false;
         self.nodes[node].die_in_turn = None;
         let life = self.nodes[node].life;
@@ -171,6 +173,8 @@ impl World {
         let is_heard = |leader| self.has_quorum(leader, |_| true) || self.is_mending();
         round.has_had_leader |=
             self.leader().is_some_and(|leader| is_heard(leader) || self.raft.committed() > round.committed);
+        let members = self.members();
+        round.behind.retain(|node| members.contains(node));
         round.behind.retain(|node| {
             let shard = self.nodes[*node].shard.as_ref();
             shard.is_none_or(|shard| {
@@ -188,6 +192,11 @@ impl World {
     /// L2.
     pub(crate) fn look_at_progress(&mut self) -> Checked {
         let Some(mut round) = self.calm.round.take() else { return Ok(()) };
+        // An order from the storm may still arrive, and make a voter of a node outside that works well enough.
+        if !self.is_quorum(|node| !self.outside[node]) {
+            self.heal_all()?;
+            return self.begin_round();
+        }
         self.run_probes()?;
         self.extend_budget(&mut round.budget);
         let mut goals = self.unmet_goals(&mut round);

@@ -13,7 +13,9 @@ use crate::options::{
     DiskOptions, FaultOptions, NetworkOptions, Options, Profile, RaftOptions, Rate, ShardOptions,
     SnapshotOptions, WorkloadOptions,
 };
-use crate::{cores, disks, floods, http, kept, pools, proxies, relays, tenants, upgrades, watcher, writers};
+use crate::{
+    cores, disks, floods, http, kept, operators, pools, proxies, relays, tenants, upgrades, watcher, writers,
+};
 
 impl Options {
     /// Draws a run.
@@ -21,6 +23,7 @@ impl Options {
         match profile {
             Profile::Invitations => Options::draw(seed, Profile::Leases).with_late_invitations(),
             Profile::Writes => writers::draw(seed),
+            Profile::Operators => operators::draw(seed),
             _ => Options::draw_anew(seed, profile),
         }
     }
@@ -61,6 +64,7 @@ impl Options {
             proxies: None,
             followers_relay: profile == Profile::Swarm && seed % 4 == 2,
             http: None,
+            operators: None,
             upgrades: Vec::new(),
             old_build: ClusterVersion::FIRST,
             limits: crate::node::limits(),
@@ -171,7 +175,9 @@ impl Options {
             | Profile::Proxies
             | Profile::Stalls
             | Profile::Tokens => {}
-            Profile::Invitations | Profile::Writes => unreachable!("drawn as another profile"),
+            Profile::Invitations | Profile::Writes | Profile::Operators => {
+                unreachable!("drawn as another profile")
+            }
             Profile::SlowDisk => self.aim_at_slow_disks(rng),
             Profile::Elections => {
                 self.nodes = if rng.per_mille(300) { 5 } else { 3 };

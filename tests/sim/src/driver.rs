@@ -95,6 +95,11 @@ impl World {
                 Output::Event(event) => return Ok(Some(event)),
             }
         }
+        if self.options.operators.is_some()
+            && let Some(layout) = machine(self).map(|machine| machine.layout())
+        {
+            self.look_at_list((client, life), layout)?;
+        }
         Ok(None)
     }
 

@@ -22,6 +22,7 @@ pub mod links;
 pub mod mutants;
 pub mod network;
 pub mod node;
+pub mod operators;
 pub mod options;
 mod pools;
 pub mod proxies;

@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use palisade_client_core::{LinkId, Relay};
 use palisade_types::{Caller, ConnId, LogIndex, NodeId, Reply, RequestId, ShardId, Term, Time};
 use palisade_wire::{
-    ClientHello, Group, HelloRefused, Kind, Member, Push, RefusedReason, Request, ServerHello,
-    VERSION_ERRANDS, common_version, encode_reply_in, take_frame,
+    ClientHello, Group, HelloRefused, Kind, Push, RefusedReason, Request, ServerHello, VERSION_ERRANDS,
+    common_version, encode_reply_in, take_frame,
 };
 
 use crate::check::witness::{Grant, Viewer};
@@ -314,8 +314,7 @@ impl World {
 
     /// A client is let in.
     pub(crate) fn greet(&mut self, conn: ConnId, node: usize, term: Term, leader: Option<NodeId>) {
-        let members =
-            self.nodes.iter().map(|n| Member { node: n.id, address: address(n.id.0 as usize - 1) }).collect();
+        let (members, members_at) = self.announced(node);
         let c = self.links.get_mut(conn);
         c.greeted = true;
         if c.version >= VERSION_ERRANDS {
@@ -329,7 +328,7 @@ impl World {
             shard: ShardId(0),
             leader,
             members,
-            members_at: None,
+            members_at,
             frame_bytes_max: palisade_wire::FRAME_BYTES_MAX as u32,
             inflight_max: 1_000,
             election_timeout_ms: self.options.raft.election_min.as_millis() as u32,
@@ -434,6 +433,7 @@ impl World {
             };
             let client = c.client;
             self.trace.line(|| format!("n{} -> c{client} {conn}/{id} {reply:?}", node + 1));
+            self.look_at_order(&asked, &reply)?;
             self.reads.on_reply(conn, leads, &asked, &reply)?;
             if let (Request::Write { write, .. }, Reply::Written { session, revision, .. }) =
                 (asked.request.inner(), &reply)

@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use palisade_raft::{Message, Role};
-use palisade_shard::{Actions, Input, Note, Shard, ShardConfig, Stop, peer_codec, read_state};
+use palisade_shard::{Actions, Input, Machine, Note, Shard, ShardConfig, Stop, peer_codec, read_state};
 use palisade_types::{
     Block, ClusterId, ClusterIdentity, ClusterLimits, Incarnation, LogIndex, Name, NodeId, Rng, ShardId,
     SnapshotId, Time,
 };
-use palisade_wal::{DiskOp, Identity, OpId, SimDisk, WalConfig, hard_state_file, initial_hard_state};
+use palisade_wal::{
+    DiskOp, Identity, OpId, Recovered, SimDisk, WalConfig, hard_state_file, initial_hard_state,
+};
 use palisade_wire::VERSION;
 
 use crate::admission::Listener;
@@ -23,6 +25,7 @@ use crate::check::{Checked, Violation, demand, durability};
 use crate::clock::Clock;
 use crate::cores::Cores;
 use crate::disks::Drag;
+use crate::operators::{BOOT_WRITE, Process};
 use crate::options::Options;
 use crate::sockets::Sockets;
 use crate::upgrades::speaks;
@@ -59,6 +62,14 @@ pub fn limits() -> ClusterLimits {
     }
 }
 
+/// What a shard is made from.
+pub(crate) struct Parts {
+    pub(crate) config: ShardConfig,
+    pub(crate) recovered: Recovered,
+    pub(crate) state: Option<Machine>,
+    seed: u64,
+}
+
 /// A node: its machine, and the process on it if one runs.
 pub struct Node {
     /// Its number.
@@ -66,6 +77,8 @@ pub struct Node {
     pub(crate) identity: Identity,
     /// The process; `None` while it is down.
     pub shard: Option<Box<Shard>>,
+    /// In the profile `operators`, the rest of the process, which runs before the shard does.
+    pub(crate) process: Option<Box<Process>>,
     /// The disk, which outlives the process.
     pub disk: SimDisk,
     pub(crate) clock: Clock,
@@ -112,7 +125,7 @@ impl Node {
             node: id,
             incarnation: Incarnation(u128::from(rng.next_u64())),
             shards: 1,
-            voters: (1..=options.nodes as u32).map(NodeId).collect(),
+            voters: (1..=options.initial_members() as u32).map(NodeId).collect(),
             limits: options.limits,
         };
         let mut disk = SimDisk::new();
@@ -121,6 +134,7 @@ impl Node {
             id,
             identity,
             shard: None,
+            process: None,
             disk,
             clock: Clock::draw(rng, options.node_clocks()),
             life: 0,
@@ -146,9 +160,14 @@ impl Node {
         }
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.shard.is_some() || self.process.is_some()
+    }
+
     fn config(&self, options: &Options, rng: &mut Rng) -> ShardConfig {
         let o = &options.raft;
-        let mut raft = palisade_raft::Config::new(self.id, SHARD, self.identity.voters.clone());
+        let voters = if self.identity.is_founder() { self.identity.voters.clone() } else { Vec::new() };
+        let mut raft = palisade_raft::Config::new(self.id, SHARD, voters);
         raft.boot = self.life;
         raft.set_times(o.heartbeat, o.election_min, o.election_max);
         if o.promises_long {
@@ -201,7 +220,7 @@ impl Node {
 impl World {
     /// Starts a node's process from what its disk holds.
     pub(crate) fn start_node(&mut self, node: usize) -> Checked {
-        if self.nodes[node].shard.is_some() || self.outside[node] {
+        if self.nodes[node].is_running() || self.outside[node] || !self.may_start(node)? {
             return Ok(());
         }
         let seed = self.rng.next_u64();
@@ -252,11 +271,23 @@ impl World {
             self.raft.on_state(node, id.last, state.digest())?;
             self.watched.on_begun_behind(id.last);
         }
+        let parts = Parts { config, recovered, state, seed };
+        match self.options.operators {
+            Some(_) => self.begin_process(node, parts),
+            None => self.start_shard(node, parts),
+        }
+    }
+
+    pub(crate) fn start_shard(&mut self, node: usize, parts: Parts) -> Checked {
+        let Parts { config, recovered, state, seed } = parts;
+        let (n, now) = (&mut self.nodes[node], self.now);
         let shard = Shard::new(config, recovered, state, seed, n.clock.local(now));
         n.shard = Some(shard.map(Box::new).map_err(|e| Violation::new("config", e.to_string()))?);
         n.cores = Cores::start(&self.options, seed, now);
         self.tell_stalls(node);
-        self.introduce(node);
+        if self.options.operators.is_none() {
+            self.introduce(node);
+        }
         self.sessions.on_start(self.witness.log_was_full());
         self.run_turn(node)
     }
@@ -314,6 +345,7 @@ impl World {
                 shard.handle(local, Input::ConnClosed { conn }, &mut out);
             }
         }
+        self.announce(node, &shard, &mut out);
         self.tell_leader(node, &shard, &mut out);
         let Node { sockets, cores, .. } = &mut self.nodes[node];
         sockets.note_decisions(local, &shard, cores);
@@ -330,6 +362,7 @@ impl World {
             self.look(node, applied, installed.collect(), out.stop.is_some())?;
         }
         self.perform(node, out)?;
+        self.follow_members(node);
         self.count_turn(node)
     }
 
@@ -401,6 +434,9 @@ impl World {
                 self.watched.replay(self.raft.committed_blocks())?;
             }
         }
+        if leads.is_some() {
+            self.look_at_change(node, &new)?;
+        }
         Ok(())
     }
 
@@ -431,6 +467,7 @@ impl World {
                 Note::Stalled { ms } => self.sessions.on_stall(Duration::from_millis(*ms)),
                 // It knows of leaderships what the snapshot says of them.
                 Note::SnapshotInstalled(_) => self.sessions.on_start(self.witness.log_was_full()),
+                Note::DiskFull | Note::DiskHasRoom => self.note_space(node, note),
                 Note::Repaired { .. } => {
                     self.repairs += 1;
                     self.nodes[node].rotten = false;
@@ -510,6 +547,9 @@ impl World {
 
     pub(crate) fn send_bytes(&mut self, node: usize, to: NodeId, bytes: Vec<u8>) {
         let (bytes, to) = (Bytes::from(bytes), (to.0 - 1) as usize);
+        if self.options.operators.is_some() {
+            return self.send_on_link(node, to, &bytes);
+        }
         for at in self.network.datagram(self.now, node, to) {
             let input = NodeInput::Peer { from: node, bytes: bytes.clone(), sent: self.now };
             self.queue.push(at, Event::Node { node: to, life: 0, input });
@@ -518,6 +558,9 @@ impl World {
 
     /// The connection from one node to another ends. The other learns of it if the way is open.
     pub(crate) fn unlink(&mut self, from: usize, to: usize) {
+        if self.options.operators.is_some() {
+            return self.reset_connections(from, to);
+        }
         if let Some(at) = self.network.stream(self.now, from, to) {
             self.queue.push(at, Event::Node { node: to, life: 0, input: NodeInput::Unlinked { from } });
         }
@@ -532,7 +575,7 @@ impl World {
         }
     }
 
-    fn begin_op(&mut self, node: usize, op: DiskOp) {
+    pub(crate) fn begin_op(&mut self, node: usize, op: DiskOp) {
         let o = self.options.disk;
         let time = o.floor + Duration::from_nanos(self.rng.below(o.spread.as_nanos() as u64 + 1));
         let n = &mut self.nodes[node];
@@ -546,7 +589,7 @@ impl World {
     /// The disk is done: from now on the effect outlives a power failure.
     pub(crate) fn disk_done(&mut self, node: usize, life: u64, id: OpId) -> Checked {
         let n = &mut self.nodes[node];
-        if n.life != life || n.shard.is_none() || n.drag.holds(self.now, life, id) {
+        if n.life != life || !n.is_running() || n.drag.holds(self.now, life, id) {
             return Ok(());
         }
         let Some(op) = n.pending_ops.remove(&id) else { return Ok(()) };
@@ -555,10 +598,14 @@ impl World {
             n.failed = true;
         }
         let result = n.disk.complete(id);
+        if id == BOOT_WRITE {
+            return self.boot_written(node, result);
+        }
         if result.is_ok() && !self.forgotten {
             self.on_platter(node, &op)?;
         }
-        self.arrive(node, life, NodeInput::Disk { op: id, result })
+        self.arrive(node, life, NodeInput::Disk { op: id, result })?;
+        self.damage_learner(node)
     }
 
     /// The process ends: by a power failure, or killed. Comes back after `down`, if given.
@@ -567,9 +614,10 @@ impl World {
             self.queue.push(self.now + down, Event::Start { node });
         }
         let n = &mut self.nodes[node];
-        if n.shard.take().is_none() {
+        if !n.is_running() {
             return Ok(());
         }
+        (n.shard, n.process) = (None, None);
         let power = self.rng.per_mille(500);
         match power {
             true => n.disk.crash(&mut self.rng),
@@ -588,7 +636,9 @@ impl World {
         self.trace.event(self.now, 6, &[node as u64, u64::from(power)]);
         self.trace.line(|| format!("n{} {}", node + 1, if power { "loses power" } else { "is killed" }));
         self.raft.on_stop(node);
-        self.take_leave(node);
+        if self.options.operators.is_none() {
+            self.take_leave(node);
+        }
         if !power {
             (0..self.nodes.len()).filter(|to| *to != node).for_each(|to| self.unlink(node, to));
         }

@@ -10,6 +10,7 @@ use crate::clock::Rates;
 use crate::hosts::Schedule;
 use crate::http::HttpOptions;
 use crate::network::Shape;
+use crate::operators::OperatorOptions;
 use crate::proxies::ProxyOptions;
 
 /// Makes the draw of some kinds of run likelier. `Swarm` is what the bulk of seeds uses; the others
@@ -58,11 +59,13 @@ pub enum Profile {
     Pools,
     /// Guarded writes of lasting keys, beside the work and under the faults of one of the other profiles.
     Writes,
+    /// Members that come and go, crash loops, full disks, and upgrades from the last releases.
+    Operators,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 21] = [
+    pub const ALL: [Profile; 22] = [
         Profile::Swarm,
         Profile::SlowDisk,
         Profile::Elections,
@@ -84,6 +87,7 @@ impl Profile {
         Profile::Floods,
         Profile::Pools,
         Profile::Writes,
+        Profile::Operators,
     ];
 
     /// Its name on the command line.
@@ -110,6 +114,7 @@ impl Profile {
             Profile::Floods => "floods",
             Profile::Pools => "pools",
             Profile::Writes => "writes",
+            Profile::Operators => "operators",
         }
     }
 
@@ -372,7 +377,7 @@ pub struct Options {
     pub seed: u64,
     /// The kind of draw. For [`Profile::Writes`] it is the profile that the writes were added to.
     pub profile: Profile,
-    /// Voting nodes.
+    /// The hosts. All are voters, unless there are `operators`.
     pub nodes: usize,
     /// The cores of each node, with its consensus core.
     pub cores: u16,
@@ -406,6 +411,7 @@ pub struct Options {
     pub followers_relay: bool,
     /// Callers of the HTTP API.
     pub http: Option<HttpOptions>,
+    pub operators: Option<OperatorOptions>,
     /// When each node gets the newest build, in place of an older one.
     pub upgrades: Vec<Duration>,
     /// What that older build supports.
@@ -431,6 +437,11 @@ impl Options {
 
     fn clocks(&self, by_timers: Mutant) -> Rates {
         Rates { raw_ppm: self.clocks_ppm, slew_ppm: self.slew_ppm, by_timers: self.mutants.has(by_timers) }
+    }
+
+    /// How many nodes form the cluster.
+    pub fn initial_members(&self) -> usize {
+        self.operators.map_or(self.nodes, |o| o.initial_members)
     }
 
     /// How many nodes are a quorum.

@@ -142,7 +142,7 @@ impl World {
     /// The addresses that clients are given.
     pub(crate) fn endpoints(&self) -> Vec<String> {
         match self.options.proxies {
-            None => (0..self.nodes.len()).map(address).collect(),
+            None => self.members().into_iter().map(address).collect(),
             Some(ProxyOptions { is_balancer: true, .. }) => vec![BALANCER.to_string()],
             Some(_) => (0..self.nodes.len()).map(port).collect(),
         }

@@ -13,6 +13,7 @@ use crate::check::tally::{Tally, Totals};
 use crate::check::writes::WriteCounts;
 use crate::http::HttpCounts;
 use crate::kept::NoteCounts;
+use crate::operators::OperatorCounts;
 use crate::proxies::ProxyCounts;
 use crate::subscriber::WatchCounts;
 use crate::world::World;
@@ -108,6 +109,7 @@ pub struct Report {
     pub repairs: u64,
     /// What happened to guarded writes.
     pub guarded: WriteCounts,
+    pub operators: OperatorCounts,
     /// What happened to notes.
     pub notes: NoteCounts,
     /// What the hosts of the scheduled job did.
@@ -189,6 +191,7 @@ impl World {
             proxies: self.proxies.counts,
             http: self.http_counts(),
             notes: self.note_counts,
+            operators: self.operators.counts,
             ledger: self.ledger.clone(),
             lost: self.keeping.lost,
             closest: self.keeping.closest,

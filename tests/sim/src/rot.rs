@@ -7,7 +7,9 @@ use core::time::Duration;
 
 use palisade_shard::{StateReport, Stop, peer_codec};
 use palisade_types::{NodeId, Rng};
-use palisade_wal::{DATA_START, PAGE, Preparation, Recovered, SimDisk, Source, prepare_shard, reseed_steps};
+use palisade_wal::{
+    DATA_START, DiskFault, PAGE, Preparation, Recovered, SimDisk, Source, prepare_shard, reseed_steps,
+};
 
 use crate::check::{Checked, Violation, demand};
 use crate::node::SHARD;
@@ -41,6 +43,10 @@ impl World {
         if !self.may_rot(node) {
             return Ok(());
         }
+        self.damage_node(node, down)
+    }
+
+    pub(crate) fn damage_node(&mut self, node: usize, down: Duration) -> Checked {
         self.crash_node(node, Some(down))?;
         let harm = harm(&mut self.nodes[node].disk, self.storm.rng());
         self.trace.line(|| format!("n{} rots: {harm}", node + 1));
@@ -106,7 +112,15 @@ impl World {
                     self.queue.push(self.now + AGAIN, Event::Start { node });
                     return Ok(None);
                 }
-                n.disk.complete(id).map_err(|e| Violation::new("R9", format!("node {}: {e}", n.id)))?;
+                match n.disk.complete(id) {
+                    Ok(_) => {}
+                    Err(DiskFault::NoSpace { .. }) => {
+                        n.disk.kill(&mut self.rng);
+                        self.queue.push(self.now + AGAIN, Event::Start { node });
+                        return Ok(None);
+                    }
+                    Err(e) => return Err(Violation::new("R9", format!("node {}: {e}", n.id))),
+                }
             }
         }
         Err(Violation::new("R9", format!("node {} has preparations without end", node + 1)))

@@ -5,7 +5,8 @@ use core::time::Duration;
 
 use palisade_types::{ClusterVersion, Rng, Time};
 use palisade_wire::{
-    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, VERSION_RELAYS, VERSION_SHARDS,
+    VERSION, VERSION_ACCESS, VERSION_ERRANDS, VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS,
+    VERSION_SHARDS,
 };
 
 use crate::check::{Checked, demand};
@@ -30,6 +31,7 @@ pub(crate) fn draw(seed: u64, nodes: usize, storm: Duration) -> Vec<Duration> {
 pub(crate) fn speaks(supports: ClusterVersion) -> u16 {
     match supports {
         ClusterVersion::NEWEST => VERSION,
+        ClusterVersion::REGISTERING => VERSION_REGISTERING,
         ClusterVersion::REPEATS => VERSION_RELAYS,
         ClusterVersion::LIMITS => VERSION_SHARDS,
         ClusterVersion::ACCESS => VERSION_ACCESS,
@@ -56,9 +58,9 @@ impl World {
     /// The build of a node is replaced: it is stopped for that, if it runs.
     pub(crate) fn upgrade(&mut self, node: usize) -> Checked {
         self.trace.line(|| format!("n{} gets the newest build", node + 1));
-        match self.nodes[node].shard {
-            Some(_) => self.crash_node(node, Some(Duration::from_millis(50))),
-            None => Ok(()),
+        match self.nodes[node].is_running() {
+            true => self.crash_node(node, Some(Duration::from_millis(50))),
+            false => Ok(()),
         }
     }
 

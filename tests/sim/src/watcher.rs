@@ -90,6 +90,17 @@ impl World {
         self.after_watcher(watcher)
     }
 
+    /// Restarts a watcher's process, if it runs.
+    pub(crate) fn restart_watcher(&mut self, watcher: usize) -> Checked {
+        let subscriber = &mut self.watchers[watcher].subscriber;
+        if subscriber.machine().is_none() {
+            return Ok(());
+        }
+        subscriber.kill();
+        self.hang_up_all(self.watcher_end(watcher), false);
+        self.start_watcher(watcher)
+    }
+
     fn plan_watcher_step(&mut self, watcher: usize) {
         let (client, w) = (self.watcher_end(watcher), &mut self.watchers[watcher]);
         let mean = if w.subscriber.is_proxy() { LIFE / CHURN } else { LIFE };

@@ -62,6 +62,7 @@ impl World {
         let takes_blocks = |n: usize| {
             let Node { id, drag, .. } = &self.nodes[n];
             drag.is_quick(self.now)
+                && !self.is_disk_full(n)
                 && !peers.iter().any(|peer| peer.node == *id && peer.state == ProgressState::Snapshot)
         };
         !sockets.is_deaf() && self.has_quorum(leader, takes_blocks)
@@ -69,7 +70,7 @@ impl World {
 
     /// Whether a quorum answers a leader without delay, of those that are able.
     pub(crate) fn has_quorum(&self, leader: usize, is_able: impl Fn(usize) -> bool) -> bool {
-        let is_quick = |from, to| self.network.is_quick(self.now, from, to);
+        let is_quick = |from, to| self.network.is_quick(self.now, from, to) && self.is_connected(from, to);
         let Some(status) = self.nodes[leader].shard.as_ref().map(|shard| shard.raft().status()) else {
             return false;
         };
@@ -98,7 +99,7 @@ impl World {
         let status = shard.raft().status();
         let behind = status.peers.iter().filter(|peer| peer.match_index < status.commit);
         let behind: Vec<NodeId> = behind.map(|peer| peer.node).collect();
-        let writes = |n: usize| self.nodes[n].drag.is_quick(self.now);
+        let writes = |n: usize| self.nodes[n].drag.is_quick(self.now) && !self.is_disk_full(n);
         let keeps_up = |n: usize| writes(n) && !behind.contains(&self.nodes[n].id);
         !shard.raft().takes_proposals()
             || !self.has_quorum(leader, writes)
@@ -123,7 +124,8 @@ impl World {
 
     /// The way of a client that runs, and uses this connection or tries to make it.
     pub(crate) fn way_from(&self, client: usize, conn: Option<ConnId>, leader: usize) -> Way {
-        if !self.is_linked(client, leader) || self.is_obstructed(leader) {
+        if !self.is_linked(client, leader) || !self.was_told_of(client, leader) || self.is_obstructed(leader)
+        {
             return Way::Shut;
         }
         let conn = conn.filter(|conn| !self.links.get(*conn).client_closed);

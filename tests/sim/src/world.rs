@@ -31,6 +31,7 @@ use crate::kept::NoteCounts;
 use crate::links::Links;
 use crate::network::{Cut, Network};
 use crate::node::{Node, SHARD};
+use crate::operators::{OperatorEvent, Operators};
 use crate::options::{Options, Profile};
 use crate::proxies::Proxies;
 use crate::queue::Queue;
@@ -101,6 +102,7 @@ pub(crate) enum Event {
     Write(Box<Write>),
     /// Something happens to a caller of the HTTP API, or to its proxy.
     Http(Box<HttpEvent>),
+    Operators(OperatorEvent),
     Strike(Class),
     Heal(usize),
     Resume {
@@ -203,6 +205,7 @@ pub struct World {
     /// Their proxies are the last.
     pub(crate) http: Http,
     pub(crate) writers: Writers,
+    pub(crate) operators: Operators,
     pub(crate) links: Links,
     pub(crate) proxies: Proxies,
     pub(crate) resource: Resource,
@@ -277,11 +280,12 @@ impl World {
             watchers,
             roughs,
             writers: Writers::new(options.seed, SHARD, "value-"),
+            operators: Operators::new(&options),
             links: Links::default(),
             proxies: Proxies::new(&options),
             resource: Resource::default(),
             phase: Phase::Storm,
-            raft: RaftCheck::new(n),
+            raft: RaftCheck::new(n).with_initial_members(options.initial_members()),
             witness,
             reads: ReadsCheck::default(),
             watched: Committed::new(options.limits, SHARD, options.shard.watch_history),
@@ -330,6 +334,7 @@ impl World {
         }
         self.schedule_upgrades();
         self.begin_http();
+        self.begin_operators();
         self.queue.push(Time::ZERO + self.options.storm, Event::Calm);
     }
 
@@ -418,6 +423,7 @@ impl World {
                 _ => self.start_client(client),
             },
             Event::Write(write) => self.write_arrives(&write),
+            Event::Operators(event) => self.on_operators(event),
             Event::Strike(class) => self.strike(class),
             Event::Heal(cut) => {
                 self.heal(cut);
@@ -468,6 +474,7 @@ impl World {
         let length = self.storm.strike(class);
         let leader = self.leader();
         let node = self.storm.victim(self.nodes.len(), leader);
+        let node = self.host_in_use(node);
         let takes_copies = matches!(class, Class::Crash | Class::KillAll | Class::DiskError);
         let is_planned = self.options.faults.rot.is_some() && takes_copies && self.is_mending();
         if is_planned && (class == Class::KillAll || !self.nodes[node].rotten) {
@@ -579,7 +586,7 @@ impl World {
                 format!("{counts:?} on node {}: keys of dead sessions stay", node.id)
             })?;
         }
-        for node in 0..self.nodes.len() {
+        for node in self.members() {
             self.compare_with_platter(node)?;
         }
         if let Some((_, digest)) = digest {
@@ -591,7 +598,7 @@ impl World {
         self.finish_proxies()?;
         self.finish_watchers()?;
         let beats = REST.as_millis().div_ceil(self.options.raft.heartbeat.as_millis()) as u64;
-        self.liveness.on_end(self.network.counts.carried, beats * 2 * self.nodes.len() as u64)?;
+        self.liveness.on_end(self.network.counts.carried, beats * 2 * self.members().len() as u64)?;
         self.witness.notes.finish(self.raft.committed_blocks(), self.options.limits, self.options.mutants)?;
         self.witness.finish(self.raft.committed_blocks())
     }

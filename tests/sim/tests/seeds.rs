@@ -3,6 +3,8 @@
 
 #[path = "seeds/notes.rs"]
 mod notes;
+#[path = "seeds/operators.rs"]
+mod operators;
 #[path = "seeds/pools.rs"]
 mod pools;
 #[path = "seeds/rights.rs"]
@@ -33,6 +35,7 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Swarm => 260,
         // Enough for each answer.
         Profile::Rough => 100,
+        Profile::Operators => 100,
         Profile::Rights => 24,
         Profile::Pools => 12,
         Profile::Tokens => 30,
@@ -247,6 +250,7 @@ fn raft_alone_breaks_no_rule() {
     let jobs = Profile::ALL
         .into_iter()
         .filter(|profile| !matches!(profile, Profile::Writes | Profile::Floods))
+        .filter(|profile| *profile != Profile::Operators)
         .flat_map(|profile| (1_000..1_000 + RAFT_EACH).map(move |seed| Job::raft(profile, seed)));
     let (reports, failed) = play(jobs);
     assert!(failed.is_empty(), "{failed}");

@@ -209,7 +209,9 @@ impl Replica {
         let Some(&(_, own)) = own.filter(|_| !self.config.mutants.has(Mutant::DivergedReplicaGoesOn)) else {
             return;
         };
-        match judge(self.raft.membership(), told, own) {
+        let voters = self.raft.membership();
+        let is_early = self.config.mutants.has(Mutant::NewcomerJudgedEarly) && voters.voters().is_empty();
+        match if is_early { Comparison::Split } else { judge(voters, told, own) } {
             Comparison::Open => {}
             Comparison::Agrees => {
                 self.counters.states_agreed += 1;

@@ -6,6 +6,7 @@ use core::time::Duration;
 use palisade_types::Time;
 
 use super::Goal;
+use crate::operators::RECONNECTION;
 use crate::options::Options;
 use crate::world::World;
 
@@ -23,7 +24,7 @@ const LOCK_COMMITS: u32 = 3;
 /// What the deadlines of a round are calculated from.
 #[derive(Debug)]
 pub(super) struct Budget {
-    /// When the healed nodes have finished the writes that they began on a slow disk.
+    /// When the healed nodes have finished the writes that they began on a slow disk, and are connected.
     from: Time,
     /// One sync and one round trip.
     step: Duration,
@@ -74,7 +75,9 @@ impl World {
             blocks.map(|block| (2 * block.bytes().len()).min(window)).sum::<usize>().div_ceil(window) as u32
         });
         Budget {
-            from: self.now + unfinished.unwrap_or_default(),
+            from: self.now
+                + unfinished.unwrap_or_default()
+                + self.options.operators.map_or(Duration::ZERO, |_| RECONNECTION),
             step: self.options.step_time(),
             log_steps: log_steps.max().unwrap_or(0),
             chunks: 0,

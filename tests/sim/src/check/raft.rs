@@ -2,11 +2,15 @@
 //! nodes' logs that are kept here and not taken from the nodes' word. What a node has in a snapshot
 //! alone is in its mirror all the same, as the blocks that were committed up to there.
 
+mod members;
+
 use std::collections::BTreeMap;
 
 use palisade_raft::{Role, Status};
 use palisade_types::{Block, Edge, HardState, LogIndex, NodeId, SnapshotId, Term};
 
+use self::members::Records;
+pub use self::members::is_majority;
 use super::tally::{Rule, Tally};
 use super::{Checked, Violation, demand};
 
@@ -137,6 +141,7 @@ struct Node {
 /// The checker.
 pub struct RaftCheck {
     nodes: Vec<Node>,
+    records: Records,
     leaders: BTreeMap<Term, usize>,
     /// The chain hash of every block that any node ever accepted, by term and last index.
     chains: BTreeMap<(Term, LogIndex), u128>,
@@ -159,6 +164,7 @@ impl RaftCheck {
     pub fn new(nodes: usize) -> RaftCheck {
         RaftCheck {
             nodes: vec![Node::default(); nodes],
+            records: Records::new(nodes),
             leaders: BTreeMap::new(),
             chains: BTreeMap::new(),
             committed: Vec::new(),
@@ -170,10 +176,6 @@ impl RaftCheck {
             leader_changes: 0,
             tally: Tally::default(),
         }
-    }
-
-    fn quorum(&self) -> usize {
-        self.nodes.len() / 2 + 1
     }
 
     /// The committed commands.
@@ -403,6 +405,7 @@ impl RaftCheck {
     ) -> Checked {
         for b in blocks {
             self.learn(node, &Entry::from(b))?;
+            self.records.learn(b);
         }
         let n = &mut self.nodes[node];
         if let Some(after) = truncate {
@@ -520,11 +523,13 @@ impl RaftCheck {
                 })?;
                 continue;
             }
-            let intact = self.nodes.iter().filter(|n| n.durable.holds(&e)).count();
-            let holders = self.nodes.iter().filter(|n| n.durable.holds(&e) || n.vouched.holds(&e)).count();
-            self.tally.judges(Rule::R6, intact >= self.quorum());
-            demand(holders >= self.quorum(), "R6", || {
-                format!("node {} commits {e:?}, which is on {holders} disks only", node + 1)
+            let is_intact = |at: usize| self.nodes[at].durable.holds(&e);
+            let holds = |at: usize| is_intact(at) || self.nodes[at].vouched.holds(&e);
+            // A leader counts by the newest record in its log, which may come after this block.
+            let in_force = || self.records.since(e.last, |record| self.nodes[node].log.holds(record));
+            self.tally.judges(Rule::R6, in_force().any(|members| is_majority(members, is_intact)));
+            demand(in_force().any(|members| is_majority(members, holds)), "R6", || {
+                format!("node {} commits {e:?}, which is not on the disks of a quorum", node + 1)
             })?;
             self.committed.push(e);
             self.committed_in.push(self.nodes[node].term);
@@ -611,14 +616,15 @@ impl RaftCheck {
             .filter(|&n| self.nodes[n].leads.is_some())
     }
 
-    /// Demands that all nodes have the same log, all of it committed and known to be.
+    /// Demands that all members have the same log, all of it committed and known to be.
     ///
     /// # Errors
     /// L3.
     pub fn converged(&self) -> Checked {
         let committed = self.committed();
-        for (i, n) in self.nodes.iter().enumerate() {
-            let same = n.log == self.nodes[0].log && n.commit == committed && n.log.last() == committed;
+        for i in self.members().nodes().iter().map(|member| member.node.0 as usize - 1) {
+            let n = &self.nodes[i];
+            let same = n.log.0 == self.committed && n.commit == committed && n.log.last() == committed;
             if !same {
                 return Err(Violation::new(
                     "L3",

@@ -602,6 +602,8 @@ fn is_the_shards(refusal: &Refusal) -> bool {
         | Refusal::Busy { .. }
         | Refusal::DiskFull { .. }
         | Refusal::NotAVoter { .. }
+        | Refusal::NotCaughtUp { .. }
+        | Refusal::Members(_)
         | Refusal::OtherTerm { .. }
         | Refusal::NotHandedOver { .. }
         | Refusal::NotYet { .. }

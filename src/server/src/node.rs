@@ -437,12 +437,12 @@ impl Node {
 
     fn follow_members(&mut self, now: Time) {
         self.clients.follow_members(&self.group);
-        if let Some(members) = self.cluster.follow_members(now, &mut self.sockets, &mut self.group) {
-            if let Some(own) = members.iter().find(|member| member.node == self.group.node()) {
-                let (node, address) = (own.node, node_address(&own.address, self.group.id));
-                let address = address.unwrap_or_else(|| own.address.clone());
-                self.sockets.guard().serve(Place { node, address, has_peers: members.len() > 1 });
-            }
+        if let Some(members) = self.cluster.follow_members(now, &mut self.sockets, &mut self.group)
+            && let Some(own) = members.iter().find(|member| member.node == self.group.node())
+        {
+            let (node, address) = (own.node, node_address(&own.address, self.group.id));
+            let address = address.unwrap_or_else(|| own.address.clone());
+            self.sockets.guard().serve(Place { node, address, has_peers: members.len() > 1 });
         }
     }
 

@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use palisade_types::{Events, LimitKind, Refusal, Reply, RequestId, Signature};
-use palisade_wire::{Push, VERSION, VERSION_MAX, VERSION_MIN, decode_reply, encode_reply_in, signature_of};
+use palisade_wire::{
+    PeerHello, Push, VERSION, VERSION_MAX, VERSION_MIN, decode_reply, encode_reply_in, signature_of,
+};
 use samples::{Message, all, only_frame};
 
 use crate::samples;
@@ -264,4 +266,18 @@ fn a_client_before_version_10_gets_the_members_without_their_position() {
     let mut bytes = Vec::new();
     push.encode_in(9, None, &mut bytes);
     assert_eq!(bytes, sample("push members changed").encode_in(4));
+}
+
+#[test]
+fn a_rejoin_token_follows_the_fields_of_a_peer_hello_that_earlier_versions_read() {
+    let Message::PeerHello(sample) = sample("peer hello, of shard 2") else { panic!("a hello") };
+    let with_token = [&[1][..], &7_u128.to_le_bytes()].concat();
+    for (version_max, sent, read, end) in
+        [(9, Some(7), None, &[][..]), (10, None, None, &[0]), (10, Some(7), Some(7), &with_token)]
+    {
+        let (hello, mut bytes) = (PeerHello { version_max, ..sample.clone() }, Vec::new());
+        hello.encode_with_token(sent, &mut bytes);
+        assert!(only_frame(&bytes).body.ends_with(&[&[2, 0, 0, 0], end].concat()));
+        assert_eq!(PeerHello::decode_with_token(&only_frame(&bytes)).unwrap(), (hello, read));
+    }
 }

@@ -21,8 +21,8 @@ fn removed_nodes_exit_and_a_node_that_was_away_admits_new_hosts_only_with_its_to
         let subject = Subject::node(None, &[&host(node)]).expect("a host");
         ca.issue(&subject, Validity::days(9), &cluster.node_dir(node).join("tls")).expect("a certificate");
     };
-    let member = |cluster: &Cluster, words: &str| {
-        let line = format!("palisade --credentials ops --endpoints {} member {words}", addresses.join(","));
+    let succeeds = |cluster: &Cluster, words: &str| {
+        let line = format!("palisade --credentials ops --endpoints {} {words}", addresses.join(","));
         until(&line, || (finish(&mut cluster.shell(&line)).code == Some(0)).then_some(()));
     };
     let leaves = |cluster: &mut Cluster, node| {
@@ -32,15 +32,17 @@ fn removed_nodes_exit_and_a_node_that_was_away_admits_new_hosts_only_with_its_to
     };
     (1..=3).for_each(|node| certify(&cluster, node));
     cluster.start_all();
+    // This waits for the cluster version, which rises only while all nodes run.
+    succeeds(&cluster, "limits set state-bytes=8MiB");
     let [first, third] = [1, 3].map(|node| cluster.node_dir(node).join("REJOIN"));
     // A file has 39 bytes, and 32 more for each token.
     until("node 1 has all tokens", || fs::metadata(&first).ok().filter(|file| file.len() == 39 + 3 * 32));
     cluster.kill_node(3);
     for (old, new) in [(1, 4), (2, 5)] {
-        member(&cluster, &format!("add {new}={} node-{new}", addresses[usize::from(new) - 1]));
+        succeeds(&cluster, &format!("member add {new}={} node-{new}", addresses[usize::from(new) - 1]));
         certify(&cluster, new);
         cluster.start_newcomer(new);
-        member(&cluster, &format!("replace {old} {new}"));
+        succeeds(&cluster, &format!("member replace {old} {new}"));
         leaves(&mut cluster, old);
     }
 
@@ -52,7 +54,7 @@ fn removed_nodes_exit_and_a_node_that_was_away_admits_new_hosts_only_with_its_to
     fs::write(&third, tokens).expect("tokens");
     cluster.start_node(3);
     // This needs node 3, and no remaining member shares the host of node 4.
-    member(&cluster, "remove 4");
+    succeeds(&cluster, "member remove 4");
     leaves(&mut cluster, 4);
     assert!([3, 5].iter().all(|node| !cluster.log_of(*node).contains("ERROR")), "{}", cluster.logs());
 }

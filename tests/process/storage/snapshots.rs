@@ -7,7 +7,7 @@ use std::time::Instant;
 use palisade_client::{Client, ClientConfig, Epoch, Session};
 
 use crate::cluster::kill::{eventually, everybody_caught_up, status};
-use crate::support::{Cluster, PATIENCE, half_the_host};
+use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};
 
 /// A snapshot every quarter of a megabyte, in segments of one.
 pub(crate) const SETTINGS: &str = "snapshot_bytes = 262144\nsegment_bytes = 1048576";
@@ -129,4 +129,23 @@ fn nodes_killed_all_at_once_start_from_their_snapshots() {
         }
         session.close().await.expect("the session lived through all of it");
     });
+}
+
+#[test]
+fn a_running_node_reports_and_replaces_a_snapshot_that_it_cannot_read() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::format_sharded(1, &format!("suspect_after_ms = 2000\n{SETTINGS}"));
+    cluster.start_all();
+    run(async {
+        let session = client(cluster.endpoints()).session().open().await.expect("a session");
+        // Enough for one snapshot, but not for two.
+        work(&session, &mut Told::default(), 14).await;
+    });
+    until("all have a snapshot", || {
+        (1..=3).all(|n| cluster.log_of(n).contains("saved a snapshot")).then_some(())
+    });
+    cluster.prints("truncate -s 100 node-*/shard-0000/snap-*");
+    until("a backup", || (finish(&mut cluster.shell("palisade backup saved")).code == Some(0)).then_some(()));
+    let node = until("the report", || (1..=3).find(|n| cluster.node_dir(*n).join("DAMAGED").exists()));
+    assert!(cluster.metric(node, "palisade_disk_damage_timestamp_seconds") > 0);
 }

@@ -32,19 +32,23 @@ fn cluster(mutants: Mutants) -> (Cluster, [usize; 3]) {
     (c, [0, 1, 2].map(|n| (leader + n) % 3))
 }
 
-fn writes(c: &mut Cluster) -> bool {
+fn can_lock(c: &mut Cluster) -> bool {
     let Some(leader) = c.leader() else { return false };
     let token = SessionToken(u128::from(c.next_id) + 2);
     let asked =
         c.send(leader, Request::OpenSession { token, ttl_ms: 60_000, owner: None, incarnation: None });
     c.pass(Duration::from_millis(20));
-    matches!(c.take(leader, asked), Some(Reply::Opened { .. }))
+    let Some(Reply::Opened { session, .. }) = c.take(leader, asked) else { return false };
+    let asked = c.send(leader, acquire(session, 1));
+    c.send(leader, Request::Release { session, ticket: Ticket(1) });
+    c.pass(Duration::from_millis(20));
+    matches!(c.take(leader, asked), Some(Reply::Granted { .. }))
 }
 
 fn fill(c: &mut Cluster, nodes: &[usize]) {
     nodes.iter().for_each(|&at| c.nodes[at].disk.set_quota(Some(0)));
     let is_full = (0..500).any(|_| {
-        writes(c);
+        can_lock(c);
         nodes.iter().all(|&at| c.nodes[at].shard.wal().is_out_of_space())
     });
     assert!(is_full);
@@ -76,14 +80,14 @@ fn no_change_begins_that_needs_a_voter_which_cannot_write() {
         // The first attempt comes before the leader can know of the fault.
         for _ in 0..2 {
             assert_eq!(outcome(&mut c, change(None, Some(id(voters[goes])))), refused, "{fault:?}");
-            assert!(writes(&mut c), "{fault:?}");
+            assert!(can_lock(&mut c), "{fault:?}");
         }
         assert!(matches!(c.order(change(Some(4), Some(id(hurt)))), Reply::OperatorDone { .. }));
 
         let (mut c, voters @ [.., hurt]) = cluster(Mutants::only(Mutant::AnsweringVoterIsAble));
         strike(&mut c, hurt, fault);
         outcome(&mut c, change(None, Some(id(voters[goes]))));
-        assert!(!writes(&mut c), "{fault:?}");
+        assert!(!can_lock(&mut c), "{fault:?}");
     }
 }
 
@@ -103,7 +107,7 @@ fn neither_a_restart_nor_a_transfer_counts_on_a_voter_that_cannot_write() {
         let (mut c, voters @ [leader, ..]) = cluster(Mutants::NONE);
         let (hurt, well) = (voters[which], voters[3 - which]);
         strike(&mut c, hurt, fault);
-        assert!(writes(&mut c));
+        assert!(can_lock(&mut c));
         c.pass(Duration::from_secs(6));
         let overview = c.nodes[leader].shard.own_overview(c.now, &[]).expect("members");
         assert_eq!([well, hurt].map(|at| overview.can_spare(&overview.members[at])), [false, true]);
@@ -124,5 +128,5 @@ fn a_cluster_that_depends_on_full_disks_can_replace_them_but_keeps_its_good_disk
     for act in [change(None, Some(id(a))), change(Some(4), Some(id(b)))] {
         assert!(matches!(c.order(act), Reply::OperatorDone { .. }));
     }
-    assert!(writes(&mut c));
+    assert!(can_lock(&mut c));
 }

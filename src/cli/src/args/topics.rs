@@ -298,7 +298,16 @@ const OPERATE: &[Topic] = &[
         &[r"palisade restore cluster.backup --cluster prod --node 1 \
     --peers 1=10.0.0.1:7400,2=10.0.0.2:7400,3=10.0.0.3:7400 /var/lib/palisade"],
     ),
-    topic("log", JSON, &["palisade log inspect /var/lib/palisade", "palisade log verify /var/lib/palisade"]),
+    topic(
+        "log",
+        JSON,
+        &[
+            "palisade log inspect /var/lib/palisade",
+            "palisade log verify /var/lib/palisade",
+            "palisade log vouch /var/lib/palisade",
+            "palisade log drop-tail /var/lib/palisade",
+        ],
+    ),
 ];
 
 const TOOLS: &[Topic] = &[

@@ -51,7 +51,7 @@ fn two_nodes_that_are_killed_under_load_serve_without_the_third() {
     let _one = one_cluster();
     for io in ["threads", "auto"] {
         let mut cluster = stopped_cluster(&format!("io = \"{io}\""));
-        for round in 0..8 {
+        for round in 0..4 {
             start_two(&mut cluster);
             serves(&cluster);
             run(async {

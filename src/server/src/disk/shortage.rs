@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::exit::start_again;
 
-/// The first pause is a millisecond, and each doubles: half a second in all.
+/// The first retry is immediate, because a mark may be waiting for its batch. Later pauses add up to half a second.
 const PAUSES: u32 = 9;
 
 /// io_uring_enter(2) asks for another try after these.
@@ -25,7 +25,7 @@ impl Shortage {
                 "cannot submit a log write to io_uring, probably because the kernel is out of memory: {error}"
             ));
         }
-        std::thread::sleep(Duration::from_millis(1 << self.0));
+        std::thread::sleep(Duration::from_millis((1 << self.0) - 1));
         self.0 += 1;
     }
 }

@@ -29,8 +29,6 @@ pub const INTRODUCTIONS: Duration = Duration::from_secs(1);
 
 /// Starts of nodes that the log does not know yet, at most: with all members they fit BOOT.
 const NEWCOMERS_MAX: usize = 16;
-/// See [`starts::questions`].
-const QUESTIONS_MAX: usize = 2;
 
 /// Those with whom the first of a node's shards was formed. The others must be formed with the same, or they would differ
 /// in the identity of the cluster, of which cursors and signed fences know only one.
@@ -63,8 +61,8 @@ pub struct Roster {
     holds: Holding,
     /// The highest version of the cluster that this node supports.
     supports: ClusterVersion,
-    /// What each peer has shown when it was let in.
-    shown: BTreeMap<NodeId, Starts>,
+    /// What each peer has shown when it was let in: its last starts, and earlier ones.
+    shown: BTreeMap<NodeId, (Starts, Vec<Start>)>,
 }
 
 struct Storing {
@@ -221,7 +219,7 @@ impl Roster {
 
     /// This node's own starts with the numbers that a hello asks about.
     fn answers_to(&self, hello: &PeerHello) -> Vec<Start> {
-        let questions = starts_of(&hello.known, self.identity.node).take(QUESTIONS_MAX);
+        let questions = starts_of(&hello.known, self.identity.node).take(starts::QUESTIONS_MAX);
         questions.filter_map(|record| self.lineage.answer(record)).collect()
     }
 
@@ -356,7 +354,7 @@ impl Roster {
             }
             Ok(Showing::Same | Showing::Plain) => {}
         }
-        self.shown.insert(node, hello.starts.clone());
+        self.shown.insert(node, (hello.starts.clone(), earlier));
         Ok(Met::In { out: self.hear(hello) })
     }
 
@@ -437,8 +435,12 @@ impl Roster {
         for known in hello.known.iter().filter(|k| k.node != self.identity.node && k.node != hello.node) {
             self.heard.insert((hello.node, known.node), known.start);
         }
-        let astray = |(node, shown): (&NodeId, &Starts)| {
-            let why = starts::judge(None, &self.heard_of(*node), shown, &[]).err()?;
+        let astray = |(node, (shown, earlier)): (&NodeId, &(Starts, Vec<Start>))| {
+            let why = match starts::judge(None, &self.heard_of(*node), shown, earlier) {
+                // Only a hello can ask, so the peer must connect again.
+                Ok(Showing::Unasked) => return Some(*node),
+                verdict => verdict.err()?,
+            };
             // One that has been started since is another matter: it comes by itself.
             let older = self.heard_of(*node).iter().all(|start| start.number <= shown.number);
             (why.is_final() && older).then_some(*node)

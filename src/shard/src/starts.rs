@@ -75,10 +75,18 @@ impl Astray {
     }
 }
 
-/// The records that a member is asked about: this node's own, and the newest of the other members' if that is newer.
+/// So many questions, and as many answers, fit into a hello beside the records of all members.
+pub(crate) const QUESTIONS_MAX: usize = 8;
+
+/// The records that a member is asked about: this node's own, and then those of the other members. An old record
+/// matters as much as a new one, which may be the copy's. The newest are left out first, because a hello shows them.
 pub fn questions(known: Option<Start>, heard: &[Start]) -> impl Iterator<Item = Start> + use<> {
-    let newest = heard.iter().copied().max_by_key(|record| record.number);
-    known.into_iter().chain(newest.filter(|newest| known.is_none_or(|known| known.number < newest.number)))
+    let mut heard = heard.to_vec();
+    heard.sort_by_key(|record| record.number);
+    heard.dedup_by_key(|record| record.number);
+    heard.truncate(QUESTIONS_MAX - 1);
+    heard.retain(|record| known.is_none_or(|known| known.number != record.number));
+    known.into_iter().chain(heard)
 }
 
 /// Judges what a member shows by the start on record here, and by those that other members have on record.

@@ -187,13 +187,12 @@ impl Cluster {
         }
     }
 
-    /// Closes the connections of peers that have turned out to be old copies. They dial again, and are told.
+    /// Closes the connections of peers that may be old copies. They dial again, and are checked.
     fn let_out(&self, nodes: Vec<NodeId>, sockets: &mut Sockets) {
         for node in nodes {
             tracing::warn!(
                 peer = %node,
-                "disconnecting a peer that runs from an old copy of its data directory: another member has \
-                 accepted a later start of that node"
+                "disconnecting a peer until it proves the start that another member has recorded for it"
             );
             let conns = [self.peers.incoming(node), self.peers.conn(node)];
             conns.into_iter().flatten().for_each(|id| sockets.close(id));

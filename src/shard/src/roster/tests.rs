@@ -408,6 +408,21 @@ fn an_old_copy_is_refused_and_stops_however_often_it_is_started() {
 }
 
 #[test]
+fn a_record_that_is_heard_late_ends_the_admission_of_a_copy_but_not_of_the_original() {
+    for (starts, is_copy) in LOOPS.into_iter().flat_map(|starts| [(starts, false), (starts, true)]) {
+        let [mut one, two, mut three] = formed().try_into().ok().unwrap();
+        let original = again(&two, 201);
+        one.met(&original.hello(NodeId(1))).unwrap();
+        let mut two = after_crash_loop(if is_copy { &two } else { &original }, starts);
+        assert!(is_admitted(&mut two, &mut three));
+        let out = three.met(&one.hello(NodeId(3))).unwrap();
+        assert!(!is_copy || out == [NodeId(2)], "{starts}");
+        assert_eq!(is_admitted(&mut two, &mut three), !is_copy, "{starts}");
+        assert_eq!(three.met(&one.hello(NodeId(3))), Ok(Vec::new()), "a peer is asked only once");
+    }
+}
+
+#[test]
 fn a_member_that_was_deceived_by_a_copy_does_not_convince_another() {
     let [mut one, two, mut three] = formed().try_into().ok().unwrap();
     one.met(&again(&two, 201).hello(NodeId(1))).unwrap();

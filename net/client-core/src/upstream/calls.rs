@@ -325,11 +325,12 @@ impl Calls {
         reply: Reply,
         signature: Option<Signature>,
     ) {
-        self.remove_orphan(id);
-        let (now, Some(call)) = (channel.now, self.all.get_mut(&id)) else { return };
-        if call.is_in_window() {
+        // The answer counts even if its caller has left.
+        if self.all.get(&id).is_some_and(Call::is_in_window) {
             self.window.answered(matches!(reply, Reply::Refused(Refusal::Busy { .. })));
         }
+        self.remove_orphan(id);
+        let (now, Some(call)) = (channel.now, self.all.get_mut(&id)) else { return };
         match reply {
             Reply::Refused(refusal) if is_transient(&refusal) && call.attempts + 1 < ATTEMPTS_MAX => {
                 let again =

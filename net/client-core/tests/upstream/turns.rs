@@ -99,3 +99,14 @@ fn a_leader_that_refuses_most_of_a_flood_still_serves_the_other_caller() {
     }
     assert_eq!(p.requests.len(), ROOM, "the whole connection is used again");
 }
+
+#[test]
+fn refusals_hold_a_flood_back_even_if_its_callers_have_left() {
+    let mut p = Proxy::new();
+    send(&mut p, 2, 0..2_000, in_own_session);
+    for n in 0..ROOM as u64 {
+        p.upstream.withdraw(CallId(n));
+        p.answer(&BUSY);
+    }
+    assert_eq!(p.requests.len(), 8);
+}

@@ -16,6 +16,7 @@ use core::time::Duration;
 use palisade_types::{NodeId, Time};
 
 use crate::action::{Actions, Note};
+use crate::lead::cleanup::Allowances;
 use crate::replica::Replica;
 
 /// What did not help is tried again after this long.
@@ -51,8 +52,7 @@ pub(crate) struct Space {
     blocks: u32,
     /// The largest size of the state since those two counts began.
     state_bytes: u64,
-    /// The ordinary sessions that were opened although disks were full.
-    pub(crate) sessions: u64,
+    pub(crate) allowances: Allowances,
 }
 
 impl Space {
@@ -87,9 +87,12 @@ impl Replica {
             }
             self.space.state_bytes = self.space.state_bytes.max(bytes);
         } else {
-            (self.space.state_bytes, self.space.sessions) = (0, 0);
+            self.space.state_bytes = 0;
         }
         self.space.refuses_growth = short_at.is_some() || self.is_log_full();
+        if !self.space.refuses_growth {
+            self.space.allowances = Allowances::default();
+        }
     }
 
     /// Whether a leader should now propose a block that changes nothing, so that a full voter can take a snapshot behind it.

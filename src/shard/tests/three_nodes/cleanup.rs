@@ -1,7 +1,7 @@
 //! Lasting keys fill the disks, and deletes make room again.
 
 use palisade_types::health::Reason;
-use palisade_types::write::{Change, Write};
+use palisade_types::write::{Change, Guard, Write};
 
 use super::*;
 
@@ -86,20 +86,38 @@ fn full_disks_pass_what_shrinks_the_state_and_the_sessions_for_it() {
 }
 
 #[test]
+fn cleanups_that_free_nothing_are_bounded_and_do_not_close_the_way_out() {
+    let c = &mut Cluster::of(1, settings);
+    let session = c.open_for(3_600_000);
+    fill(c, session, 10);
+    let (guard, delete) =
+        (Guard::Revision { key: "0", modified: palisade_types::LogIndex(0) }, [Change::Delete { key: "0" }]);
+    let stale =
+        |ticket| Request::Write { session, ticket, write: Write::new(&[guard], &delete).expect("a write") };
+    assert_eq!((0..20).filter(|_| passes(c, stale)).count(), 8);
+    assert!(!write(c, session, &[Change::Delete { key: "absent" }]));
+    assert_eq!((0..20).filter(|_| opens(c, "cleanup-a")).count(), 8);
+    c.pass(Duration::from_secs(10));
+    assert!(opens(c, "cleanup-b") && !opens(c, "cleanup-c"));
+    assert!(write(c, session, &delete) && opens(c, "cleanup-d"));
+}
+
+#[test]
 fn deleting_keys_frees_the_disks_each_time_that_keys_have_filled_them() {
-    for (nodes, mib) in [(1, 9), (1, 10), (1, 11), (1, 14), (3, 12)] {
-        let c = &mut Cluster::of(nodes, settings);
+    // The simulated disk counts the holes of snapshots, so the smallest disk holds only one snapshot.
+    for (nodes, mib, percent) in [(1, 9, 90), (1, 32, 50), (3, 40, 50)] {
+        let c = &mut if nodes == 1 { Cluster::of(1, settings) } else { roll::risen(settings) };
         let session = c.open_for(3_600_000);
         for _ in 0..2 {
             let keys = fill(c, session, mib);
             c.pass(Duration::from_secs(35));
             assert_eq!(trouble(c), Some(Reason::DiskFull), "{mib} MiB");
-            for n in 0..keys / 2 {
+            for n in 0..keys * percent / 100 {
                 assert!(write(c, session, &[Change::Delete { key: &n.to_string() }]));
                 c.pass(Duration::from_millis(200));
             }
             c.pass(Duration::from_secs(15));
-            assert_eq!(trouble(c), None, "{mib} MiB");
+            assert_eq!(trouble(c), None, "{mib} MiB, {keys} keys: {:?}", c.nodes[0].disk.files());
             for _ in 0..100 {
                 assert!(write(c, session, &[Change::Lasting { key: "0", value: VALUE }]), "{mib} MiB");
                 c.pass(Duration::from_millis(100));
@@ -112,7 +130,7 @@ fn deleting_keys_frees_the_disks_each_time_that_keys_have_filled_them() {
 fn a_node_restarts_without_its_older_snapshot_and_resumes_on_a_larger_disk() {
     let c = &mut Cluster::of(1, settings);
     let session = c.open_for(3_600_000);
-    let keys = fill(c, session, 10);
+    let keys = fill(c, session, 32);
     let snapshots =
         |c: &Cluster| c.nodes[0].disk.files().iter().filter(|file| file.contains("/snap-")).count();
     assert_eq!(snapshots(c), 2, "growth does not get the room of the older snapshot");

@@ -63,7 +63,7 @@ fn proxies_watches_commands_and_restarted_nodes_know_the_new_members() {
     cluster.stop_node(4);
     let (file, socket) = (cluster.node_dir(4).join("palisade.toml"), cluster.path("node.sock"));
     let text = std::fs::read_to_string(&file).expect("a configuration");
-    std::fs::write(file, format!("http = [\"unix:{}\"]\n{text}", socket.display())).expect("a configuration");
+    std::fs::write(file, format!("http = \"unix:{}\"\n{text}", socket.display())).expect("a configuration");
     cluster.start_node(4);
     let after = first_hello(&cluster, 4);
     assert_eq!((after.members, after.identity), (before.members, before.identity));

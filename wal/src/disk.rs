@@ -115,6 +115,12 @@ impl SimDisk {
             unsynced.push(op);
             return Ok(Bytes::new());
         }
+        // A failed operation cannot harm a later file of the same name.
+        if let DiskOp::Create { file, .. } | DiskOp::Remove { file, .. } | DiskOp::Reuse { to: file, .. } =
+            &op
+        {
+            self.failed.retain(|failed| failed.file() != file);
+        }
         match &op {
             DiskOp::Create { file, size, header, .. } => {
                 let mut image = Image { len: *size, ..Image::default() };

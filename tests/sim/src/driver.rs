@@ -96,9 +96,9 @@ impl World {
             }
         }
         if self.options.operators.is_some()
-            && let Some(layout) = machine(self).map(|machine| machine.layout())
+            && let Some(learned) = machine(self).map(|machine| machine.learned())
         {
-            self.look_at_list((client, life), layout)?;
+            self.look_at_list((client, life), &learned)?;
         }
         Ok(None)
     }

@@ -126,9 +126,12 @@ pub(crate) fn draw(seed: u64) -> Options {
     if rng.per_mille(300) {
         options.faults = FaultOptions { leader_per_mille: 300, ..FaultOptions::default() };
     }
-    // Without a snapshot, a new node reads the whole log, with all old records of members.
+    // Without a snapshot, a new node reads the whole log piece by piece, with all old records of members.
     if rng.per_mille(400) {
         options.snapshots.every_bytes = 0;
+        options.raft.append_bytes_max = rng.between(200, 2_000) as usize;
+        options.raft.inflight_messages_max = rng.between(1, 8) as usize;
+        options.snapshots.compare_every = rng.between(4, 20);
     }
     options.old_build =
         if rng.per_mille(700) { ClusterVersion::REGISTERING } else { ClusterVersion::REPEATS };

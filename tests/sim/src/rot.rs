@@ -43,10 +43,15 @@ impl World {
         if !self.may_rot(node) {
             return Ok(());
         }
-        self.damage_node(node, down)
+        self.damage_node(node, down, harm)
     }
 
-    pub(crate) fn damage_node(&mut self, node: usize, down: Duration) -> Checked {
+    pub(crate) fn damage_node(
+        &mut self,
+        node: usize,
+        down: Duration,
+        harm: fn(&mut SimDisk, &mut Rng) -> String,
+    ) -> Checked {
         self.crash_node(node, Some(down))?;
         let harm = harm(&mut self.nodes[node].disk, self.storm.rng());
         self.trace.line(|| format!("n{} rots: {harm}", node + 1));
@@ -127,6 +132,20 @@ impl World {
     }
 }
 
+/// Usually flips a bit in the last batch of the log, which leaves a tail in doubt.
+pub(crate) fn harm_tail(disk: &mut SimDisk, rng: &mut Rng) -> String {
+    let mut used = disk.files().into_iter().filter(|f| f.contains("/wal-") && content(disk, f) > DATA_START);
+    let Some(file) = used.next_back().filter(|_| rng.per_mille(700)) else { return harm(disk, rng) };
+    disk.flip(&file, (content(disk, &file) - 1) * 8);
+    format!("{file}: a bit of the last byte")
+}
+
+/// The length of a file without the zeros at its end.
+fn content(disk: &SimDisk, file: &str) -> u64 {
+    let bytes = disk.read(file).unwrap_or_default();
+    bytes.iter().rposition(|b| *b != 0).map_or(1, |last| last as u64 + 1)
+}
+
 /// Harms one page or loses one file, of those whose loss something vouches for.
 fn harm(disk: &mut SimDisk, rng: &mut Rng) -> String {
     let all = disk.files();
@@ -140,10 +159,7 @@ fn harm(disk: &mut SimDisk, rng: &mut Rng) -> String {
     let vouched: Vec<&String> =
         files.iter().copied().filter(|f| !segments.iter().rev().take(2).any(|s| s == f)).collect();
     let pick = |files: &[&String], rng: &mut Rng| files[rng.below(files.len() as u64) as usize].clone();
-    let content = |disk: &SimDisk, file: &str| {
-        let bytes = disk.read(file).unwrap_or_default();
-        bytes.iter().rposition(|b| *b != 0).map_or(1, |last| last as u64 + 1)
-    };
+
     match rng.below(10) {
         0..=3 => {
             let file = pick(&files, rng);

@@ -149,6 +149,11 @@ impl Learned {
         self.reach = Reach::Direct;
     }
 
+    /// The nodes at which the client would look for a shard, including those of lists that are probably outdated.
+    pub fn candidates(&self, shard: ShardId) -> impl Iterator<Item = NodeId> {
+        self.lists.get(&shard).into_iter().flat_map(MemberList::all).map(|member| member.node)
+    }
+
     /// The first port of each node that is a member of any shard.
     pub fn nodes(&self) -> BTreeSet<String> {
         let members = self

@@ -89,6 +89,13 @@ impl Probes {
         }
     }
 
+    /// A client's attempt has ended with its process.
+    pub(crate) fn on_restart(&mut self, client: usize) {
+        if let Some(probe) = self.clients.get_mut(client) {
+            probe.attempt = None;
+        }
+    }
+
     /// Demands no more for this client.
     pub(super) fn settle(&mut self, client: usize) {
         match client.checked_sub(self.clients.len()) {

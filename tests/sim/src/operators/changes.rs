@@ -1,4 +1,4 @@
-//! The operator, who adds, promotes, replaces and removes nodes without looking at their health, and the rules M2
+//! The operator, who adds, promotes, replaces and removes nodes whether or not that is wise, and the rules M2
 //! and M3. Orders go through ordinary clients, so they can be delayed, repeated, or concurrent.
 
 use core::time::Duration;
@@ -91,6 +91,7 @@ impl World {
         let spare = Some(members.highest().0 as usize).filter(|node| *node < self.nodes.len());
         let mut learners = members.nodes().iter().map(|it| it.node).filter(|node| !voters.contains(node));
         let learner = learners.find(|node| !self.nodes[index_of(*node)].rotten);
+        let is_degraded = voters.len() > 2 && voters.iter().any(|voter| self.is_disk_full(index_of(*voter)));
         let rng = &mut self.operators.rng;
         // Replacing the oldest voter moves the whole cluster to hosts that no configuration names.
         let voter = match rng.below(4) {
@@ -99,6 +100,7 @@ impl World {
             _ => voters[0],
         };
         let (come, go) = match (rng.below(20), learner, spare) {
+            (14.., ..) if is_degraded => (None, Some(voter)),
             (0..=1, _, Some(spare)) | (0..=14, None, Some(spare)) => {
                 return Some(self.format_learner(spare, &voters));
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_client_core::Layout;
+use palisade_client_core::Learned;
 use palisade_shard::admission_queue::Admission;
 use palisade_shard::{Actions, Shard};
 use palisade_types::{ClusterVersion, Refusal, Reply, Term};
@@ -10,6 +10,7 @@ use palisade_wire::{LogPosition, Member, Push, Request};
 
 use super::{Process, id_of, index_of, member};
 use crate::check::{Checked, demand};
+use crate::node::SHARD;
 use crate::upgrades::speaks;
 use crate::world::{ClientInput, NodeInput, Phase, World};
 
@@ -87,25 +88,24 @@ impl World {
         Ok(())
     }
 
-    /// M4: a node stays in a client's list for as long as it is a member. The lists of released builds have no order.
-    pub(crate) fn look_at_list(&mut self, (client, life): (usize, u64), layout: Option<Layout>) -> Checked {
+    /// M4: a client keeps the address of a node for as long as that node is a member.
+    pub(crate) fn look_at_list(&mut self, (client, life): (usize, u64), learned: &Learned) -> Checked {
         let members = self.members();
         let new = || Knowledge { life, given: members.clone(), listed: BTreeSet::new() };
         let known = self.operators.knowledge.entry(client).or_insert_with(new);
         if known.life != life {
             *known = new();
         }
-        let Some(layout) = layout else { return Ok(()) };
-        let listed: Vec<usize> = layout.members.iter().map(|it| index_of(it.node)).collect();
+        let listed: Vec<usize> = learned.candidates(SHARD).map(index_of).collect();
         known.listed.extend(&listed);
         known.listed.retain(|node| members.contains(node));
         let stays = |node: usize| self.raft.possible_members().all(|it| it.get(id_of(node)).is_some());
         let forgotten = known.listed.iter().find(|node| !listed.contains(node) && stays(**node));
-        demand(forgotten.is_none() || !self.options.upgrades.is_empty(), "M4", || {
+        demand(forgotten.is_none(), "M4", || {
             format!(
                 "c{client} forgets the member {:?}, and lists {:?}",
                 forgotten.copied().map(id_of),
-                layout.members
+                learned
             )
         })
     }
@@ -133,6 +133,7 @@ impl World {
                 Some(watcher) => self.restart_watcher(watcher)?,
                 None => {
                     self.crash_client(client, None);
+                    self.calm.probes.on_restart(client);
                     self.start_client(client)?;
                 }
             }

@@ -6,6 +6,7 @@ use palisade_shard::Note;
 use palisade_types::{STARTS_MAX, Time};
 
 use crate::check::{Checked, Violation};
+use crate::rot::harm_tail;
 use crate::world::{Event, Phase, World};
 
 /// In a thousand: a failing start gets far enough to dial its peers.
@@ -91,7 +92,7 @@ impl World {
         // No commit may depend on this copy.
         let is_safe = !self.operators.operator.may_vote(n.id) && !self.raft.durable_log(node).is_empty();
         if is_new && is_safe && self.operators.rng.per_mille(200) {
-            return self.damage_node(node, Duration::from_millis(50));
+            return self.damage_node(node, Duration::from_millis(50), harm_tail);
         }
         Ok(())
     }

@@ -128,7 +128,7 @@ impl Cluster {
         // That somebody has left for ever is said only when it is certain.
         if let Some(committed) = shard.machine().members() {
             self.members.on_members(committed);
-            self.rejoin.on_members(committed, now);
+            self.rejoin.due = now;
             self.write_boot(group);
             let left = self.peers.incoming_of(|node| self.members.has_left(node));
             left.into_iter().for_each(|conn| sockets.close(conn));

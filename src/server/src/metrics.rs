@@ -175,7 +175,7 @@ stored! {
     scrub_bytes: counter "palisade_scrub_bytes_total" in storage;
     /// Damaged files found by the scrub.
     scrub_damage: counter "palisade_scrub_damaged_files_total" in storage;
-    /// Unix time at which the scrub or a node start last found damage, or 0. Persists across restarts.
+    /// Unix time at which this node last found damage on its disk, or 0. Persists across restarts.
     damage_found_at: gauge "palisade_disk_damage_timestamp_seconds" in health;
     /// 1 if a disk write took at least a second within the last 30 seconds.
     ///

@@ -79,8 +79,12 @@ impl RejoinTokens {
     }
 
     /// Takes the committed members. After a removal, this node's token is void.
-    pub fn on_members(&mut self, members: &Members) {
-        if retired_ids(members) > retired_ids(&self.members) {
+    ///
+    /// A node that is catching up keeps its token until the members are recent enough to know of the leader. If the
+    /// node lost its link before that, the token would still be the only way for the leader to reach it.
+    pub fn on_members(&mut self, members: &Members, leader: Option<NodeId>) {
+        let knows_leader = leader.is_some_and(|leader| leader <= members.highest());
+        if knows_leader && retired_ids(members) > retired_ids(&self.members) {
             self.members = members.clone();
             self.tokens.retain(|node, _| *node != self.own && !members.has_left(*node));
         }
@@ -199,7 +203,7 @@ mod tests {
             let mut next = node(id);
             assert!(!admits(&away, &next) && !away.admits(next.own, 0));
             assert!(tell(&last, &mut next) && !tell(&last, &mut next));
-            next.on_members(&members(&[1, id]));
+            next.on_members(&members(&[1, id]), Some(NodeId(3)));
             last = restarted(&next);
             assert!(admits(&away, &last));
         }
@@ -209,7 +213,7 @@ mod tests {
     fn a_removed_member_loses_the_token_and_does_not_get_the_next_one() {
         let [mut owner, mut removed, mut slow, mut new] = [1, 2, 3, 4].map(node);
         tell(&owner, &mut removed);
-        owner.on_members(&members(&[1, 3, 4]));
+        owner.on_members(&members(&[1, 3, 4]), Some(NodeId(3)));
         assert!(!owner.admits(NodeId(9), 1), "under no ID");
         assert!(owner.renew(7, || Some(0)));
         assert!(!tell(&owner, &mut slow), "the new token is not saved yet");
@@ -217,14 +221,27 @@ mod tests {
         assert!(tell(&owner, &mut slow));
         // A start applies old records again.
         owner = restarted(&owner);
-        owner.on_members(&members(&[1, 2, 3]));
+        owner.on_members(&members(&[1, 2, 3]), Some(NodeId(3)));
         tell(&owner, &mut removed);
         tell(&slow, &mut removed);
         assert_eq!(removed.of(owner.own), Some(1));
         tell(&removed, &mut slow);
-        slow.on_members(&members(&[1, 3, 4]));
+        slow.on_members(&members(&[1, 3, 4]), Some(NodeId(3)));
         tell(&slow, &mut new);
         assert!(admits(&owner, &new));
+    }
+
+    #[test]
+    fn a_node_that_is_interrupted_while_catching_up_still_admits_its_leader() {
+        let [mut away, mut leader] = [3, 4].map(node);
+        tell(&away, &mut leader);
+        for known in [Some(leader.own), None] {
+            away.on_members(&members(&[2, 3]), known);
+            away = restarted(&away);
+            assert!(admits(&away, &leader));
+        }
+        away.on_members(&members(&[2, 3, 4]), Some(leader.own));
+        assert!(!admits(&away, &leader));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use palisade_datadir::config::TlsMode;
 use palisade_datadir::rejoin;
 use palisade_shard::RejoinTokens;
-use palisade_types::{ConnId, DecodeError, Members, Time};
+use palisade_types::{ConnId, DecodeError, Time};
 use palisade_wal::Identity;
 use palisade_wire::{VERSION_REJOIN, encode_peer};
 
@@ -37,11 +37,6 @@ impl Rejoin {
     pub(crate) fn load(dir: &Path, identity: &Identity, start: u64) -> Rejoin {
         let tokens = RejoinTokens::from_file(identity.node, identity.incarnation, &rejoin::read(dir));
         Rejoin { tokens, start, is_unsaved: false, saving: None, due: Time::ZERO }
-    }
-
-    pub(super) fn on_members(&mut self, committed: &Members, now: Time) {
-        self.tokens.on_members(committed);
-        self.due = now;
     }
 
     pub(super) fn hear(&mut self, bytes: &[u8], now: Time) -> Result<(), DecodeError> {
@@ -82,12 +77,13 @@ impl Cluster {
     /// Saves the tokens and sends them to the peers, if that is due.
     pub(crate) fn share_tokens(&mut self, now: Time, sockets: &mut Sockets, group: &Group) {
         let rejoin = &mut self.rejoin;
-        if now < rejoin.due || group.shard().is_none() {
-            return;
-        }
+        let Some(shard) = group.shard().filter(|_| now >= rejoin.due) else { return };
         if sockets.guard().mode() == TlsMode::Off {
             rejoin.due = Time::FAR;
             return;
+        }
+        if let Some(committed) = shard.machine().members() {
+            rejoin.tokens.on_members(committed, shard.leader());
         }
         let draw = || Some(u128::from(random_u64().ok()?) << 64 | u128::from(random_u64().ok()?));
         rejoin.is_unsaved |= rejoin.tokens.renew(rejoin.start, draw);

@@ -105,13 +105,16 @@ fn status_and_metrics_warn_before_a_limit_of_lasting_keys_is_reached() {
     assert!(!status().contains("of its limit"));
     cluster.prints(&format!("palisade set e {}", "x".repeat(13_000)));
     until_said("the number of lasting keys is at 83% of its limit");
-    cluster.prints(
-        "palisade limits set lasting-keys=100 state-bytes=64KiB; palisade lock --advisory free -- true",
-    );
+    cluster.prints("palisade limits set lasting-keys=100 state-bytes=64KiB");
+    let config = palisade_client::ClientConfig::new(cluster.endpoints());
+    let client = palisade_client::blocking::Client::connect(config).expect("a client");
+    let (session, mut keys) = (client.session().open().expect("a session"), 0..);
     until_said("the size of the lasting keys is at");
     let metric = |name| cluster.metric(1, name);
     until("the metrics", || {
         let limits = ["palisade_lasting_keys_limit", "palisade_lasting_limit_bytes"].map(metric);
+        // Only the record of a key that was locked once, and briefly, is dropped to make room.
+        drop(session.advisory(format!("free {}", keys.next()?)).acquire().ok()?);
         let omits_free_key =
             (1..metric("palisade_state_bytes")).contains(&metric("palisade_state_live_bytes"));
         (limits == [100, 16 << 10] && omits_free_key).then_some(())

@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_client::blocking::{Client, Guard, Session};
 use palisade_client::{AcquireError, CallError, Cause, ClientConfig, LostReason, ShardId, shard_of};
 
-use crate::support::{Cluster, PATIENCE, one_cluster, until};
+use crate::support::{Cluster, PATIENCE, finish, one_cluster, until};
 
 const SHARDS: u32 = 4;
 
@@ -82,6 +82,27 @@ fn keys_of_different_shards_are_told_that_they_claim_one_resource() {
     until("the pair is on record", || client.resources(false, None, 9).expect("a page").rows.pop());
     let guard = session.fenced(key_in(2, "k"), &resource).acquire().expect("a grant");
     assert_eq!(until("a conflict", || guard.conflict()).other.as_str(), key_in(1, "k"));
+}
+
+#[test]
+fn the_resource_of_a_held_lock_outlasts_new_resources_in_another_shard() {
+    let _one = one_cluster();
+    let cluster = Cluster::start_sharded(SHARDS);
+    let limit = || finish(&mut cluster.command(["limits", "set", "resource-claims=8"])).code;
+    until("the limit is set", || (limit() == Some(0)).then_some(()));
+    let client = connect(&cluster);
+    let session = client.session().open().expect("a session");
+    let lock = |stem: &str| session.fenced(key_in(1, stem), key_in(0, stem)).acquire().expect("a grant");
+    let is_listed = |stem: &str| {
+        let rows = client.resources(false, None, 99).expect("a page").rows;
+        rows.iter().any(|row| row.resource.as_str() == key_in(0, stem)).then_some(())
+    };
+    let _held = lock("held");
+    for stem in (0..12).map(|n| format!("order {n}/")) {
+        let _brief = lock(&stem);
+        until("the new resource is on record", || is_listed(&stem));
+    }
+    until("the held resource is on record", || is_listed("held"));
 }
 
 #[test]

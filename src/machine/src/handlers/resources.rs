@@ -74,13 +74,12 @@ impl Machine {
     /// Whether a claim needs the registry, is not pinned yet, and fits beside the other pins.
     pub(crate) fn can_pin(&self, resource: &str, key: &str) -> bool {
         let registry = &self.resources;
-        let of_key = || registry.resources_of(key).iter().filter(|it| registry.has_pin(it, key)).count();
         self.has_reserves()
             && (registry.pins() as u64) < pinned_share(self.limits.resource_claims.into())
             && registry.pin_bytes() + registry::cost(resource, key) <= pinned_share(self.registry_budget())
             && !self.is_registered(resource, key)
             && !registry.has_pin(resource, key)
-            && (of_key() as u64) < pinned_share(RESOURCES_PER_KEY_MAX as u64)
+            && (registry.pins_of(key) as u64) < pinned_share(RESOURCES_PER_KEY_MAX as u64)
     }
 
     /// Pins a claim, and puts it back on record if it was forgotten. A claim that is unpinned becomes the newest.

@@ -41,6 +41,8 @@ struct Claimant {
     hash: u64,
     key: Key,
     resources: Vec<Name>,
+    /// How many of those claims are pinned.
+    pins: usize,
 }
 
 pub(crate) struct Registry {
@@ -158,9 +160,17 @@ impl Registry {
         self.find_sole(resource).map_or_else(|| self.conflicts.get(resource).map_or(0, BTreeMap::len), |_| 1)
     }
 
-    pub(crate) fn resources_of(&self, key: &str) -> &[Name] {
+    fn claimant(&self, key: &str) -> Option<&Claimant> {
         let hash = spread(self.sole_by_resource.hash(key.as_bytes()));
-        self.by_key.find(hash, |it| *it.key == *key).map_or(&[], |it| &it.resources)
+        self.by_key.find(hash, |it| *it.key == *key)
+    }
+
+    pub(crate) fn resources_of(&self, key: &str) -> &[Name] {
+        self.claimant(key).map_or(&[], |it| &it.resources)
+    }
+
+    pub(crate) fn pins_of(&self, key: &str) -> usize {
+        self.claimant(key).map_or(0, |it| it.pins)
     }
 
     pub(crate) fn is_claimant(&self, key: &str) -> bool {
@@ -189,10 +199,15 @@ impl Registry {
         self.bytes += cost(&resource, &key);
         self.by_age.insert(number, (resource.clone(), key.clone()));
         let hash = spread(self.sole_by_resource.hash(key.as_bytes()));
+        let pins = usize::from(is_pinned(number));
         match self.by_key.find_mut(hash, |it| it.key == key) {
-            Some(claimant) => claimant.resources.push(resource.clone()),
+            Some(claimant) => {
+                claimant.resources.push(resource.clone());
+                claimant.pins += pins;
+            }
             None => {
-                let claimant = Claimant { hash, key: key.clone(), resources: Vec::from([resource.clone()]) };
+                let claimant =
+                    Claimant { hash, key: key.clone(), resources: Vec::from([resource.clone()]), pins };
                 self.by_key.insert(hash, claimant, |it| it.hash);
             }
         }
@@ -249,6 +264,7 @@ impl Registry {
         let hash = spread(self.sole_by_resource.hash(key.as_bytes()));
         let claimant = self.by_key.find_mut(hash, |it| it.key == *key).expect("a claim is in every index");
         claimant.resources.retain(|other| other != resource);
+        claimant.pins -= usize::from(is_pinned(number));
         if claimant.resources.is_empty() {
             self.by_key.remove(hash, |it| it.key == *key);
         }
@@ -325,6 +341,7 @@ impl Registry {
         assert_eq!(self.sole.len() + self.conflicts.values().map(BTreeMap::len).sum::<usize>(), self.len());
         assert!(self.conflicts.values().all(|keys| keys.len() > 1), "a conflict has several keys");
         let keys: BTreeSet<&Key> = self.iter().map(|(_, _, key)| key).collect();
+        assert_eq!(self.pins, keys.iter().map(|key| self.pins_of(key)).sum::<usize>());
         let claims: usize = keys.iter().map(|key| self.resources_of(key).len()).sum();
         assert_eq!((keys.len(), claims), (self.by_key.len(), self.len()));
     }

@@ -14,6 +14,11 @@ fn operator(act: OperatorAct, release_now: u32) -> Command {
 }
 
 fn samples() -> Vec<Command> {
+    let pin = |pinned| Command::PinResource { resource: name("db"), key: name("k"), pinned };
+    samples_up_to_version_8().into_iter().chain([pin(true), pin(false)]).collect()
+}
+
+fn samples_up_to_version_8() -> Vec<Command> {
     let session = SessionId { shard: ShardId(3), opened: LogIndex(77) };
     let ticket = Ticket(9);
     let longest = name(&"k".repeat(NAME_BYTES_MAX));
@@ -99,8 +104,6 @@ fn samples() -> Vec<Command> {
         },
         pools::resize(&caller, "gpus", 8, 10_000),
         Command::Date { ms: pools::DATE },
-        Command::PinResource { resource: name("db"), key: name("k"), pinned: true },
-        Command::PinResource { resource: name("db"), key: name("k"), pinned: false },
         writes::write(session, 9, &[], &[writes::set("k")]),
         longest_write(session),
         Command::Cancel { session, ticket, timeout: true },

@@ -117,9 +117,7 @@ fn the_bytes_of_pinned_claims_are_those_of_the_golden_file() {
     for command in [pin("db", "held", true), pin("far", "k", true), claim("newer", "k")] {
         w.apply(&command);
     }
-    std::fs::write("src/tests/snapshot_v6_pins.golden", snapshot::chunks(&mut w.machine).concat()).unwrap();
-    let machine =
-        snapshot_damage::read_and_write_again(&std::fs::read("src/tests/snapshot_v6_pins.golden").unwrap());
+    let machine = snapshot_damage::read_and_write_again(include_bytes!("snapshot_v6_pins.golden"));
     assert_eq!(machine.digest(), w.machine.digest());
     assert!(machine.has_pin("db", "held") && machine.has_pin("far", "k") && !machine.has_pin("newer", "k"));
 }

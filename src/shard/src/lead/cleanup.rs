@@ -9,7 +9,7 @@ use core::time::Duration;
 use palisade_machine::Machine;
 use palisade_types::limits::CLEANUP_INCARNATION;
 use palisade_types::write::{Guard, WriteRef};
-use palisade_types::{Key, LogIndex, SessionId, Time, ValueRow};
+use palisade_types::{Key, LogIndex, SessionId, ValueRow};
 use palisade_wire::Request;
 
 use crate::replica::Replica;
@@ -31,15 +31,6 @@ enum Kind {
     Session,
     CleanupSession,
     Command,
-}
-
-/// What has passed since a disk or the log became full.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Allowances {
-    /// For each [`Kind`], the number of requests and the time of the last one.
-    used: [(u64, Time); 3],
-    /// The number and the bytes of the lasting keys at the last request.
-    lasting: (u64, u64),
 }
 
 /// Whether a request passes because it shrinks the state, or opens the session that such a request needs.

@@ -11,7 +11,7 @@ mod answers;
 mod attachments;
 mod awaits;
 mod callers;
-pub(crate) mod cleanup;
+mod cleanup;
 mod confirmation;
 mod deferral;
 mod expiry;

@@ -16,7 +16,6 @@ use core::time::Duration;
 use palisade_types::{NodeId, Time};
 
 use crate::action::{Actions, Note};
-use crate::lead::cleanup::Allowances;
 use crate::replica::Replica;
 
 /// What did not help is tried again after this long.
@@ -53,6 +52,15 @@ pub(crate) struct Space {
     /// The largest size of the state since those two counts began.
     state_bytes: u64,
     pub(crate) allowances: Allowances,
+}
+
+/// What a leader has admitted since a disk or the log became full.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Allowances {
+    /// For each kind of cleanup, the number of requests and the time of the last one.
+    pub(crate) used: [(u64, Time); 3],
+    /// The number and the bytes of the lasting keys at the last request.
+    pub(crate) lasting: (u64, u64),
 }
 
 impl Space {

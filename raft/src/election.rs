@@ -121,8 +121,7 @@ impl Raft {
     /// Whether this node is writing its term or vote, for the first or the second time.
     pub(crate) fn election_awaits_disk(&self) -> bool {
         let has_rewritten = matches!(&self.state, State::Candidate(c) if c.has_rewritten_vote);
-        self.is_writing_vote()
-            || has_rewritten && (self.ledger.hard_is_unsubmitted() || self.ledger.oldest_flight().is_some())
+        self.is_writing_vote() || has_rewritten && self.ledger.is_busy()
     }
 
     /// Asks whether an election could be won, without disturbing anyone's term.
@@ -176,8 +175,7 @@ impl Raft {
     fn count_pre_vote(&mut self, from: NodeId, granted: bool) {
         let Some(ballot) = &mut self.pre_vote else { return };
         match ballot.count(&self.membership, from, granted) {
-            // In an impasse the leader may hold a lease, so this node must not stand yet. A new term deposes the leader.
-            Tally::Won if ballot.is_for_impasse => self.adopt_term(self.term.next()),
+            Tally::Won if ballot.is_for_impasse => self.break_impasse(),
             Tally::Won => self.start_vote(None),
             Tally::Lost if !self.vigil.suspects() && !ballot.is_for_impasse => self.pre_vote = None,
             Tally::Lost | Tally::Open => {}

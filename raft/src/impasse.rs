@@ -5,9 +5,10 @@
 //! quorum, and they do so by a pre-vote:
 //!
 //! - A follower *is idle* if it has had nothing to write, and has heard of no commit, for the longest election timeout.
-//! - An idle follower that holds uncommitted entries asks for pre-votes. An idle follower grants them.
+//! - An idle follower that lacks entries or holds uncommitted ones asks for pre-votes. An idle follower grants them.
+//! - The winner tests its disk, wins a second pre-vote, and then deposes the leader.
 //!
-//! A follower whose disk is slow or hangs is not idle, so a stall of shared storage causes no election.
+//! A follower whose disk hangs is not idle or fails that test, so a stall of shared storage causes no election.
 
 use palisade_types::{LogIndex, Mutant, Term, Time};
 
@@ -20,6 +21,7 @@ pub(crate) struct Advance {
     pub(crate) at: Time,
     /// The term, the leader's commit index and the own durable index at that time.
     seen: (Term, LogIndex, LogIndex),
+    has_tested_disk: bool,
 }
 
 impl Raft {
@@ -31,23 +33,34 @@ impl Raft {
         self.vigil.advance.seen != self.position() || self.ledger.log_durable() < self.log.last().index
     }
 
-    /// Whether this follower is idle, although a log that ends here has entries to commit.
+    /// Whether this follower is idle, although it lacks entries, or a log that ends here has entries to commit.
     pub(crate) fn sees_impasse(&self, last_term: Term, last_index: LogIndex) -> bool {
+        let is_behind = || self.log.last().term < self.term || self.log.last().index < self.told_commit;
         self.now >= self.vigil.advance.at + self.config.election_max
-            && last_term == self.term
-            && last_index > self.told_commit
+            && (last_term == self.term && last_index > self.told_commit || is_behind())
             && !self.is_advancing()
             && !self.config.mutants.has(Mutant::ImpasseIgnored)
+    }
+
+    /// A quorum has agreed.
+    pub(crate) fn break_impasse(&mut self) {
+        self.pre_vote = None;
+        if core::mem::replace(&mut self.vigil.advance.has_tested_disk, true) {
+            // The leader may hold a lease, so this node must not stand yet. The new term alone deposes the leader.
+            self.adopt_term(self.term.next());
+        } else {
+            self.ledger.rewrite_hard();
+        }
     }
 
     /// The leader is heard. That ends any pre-vote, except in an impasse.
     pub(crate) fn look_for_impasse(&mut self) {
         let is_after_silence = self.leader.is_none() || self.vigil.suspects();
         if is_after_silence || self.is_advancing() {
-            self.vigil.advance = Advance { at: self.now, seen: self.position() };
+            self.vigil.advance = Advance { at: self.now, seen: self.position(), has_tested_disk: false };
         }
         let last = self.log.last();
-        if !self.sees_impasse(last.term, last.index) || !self.is_able_to_stand() {
+        if !self.sees_impasse(last.term, last.index) || !self.is_able_to_stand() || self.ledger.is_busy() {
             self.pre_vote = None;
         } else if self.pre_vote.is_none() {
             self.pre_vote = Some(Ballot::for_impasse(self.now, self.config.id, self.config.heartbeat));

@@ -92,6 +92,11 @@ impl Ledger {
         self.flights.front().map(|f| (f.submitted_at, f.log))
     }
 
+    /// Whether a write of the hard state is due, or any persist is unfinished.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.hard_is_unsubmitted() || !self.flights.is_empty()
+    }
+
     /// Term or vote changed.
     pub(crate) fn on_hard_changed(&mut self) {
         self.hard_accepted.0 += 1;

@@ -219,7 +219,14 @@ impl Raft {
         if let Some(term) = message.term()
             && term > self.term
         {
-            if matches!(&message, Message::Vote(vote) if !self.is_invited(vote)) && self.is_sticky() {
+            if let Message::Vote(vote) = &message
+                && !self.is_invited(vote)
+                && self.is_sticky()
+            {
+                // The leader may not hear that candidate, so this node must depose the leader. It votes when asked again.
+                if self.sees_impasse(vote.last_term, vote.last_index) {
+                    self.adopt_term(term);
+                }
                 return;
             }
             self.adopt_term(term);

@@ -128,6 +128,18 @@ fn a_leader_whose_disk_hangs_stays_if_a_follower_is_dead() {
 }
 
 #[test]
+fn a_leader_with_one_follower_stays_if_a_stall_reaches_that_follower_later() {
+    let mut timed = Timed::led_by(1, 3, 1, |_| ());
+    timed.cut.extend([(1, 3), (3, 1)]);
+    timed.sync.insert(1, ms(600_000));
+    timed.cluster.propose(1, "stuck").unwrap();
+    timed.run(ms(500));
+    timed.set_syncs(ms(600_000));
+    timed.run(ms(20_000));
+    assert_eq!(timed.cluster.leaders(), [1]);
+}
+
+#[test]
 fn a_leader_whose_disk_alone_hangs_hands_over_when_it_has_stalled() {
     let mut timed = Timed::led_by(1, 3, 1, |_| ());
     timed.sync.insert(1, ms(60_000));

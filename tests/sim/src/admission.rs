@@ -212,7 +212,7 @@ impl World {
             Admission::TurnAway { conn, retry_after_ms } => {
                 self.admission_counts.turned_away += 1;
                 if shard.is_serving() && self.nodes[node].listener.queue.is_full() {
-                    self.calm.probes.rejected.insert(self.links.get(conn).client);
+                    self.calm.probes.rejected.insert(self.links.get(conn).client, self.now);
                 }
                 self.turn_away(conn, retry_after_ms);
             }

@@ -189,6 +189,12 @@ impl World {
         goals
     }
 
+    /// Whether one node could send its log and its snapshot to another without delay.
+    fn feeds(&self, from: usize, to: usize) -> bool {
+        let is_quick = |from, to| self.network.is_quick(self.now, from, to);
+        is_quick(from, to) && is_quick(to, from) && self.nodes[from].drag.is_quick(self.now)
+    }
+
     /// L2.
     pub(crate) fn look_at_progress(&mut self) -> Checked {
         let Some(mut round) = self.calm.round.take() else { return Ok(()) };
@@ -202,13 +208,11 @@ impl World {
         let mut goals = self.unmet_goals(&mut round);
         // A node outside may go on leading with a majority of its own. It must serve the clients, but it cannot feed
         // a node that it does not reach. So it then loses its other links too, and the healed quorum must take over.
-        let reaches = |a, b| self.network.is_quick(self.now, a, b) && self.network.is_quick(self.now, b, a);
-        let feeds = |leader: usize, node| reaches(leader, node) && self.nodes[leader].drag.is_quick(self.now);
-        let outsider = self
-            .serving()
-            .filter(|&leader| self.outside[leader] && !self.healed().iter().all(|&node| feeds(leader, node)));
+        let outsider = self.serving().filter(|&leader| {
+            self.outside[leader] && !self.healed().iter().all(|&node| self.feeds(leader, node))
+        });
         if let Some(leader) = outsider {
-            goals.retain(|goal| !matches!(goal, Goal::CatchUp { node } if !feeds(leader, *node)));
+            goals.retain(|goal| !matches!(goal, Goal::CatchUp { node } if !self.feeds(leader, *node)));
             if goals.iter().all(|goal| matches!(goal, Goal::End { .. })) && self.calm.obstacle.is_none() {
                 self.cut_permanently(self.peer_directions(leader));
                 return self.begin_round();

@@ -88,26 +88,23 @@ impl World {
             return Ok(());
         }
         let rng = self.storm.rng();
+        let until = self.now + length;
+        // If the leader restarts in a stall that ends with the storm, the healed quorum inherits a split vote.
+        let is_final = is_aimed && until >= Time::ZERO + self.options.storm && rng.per_mille(600);
         let behind = match rng.below(if is_aimed { 6 } else { 15 }) {
+            _ if is_final => 0..n,
             0..=2 => 0..n,
             3 => 0..self.options.quorum(),
             4 => 1..n,
             _ => 0..1,
         };
-        let hangs = rng.per_mille(if is_aimed { 500 } else { 200 });
+        let hangs = is_final || rng.per_mille(if is_aimed { 500 } else { 200 });
         let slow =
             Duration::from_millis(if is_aimed { rng.between(100, 900) } else { rng.between(10, 1_500) });
-        let until = self.now + length;
-        // A leader that restarts in the last stall leaves an unfinished election to the healed quorum.
-        let is_last = until >= Time::ZERO + self.options.storm;
-        let down = (is_aimed && (!hangs || is_last) && rng.per_mille(700)).then_some(if hangs {
-            slow
-        } else {
-            length
-        });
+        let down = (is_aimed && !hangs && rng.per_mille(700)).then_some(length).or(is_final.then_some(slow));
         // A stall of shared storage need not reach all disks in the same moment.
-        let later =
-            Duration::from_millis(if rng.per_mille(500) { rng.below(1_200) } else { 0 }).min(length / 2);
+        let later = Duration::from_millis(if !is_final && rng.per_mille(500) { rng.below(1_200) } else { 0 })
+            .min(length / 2);
         for (node, is_first) in behind.map(|behind| ((node + behind) % n, behind == 0)) {
             self.trace.line(|| format!("n{}'s disk takes {:?} more", node + 1, (!hangs).then_some(slow)));
             if hangs {

@@ -6,7 +6,7 @@ use palisade_wal::{RepairKind, recover_shard};
 
 use super::Goal;
 use crate::check::{Violation, demand};
-use crate::node::SHARD;
+use crate::node::{Node, SHARD};
 use crate::world::World;
 
 /// The log can always be cut to fewer segments than this. A server accepts no smaller limit, but the profile `rough`
@@ -55,17 +55,34 @@ impl Stored {
 impl World {
     /// What has made this goal impossible, if anything has.
     pub(super) fn obstacle(&self, goal: Goal) -> Result<Option<Obstacle>, Violation> {
-        if let Some(obstacle) = self.obstacle_to_election()? {
+        // A leader needs no quorum to end a repair.
+        let has_leader =
+            self.leader().is_some_and(|leader| self.is_healthy(leader) || self.can_end_sessions(leader));
+        let is_node_missing = self.members().into_iter().any(|node| !self.is_healthy(node));
+        if !has_leader
+            && is_node_missing
+            && let Some(obstacle) = self.obstacle_to_election()?
+        {
             return Ok(Some(obstacle));
         }
         let Goal::Lock { client } = goal else { return Ok(None) };
         let is_too_small = self.options.shard.log_bytes_max < SEGMENTS_KEPT * self.options.disk.segment_bytes;
-        Ok(match self.calm.probes.last_limit(client) {
+        Ok(match self.calm.probes.last_limit(client, self.now) {
             Some(LimitKind::Log) if is_too_small => Some(Obstacle::LogFull),
             // S8 has compared the refusal with a replay of the committed log.
             Some(LimitKind::StateBytes) => Some(Obstacle::StateFull),
-            _ => self.calm.probes.rejected.contains(&client).then_some(Obstacle::ConnectionsFull),
+            _ => self.calm.probes.is_rejected(client, self.now).then_some(Obstacle::ConnectionsFull),
         })
+    }
+
+    /// Whether a node is healed, or is outside the quorum without a fault that matters to the healed nodes.
+    fn is_healthy(&self, node: usize) -> bool {
+        let n = &self.nodes[node];
+        let runs = !n.paused
+            && n.shard
+                .as_ref()
+                .is_some_and(|shard| shard.repair().is_none() && !shard.wal().is_out_of_space());
+        !self.outside[node] || runs && self.healed().into_iter().all(|other| self.feeds(node, other))
     }
 
     fn obstacle_to_election(&self) -> Result<Option<Obstacle>, Violation> {
@@ -75,15 +92,18 @@ impl World {
             let votes = |node| logs.iter().any(|log| log.node == node && log.is_covered_by(candidate.end));
             candidate.repair.is_none() && self.is_quorum(votes)
         };
-        if !self.outside.contains(&true) || logs.iter().any(can_win) {
+        if logs.iter().any(can_win) {
             return Ok(None);
         }
         let Some(log) = logs.iter().find(|log| log.repair.is_some()) else { return Ok(None) };
-        let is_reported = self
-            .shard_at(log.node)
-            .is_some_and(|shard| shard.repair().is_some() && shard.health().node.is_some());
-        demand(is_reported, "L2", || format!("node {} does not report its repair", log.node + 1))?;
         let is_tail = matches!(log.repair, Some(RepairKind::Suspect { .. }));
+        let is_reported = self.shard_at(log.node).is_some_and(|shard| {
+            let is_awaited = |n: &Node| is_tail && n.shard.is_none() && shard.raft().is_voter(n.id);
+            let names_nobody =
+                self.nodes.iter().any(is_awaited) && shard.raft().awaited_witnesses().is_empty();
+            shard.repair().is_some() && shard.health().node.is_some() && !names_nobody
+        });
+        demand(is_reported, "L2", || format!("node {} does not report what it waits for", log.node + 1))?;
         Ok(Some(if is_tail { Obstacle::TailInDoubt } else { Obstacle::Damage }))
     }
 

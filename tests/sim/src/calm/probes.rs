@@ -1,7 +1,7 @@
 //! Probes: beside its usual work and on the same connection, each client tries to lock a key that nobody else wants.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use palisade_client_core::{
     AcquireSpec, ClaimId, ClaimResult, Event as Told, LostReason, SessionHandle, SessionSpec,
@@ -28,17 +28,17 @@ pub(crate) fn free_key(client: usize, now: Time) -> Key {
 pub(crate) struct Probe<A> {
     pub(crate) attempt: Option<A>,
     pub(crate) is_served: bool,
-    /// The limit that last refused an attempt.
-    limit: Option<LimitKind>,
+    /// The limit that last refused an attempt, and when.
+    limit: Option<(LimitKind, Time)>,
 }
 
 impl<A> Probe<A> {
     const NEW: Probe<A> = Probe { attempt: None, is_served: false, limit: None };
 
-    pub(crate) fn on_refused(&mut self, refusal: &Refusal) {
-        self.limit = refusal.limit_kind().or(self.limit);
+    pub(crate) fn on_refused(&mut self, now: Time, refusal: &Refusal) {
+        self.limit = refusal.limit_kind().map(|kind| (kind, now)).or(self.limit);
         // A client that the access policy forbids to lock is owed only that answer.
-        self.is_served |= refusal.is_not_allowed() || self.limit == Some(LimitKind::AccessDocument);
+        self.is_served |= refusal.is_not_allowed() || refusal.limit_kind() == Some(LimitKind::AccessDocument);
     }
 }
 
@@ -46,8 +46,8 @@ impl<A> Probe<A> {
 #[derive(Default)]
 pub(crate) struct Probes {
     began: Time,
-    /// The clients that a leader has rejected at its connection limit.
-    pub(crate) rejected: BTreeSet<usize>,
+    /// When a leader last rejected each client at its connection limit.
+    pub(crate) rejected: BTreeMap<usize, Time>,
     clients: Vec<Probe<(SessionHandle, ClaimId)>>,
     callers: Vec<Probe<(SessionId, Ticket)>>,
 }
@@ -56,7 +56,7 @@ impl Probes {
     pub(super) fn new(began: Time, clients: usize, callers: usize) -> Probes {
         Probes {
             began,
-            rejected: BTreeSet::new(),
+            rejected: BTreeMap::new(),
             clients: vec![Probe::NEW; clients],
             callers: vec![Probe::NEW; callers],
         }
@@ -78,8 +78,17 @@ impl Probes {
         served.enumerate().filter(|(_, is_served)| !is_served).map(|(client, _)| client)
     }
 
-    pub(super) fn last_limit(&self, client: usize) -> Option<LimitKind> {
-        self.clients.iter().map(|it| it.limit).chain(self.callers.iter().map(|it| it.limit)).nth(client)?
+    /// The limit that has refused the client's latest attempt. The pauses between attempts double, with jitter, so an
+    /// attempt in the first quarter of the wait cannot be the latest.
+    pub(super) fn last_limit(&self, client: usize, now: Time) -> Option<LimitKind> {
+        let mut limits = self.clients.iter().map(|it| it.limit).chain(self.callers.iter().map(|it| it.limit));
+        let (kind, at) = limits.nth(client)??;
+        (at.since(self.began) >= now.since(self.began) / 4).then_some(kind)
+    }
+
+    /// Whether the client has been kept out for most of its wait.
+    pub(super) fn is_rejected(&self, client: usize, now: Time) -> bool {
+        self.rejected.get(&client).is_some_and(|at| at.since(self.began) >= now.since(*at))
     }
 
     /// A client whose usual work is to lock free keys has got one at this time.
@@ -127,15 +136,17 @@ impl World {
         let Some((session, own)) = probe.attempt else { return };
         match event {
             Told::SessionDelayed { handle, refusal } if *handle == session => {
-                return probe.on_refused(refusal);
+                return probe.on_refused(self.now, refusal);
             }
-            Told::ClaimDelayed { claim, refusal } if *claim == own => return probe.on_refused(refusal),
+            Told::ClaimDelayed { claim, refusal } if *claim == own => {
+                return probe.on_refused(self.now, refusal);
+            }
             Told::ClaimGranted { claim, .. } if *claim == own => probe.is_served = true,
             Told::ClaimDone { claim, result: ClaimResult::Refused(refusal) }
             | Told::ClaimLost { claim, reason: LostReason::Refused(refusal) }
                 if *claim == own =>
             {
-                probe.on_refused(refusal)
+                probe.on_refused(self.now, refusal)
             }
             Told::ClaimDone { claim, .. } | Told::ClaimLost { claim, .. } if *claim == own => {}
             _ => return,

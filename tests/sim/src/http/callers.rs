@@ -437,7 +437,7 @@ impl World {
         {
             match &response {
                 Response::Answered(answer) => probe.is_served = Grant::of_reply(&answer.reply).is_some(),
-                Response::Failed(Failure::Refused(refusal)) => probe.on_refused(refusal),
+                Response::Failed(Failure::Refused(refusal)) => probe.on_refused(self.now, refusal),
                 _ => {}
             }
         }

@@ -85,9 +85,10 @@ impl MemberList {
         if positions.is_some() {
             other.members.clear();
         }
-        if !is_final {
-            self.add_spares(other.members.into_iter().chain(other.spares));
-        }
+        // A leader's list may have been on its way while a node was added, so that list rules out only lower IDs.
+        let last = self.members.iter().map(|member| member.node).max();
+        let may_be_member = |spare: &Member| !is_final || (is_same_cluster && Some(spare.node) > last);
+        self.add_spares(other.members.into_iter().chain(other.spares).filter(may_be_member));
     }
 
     /// Node IDs rise and are never reused. So a newer list has a new highest ID, or has lost a node.
@@ -169,5 +170,27 @@ impl Learned {
         let keeps_given = self.reach != Reach::Direct || nodes.is_empty();
         let aliases = given.iter().filter(|address| keeps_given && !nodes.contains(*address));
         aliases.chain(&nodes).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(nodes: &[u32], position: Option<LogPosition>) -> MemberList {
+        let member = |node: &u32| Member { node: NodeId(*node), address: alloc::format!("node-{node}:7400") };
+        MemberList::new(Some(ClusterId(1)), None, nodes.iter().map(member).collect(), position)
+    }
+
+    #[test]
+    fn a_late_list_of_a_leader_does_not_drop_the_nodes_that_were_added_since() {
+        let nodes = |list: &MemberList| Vec::from_iter(list.all().map(|member| member.node.0));
+        for position in [None, Some(LogPosition { term: Term(1), index: palisade_types::LogIndex(4) })] {
+            let mut known = list(&[3, 4, 5], None);
+            known.merge(list(&[1, 2, 3], position), Sender::Leader(Term(1)));
+            assert_eq!(nodes(&known), [1, 2, 3, 5, 4]);
+            known.merge(list(&[5, 6], None), Sender::Leader(Term(2)));
+            assert_eq!(nodes(&known), [5, 6]);
+        }
     }
 }

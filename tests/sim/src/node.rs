@@ -471,7 +471,7 @@ impl World {
                 Note::Repaired { .. } => {
                     self.repairs += 1;
                     self.nodes[node].rotten = false;
-                    self.raft.on_whole(node);
+                    self.raft.on_repaired(node)?;
                 }
                 _ => {}
             }

@@ -1,4 +1,4 @@
-//! R1 to R8, R13 and R14: Raft's promises, over all nodes and restarts, against mirrors of the
+//! R1 to R8, and R13 to R15: Raft's promises, over all nodes and restarts, against mirrors of the
 //! nodes' logs that are kept here and not taken from the nodes' word. What a node has in a snapshot
 //! alone is in its mirror all the same, as the blocks that were committed up to there.
 
@@ -136,6 +136,8 @@ struct Node {
     rotted: bool,
     /// What it held before, until it is whole again: what it acknowledged then still counts, for it does not vote.
     vouched: Log,
+    /// How much of the committed log it had when its disk was last harmed.
+    owed: LogIndex,
 }
 
 /// The checker.
@@ -261,6 +263,7 @@ impl RaftCheck {
         let vouched = std::mem::take(if rotted { &mut n.durable } else { &mut n.vouched });
         *n = Node {
             vouched,
+            owed: n.owed,
             durable: log.clone(),
             log,
             hard_state,
@@ -277,6 +280,23 @@ impl RaftCheck {
     /// The disk of a node that is down is harmed.
     pub fn on_rot(&mut self, node: usize) {
         self.nodes[node].rotted = true;
+        self.nodes[node].owed = self.nodes[node].durable.last_where(|e| self.is_committed(e));
+    }
+
+    /// A node says that its repair is over.
+    ///
+    /// # Errors
+    /// R15 when it lacks committed entries that it had before the damage.
+    pub fn on_repaired(&mut self, node: usize) -> Checked {
+        self.on_whole(node);
+        let Node { log, owed, .. } = &self.nodes[node];
+        demand(log.last() >= *owed, "R15", || {
+            format!(
+                "node {} ends its repair at {}, but had the committed log up to {owed}",
+                node + 1,
+                log.last()
+            )
+        })
     }
 
     /// A node holds again all that was acknowledged, or never lost any of it.

@@ -100,7 +100,7 @@ impl World {
             _ => voters[0],
         };
         let (come, go) = match (rng.below(20), learner, spare) {
-            (14.., ..) if is_degraded => (None, Some(voter)),
+            (roll, ..) if is_degraded && roll >= 14 => (None, Some(voter)),
             (0..=1, _, Some(spare)) | (0..=14, None, Some(spare)) => {
                 return Some(self.format_learner(spare, &voters));
             }

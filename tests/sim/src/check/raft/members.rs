@@ -51,7 +51,7 @@ impl RaftCheck {
         RaftCheck { records: Records::new(voters), ..self }
     }
 
-    fn is_committed(&self, entry: &Entry) -> bool {
+    pub(super) fn is_committed(&self, entry: &Entry) -> bool {
         self.committed.get(self.committed.partition_point(|e| e.last < entry.last)) == Some(entry)
     }
 

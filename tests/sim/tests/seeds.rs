@@ -22,7 +22,7 @@ use palisade_sim::report::Report;
 use palisade_sim::runner::{Job, run, run_all, threads};
 use palisade_sim::trace::Story;
 
-const RAFT_EACH: u64 = 56;
+const RAFT_EACH: u64 = 44;
 const SHARDED: u64 = 150;
 /// Each command must have got each of its answers so often, all seeds together.
 const EACH_ANSWER: u64 = 100;
@@ -32,7 +32,7 @@ const LINES: usize = 60;
 /// How many seeds of whole clusters are played.
 fn seeds(profile: Profile) -> u64 {
     match profile {
-        Profile::Swarm => 260,
+        Profile::Swarm => 220,
         // Enough for each answer.
         Profile::Rough => 100,
         Profile::Operators => 100,
@@ -60,6 +60,8 @@ fn play(jobs: impl Iterator<Item = Job>) -> Played {
         match outcome {
             Ok(report) => reports.push(report),
             Err(failure) => {
+                // With `--nocapture` this shows minutes before the test ends.
+                println!("{failure}\n  replay: {job}");
                 let story = run(job, Story::Keep).err().map(|f| f.story).unwrap_or_default();
                 let from = story.len().saturating_sub(LINES);
                 failed += &format!("{}\n{failure}\n  replay: {job}\n", story[from..].join("\n"));

@@ -20,7 +20,7 @@ use palisade_types::limits::{THE_LOG, TTL_MAX, TTL_MIN};
 use palisade_types::reply::Consistency;
 use palisade_types::{
     Block, Cause, Class, ClusterLimits, ClusterVersion, Epoch, Fence, Key, LimitKind, LogIndex, Name,
-    Outcome, Refusal, Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
+    OperatorAct, Outcome, Refusal, Reply, SessionId, SessionToken, SlotRun, Ticket, Time,
 };
 use palisade_wire::{Push, Query, Request};
 
@@ -412,6 +412,7 @@ impl Witness {
                 elsewhere(session) || (*class == Class::Fenced && resource.is_none())
             }
             Request::Read { query, .. } => query.rows() == Some(0),
+            Request::Operate { act: OperatorAct::ChangeVoters { come, go }, .. } => come == go,
             Request::Operate { act, .. } => act.ends().as_ref().is_some_and(elsewhere),
             Request::CloseSession { session }
             | Request::Release { session, .. }

@@ -88,11 +88,14 @@ impl Raft {
         self.tick_silence();
         if now >= self.election_at {
             self.draw_election_at();
-            if self.is_able_to_stand() && now >= self.free_at() {
+            if now >= self.free_at() {
+                // Even a node that cannot stand must stop sending clients to a silent leader.
                 self.leader = None;
                 self.follower_reads.clear();
-                self.vigil.end_suspicion();
-                self.start_pre_vote(heartbeat);
+                if self.is_able_to_stand() {
+                    self.vigil.end_suspicion();
+                    self.start_pre_vote(heartbeat);
+                }
             }
         }
         if now >= self.turn_at() {

@@ -74,6 +74,14 @@ fn a_learner_is_sent_everything_and_neither_counts_nor_stands() {
 }
 
 #[test]
+fn a_learner_that_is_cut_off_stops_naming_its_leader() {
+    let mut cluster = with_learner(|_| ());
+    assert_eq!(cluster.node(4).raft.leader(), Some(NodeId(1)));
+    cluster.run(&[4], 20_000);
+    assert_eq!(cluster.node(4).raft.leader(), None);
+}
+
+#[test]
 fn a_node_that_joins_and_knows_nobody_waits_to_be_told() {
     let mut cluster = Cluster::new(3);
     cluster.join(4);

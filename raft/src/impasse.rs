@@ -4,7 +4,8 @@
 //! dead follower, so it stays in office to renew sessions (`stall.rs`). Only the followers can find out that they are a
 //! quorum, and they do so by a pre-vote:
 //!
-//! - A follower *is idle* if it has had nothing to write, and has heard of no commit, for the longest election timeout.
+//! - A follower *is idle* if, for the longest election timeout, it has heard of no commit, and has had nothing to write
+//!   that the next commit needs.
 //! - An idle follower that lacks entries or holds uncommitted ones asks for pre-votes. An idle follower grants them.
 //! - The winner tests its disk, wins a second pre-vote, and then deposes the leader.
 //!
@@ -14,6 +15,7 @@ use palisade_types::{LogIndex, Mutant, Term, Time};
 
 use crate::election::Ballot;
 use crate::node::Raft;
+use crate::ready::PersistNumber;
 
 /// When a follower last saw the log advance.
 #[derive(Debug, Default)]
@@ -21,7 +23,8 @@ pub(crate) struct Advance {
     pub(crate) at: Time,
     /// The term, the leader's commit index and the own durable index at that time.
     seen: (Term, LogIndex, LogIndex),
-    has_tested_disk: bool,
+    /// The persist that tests the disk.
+    test: Option<PersistNumber>,
 }
 
 impl Raft {
@@ -30,7 +33,13 @@ impl Raft {
     }
 
     fn is_advancing(&self) -> bool {
-        self.vigil.advance.seen != self.position() || self.ledger.log_durable() < self.log.last().index
+        let (term, commit, durable_before) = self.vigil.advance.seen;
+        let durable = self.ledger.log_durable();
+        let writes = durable != durable_before || durable < self.log.last().index;
+        // A stuck leader goes on proposing. Writing those blocks brings the next commit no nearer.
+        let has_done_its_part =
+            || durable > commit && self.log.term_at(durable) == Some(term) && !self.disk_is_stalled();
+        (term, commit) != (self.term, self.told_commit) || writes && !has_done_its_part()
     }
 
     /// Whether this follower is idle, although it lacks entries, or a log that ends here has entries to commit.
@@ -45,11 +54,11 @@ impl Raft {
     /// A quorum has agreed.
     pub(crate) fn break_impasse(&mut self) {
         self.pre_vote = None;
-        if core::mem::replace(&mut self.vigil.advance.has_tested_disk, true) {
+        if self.vigil.advance.test.is_some() {
             // The leader may hold a lease, so this node must not stand yet. The new term alone deposes the leader.
             self.adopt_term(self.term.next());
         } else {
-            self.ledger.rewrite_hard();
+            self.vigil.advance.test = Some(self.ledger.rewrite_hard());
         }
     }
 
@@ -57,10 +66,13 @@ impl Raft {
     pub(crate) fn look_for_impasse(&mut self) {
         let is_after_silence = self.leader.is_none() || self.vigil.suspects();
         if is_after_silence || self.is_advancing() {
-            self.vigil.advance = Advance { at: self.now, seen: self.position(), has_tested_disk: false };
+            self.vigil.advance = Advance { at: self.now, seen: self.position(), test: None };
         }
         let last = self.log.last();
-        if !self.sees_impasse(last.term, last.index) || !self.is_able_to_stand() || self.ledger.is_busy() {
+        if !self.sees_impasse(last.term, last.index)
+            || !self.is_able_to_stand()
+            || self.vigil.advance.test.is_some_and(|test| !self.ledger.is_finished(test))
+        {
             self.pre_vote = None;
         } else if self.pre_vote.is_none() {
             self.pre_vote = Some(Ballot::for_impasse(self.now, self.config.id, self.config.heartbeat));

@@ -102,9 +102,14 @@ impl Ledger {
         self.hard_accepted.0 += 1;
     }
 
-    /// Asks for another write of the same term and vote. No message waits for that write.
-    pub(crate) fn rewrite_hard(&mut self) {
+    /// Asks for another write of the same term and vote, and returns its number. No message waits for that write.
+    pub(crate) fn rewrite_hard(&mut self) -> PersistNumber {
         self.rewrites_hard = true;
+        PersistNumber(self.numbered.0 + 1)
+    }
+
+    pub(crate) fn is_finished(&self, number: PersistNumber) -> bool {
+        number <= self.numbered && self.flights.front().is_none_or(|oldest| oldest.number > number)
     }
 
     /// The log in memory was cut: what was written after `keep` is void, and so are the promises

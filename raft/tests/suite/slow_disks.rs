@@ -105,14 +105,21 @@ fn a_leader_whose_disk_hangs_confirms_rounds_unless_a_quorum_of_the_others_does_
 fn followers_replace_a_leader_whose_disk_hangs_and_that_hears_too_few_of_them() {
     let cuts = [&[(3, 1)][..], &[(1, 3)], &[(1, 3), (3, 1)], &[(4, 1), (5, 1)], &[(1, 4), (5, 1)]];
     for (cuts, voters) in cuts.into_iter().zip([3, 3, 3, 5, 5]) {
-        for leases in [false, true] {
+        for (leases, is_busy) in [(false, false), (true, false), (true, true)] {
             let mut timed = Timed::led_by(1, voters, 1, |config| config.leases = leases);
             timed.cut.extend(cuts);
             timed.run(ms(5_000));
             assert_eq!(timed.cluster.leaders(), [1], "the links alone are no reason");
             timed.sync.insert(1, ms(600_000));
             timed.cluster.propose(1, "stuck").unwrap();
-            assert!(timed.fail_over(ms(5_000)).is_some(), "{cuts:?}");
+            let is_replaced = (0..100).any(|_| {
+                if is_busy {
+                    // Until it is deposed.
+                    let _ = timed.cluster.propose(1, "more");
+                }
+                timed.fail_over(ms(50)).is_some()
+            });
+            assert!(is_replaced, "{cuts:?}, busy: {is_busy}");
         }
     }
 }

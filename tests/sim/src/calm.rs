@@ -8,6 +8,7 @@ mod obstacle;
 mod probes;
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use palisade_types::{LogIndex, SessionId, Time};
 
@@ -54,6 +55,8 @@ struct Round {
 #[derive(Default)]
 pub(crate) struct Calm {
     round: Option<Round>,
+    /// The snapshots that a healed node was receiving while the leader's log was too long to hold the next one back.
+    outrun: BTreeSet<(usize, LogIndex)>,
     pub(crate) probes: Probes,
     pub(crate) obstacle: Option<Obstacle>,
 }
@@ -159,6 +162,7 @@ impl World {
     }
 
     fn begin_round(&mut self) -> Checked {
+        self.calm.outrun.clear();
         self.calm.round = Some(Round {
             began: self.now,
             committed: self.raft.committed(),
@@ -204,6 +208,7 @@ impl World {
             return self.begin_round();
         }
         self.run_probes()?;
+        self.note_outrun_transfers(&round.behind);
         self.extend_budget(&mut round.budget);
         let mut goals = self.unmet_goals(&mut round);
         // A node outside may go on leading with a majority of its own. It must serve the clients, but it cannot feed
@@ -234,8 +239,10 @@ impl World {
                 self.heal_all()?;
                 return self.begin_round();
             }
-            if let Goal::Lock { client } = goal {
-                self.calm.probes.settle(client);
+            match goal {
+                Goal::Lock { client } => self.calm.probes.settle(client),
+                Goal::CatchUp { node } => round.behind.retain(|other| *other != node),
+                Goal::Leader | Goal::End { .. } => {}
             }
         }
         if !is_over {

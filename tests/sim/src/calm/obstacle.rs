@@ -26,6 +26,8 @@ pub enum Obstacle {
     StateFull,
     /// Other clients had all the connections that the leader allows.
     ConnectionsFull,
+    /// The other nodes commit more during a snapshot's transfer than the leader may keep, so the transfer starts again.
+    TransferOutrun,
 }
 
 impl Obstacle {
@@ -65,6 +67,10 @@ impl World {
         {
             return Ok(Some(obstacle));
         }
+        if let Goal::CatchUp { node } = goal {
+            let transfers = self.calm.outrun.iter().filter(|(receiver, _)| *receiver == node).count();
+            return Ok((transfers > 1).then_some(Obstacle::TransferOutrun));
+        }
         let Goal::Lock { client } = goal else { return Ok(None) };
         let is_too_small = self.options.shard.log_bytes_max < SEGMENTS_KEPT * self.options.disk.segment_bytes;
         Ok(match self.calm.probes.last_limit(client, self.now) {
@@ -73,6 +79,16 @@ impl World {
             Some(LimitKind::StateBytes) => Some(Obstacle::StateFull),
             _ => self.calm.probes.is_rejected(client, self.now).then_some(Obstacle::ConnectionsFull),
         })
+    }
+
+    pub(super) fn note_outrun_transfers(&mut self, behind: &[usize]) {
+        let Some(leader) = self.leader().and_then(|node| self.nodes[node].shard.as_ref()) else { return };
+        let kept = self.options.snapshots.hold_bytes().min(self.options.shard.log_bytes_max / 2);
+        let Some(snapshot) = leader.snapshot().filter(|_| leader.wal().log_bytes() >= kept) else { return };
+        let receives = |node: &&usize| {
+            self.nodes[**node].shard.as_ref().is_some_and(|shard| shard.raft().receiving().is_some())
+        };
+        self.calm.outrun.extend(behind.iter().filter(receives).map(|node| (*node, snapshot.last)));
     }
 
     /// Whether a node is healed, or is outside the quorum without a fault that matters to the healed nodes.

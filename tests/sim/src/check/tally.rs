@@ -54,7 +54,7 @@ minimums! {
     /// A watch that begins anew because events are gone.
     W8 >= 100,
     /// A run in which a quorum has met every goal while other nodes had faults.
-    L2 >= 600,
+    L2 >= 650,
 }
 
 /// The counts of a checker while it runs.

@@ -11,7 +11,6 @@ pub(crate) mod drive;
 mod driven;
 mod endpoints;
 mod link;
-mod members;
 mod probe;
 
 use alloc::boxed::Box;
@@ -29,7 +28,6 @@ pub(crate) use drive::{ClusterEvent, ConnectionEvent, Owner, Readiness};
 pub(crate) use driven::driven;
 use endpoints::Endpoints;
 pub(crate) use link::{Peer, Pending};
-pub use members::Learned;
 use probe::Probe;
 
 /// The owner's name for a connection. The connection is made when the name is first used.

@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use palisade_types::{NodeId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 
-use crate::channel::Learned;
 use crate::config::{Layout, NUMBER_BITS, SideLinks};
+use crate::members::Learned;
 
 /// A socket, or the attempt at one. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -21,6 +21,7 @@ mod api;
 mod channel;
 mod config;
 mod io;
+mod members;
 mod observe;
 mod retry;
 mod router;
@@ -35,9 +36,9 @@ pub use api::{
     AcquireSpec, Action, CallId, CallRequest, ClaimId, ClaimResult, Conflict, Event, Home, LostReason,
     OnceSpec, ReadFrom, SessionHandle, SessionSpec, WriteId, WriteSpec,
 };
-pub use channel::Learned;
 pub use config::{CoreConfig, Layout, NoEndpoints, SideLinks};
 pub use io::{Driven, Input, LinkError, LinkId, LinkRole, Output, Relay};
+pub use members::Learned;
 pub use observe::{Leader, NotAnElection, Observed, Observer};
 pub use palisade_wire::Query;
 pub use router::{Core, Router, margin};

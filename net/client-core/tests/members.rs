@@ -133,7 +133,8 @@ fn reaches(upstream: &mut Upstream, second: u64, shard: ShardId, ids: &[u32]) ->
     let (start, call, mut bytes) = (START + Duration::from_secs(second), CallId(second), Vec::new());
     hello.encode(&mut bytes);
     upstream.call_at(start, call, Route { shard, shards: None }, Request::Status, Duration::ZERO);
-    for now in (0..100).map(|n| start + Duration::from_millis(20 * n)) {
+    for step in 0..100 {
+        let now = start + Duration::from_millis(20 * step);
         upstream.handle(now, Input::Tick);
         while let Some(output) = Driven::poll(upstream, now) {
             let Output::Dial { link, endpoint } = output else { continue };

@@ -11,8 +11,8 @@ use palisade_types::{ClusterId, ClusterIdentity, Refusal, SHARDS_MAX, ShardId, s
 use palisade_wire::Member;
 
 use super::endpoints::Endpoints;
-use super::members::{Learned, Sender};
 use crate::config::{CoreConfig, Layout, NoEndpoints, members_at};
+use crate::members::{Learned, Sender};
 
 /// Which shards a channel uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

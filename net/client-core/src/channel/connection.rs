@@ -17,9 +17,9 @@ use palisade_wire::{Errand, LogPosition, Member, Request, ServerHello};
 
 use crate::channel::endpoints::Endpoints;
 use crate::channel::link::{Arrival, Link, Peer, Stage};
-use crate::channel::members::{MemberList, Sender};
 use crate::config::{CoreConfig, SideLinks};
 use crate::io::{LinkError, LinkId, LinkRole};
+use crate::members::{MemberList, Sender};
 use crate::timeouts::{Wait, timeout};
 use search::{Reason, Search};
 use sides::Sides;

@@ -11,9 +11,9 @@ use alloc::vec::Vec;
 use palisade_types::{ClusterId, ClusterIdentity, NodeId, Time};
 use palisade_wire::{Member, ServerHello};
 
-use super::members::{MemberList, Reach, Sender};
 use crate::config::{CoreConfig, Layout};
 use crate::io::LinkId;
+use crate::members::{MemberList, Reach, Sender};
 
 /// Other routes to a node are tried once the usual one has failed so often. One failure mostly means that the node is dead.
 const FALLBACK_AFTER: u32 = 2;

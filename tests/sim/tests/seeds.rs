@@ -22,7 +22,7 @@ use palisade_sim::report::Report;
 use palisade_sim::runner::{Job, run, run_all, threads};
 use palisade_sim::trace::Story;
 
-const RAFT_EACH: u64 = 44;
+const RAFT_EACH: u64 = 56;
 const SHARDED: u64 = 150;
 /// Each command must have got each of its answers so often, all seeds together.
 const EACH_ANSWER: u64 = 100;
@@ -32,7 +32,7 @@ const LINES: usize = 60;
 /// How many seeds of whole clusters are played.
 fn seeds(profile: Profile) -> u64 {
     match profile {
-        Profile::Swarm => 220,
+        Profile::Swarm => 260,
         // Enough for each answer.
         Profile::Rough => 100,
         Profile::Operators => 100,

@@ -116,25 +116,25 @@ fn the_others_go_on_without_a_node_whose_disk_failed_and_take_it_back() {
     });
 }
 
-/// It cannot tell whether it has acknowledged that batch, and so doubts its log until it has a leader's.
+/// A thread writes no mark after a batch has failed. A ring may already have the mark, and the node then doubts its log
+/// until it has a leader's.
 #[test]
 fn a_node_whose_disk_failed_between_a_mark_and_its_batch_is_made_whole() {
     let _half = half_the_host();
     let Some(mut machines) = Machines::start(QUICK) else { return };
     under_load(&mut machines, async |machines, _, ledger| {
-        // The second write from now is often a batch with commands, but not always.
-        for _ in 0..60 {
+        let uses_threads = std::env::var("PALISADE_IO").is_ok_and(|io| io == "threads");
+        // Batches and marks alternate.
+        for nth in [1, 2].repeat(3) {
             everybody_caught_up(&machines.cluster).await;
             let fails = follower(leader(&machines.cluster).await);
-            machines.disk(fails).fail(Rule::every(&[Call::Write], Fault::Io).of("wal-").nth(2));
+            machines.disk(fails).fail(Rule::every(&[Call::Write], Fault::Io).of("wal-").nth(nth));
             ended(&end_of(&mut machines.cluster, fails).await, 74, &["the disk failed", "error 5"]);
             let was_in_doubt = comes_back(machines, fails).await;
             grants_go_on(ledger, 50).await;
-            if was_in_doubt {
-                return everybody_caught_up(&machines.cluster).await;
-            }
+            assert!(!(was_in_doubt && uses_threads), "a mark was written without its batch");
         }
-        panic!("the disk never failed between the two");
+        everybody_caught_up(&machines.cluster).await;
     });
 }
 

@@ -196,3 +196,18 @@ fn the_wait_for_a_learner_ends_with_the_timeout_and_changes_nothing() {
     let listed = member(&cluster, &[1, 2, 3], &["list"]);
     assert_eq!((listed.matches(" voter ").count(), listed.matches(" learner ").count()), (3, 1), "{listed}");
 }
+
+#[test]
+fn a_running_node_is_not_moved_to_an_address_at_which_it_does_not_answer() {
+    let _one = one_cluster();
+    let mut cluster = Cluster::start_steady("");
+    cluster.prints("palisade lock --advisory k -- true");
+    until("node 3 leads", || {
+        (finish(&mut cluster.shell("palisade transfer --to 3")).code == Some(0)).then_some(())
+    });
+    let [taken, unused] = [2, 7].map(|at| format!("palisade member move 3={}", cluster.endpoint(at)));
+    cluster.ends(&taken, 1, "node 2 answers there");
+    cluster.ends(&unused, 1, "is running, but does not answer there");
+    cluster.kill_node(3);
+    assert!(cluster.prints(&format!("{unused} 2>&1")).contains("cannot confirm that node 3"));
+}

@@ -1,6 +1,7 @@
 //! `member`: who belongs to the cluster, and who comes and goes.
 
 mod add;
+mod arrival;
 mod change;
 mod history;
 
@@ -45,6 +46,9 @@ pub(crate) enum MemberVerb {
         /// The member's ID, and the address at which other nodes and clients reach it.
         #[arg(value_name = "ID=HOST:PORT")]
         node: String,
+        /// Record the address without checking that the node answers there.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         shards: ShardsArg,
         #[command(flatten)]
@@ -121,9 +125,9 @@ pub(crate) async fn run(global: &Global, args: MemberArgs) -> Result<u8, Failure
             let place = Place::read(&args.node)?;
             add::run(&choose(&args.shards).await?, place, args).await
         }
-        MemberVerb::Move { node, shards, why } => {
+        MemberVerb::Move { node, force, shards, why } => {
             let place = Place::read(node)?;
-            relocate(&choose(shards).await?, place, why).await
+            relocate(&choose(shards).await?, place, *force, why).await
         }
         MemberVerb::Promote { node, shards, why } => {
             change(Some(node), None).run(&choose(shards).await?, why).await
@@ -239,8 +243,8 @@ fn refused(error: MembersError) -> Failure {
 }
 
 /// Writes into the log where a member is reached.
-async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, why: &Why) -> Result<(), Failure> {
-    let node = place.node;
+async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, force: bool, why: &Why) -> Result<(), Failure> {
+    let (node, began) = (place.node, palisade_os::clock::now());
     let relocate = async |shard| {
         let (address, report) = (place.of_shard(shard)?, chosen.report(shard).await?);
         let Some(row) = find(&report, node) else {
@@ -249,6 +253,9 @@ async fn relocate(chosen: &Chosen<'_>, place: Place<'_>, why: &Why) -> Result<()
         if row.member.address.as_str() == address {
             remark(&chosen.label(shard, format!("node {node} already has the address {address}")));
             return Ok(true);
+        }
+        if !force {
+            arrival::check(chosen, shard, place, began).await?;
         }
         let operator = operator_of(&chosen.client(shard), &why.by)?;
         let action = operator.add_member(node, row.member.incarnation, &address, &why.reason).await?;

@@ -18,6 +18,9 @@ use crate::records::locks::mark;
 use crate::records::notes::Notes;
 use crate::records::tally::Use;
 
+/// An existing note may grow to this size in a full state.
+const SHORT_NOTE_BYTES: usize = 512;
+
 /// A command of one step, by the holder of a key.
 #[derive(Clone, Copy)]
 pub(crate) struct ByHolder {
@@ -101,7 +104,9 @@ impl Machine {
             _ => (longer, 0),
         };
         let kept = self.notes.share_bytes() + more + of_key;
-        self.over_share(LimitKind::NoteBytes, kept).or_else(|| self.over_quota(more))
+        // A cursor that gains a digit keeps working in a full state. The share of notes bounds that growth.
+        let is_reserved = self.has_reserves() && before > 0 && value.len() <= SHORT_NOTE_BYTES;
+        self.over_share(LimitKind::NoteBytes, kept).or_else(|| self.over_quota(more).filter(|_| !is_reserved))
     }
 
     /// The one place where a note changes. No bytes remove it. The key is held, or about to be forgotten.

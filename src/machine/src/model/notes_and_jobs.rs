@@ -138,6 +138,8 @@ impl Model {
                 Some(refusal)
             } else if bytes + record + after - before > share {
                 Some(quota("the size of all notes in bytes", share))
+            } else if model.version.0 >= 9 && before > 0 && value.len() <= 512 {
+                None
             } else {
                 model.over_quota(after - before)
             }

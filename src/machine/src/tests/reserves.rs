@@ -121,3 +121,20 @@ fn the_bytes_of_pinned_claims_are_those_of_the_golden_file() {
     assert_eq!(machine.digest(), w.machine.digest());
     assert!(machine.has_pin("db", "held") && machine.has_pin("far", "k") && !machine.has_pin("newer", "k"));
 }
+
+#[test]
+fn a_short_note_can_grow_in_a_full_state_from_version_9_on() {
+    for (version, grows) in [(ClusterVersion::BUDGETS, false), (ClusterVersion::RESERVES, true)] {
+        let mut app = App::at(version, few_bytes());
+        app.acquire("cursor", "a");
+        app.acquire("without a note", "b");
+        app.w.apply(&super::notes::set(app.session, 3, 1, b"999", false));
+        fill(&mut app.w, leaked_value);
+        for (ticket, holds, len, works) in
+            [(4, 1, 4, grows), (5, 1, 512, grows), (6, 1, 513, false), (7, 2, 1, false)]
+        {
+            let reply = app.w.reply(&super::notes::set(app.session, ticket, holds, &[1; 513][..len], false));
+            assert_eq!(!matches!(reply, Reply::Refused(_)), works, "{len} bytes: {reply:?}");
+        }
+    }
+}

@@ -161,6 +161,13 @@ impl Operator {
         let withdraw = |(shard, act)| async move {
             match self.in_shard(shard).act(act, reason).await {
                 Err(CallError::Refused(Refusal::NotAtEpoch { .. })) => Ok(None),
+                // A full disk or log refuses only what frees nothing, so this shard has no claim of the key.
+                Err(CallError::Refused(Refusal::DiskFull { .. })) => Ok(None),
+                Err(CallError::Refused(refusal))
+                    if refusal.limit_kind() == Some(palisade_types::LimitKind::Log) =>
+                {
+                    Ok(None)
+                }
                 done => done.map(Some),
             }
         };

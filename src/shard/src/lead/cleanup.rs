@@ -9,7 +9,7 @@ use core::time::Duration;
 use palisade_machine::Machine;
 use palisade_types::limits::CLEANUP_INCARNATION;
 use palisade_types::write::{Guard, WriteRef};
-use palisade_types::{Key, LogIndex, SessionId, ValueRow};
+use palisade_types::{Key, LogIndex, OperatorAct, SessionId, ValueRow};
 use palisade_wire::Request;
 
 use crate::replica::Replica;
@@ -54,6 +54,10 @@ pub(super) fn admits(replica: &mut Replica, request: &Request) -> bool {
         Request::SetNote { value, .. } => value.is_empty(),
         Request::ResizePool { from, to, .. } => to.get() < from.get(),
         Request::SetService(order) => order.in_service,
+        // A retry must learn that the key is retired, so that it goes on to the key's claims in other shards.
+        Request::Operate { act: act @ OperatorAct::Retire { .. }, .. } => {
+            machine.has_act(act) && !machine.frees(act)
+        }
         _ => false,
     };
     shrinks && take_allowance(replica, Kind::Command)

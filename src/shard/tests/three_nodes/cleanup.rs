@@ -145,3 +145,18 @@ fn a_node_restarts_without_its_older_snapshot_and_resumes_on_a_larger_disk() {
     assert!(write(c, session, &[Change::Lasting { key: "0", value: VALUE }]));
     assert!(c.nodes[0].shard.applied() > applied);
 }
+
+#[test]
+fn a_retire_can_be_repeated_on_full_disks() {
+    let c = &mut Cluster::of(1, settings);
+    let (session, ticket) = (c.open_for(3_600_000), Ticket(c.next_id));
+    let Request::Acquire { key, .. } = acquire(session, ticket.0) else { panic!("an acquire") };
+    assert!(passes(c, |_| acquire(session, ticket.0)) && passes(c, |_| Request::Release { session, ticket }));
+    fill(c, session, 10);
+    let act = palisade_types::OperatorAct::Retire { key, epoch: palisade_types::Epoch(1) };
+    let name = Name::new("test").expect("a name");
+    let retire = Request::Operate { by: name.clone(), reason: name, act };
+    let first = ask(c, &retire);
+    assert!(matches!(first, Reply::OperatorDone { .. }), "{first:?}");
+    assert_eq!(ask(c, &retire), first);
+}

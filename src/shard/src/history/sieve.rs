@@ -12,9 +12,10 @@ use super::stream::{Kind, Stream};
 
 /// The least average time between the grants of a source that is rarely used, for each level of [`Sources`]. Each level
 /// allows a higher rate and burst than the level before it, so a flood is refused before it fills a wider source.
-const RARE_EVERY_MS: [u64; LEVELS] = [600_000, 60_000, 30_000, 20_000, 15_000, 7_500, 3_750];
+const RARE_EVERY_MS: [u64; LEVELS] =
+    [600_000, 60_000, 30_000, 28_000, 26_000, 24_000, 22_000, 20_000, 15_000, 7_500, 3_750];
 /// The same for the stream of ordinary grants.
-const ORDINARY_EVERY_MS: [u64; LEVELS] = [500, 50, 25, 16, 12, 6, 3];
+const ORDINARY_EVERY_MS: [u64; LEVELS] = [500, 50, 25, 24, 22, 20, 18, 16, 12, 6, 3];
 /// So many grants of a rarely used key may come at once.
 const KEY_BURST: u64 = 32;
 /// A row counts as one more grant for each so many bytes.
@@ -73,6 +74,10 @@ impl Sieve {
                 KEY_BURST,
                 burst,
                 2 * burst,
+                11 * burst / 5,
+                12 * burst / 5,
+                13 * burst / 5,
+                14 * burst / 5,
                 3 * burst,
                 4 * burst,
                 8 * burst,

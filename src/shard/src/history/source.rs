@@ -5,13 +5,14 @@ use palisade_types::pool::place_of;
 
 /// Every key has the first three levels: the key, its pattern, and the pattern's parent. The others are *groups*.
 const NARROW: usize = 3;
-const TWO_WORDS: usize = 3;
-const FIRST_WORD: usize = 4;
+/// Each prefix of up to so many words is a group. The longest prefix has the lowest level.
+const PREFIX_WORDS: usize = 6;
+const FIRST_WORD: usize = NARROW + PREFIX_WORDS - 1;
 /// Limits a flood in which each key has another tag.
-const AFTER_TAG: usize = 5;
+const AFTER_TAG: usize = FIRST_WORD + 1;
 /// Limits a flood in which each key has another first word.
-const LEADING_SEPARATOR: usize = 6;
-pub(super) const LEVELS: usize = 7;
+const LEADING_SEPARATOR: usize = AFTER_TAG + 1;
+pub(super) const LEVELS: usize = LEADING_SEPARATOR + 1;
 /// The bits of each part of [`Omitted`].
 const BITS: usize = 512;
 /// A word of so many hexadecimal digits counts as a number even if it has only letters, as parts of UUIDs may.
@@ -36,8 +37,8 @@ static CLASSES: [u8; 256] = {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sources {
-    /// For `{eu}/shop/42/cart`, the hashes of that key, `{eu}/shop/N/cart`, `{eu}/shop/N/`, `{eu}/shop/`, `{eu}`, `shop`
-    /// and `{`.
+    /// For `{eu}/shop/42/cart`, the hashes of that key, `{eu}/shop/N/cart`, `{eu}/shop/N/`, the prefixes from
+    /// `{eu}/shop/N/` to `{eu}`, `shop` and `{`.
     pub(super) levels: [Option<u64>; LEVELS],
     /// The pattern up to its first separator. Releases before cluster version 9 look up only this group in a filter.
     pub(super) first_separator: u64,
@@ -91,8 +92,8 @@ impl Sources {
             rest = &rest[len + 1..];
             let ends_word = if is_in_tag { separator == b'}' } else { len > 0 };
             if ends_word {
-                if let Some(&level) = [FIRST_WORD, TWO_WORDS].get(words) {
-                    sources[level] = Some(parent);
+                if words < PREFIX_WORDS {
+                    sources[FIRST_WORD - words] = Some(parent);
                 }
                 (words, is_in_tag) = (words + 1, false);
             } else if words == 0 && !has_tag && separator == b'{' && rest.contains(&b'}') {

@@ -120,7 +120,10 @@ fn no_flood_pushes_out_a_quiet_key_or_gives_it_a_gap() {
 
 #[test]
 fn a_shared_separator_tag_or_first_word_does_not_make_a_quiet_key_busy() {
-    let cases: [(&str, &[&str]); 9] = [
+    let cases: [(&str, &[&str]); 12] = [
+        ("/prod/eu/users/NAME/cart", &["/prod/eu/backup/nightly"]),
+        ("com.acme.users/NAME/cart", &["com.acme.backup/nightly"]),
+        ("/com/acme/prod/eu/west/users/NAME/cart", &["/com/acme/prod/eu/west/backup/nightly"]),
         ("/users/NAME/cart", &["/backup/nightly", "/backup"]),
         ("::users::NAME::cart", &["::backup::nightly"]),
         ("/app/users/NAME/cart", &["/app/backup/nightly"]),

@@ -134,6 +134,7 @@ fn members_are_listed_and_what_cannot_be_is_refused_with_the_reason() {
     let (gone, fourth) = (cluster.path("gone"), format!("4={}", cluster.endpoint(4)));
     let add = ["add", &fourth, gone.to_str().expect("a path")];
     (0..2).for_each(|_| drop(member(&cluster, &[1, 2, 3], &add)));
+    refused(&["replace", "4", "2"], 1, "it is a learner, not a voter");
     assert!(cluster.prints("palisade member remove 4 2>&1").contains("update PALISADE_URL"));
     refused(&add, 1, "use a new ID and a new directory, as in `palisade member add 5=");
     refused(&["promote", "2"], 1, "node 2 is already a voter");

@@ -46,6 +46,7 @@ impl Change {
         };
         let (come, go) = (self.come.map(|node| node.0), self.go.map(|node| node.0));
         let change = async |shard| {
+            self.check_old_votes(chosen, shard).await?;
             let outcome = self.order(chosen, shard, why, &left).await?;
             self.check_outcome(chosen, shard, outcome, left().max(LAST_CALL)).await?;
             if let (Ok(action), 2..) = (outcome, chosen.count) {
@@ -88,6 +89,23 @@ impl Change {
         };
         let stays_in = stays.map(|stays| Vec::from_iter(stays.iter().map(|shard| shard.0)));
         output::print(global, Brief::VotersOfAll { come, go, stays_in, endpoints: &endpoints }, text + &later)
+    }
+
+    /// Replacing a learner would add a voter, and so change the size of the quorum.
+    async fn check_old_votes(self, chosen: &Chosen<'_>, shard: ShardId) -> Result<(), Failure> {
+        let (Some(new), Some(old)) = (self.come, self.go) else { return Ok(()) };
+        let report = match chosen.client(shard).members().await {
+            Err(error) if error.is_not_allowed() => return Ok(()),
+            answer => answer?.value,
+        };
+        if is_voter(&report, old) || find(&report, old).is_none() || find(&report, new).is_none() {
+            return Ok(());
+        }
+        let why = format!(
+            "cannot replace node {old}: it is a learner, not a voter; hint: name the old voter first. To \
+             remove the learner, run `palisade member remove {old}`"
+        );
+        Err(Failure::new(exit::REFUSED, why))
     }
 
     /// Fails if the command would report success although the new node does not vote in this shard.

@@ -84,7 +84,7 @@ fn say(recovered: &Recovered) {
         "in repair: this node does not vote or count toward the quorum until a leader has brought it up to \
          date. The repair needs a majority of members that are not in repair, and without that majority the \
          cluster is unavailable; hint: run `palisade status` to see which members are in repair; if there is \
-         no healthy majority, run `palisade log inspect` on each member and restore from a backup"
+         no healthy majority, run `palisade backup --offline` on a stopped, intact member, and restore that backup"
     );
 }
 

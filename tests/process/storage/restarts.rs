@@ -168,3 +168,15 @@ fn damage_cannot_be_given_up_as_a_torn_write() {
     cluster.kill_node(1);
     cluster.ends(&log_command(&cluster, 1, "drop-tail --force"), 1, "more than the last write");
 }
+
+#[test]
+fn a_damaged_majority_is_told_to_back_up_the_intact_node() {
+    let _one = one_cluster();
+    let mut cluster = stopped_cluster("");
+    for node in [1, 2] {
+        crate::storage::repair::damage_first_batch(&cluster, node);
+    }
+    start_two(&mut cluster);
+    cluster.start_node(3);
+    status_with(&cluster, "palisade backup --offline");
+}

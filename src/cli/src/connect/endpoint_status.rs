@@ -95,6 +95,7 @@ impl Surveyor {
         let mut survey =
             Survey { shard, shards, seen: heard.into_iter().map(|it| it.seen).collect(), cluster, overview };
         survey.name_nodes(|_| None);
+        survey.note_repairs();
         Ok(survey)
     }
 
@@ -220,6 +221,22 @@ impl Survey {
         self.seen.sort_by_key(|one| (one.node.is_none(), one.node));
     }
 
+    /// Only a leader knows who is in repair, so the overview of another node counts those voters as up.
+    fn note_repairs(&mut self) {
+        let in_repair = self.voters_with(|status| status.repair().is_some());
+        let Some(overview) = self.overview.as_mut().filter(|it| it.leader.is_none()) else { return };
+        for member in overview.members.iter_mut().filter(|member| in_repair.contains(&member.node)) {
+            member.trouble = Some(format!("node {} is in repair", member.node));
+        }
+    }
+
+    /// Whether a node was a member once, and has been removed.
+    pub(crate) fn has_left(&self, node: NodeId) -> bool {
+        self.cluster
+            .as_ref()
+            .is_some_and(|it| node <= it.highest && it.members.iter().all(|row| row.member.node != node))
+    }
+
     /// Fails with 77 if authentication has failed with all that answer.
     pub(crate) fn authenticated(self) -> Result<Survey, Failure> {
         let mut errors = self.seen.iter().filter_map(|one| one.answer.as_ref().err());
@@ -322,8 +339,9 @@ impl Survey {
         let (damaged, (_, all, _)) = (self.damaged().len(), self.count());
         (damaged * 2 >= all.max(2)).then(|| {
             format!(
-                "{damaged} of {all} nodes are in repair, so no majority is left to repair them; hint: run \
-                 `palisade log inspect` on each node, and restore the lost data from a backup"
+                "{damaged} of {all} nodes are in repair, so no majority is left to repair them; hint: if a \
+                 node is intact, stop it, save its data with `palisade backup --offline DIR FILE`, and restore \
+                 that backup. Otherwise, run `palisade log inspect` on each node, and restore your last backup"
             )
         })
     }
@@ -352,6 +370,12 @@ impl Survey {
         let (there, all, needed) = self.count();
         let answer = if there == 1 { "answers" } else { "answer" };
         let answering = format!("{there} of {all} nodes {answer}");
+        // Forming needs all initial members, not a quorum.
+        if self.answers().next().is_some() && self.answers().all(NodeStatus::is_forming) {
+            return Some(format!(
+                "{answering}, but the cluster has not formed yet; hint: start all initial members"
+            ));
+        }
         if there < needed {
             let asked = self.seen.len();
             let unasked = match asked < needed {
@@ -361,11 +385,6 @@ impl Survey {
             return Some(format!("{answering}, but a quorum needs {needed}{unasked}"));
         }
         self.answers().next()?;
-        if self.answers().all(NodeStatus::is_forming) {
-            return Some(format!(
-                "{answering}, but the cluster has not formed yet; hint: start all initial members"
-            ));
-        }
         let damaged = self.damaged();
         if there - damaged.len() < needed {
             return Some(format!(

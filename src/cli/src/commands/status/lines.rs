@@ -31,7 +31,7 @@ pub(super) fn print(
                     .flat_map(host_texts)
                     .chain(access.map(access::in_force))
                     .chain(seen.troubles())
-                    .chain(link_texts(seen))
+                    .chain(link_texts(survey, seen))
                     .chain(host.as_ref().and_then(|host| host.history).map(super::history::reach))
                     .fold(as_text(endpoint, status), |line, text| line + "  " + &text);
                 let row = merged(NodeJson::new(endpoint, status), SeenJson::new(seen, deadlocks));
@@ -62,9 +62,10 @@ pub(super) fn host_texts(host: &HostStatus) -> impl Iterator<Item = String> {
 }
 
 /// The links of a node that are down, or plain although it speaks TLS.
-pub(super) fn link_texts(seen: &EndpointStatus) -> impl Iterator<Item = String> {
+pub(super) fn link_texts(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = String> {
     let speaks_tls = seen.host.as_ref().and_then(|host| host.tls.as_ref()).is_some_and(TlsStatus::is_on);
     seen.host.iter().flat_map(|host| host.links.iter().flatten()).filter_map(move |link| match &link.down {
+        Some(_) if survey.has_left(link.node) => None,
         Some(why) => Some(format!("no link to node {}: {why}", link.node)),
         None => (speaks_tls && !link.has_tls).then(|| format!("plain link to node {}", link.node)),
     })

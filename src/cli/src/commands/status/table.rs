@@ -37,11 +37,12 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
         .map(access::in_force);
     let cluster =
         surveys.iter().find_map(|survey| Some(cluster_text(survey.cluster.as_ref()?, survey.newest())));
-    let below = (of_each(|survey| survey.seen.iter().flat_map(remarks).collect()).into_iter())
-        .chain(partial_hosts(surveys))
-        .chain(of_each(|survey| host_lines(survey).collect()))
-        .chain(access)
-        .chain(cluster);
+    let below = (of_each(|survey| survey.seen.iter().flat_map(|seen| remarks(survey, seen)).collect())
+        .into_iter())
+    .chain(partial_hosts(surveys))
+    .chain(of_each(|survey| host_lines(survey).collect()))
+    .chain(access)
+    .chain(cluster);
 
     let mut out = Output::new(false);
     above.into_iter().try_for_each(|text| paragraph(&mut out, &text))?;
@@ -77,7 +78,15 @@ fn members(survey: &Survey) -> impl Iterator<Item = &MemberState> {
 
 fn troubles(survey: &Survey) -> Vec<String> {
     let own = survey.overview.iter().flat_map(|it| &it.trouble);
-    own.chain(members(survey).flat_map(|member| &member.trouble)).cloned().collect()
+    own.chain(members(survey).flat_map(|member| &member.trouble))
+        .map(String::as_str)
+        .map(without_own_hint)
+        .collect()
+}
+
+/// A node's text may advise the command that is showing it.
+fn without_own_hint(text: &str) -> String {
+    text.split_once("; hint: run `palisade status`").map_or(text, |(statement, _)| statement).to_owned()
 }
 
 fn rows_of(survey: &Survey) -> Vec<(Option<NodeId>, Vec<String>)> {
@@ -171,7 +180,7 @@ fn row_by_hearsay(member: &MemberState, leads: bool) -> Vec<String> {
 }
 
 /// What is not as it should be at an endpoint.
-fn remarks(seen: &EndpointStatus) -> impl Iterator<Item = String> {
+fn remarks(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = String> {
     let status = seen.answer.as_ref().ok();
     let said = [
         seen.answer.as_ref().err().map(|error| endpoint_status::why(&seen.endpoint, error)),
@@ -179,7 +188,7 @@ fn remarks(seen: &EndpointStatus) -> impl Iterator<Item = String> {
         status
             .and_then(NodeStatus::repair)
             .map(|what| format!("in repair, so it does not count toward the quorum: {what}")),
-        status.filter(|s| s.supports > s.version).map(|s| {
+        status.filter(|s| knows_version(s) && s.supports > s.version).map(|s| {
             format!("supports cluster version {}, but the cluster is at version {}", s.supports, s.version)
         }),
     ];
@@ -187,12 +196,19 @@ fn remarks(seen: &EndpointStatus) -> impl Iterator<Item = String> {
     said.into_iter()
         .flatten()
         .chain(seen.troubles())
-        .chain(link_texts(seen))
+        .chain(link_texts(survey, seen))
         .map(move |text| format!("{who}: {text}"))
+}
+
+/// The cluster version is in the log, so a node knows it only after it has applied the log.
+fn knows_version(status: &NodeStatus) -> bool {
+    status.applied.0 > 0 && !status.is_recovering() && status.repair().is_none()
 }
 
 /// Which cluster it is, under that table.
 fn cluster_text(cluster: &ClusterReport, newest: Option<&NodeStatus>) -> String {
-    let version = newest.map_or(String::new(), |status| format!(", version {}", status.version));
+    let version = newest
+        .filter(|status| knows_version(status))
+        .map_or(String::new(), |status| format!(", version {}", status.version));
     format!("cluster {} ({}){version}", cluster.charter.identity(), cluster.charter.name)
 }

@@ -36,8 +36,9 @@ pub enum NotMember {
     Host(NodeId, String),
     /// The certificate has no number, and the node has no known address.
     #[error(
-        "the certificate has no node ID, and the address of node {0} is not known here yet; hint: issue a \
-         certificate with the URI {NODE_URI}:{0}"
+        "the certificate has no node ID, and the address of node {0} is not known here yet; hint: if node {0} \
+         joined while this node was down, add its address to `[peers]` in this node's palisade.toml, and \
+         restart this node. Or give node {0} a certificate with the URI {NODE_URI}:{0}"
     )]
     NoAddress(NodeId),
     /// Members are limited to authorities of their own, and it is from another.

@@ -50,6 +50,7 @@ fn removed_nodes_exit_and_a_node_that_was_away_admits_new_hosts_only_with_its_to
     fs::remove_file(&third).expect("tokens");
     cluster.start_node(3);
     until_logged(&cluster, 3, "is not known here yet");
+    until_logged(&cluster, 3, "add its address to `[peers]`");
     cluster.kill_node(3);
     fs::write(&third, tokens).expect("tokens");
     cluster.start_node(3);

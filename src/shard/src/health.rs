@@ -43,17 +43,19 @@ impl Shard {
         let (lasting, most) = (machine.lasting_counts(), machine.lasting_limits());
         let all = [
             ("the size of the state", machine.live_bytes(), machine.state_bytes_max(), "state-bytes"),
-            ("the number of lasting keys", lasting.keys, most.keys, "lasting-keys"),
             ("the size of the lasting keys", lasting.bytes, most.bytes, "state-bytes"),
+            ("the number of lasting keys", lasting.keys, most.keys, "lasting-keys"),
         ];
-        let near = all
+        let mut near = all
             .into_iter()
-            .filter(|(_, used, limit, _)| *used > limit.saturating_mul(NEAR_LIMIT_PERCENT) / 100);
-        near.map(|(what, used, limit, name)| {
-            Reason::Limit.because(format!(
-                "{what} is at {}% of its limit; hint: delete unused keys, or raise `{name}` with `palisade limits set`",
-                used * 100 / limit.max(1)
-            ))
+            .filter(|(_, used, limit, _)| *used > limit.saturating_mul(NEAR_LIMIT_PERCENT) / 100)
+            .peekable();
+        core::iter::from_fn(move || {
+            let (what, used, limit, name) = near.next()?;
+            let text = format!("{what} is at {}% of its limit", used * 100 / limit.max(1));
+            let shares_next_hint = near.peek().is_some_and(|next| next.3 == name);
+            let hint = format!("; hint: delete unused keys, or raise `{name}` with `palisade limits set`");
+            Some(Reason::Limit.because(if shares_next_hint { text } else { format!("{text}{hint}") }))
         })
     }
 
@@ -153,7 +155,9 @@ impl Replica {
         let keeps_log_full = self.lacks_room_for_snapshot() && self.is_log_full();
         if let Some(node) = self.space.short_at.or(keeps_log_full.then_some(self.config.node)) {
             return Some(
-                Reason::DiskFull.because(format!("the disk of node {node} is full; hint: {MAKE_ROOM}")),
+                Reason::DiskFull.because(format!(
+"the disk of node {node} is full, and a majority of the voters needs free space; hint: {MAKE_ROOM}"
+)),
             );
         }
         let text = "the leader's log has reached `log_bytes_max`; hint: wait for the next snapshot, or raise \

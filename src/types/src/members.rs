@@ -122,7 +122,10 @@ pub enum MembersError {
     #[error("node IDs must increase and cannot be reused, so the next ID must be {} or higher", .0.0.saturating_add(1))]
     Used(NodeId),
     /// The new node has the same address or incarnation as this existing member.
-    #[error("node {0} already has the same address or the same data directory")]
+    #[error(
+        "node {0} already has the same address or the same data directory; hint: if node {0} is permanently \
+         lost, remove it first with `palisade member remove {0}`"
+    )]
     Twin(NodeId),
     /// The node is not a member.
     #[error("node {0} is not a member")]

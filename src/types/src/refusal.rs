@@ -45,7 +45,10 @@ pub enum Refusal {
     },
     /// The disk of this node is full, and no majority of nodes has free space without it. Releases, renewals and reads
     /// still work.
-    #[error("the disk of node {node} is full; hint: free disk space on that node")]
+    #[error(
+        "the disk of node {node} is full, and a majority of the voters needs free space; hint: free disk space on \
+         each node whose disk is full"
+    )]
     DiskFull { node: NodeId },
     /// The session has ended, and so have its locks and waits.
     #[error("session {session} {}", Gone(*cause))]
@@ -185,6 +188,7 @@ fn label(reason: &str) -> &'static str {
 /// The hint for a limit on lasting keys. Unlike locks and sessions, lasting keys never free their space automatically.
 fn quota_hint(what: &str) -> &'static str {
     match LimitKind::of_label(what) {
+        LimitKind::StateBytes => "; hint: delete unused keys, or raise `state-bytes` with `palisade limits`",
         LimitKind::LastingKeys => {
             "; hint: delete unused lasting keys, or raise `lasting-keys` with `palisade limits`"
         }

@@ -128,6 +128,8 @@ fn members_are_listed_and_what_cannot_be_is_refused_with_the_reason() {
     refused(&["add", "x", dir.to_str().expect("a path")], 64, "ID=HOST:PORT");
     let last = format!("{}={}", u32::MAX, cluster.endpoint(7));
     refused(&["add", &last, dir.to_str().expect("a path")], 1, "is too high");
+    let (twin, taken) = (cluster.path("twin"), format!("4={}", cluster.endpoint(2)));
+    refused(&["add", &taken, twin.to_str().expect("a path")], 64, "`palisade member remove 2`");
     refused(&["replace", "2", "2"], 64, "cannot replace itself");
     refused(&["remove", "9"], 1, "node 9 is not a member");
     // An addition can be repeated as long as its member is there, and no longer.

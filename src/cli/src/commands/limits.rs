@@ -15,7 +15,12 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
     let all = shards::limits(&client).await?;
     let report = fullest(&all);
     match args.verb {
-        None => show(global, &report, &all),
+        None => {
+            if !global.json {
+                show_warnings(&client, all.len() as u32).await;
+            }
+            show(global, &report, &all)
+        }
         Some(LimitsVerb::Set { values, if_revision }) => {
             let changes = LimitChanges::new(values).map_err(|error| Failure::usage(error.to_string()))?;
             let were_unlike = !shards::differing_limits(&all).is_empty();
@@ -23,6 +28,16 @@ pub(crate) async fn run(global: &Global, args: LimitsArgs) -> Result<u8, Failure
             set(global, &client, (&report, were_unlike), &changes, expected).await
         }
     }
+}
+
+/// The lasting keys' share of `state-bytes` has no row. Only the nodes' warnings tell when it runs out.
+async fn show_warnings(client: &Client, count: u32) {
+    let mut warnings = Vec::new();
+    for shard in (0..count).map(ShardId) {
+        let warning = client.shard(shard).health().await.ok().and_then(|health| health.warning);
+        warnings.extend(warning.map(|it| (shard, format!("warning: {it}"))));
+    }
+    shards::told(count, warnings).iter().for_each(|text| remark(text));
 }
 
 /// The limits of shard 0, each with the highest use in any shard: they count in each by itself.

@@ -115,6 +115,14 @@ fn check(
             if row.member.node != node && there == address && chosen.count > 1 {
                 return Err(refused(MembersError::Twin(row.member.node)));
             }
+            // Formatting the directory would fail with the same status, but without a hint.
+            if row.member.node != node
+                && there == address
+                && !is_repeated
+                && is_voter(report, row.member.node)
+            {
+                return Err(Failure::usage(MembersError::Twin(row.member.node).to_string()));
+            }
         }
     }
     let (dir, next) = (args.dir.display(), highest.0.saturating_add(1));

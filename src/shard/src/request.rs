@@ -7,8 +7,8 @@ use palisade_wire::{Permission, Request};
 
 use crate::action::Actions;
 use crate::foreign;
-use crate::lead::Proof;
-use crate::refusals::bad;
+use crate::lead::{Early, Lead, Proof};
+use crate::refusals::{BUSY, bad};
 use crate::replica::queries::Read;
 use crate::shard::Shard;
 use crate::watch::{Visibility, Wish};
@@ -46,7 +46,36 @@ impl Shard {
             out.replies.push((conn, id, reply));
             return;
         }
-        let taken = match (request, &mut self.lead) {
+        let is_read = matches!(request, Request::Read { .. });
+        let copy = (!is_read && self.lead.as_ref().is_some_and(Lead::keeps_early)).then(|| request.clone());
+        if let Err(refusal) = self.route(now, conn, id, request, out) {
+            match self.lead.as_mut().zip(copy).filter(|_| refusal == BUSY) {
+                Some((lead, request)) => lead.keep_early(Early { conn, id, request, arrived: now }),
+                None => self.replica.refuse(conn, id, refusal, out),
+            }
+        }
+    }
+
+    /// Handles the requests again that came before this leader could decide them.
+    pub(crate) fn retry_early(&mut self, now: Time, out: &mut Actions) {
+        while let Some(Early { conn, id, request, .. }) = self.lead.as_mut().and_then(|it| it.take_early(now))
+        {
+            if let Err(refusal) = self.route(now, conn, id, request, out) {
+                self.replica.refuse(conn, id, refusal, out);
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn route(
+        &mut self,
+        now: Time,
+        conn: ConnId,
+        id: RequestId,
+        request: Request,
+        out: &mut Actions,
+    ) -> Result<(), Refusal> {
+        match (request, &mut self.lead) {
             (Request::Read { consistency, query }, _) => {
                 self.take_read(now, consistency, Read { conn, id, query, arrived: now }, out)
             }
@@ -57,9 +86,6 @@ impl Shard {
                 lead.take_request(&mut self.replica, now, conn, id, Proof::Attachment, request)
             }
             (_, None) => Err(Refusal::NotLeader { leader: self.replica.leader_hint() }),
-        };
-        if let Err(refusal) = taken {
-            self.replica.refuse(conn, id, refusal, out);
         }
     }
 

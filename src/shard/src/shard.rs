@@ -159,6 +159,7 @@ impl Shard {
         self.note_hand_over(out);
         self.replica.look_for_room(now, out);
         self.replica.look_at_fitness(now);
+        self.retry_early(now, out);
         let awaits_block = self.replica.shorten_log(now) | self.replica.replace_unreadable(now);
         if let Some(lead) = &mut self.lead {
             lead.propose_filler(&mut self.replica, now, awaits_block);

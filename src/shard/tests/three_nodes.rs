@@ -200,6 +200,16 @@ impl Cluster {
         }
     }
 
+    /// A disk that hung does its work, and is well from now on.
+    fn unhang(&mut self, at: usize) {
+        for op in self.nodes[at].hung.take().unwrap_or_default() {
+            let id = op.id();
+            self.nodes[at].disk.begin(op);
+            let result = self.nodes[at].disk.complete(id);
+            self.turn(at, Some(Input::Disk { id, result }));
+        }
+    }
+
     /// Delivers all that is on the wire, and what follows from it.
     fn settle(&mut self) {
         while !self.wire.is_empty() || !self.reports.is_empty() {

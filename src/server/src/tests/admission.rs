@@ -93,6 +93,21 @@ fn a_full_node_turns_clients_away_and_lets_in_operators_and_peers() {
 }
 
 #[test]
+fn a_full_node_says_so_in_its_health() {
+    let node = node(|c| c.connections_max = 2);
+    node.serving();
+    let warns = |link: &mut Link| {
+        let (consistency, query) = (palisade_types::reply::Consistency::Stale, palisade_wire::Query::Health);
+        link.send(|out| Request::Read { consistency, query }.encode(RequestId(1), out));
+        let (.., bytes) = std::iter::from_fn(|| link.frame()).find(|frame| frame.1 == RequestId(1)).unwrap();
+        String::from_utf8_lossy(&bytes).contains("connection limit")
+    };
+    let mut first = enters(&node, KEEP);
+    assert!(!warns(&mut first));
+    assert!(warns(&mut enters(&node, KEEP)));
+}
+
+#[test]
 fn on_a_full_node_a_client_with_a_session_takes_the_place_of_a_visitor() {
     let node = node(|c| c.connections_max = 2);
     node.serving();

@@ -19,7 +19,7 @@ use crate::lead::priority::{Priority, heap_bytes};
 use crate::replica::Replica;
 
 /// A request that has waited for so long is refused. Clients leave a leader that is silent for two seconds.
-const WAIT_MAX: Duration = Duration::from_millis(1_500);
+pub(super) const WAIT_MAX: Duration = Duration::from_millis(1_500);
 /// How often the leader looks for such requests.
 const EXPIRE_EVERY: Duration = Duration::from_millis(100);
 /// The shortest pause that a refusal asks for.

@@ -14,6 +14,7 @@ mod callers;
 mod cleanup;
 mod confirmation;
 mod deferral;
+mod early;
 mod expiry;
 mod fair_queue;
 pub(crate) mod leftovers;
@@ -42,11 +43,13 @@ use core::time::Duration;
 
 use palisade_machine::Garbage;
 use palisade_raft::Role;
-use palisade_types::{BlockBuilder, ConnId, NodeId, Refusal, Term, Time};
+use palisade_types::{BlockBuilder, ConnId, NodeId, Refusal, Reply, Term, Time};
 
 use self::attachments::Attachments;
 use self::confirmation::Rounds;
 use self::deferral::Deferred;
+pub(crate) use self::early::Early;
+use self::early::EarlyRequests;
 use self::expiry::{Ends, Own};
 use self::members::Ordered;
 use self::outages::Outages;
@@ -83,6 +86,7 @@ pub(crate) struct Lead {
     block_has_only_waiters: bool,
     /// What this leader has put into the open block by itself.
     own: Own,
+    early: EarlyRequests,
     deferred: Deferred,
     pending: Pending,
     window: Window,
@@ -132,6 +136,7 @@ impl Lead {
             opened_at: replica.seen,
             block_has_only_waiters: true,
             own: Own::default(),
+            early: EarlyRequests::new(),
             deferred: Deferred::new(&replica.config),
             pending: Pending::default(),
             window: Window::default(),
@@ -186,6 +191,9 @@ impl Lead {
         for origin in self.pending.take_all() {
             origin.refuse(Refusal::Interrupted { leader }, out);
         }
+        for Early { conn, id, .. } in self.early {
+            out.replies.push((conn, id, Reply::Refused(Refusal::NotLeader { leader })));
+        }
         self.deferred.redirect_all(leader, out);
         self.rounds.redirect_all(leader, out);
         for item in self.roll.take_all() {
@@ -201,6 +209,7 @@ impl Lead {
 
     pub(crate) fn on_closed(&mut self, now: Time, conn: ConnId) {
         self.succession.on_closed(now, conn);
+        self.early.retain(|early| early.conn != conn);
         self.deferred.close(conn);
         self.attachments.close(conn);
         self.waiter_conns.close(conn);
@@ -230,7 +239,7 @@ impl Lead {
 
     /// When the leader needs a turn if nothing happens before.
     pub(crate) fn next_deadline(&self, replica: &Replica) -> Time {
-        let mut next = self.deferred_deadline(replica);
+        let mut next = self.deferred_deadline(replica).min(self.early_deadline().max(replica.seen));
         if self.serving {
             next = next.min(self.next_end(replica));
             if self.has_room_for_roll() {

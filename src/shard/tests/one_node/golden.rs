@@ -19,7 +19,7 @@ use palisade_wal::{
 use super::*;
 
 /// Each with the version of its cluster.
-const GOLDEN: [(&str, ClusterVersion); 7] = [
+const GOLDEN: [(&str, ClusterVersion); 8] = [
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1.txt"), ClusterVersion::MEMBERS),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-roll.txt"), ClusterVersion::ROLL_CALL),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-notes.txt"), ClusterVersion::NOTES),
@@ -27,6 +27,7 @@ const GOLDEN: [(&str, ClusterVersion); 7] = [
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-limits.txt"), ClusterVersion::LIMITS),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-repeats.txt"), ClusterVersion::REPEATS),
     (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-budgets.txt"), ClusterVersion::BUDGETS),
+    (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/directory-1-reserves.txt"), ClusterVersion::RESERVES),
 ];
 /// So many zeros are worth a line.
 const GAP: usize = 16;
@@ -278,9 +279,7 @@ fn chunk_formats(files: &Files) -> std::collections::BTreeSet<u8> {
 
 #[test]
 fn blocks_and_chunks_are_written_as_in_the_golden_files_and_format_2_begins_with_version_4() {
-    for ((file, version), format) in
-        [(GOLDEN[1], 1), (GOLDEN[2], 2), (GOLDEN[3], 3), (GOLDEN[4], 4), (GOLDEN[5], 5), (GOLDEN[6], 6)]
-    {
+    for (&(file, version), format) in GOLDEN[1..].iter().zip([1, 2, 3, 4, 5, 6, 6]) {
         let files = make(version);
         assert_eq!(chunk_formats(&files), [format].into());
         let (_, golden) = of_text(&std::fs::read_to_string(file).expect("the golden file"));

@@ -113,3 +113,30 @@ fn a_retry_displaces_a_later_connection_from_a_full_queue_and_both_are_answered(
     assert!(matches!(c.take(leader, retry), Some(Reply::Opened { .. })));
     assert!(ids.iter().all(|id| c.take(leader, *id).is_some()));
 }
+
+/// A leader whose raise of the cluster version waits for the disks, and a request that needs the new version.
+fn raising() -> (Cluster, usize, RequestId) {
+    let mut c = Cluster::new(|_| ());
+    let (session, leader) = (c.open(), c.leader().expect("a leader"));
+    hang_disks(&mut c);
+    (0..3).for_each(|node| c.say(node, Some(palisade_types::ClusterVersion::NEWEST)));
+    let id = c.send(leader, tokens::with_token(acquire(session, 1)));
+    c.pass(Duration::from_millis(500));
+    assert_eq!(c.take(leader, id), None);
+    (c, leader, id)
+}
+
+#[test]
+fn a_request_that_comes_before_the_version_has_risen_waits_for_the_disks() {
+    let (mut c, leader, id) = raising();
+    (0..3).for_each(|node| c.unhang(node));
+    c.pass(Duration::from_millis(50));
+    assert!(matches!(c.take(leader, id), Some(Reply::Granted { .. })));
+}
+
+#[test]
+fn such_a_request_is_refused_before_its_client_takes_the_leader_for_silent() {
+    let (mut c, leader, id) = raising();
+    c.pass(Duration::from_millis(1_100));
+    assert!(matches!(c.take(leader, id), Some(Reply::Refused(Refusal::Busy { .. }))));
+}

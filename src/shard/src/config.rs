@@ -60,7 +60,8 @@ pub struct ShardConfig {
     /// … or so long after the last one, whichever comes first; up to twice as long where the disk
     /// is slow (three times what a block takes to become durable).
     pub block_gap: Duration,
-    /// While so long would gather fewer commands than this, load is light: blocks are sealed at once.
+    /// While so long would gather fewer commands than this, the load is light. A block is then sealed at
+    /// once if it comes from a lone caller, or passes a lock to a waiter.
     pub light_commands: u32,
     /// No further block is applied in a turn once so many commands were.
     pub commands_per_turn: u32,

@@ -78,7 +78,6 @@ impl Shard {
             // Raft counts or acknowledges it only from here on.
             if self.replica.wal.durable() > self.persisted {
                 self.persisted = self.replica.wal.durable();
-                self.replica.pace.durable(now);
                 self.replica.raft.on_persisted(now, palisade_raft::PersistNumber(self.persisted));
                 moved = true;
             }

@@ -34,6 +34,8 @@ mod health;
 mod members;
 #[path = "three_nodes/outages.rs"]
 mod outages;
+#[path = "three_nodes/pace.rs"]
+mod pace;
 #[path = "three_nodes/rights.rs"]
 mod rights;
 #[path = "three_nodes/roll.rs"]

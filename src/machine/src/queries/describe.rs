@@ -35,6 +35,15 @@ impl Machine {
         self.locks.find(key).is_some_and(|slot| self.locks.records[slot].queue.len > 0)
     }
 
+    /// Whether somebody waits for the key or the pool of an open claim.
+    pub fn blocks_others(&self, session: SessionId, ticket: Ticket) -> bool {
+        let claim = self.find_session(session).and_then(|slot| self.sessions.records[slot].open.find(ticket));
+        claim.is_some_and(|claim| {
+            let lock = &self.locks.records[self.claims.records[claim].lock];
+            self.pool_of(&lock.key).map_or(lock, |(pool, _)| &self.locks.records[pool]).queue.len > 0
+        })
+    }
+
     /// All about a key; `clock_ms` is the [stamp](Machine::stamp) of the moment of asking.
     pub fn describe(&self, key: &Key, clock_ms: u64) -> Description {
         let Some(slot) = self.locks.find(key.as_bytes()) else {

@@ -1,6 +1,7 @@
 //! The open block: which commands may join it, and when it is sealed and proposed.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use palisade_machine::{Command, CommandRef};
 use palisade_types::block::{BODY_BYTES_MAX, COMMANDS_MAX};
@@ -24,6 +25,9 @@ const GROWTH_LEAVES: (usize, u32) = (BODY_BYTES_MAX / 8, COMMANDS_MAX as u32 / 8
 
 /// What all others leave free of it for roll calls: after a change of leader, who wants to renew waits for nobody.
 const ROLL_LEAVES: (usize, u32) = (2 * Command::ROLL_BYTES_MAX, 8);
+
+/// The followers set the pace only while the leader's own disk is less than this behind. What that disk lacks stays in memory.
+const DISK_LAG_MAX: Duration = Duration::from_millis(500);
 
 impl Lead {
     /// Appends a command to the open block.
@@ -87,34 +91,41 @@ impl Lead {
         self.open.fits(Command::PLAIN_BYTES_MAX)
     }
 
-    /// The open block waits for a busy disk for one heartbeat at most. After that it is proposed anyway: Raft notices
-    /// a hung disk only by a block that does not become durable, and the followers can commit it without this node.
-    pub(crate) fn patience(&self, replica: &Replica) -> Time {
+    /// When the disks let the open block go: as soon as this node's disk, or a majority, has all earlier blocks.
+    ///
+    /// The block waits for one heartbeat at most, because Raft notices a hung disk only by a block that does not become
+    /// durable.
+    pub(crate) fn disks_ready_at(&self, replica: &Replica) -> Time {
+        let raft = &replica.raft;
+        if replica.wal.is_idle() || raft.commit() >= self.proposed && raft.disk_wait() < DISK_LAG_MAX {
+            return Time::ZERO;
+        }
         self.opened_at + replica.config.raft.heartbeat
     }
 
     /// See [`crate::Shard::commands_awaited`]. A block that is still open after a turn waits for the disk or for the pace.
     pub(crate) fn commands_awaited(&self, replica: &Replica) -> usize {
-        if self.block_has_only_waiters || !replica.raft.takes_proposals() {
+        if self.block_has_only_waiters || replica.pace.is_light() || !replica.raft.takes_proposals() {
             return 1;
         }
         replica.pace.enough(replica.seen, self.pending.len()).saturating_sub(self.open_origins.len()).max(1)
     }
 
-    /// Proposes the open block once the disk is free, or has not been for too long, and the pace lets it.
+    /// Proposes the open block once the disks and the pace let it.
     pub(crate) fn seal_open_block(&mut self, replica: &mut Replica, now: Time, out: &mut Actions) {
-        if self.open.is_empty() {
-            return;
+        if replica.raft.commit().max(replica.raft.durable()) >= self.proposed {
+            replica.pace.durable(now);
         }
-        if !replica.wal.is_idle() && now < self.patience(replica) {
+        if self.open.is_empty() || now < self.disks_ready_at(replica) {
             return;
         }
         // A block of its own would bring a waiter no nearer to its key, and keep the disk from the holder's release.
         if self.block_has_only_waiters && now < replica.pace.next() {
             return;
         }
-        if replica.raft.takes_proposals() && replica.pace.may_seal(now, self.open.count(), self.pending.len())
-        {
+        let is_due =
+            self.block_passes_lock || replica.pace.may_seal(now, self.open.count(), self.pending.len());
+        if is_due && replica.raft.takes_proposals() {
             self.propose_open_block(replica, now, out);
         }
     }
@@ -124,7 +135,7 @@ impl Lead {
         if self.open.is_empty() {
             return;
         }
-        self.block_has_only_waiters = true;
+        (self.block_has_only_waiters, self.block_passes_lock) = (true, false);
         let own = core::mem::take(&mut self.own);
         let builder = core::mem::take(&mut self.open);
         let weight = weight(builder.count(), builder.body_len());
@@ -133,6 +144,7 @@ impl Lead {
         match replica.raft.propose(builder, replica.clock.now_ms(now)) {
             Ok(block) => {
                 assert_eq!(block.term(), self.term, "proposed in the term this shard leads in");
+                self.proposed = block.last();
                 // Silent sessions are in no hurry, and no load for which others should wait.
                 replica.pace.sealed(now, block.count() - own.ends, self.pending.len());
                 self.stages.sealed(now, self.opened_at, block.last(), block.count(), &mut out.passed);

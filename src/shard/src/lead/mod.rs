@@ -43,7 +43,7 @@ use core::time::Duration;
 
 use palisade_machine::Garbage;
 use palisade_raft::Role;
-use palisade_types::{BlockBuilder, ConnId, NodeId, Refusal, Reply, Term, Time};
+use palisade_types::{BlockBuilder, ConnId, LogIndex, NodeId, Refusal, Reply, Term, Time};
 
 use self::attachments::Attachments;
 use self::confirmation::Rounds;
@@ -84,6 +84,10 @@ pub(crate) struct Lead {
     opened_at: Time,
     /// Every command of the open block is an acquire that will join a queue behind other waiters. True while it is empty.
     block_has_only_waiters: bool,
+    /// The load is light, and the open block releases a lock that somebody waits for.
+    block_passes_lock: bool,
+    /// The end of the last block that was sealed, or of the log when the leadership began.
+    proposed: LogIndex,
     /// What this leader has put into the open block by itself.
     own: Own,
     early: EarlyRequests,
@@ -135,6 +139,8 @@ impl Lead {
             open_origins: Vec::new(),
             opened_at: replica.seen,
             block_has_only_waiters: true,
+            block_passes_lock: false,
+            proposed: replica.raft.status().last,
             own: Own::default(),
             early: EarlyRequests::new(),
             deferred: Deferred::new(&replica.config),
@@ -259,8 +265,7 @@ impl Lead {
             next = next.min(replica.seen);
         }
         if !self.open.is_empty() && replica.raft.takes_proposals() {
-            let disk = if replica.wal.is_idle() { Time::ZERO } else { self.patience(replica) };
-            next = next.min(replica.pace.next().max(disk));
+            next = next.min(replica.pace.next().max(self.disks_ready_at(replica)));
         }
         next
     }

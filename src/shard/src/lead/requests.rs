@@ -135,6 +135,8 @@ impl Lead {
                 self.submit(replica, CommandRef::ReleaseOverheld { session, ticket }, origin, priority)
             }
             Request::Release { session, ticket } | Request::ReleaseOverheld { session, ticket } => {
+                self.block_passes_lock |=
+                    replica.pace.is_light() && replica.machine.blocks_others(session, ticket);
                 self.submit(replica, CommandRef::Release { session, ticket }, origin, priority)
             }
             Request::Cancel { session, ticket } => {

@@ -1,16 +1,17 @@
-//! When the next block is sealed. What costs a leader and its followers is the block, not the command
-//! in it: a block is a write and a sync on every node and half a dozen wakes. So under load blocks keep
-//! a distance, and the slower the disk the greater, since each block then costs more of what is left.
+//! When the next block is sealed (`docs/internals/writes.md`).
 //!
-//! But clients that send their next command only when the last is answered send nothing while a block waits. So the pace
-//! remembers how many commands a whole wait has brought, and ends the next ones when most of that many are there.
+//! A block costs every node a write, a sync and several wakeups, however few commands it has. So while several callers are
+//! active, the leader leaves a gap between blocks. A lone caller has nobody to share a block with, and never waits.
+//!
+//! Callers that send their next command only after a reply send nothing while a block waits. So the pace remembers how
+//! many commands a whole gap has brought, which is the *crowd*, and ends the next gaps when most of that many are there.
 
 use core::time::Duration;
 
 use palisade_types::Time;
 use palisade_types::time::nanos;
 
-/// The distance of blocks under load, in times of what one takes to become durable here …
+/// The distance of blocks under load, in times of how long one is under way …
 const PER_ROUND: u32 = 3;
 /// … but no more than so many times the configured gap.
 const GAP_MAX: u32 = 2;
@@ -18,6 +19,13 @@ const GAP_MAX: u32 = 2;
 const STRAGGLERS: usize = 8;
 /// After so many gaps a block waits its whole time again, to see whether the crowd has grown.
 const CROWD_GAPS: u32 = 64;
+/// A lone caller can have so many unanswered commands: a release that it does not await, and its next acquire.
+const LONE_COMMANDS: usize = 2;
+/// Several callers count as active for so many gaps after there were more unanswered commands.
+const SHARED_GAPS: u32 = 8;
+/// A small crowd is believed from this [`Pace::steadiness`] on. The number of independent arrivals varies from gap to
+/// gap, and one low count would otherwise cut many gaps short.
+const STEADY: u8 = 2;
 
 /// The pace of a leader's blocks.
 #[derive(Debug)]
@@ -30,16 +38,20 @@ pub(crate) struct Pace {
     crowd: usize,
     /// Until when that is believed.
     crowd_until: Time,
-    /// A sealed block is on its way to this node's disk.
+    /// Rises with each whole gap that brought the crowd again, and falls with each that did not.
+    steadiness: u8,
+    /// Until when several callers count as active.
+    shared_until: Time,
+    /// The last block is neither durable here nor committed.
     under_way: bool,
-    /// What a block takes to become durable here, smoothed.
+    /// How long a block is under way, smoothed.
     round: Duration,
 }
 
 /// What the pace is bounded by.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    /// While a gap would gather fewer commands than this, load is light and nothing waits.
+    /// While a gap would gather fewer commands than this, the load is light.
     pub(crate) light: u32,
     /// With so many commands a block is full.
     pub(crate) full: u32,
@@ -56,6 +68,8 @@ impl Pace {
             gathers: 0,
             crowd: 0,
             crowd_until: Time::ZERO,
+            steadiness: 0,
+            shared_until: Time::ZERO,
             under_way: false,
             round: Duration::ZERO,
         }
@@ -63,13 +77,20 @@ impl Pace {
 
     /// A new leadership: the first block does not wait.
     pub(crate) fn restart(&mut self) {
-        (self.gathers, self.crowd_until, self.under_way) = (0, Time::ZERO, false);
+        *self = Pace { round: self.round, ..Pace::new(self.bounds, self.sealed_at) };
     }
 
     /// A block with so many commands was sealed, while so many others were not answered yet.
     pub(crate) fn sealed(&mut self, now: Time, commands: u32, pending: usize) {
         let in_hand = commands as usize + pending;
+        if in_hand > LONE_COMMANDS {
+            self.shared_until = now + self.gap() * SHARED_GAPS;
+        }
         if now >= self.next() || commands >= self.bounds.full {
+            self.steadiness = match in_hand.abs_diff(self.crowd) <= in_hand / STRAGGLERS {
+                true => (self.steadiness + 1).min(2 * STEADY),
+                false => self.steadiness.saturating_sub(1),
+            };
             (self.crowd, self.crowd_until) = (in_hand, now + self.gap() * CROWD_GAPS);
         }
         self.crowd = self.crowd.max(in_hand);
@@ -81,7 +102,7 @@ impl Pace {
         (self.sealed_at, self.under_way) = (now, true);
     }
 
-    /// All that was handed to this node's disk is durable.
+    /// The last block is durable here, or committed.
     pub(crate) fn durable(&mut self, now: Time) {
         if core::mem::take(&mut self.under_way) {
             // An eighth of the news: one hiccup of the disk does not slow everybody down.
@@ -91,14 +112,20 @@ impl Pace {
 
     /// Whether a block with so many commands may be sealed, the disk being free.
     pub(crate) fn may_seal(&self, now: Time, commands: u32, pending: usize) -> bool {
-        let light = self.gathers < u64::from(self.bounds.light) * 1_000;
-        light || commands as usize >= self.enough(now, pending) || now >= self.next()
+        let is_alone = self.is_light() && now >= self.shared_until;
+        is_alone || commands as usize >= self.enough(now, pending) || now >= self.next()
+    }
+
+    /// Whether the nodes can afford a block for each command.
+    #[inline]
+    pub(crate) fn is_light(&self) -> bool {
+        self.gathers < u64::from(self.bounds.light) * 1_000
     }
 
     /// With how many commands a block waits no longer, while so many others are not answered yet.
     pub(crate) fn enough(&self, now: Time, pending: usize) -> usize {
         let full = self.bounds.full as usize;
-        if now >= self.crowd_until {
+        if now >= self.crowd_until || self.is_light() && self.steadiness < STEADY {
             return full;
         }
         (self.crowd - self.crowd / STRAGGLERS).saturating_sub(pending).min(full)
@@ -138,15 +165,30 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_that_would_gather_little_is_not_waited_for() {
-        let (pace, now) = under(62);
-        assert!(pace.may_seal(at(now + 1), 1, 0));
-        let (pace, now) = under(70);
-        assert!(!pace.may_seal(at(now + 1), 1, 0));
-        // The rate decides, not the size of one block: a hiccup that fills one changes nothing.
-        let (mut pace, now) = under(40);
-        pace.sealed(at(now + 3_000), 120, 0);
-        assert!(pace.may_seal(at(now + 3_001), 1, 0));
+    fn a_lone_caller_never_waits_even_if_it_does_not_await_its_releases() {
+        let (mut pace, mut now) = under(40);
+        now += 10_000;
+        for n in 0..10_000 {
+            now += [100, 300, 2_000, 50][n % 4];
+            assert!(pace.may_seal(at(now), 1, n % 2), "command {n}");
+            pace.sealed(at(now), 1, n % 2);
+        }
+    }
+
+    #[test]
+    fn independent_callers_share_blocks_at_an_ordinary_rate() {
+        for per_s in [1_500, 3_400, 10_000] {
+            let mut pace = Pace::new(Bounds { gap: Duration::from_micros(2_500), ..BOUNDS }, at(0));
+            let (mut rng, mut open, mut last, mut blocks) = (palisade_types::Rng::new(1), 0, 0, 0);
+            for us in (0..4_000_000).step_by(10) {
+                open += u32::from(rng.below(100_000) < per_s);
+                if open > 0 && us >= last + 300 && pace.may_seal(at(us), open, 0) {
+                    pace.sealed(at(us), core::mem::take(&mut open), 0);
+                    (last, blocks) = (us, blocks + 1);
+                }
+            }
+            assert!(blocks / 4 < 520, "{per_s}/s: {} blocks a second", blocks / 4);
+        }
     }
 
     #[test]
@@ -183,9 +225,19 @@ mod tests {
 
     #[test]
     fn clients_that_wait_for_answers_are_not_kept_waiting_whoever_else_comes_by() {
-        for (waiting, others_per_s) in
-            [(1, 0), (20, 0), (64, 0), (100, 0), (100, 50), (100, 4_000), (400, 10_000)]
-        {
+        for (waiting, others_per_s) in [
+            (1, 0),
+            (2, 0),
+            (3, 0),
+            (5, 0),
+            (8, 0),
+            (20, 0),
+            (64, 0),
+            (100, 0),
+            (100, 50),
+            (100, 4_000),
+            (400, 10_000),
+        ] {
             let blocks = blocks(waiting, others_per_s);
             assert!(blocks > 3_200, "{waiting} beside {others_per_s}/s: {blocks} of 3,333");
         }
@@ -214,7 +266,7 @@ mod tests {
         for i in 1..=16 {
             pace.sealed(at(now + i * 5_000), 10, 0);
         }
-        assert!(pace.may_seal(at(now + 80_001), 1, 0));
+        assert!(pace.is_light());
     }
 
     #[test]

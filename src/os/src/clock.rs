@@ -41,6 +41,11 @@ pub fn cpu_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
+/// The CPU time that this thread has had.
+pub fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
 fn show(clock: SystemClock) -> Time {
     let t = clock_gettime(match clock {
         SystemClock::Raw => ClockId::MonotonicRaw,

@@ -208,10 +208,10 @@ impl Group {
         shard.finish_turn(now, &mut self.actions);
     }
 
-    /// Applies what is committed.
-    pub(crate) fn apply_turn(&mut self, now: Time) {
+    /// Takes one of the steps of [`Shard::apply_turn`].
+    pub(crate) fn step(&mut self, now: Time, step: fn(&mut Shard, Time, &mut Actions)) {
         if let State::Running(shard) = &mut self.state {
-            shard.apply_turn(now, &mut self.actions);
+            step(shard, now, &mut self.actions);
         }
     }
 

@@ -38,6 +38,7 @@ mod sys;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod turns;
 mod views;
 mod warnings;
 

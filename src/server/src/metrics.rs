@@ -10,6 +10,8 @@ use palisade_shard::{Shard, Unfit};
 use palisade_types::overview::Overview;
 use palisade_types::{ShardId, Time};
 
+use crate::turns::{BOUNDS_US, CAUSES, TurnMetrics};
+
 /// The running shards of a node. The number of a shard is the label `core`.
 pub(crate) type Shards = [(ShardId, Arc<Metrics>)];
 
@@ -31,6 +33,7 @@ macro_rules! stored {
             $($(#[doc = $doc])+ pub(crate) $field: Metric,)+
             /// Where an operation spends its time.
             pub(crate) stages: [StageMetrics; STAGES.len()],
+            pub(crate) turn_times: TurnMetrics,
             /// In the order of [`Unfit::ALL`].
             pub(crate) unfit_hand_overs: [Metric; Unfit::ALL.len()],
         }
@@ -312,6 +315,15 @@ pub(crate) const DERIVED: &[Family<Shards>] = families! {
     summary "palisade_stage_microseconds" {core, stage, quantile} in other_units = |shards| stages(shards, 1.0);
     /// Time that operations spend in each stage on the leader. Quantiles cover the last ten seconds.
     summary "palisade_stage_seconds" {core, stage, quantile} in replication = |shards| stages(shards, 1e6);
+    /// Duration of the turns (iterations) of the event loop. Requests wait while a turn lasts.
+    histogram "palisade_turn_seconds" {core, le} in replication = turn_histogram;
+    /// Time that the event loop spent in each kind of work.
+    counter "palisade_turn_work_seconds_total" {core, work} in replication =
+        |shards| per_cause(shards, |it| &it.work_ns, 1e9);
+    /// Turns of the event loop that took more than 5 ms.
+    ///
+    /// See the [causes](../deploy/tuning.md#find-the-cause-of-a-stall).
+    counter "palisade_long_turns_total" {core, cause} in replication = |shards| per_cause(shards, |it| &it.long, 1.0);
     /// Leadership transfers that this node started because clients could not use it.
     ///
     /// See the [reasons](../operate/operations.md#a-leader-that-clients-cannot-use).
@@ -325,6 +337,33 @@ pub(crate) const DERIVED: &[Family<Shards>] = families! {
 
 fn per_shard<V: Display>(shards: &Shards, value: fn(&Metrics) -> V) -> Reading {
     each(shards.iter().map(|(shard, metrics)| ([shard], value(metrics))))
+}
+
+fn per_cause(shards: &Shards, values: fn(&TurnMetrics) -> &[Metric], divisor: f64) -> Reading {
+    each(shards.iter().flat_map(|(shard, metrics)| {
+        let values = CAUSES.into_iter().zip(values(&metrics.turn_times));
+        values
+            .map(move |(cause, value)| ([shard.to_string(), cause.to_owned()], value.get() as f64 / divisor))
+    }))
+}
+
+fn turn_histogram(shards: &Shards) -> Reading {
+    let mut series = Vec::new();
+    for (shard, metrics) in shards {
+        let (core, turns, mut count) = (&*shard.to_string(), &metrics.turn_times, 0);
+        let bounds = BOUNDS_US.iter().map(|us| (*us as f64 / 1e6).to_string()).chain(["+Inf".to_owned()]);
+        for (bound, bucket) in bounds.zip(&turns.buckets) {
+            count += bucket.get();
+            series.push(Series::new("_bucket", &[core, &bound], count));
+        }
+        series.push(Series::new(
+            "_sum",
+            &[core],
+            turns.work_ns.iter().map(Metric::get).sum::<u64>() as f64 / 1e9,
+        ));
+        series.push(Series::new("_count", &[core], count));
+    }
+    Some(series)
 }
 
 /// The stages of an operation, in order.

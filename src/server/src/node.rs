@@ -32,6 +32,7 @@ use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
 use crate::startup::Pending;
 use crate::tls::trials::Place;
+use crate::turns::{TurnTimer, Work};
 use crate::views::Cores;
 
 /// A loop that did not run for so long was held up.
@@ -88,6 +89,7 @@ pub(crate) struct Node {
     journal: Journal,
     stopping: Option<Stopping>,
     fitness: FitnessMonitor,
+    timer: TurnTimer,
 }
 
 impl Node {
@@ -113,6 +115,7 @@ impl Node {
             journal: Journal::default(),
             stopping: None,
             fitness: FitnessMonitor::default(),
+            timer: TurnTimer::default(),
         }
     }
 
@@ -165,12 +168,15 @@ impl Node {
         let events = self.context.inbox.take();
         let now = clock::now();
         self.context.metrics.turns.one();
+        self.timer.begin(now);
         self.group.begin_turn();
         events.into_iter().for_each(|event| self.take_event(event, now));
+        self.timer.did(Work::Inbox);
         self.sockets.close_lapsed(now);
         // Sockets before expiry: what has arrived must count before anything expires, and after every sleep, because
         // the sleep may have been a long pause of the whole process.
         self.serve_sockets(now)?;
+        self.timer.did(Work::Receive);
         // Nothing of this turn leaves a directory that must not be used.
         if self.cluster.rejection.is_some() {
             return Ok(now);
@@ -181,17 +187,22 @@ impl Node {
         self.fitness.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
         self.compare_settings(now);
         self.share_overview(now);
+        self.timer.did(Work::Upkeep);
         self.group.finish_turn(now);
         self.carry_out(now);
-        // Disks and peers have their work; now the answers.
-        self.group.apply_turn(now);
+        self.timer.did(Work::Propose);
+        // Disks and peers have their work. The answers come next, and background work last.
+        self.group.step(now, Shard::answer_committed);
         self.clients.follow_access(&self.sockets, &self.group);
         if self.clients.is_asked_for_health() {
             self.clients.tell_health(&self.health(), &self.sockets, &mut self.group);
         }
-        if self.group.has_actions() {
-            self.carry_out(now);
-        }
+        self.timer.did(Work::Apply);
+        self.finish(now, Work::Send);
+        self.group.step(now, Shard::feed_watches);
+        self.finish(now, Work::Watches);
+        self.group.step(now, Shard::work_in_background);
+        self.finish(now, Work::Snapshot);
         self.follow_members(now);
         self.cluster.share_tokens(now, &mut self.sockets, &self.group);
         self.follow_leader(now);
@@ -206,7 +217,17 @@ impl Node {
         self.clients.admit(now, &mut self.sockets, &mut self.group);
         self.clients.cores.watch(now);
         self.publish(now);
+        self.timer.did(Work::Upkeep);
+        self.timer.end(&self.context.metrics.turn_times);
         Ok(now)
+    }
+
+    /// Ends a part of the turn with the actions that it has left.
+    fn finish(&mut self, now: Time, work: Work) {
+        if self.group.has_actions() {
+            self.carry_out(now);
+        }
+        self.timer.did(work);
     }
 
     /// Does what the group asks for.

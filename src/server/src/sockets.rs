@@ -80,6 +80,8 @@ impl Chunk {
 /// The set.
 pub(crate) struct Sockets {
     epoll: Epoll,
+    /// The peers once more, so that they can be found without going through all clients that are ready.
+    peers: Epoll,
     acceptor: Acceptor,
     secure: Secure,
     limits: SocketLimits,
@@ -128,6 +130,7 @@ impl Sockets {
     ) -> io::Result<Sockets> {
         Ok(Sockets {
             epoll: Epoll::new()?,
+            peers: Epoll::new()?,
             acceptor: Acceptor::new(listener, limits.pending, limits.hello),
             secure: Secure::default(),
             events: vec![NO_EVENT; limits.per_turn],
@@ -457,6 +460,10 @@ impl Sockets {
         if let Role::PeerIn(_) = role {
             // Peers are few and talk all the time: notice a dead one soon.
             let _ = prepare(&conn.stream, PEER_TIMEOUT);
+        }
+        if role.is_peer() {
+            // If this fails, the peer is read in its turn among the clients.
+            let _ = self.peers.add(&conn.stream, READ, id.0);
         }
         if role.is_pending() || !before.is_pending() {
             return;

@@ -15,27 +15,42 @@ use crate::shard::Shard;
 use crate::watch::Turn;
 
 impl Shard {
-    /// Ends a turn: applies what is committed, within the bound of a turn, and answers, while disks and peers
-    /// work. Then tells watchers, as many as a turn may.
+    /// Ends a turn with the following three steps. A driver that calls them itself can carry out the actions after
+    /// each, so that replies do not wait for background work.
     pub fn apply_turn(&mut self, now: Time, out: &mut Actions) {
+        self.answer_committed(now, out);
+        self.feed_watches(now, out);
+        self.work_in_background(now, out);
+    }
+
+    /// Applies what is committed, within the bound of a turn, and answers.
+    pub fn answer_committed(&mut self, now: Time, out: &mut Actions) {
         self.apply_committed(now, out);
-        if out.stop.is_none() {
-            self.replica.take_slices(now, out);
-            if let Some(lead) = &mut self.lead {
-                lead.start_clocks(&self.replica);
-            }
-            self.garbage.drop_some();
+        if let Some(lead) = self.lead.as_mut().filter(|_| out.stop.is_none()) {
+            lead.start_clocks(&self.replica);
         }
         self.replica.follow_rates();
         self.collector.iter_mut().for_each(|collector| collector.end_turn(&self.replica, out));
         self.replica.note_lag(now, self.is_serving());
         self.replica.update_staleness(now, self.is_serving());
+    }
+
+    /// Tells as many watchers as a turn may.
+    pub fn feed_watches(&mut self, now: Time, out: &mut Actions) {
         if self.replica.is_left_behind() {
             self.watches.shed(&mut out.shed);
         } else if !self.replica.has_old_rights() {
             let (applied, in_touch) = (self.replica.applied, self.leader().is_some());
             let (machine, clients) = (&self.replica.machine, &mut self.replica.clients);
             self.watches.feed(Turn { now, applied, machine, clients, in_touch, pushes: &mut out.pushes });
+        }
+    }
+
+    /// Moves a snapshot on, and frees some memory.
+    pub fn work_in_background(&mut self, now: Time, out: &mut Actions) {
+        if out.stop.is_none() {
+            self.replica.take_slices(now, out);
+            self.garbage.drop_some();
         }
     }
 

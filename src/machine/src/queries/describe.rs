@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{DESCRIBE_WAITERS_MAX, TRANSITIONS_KEPT};
 use palisade_types::{
-    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, Standing,
+    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, Standing, Ticket,
     Transition, TransitionKind, WaiterInfo,
 };
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
-use palisade_shard::DrainId;
+use palisade_shard::{CoreId, DrainId};
 use palisade_types::{ConnId, NodeId, Time};
 
 use super::acceptor::LISTENER;
@@ -82,7 +82,19 @@ impl Sockets {
         }
         self.poll.ready.extend(self.resumable.drain(..).map(Ready::Resumed));
         self.poll.more = n == self.events.len();
+        if self.poll.more && self.core == CoreId::CONSENSUS {
+            self.poll_peers()?;
+        }
         Ok(!self.poll.ready.is_empty())
+    }
+
+    /// Epoll reports ready sockets in turn, so a follower's acknowledgment could wait behind thousands of clients.
+    fn poll_peers(&mut self) -> io::Result<()> {
+        let n = self.peers.wait(&mut self.events, Duration::ZERO)?;
+        for event in &self.events[..n] {
+            self.poll.ready.push_front(Ready::Conn { id: ConnId(event.u64), read: true, write: false });
+        }
+        Ok(())
     }
 
     /// Serves the ready sockets, with one send and one receive each, up to the next that has brought something.
@@ -148,5 +160,34 @@ impl Sockets {
                 self.poll.drain = Some(Drain::begin(id, now, &self.unread, self.len(), self.events.len()))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::sockets::SocketLimits;
+
+    #[test]
+    fn a_peer_is_read_in_the_next_turn_however_many_clients_were_ready_before_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let limits = SocketLimits { pending: 1, in_flight: 16, hello: Duration::from_secs(600), per_turn: 4 };
+        let mut sockets = Sockets::with(None, limits, Default::default()).unwrap();
+        let mut ready = |role| {
+            let mut far = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let (near, remote) = listener.accept().unwrap();
+            far.write_all(&[0]).unwrap();
+            near.peek(&mut [0]).unwrap();
+            (sockets.insert(near, remote, role, READ).unwrap(), far)
+        };
+        let _clients = [Role::Client; 20].map(&mut ready);
+        let (peer, _far) = ready(Role::Dialled(NodeId(2)));
+        sockets.introduce(peer, Role::PeerOut(NodeId(2)));
+        sockets.poll(Duration::ZERO).unwrap();
+        let first = sockets.next_arrival(Time::ZERO, &mut Vec::new());
+        assert!(matches!(first, Some(Arrival::Frames(id, _)) if id == peer));
     }
 }

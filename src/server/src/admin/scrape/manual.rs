@@ -63,7 +63,7 @@ fn every_metric_has_its_row_in_the_manual() {
 #[test]
 fn every_metric_has_a_type_of_prometheus_and_only_counters_end_in_total() {
     for Description { name, kind, .. } in declared() {
-        assert!(["counter", "gauge", "summary"].contains(&kind), "{name}");
+        assert!(["counter", "gauge", "histogram", "summary"].contains(&kind), "{name}");
         assert_eq!(name.ends_with("_total"), kind == "counter", "{name}");
     }
 }

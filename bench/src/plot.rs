@@ -26,6 +26,8 @@ pub(crate) struct Panel {
     pub(crate) scale: Scale,
     /// Each has a name and points.
     pub(crate) lines: Vec<(&'static str, Vec<(f64, f64)>)>,
+    /// Stretches of the horizontal axis that get a grey background.
+    pub(crate) shaded: Vec<(f64, f64)>,
 }
 
 impl Panel {
@@ -90,6 +92,9 @@ fn draw(panel: &Panel, across: &Axis) -> String {
     let up = Axis::new(panel.scale, panel.points().map(|point| point.1));
     let (x, y) = (|value| across.position(value, LEFT, RIGHT), |value| up.position(value, BOTTOM, TOP));
     let mut svg = format!("<text y='14' font-size='12' font-weight='bold'>{}</text>\n", panel.title);
+    for &(from, to) in &panel.shaded {
+        svg += &format!("<path d='M{0} {TOP}H{1}V{BOTTOM}H{0}' opacity='.15'/>\n", x(from), x(to));
+    }
     for &tick in &across.ticks {
         svg += &format!("<text x='{}' y='{BOTTOM}' dy='16' text-anchor='middle'>{tick}</text>\n", x(tick));
     }

@@ -1,5 +1,5 @@
-//! What must happen in a child between fork and exec, and an allocator that counts: the only unsafe code of the load
-//! generator.
+//! What must happen in a child between fork and exec, scheduling classes, and an allocator that counts: the only unsafe
+//! code of the load generator.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -51,6 +51,16 @@ pub(crate) fn run_when_idle(command: &mut Command) {
     };
     // SAFETY: as above, with one system call.
     unsafe { command.pre_exec(set_up) };
+}
+
+/// Lets this thread take the CPU from any ordinary thread. False without the right to do that.
+pub(crate) fn run_in_real_time() -> bool {
+    // SAFETY: the structure holds only integers, and the kernel reads it during the call.
+    unsafe {
+        let mut parameters: libc::sched_param = std::mem::zeroed();
+        parameters.sched_priority = 1;
+        libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const parameters) == 0
+    }
 }
 
 #[global_allocator]

@@ -62,7 +62,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let point =
                 |(rate, latency): &(u64, Histogram)| Some((*rate as f64, quantile_ms(latency, quantile)?));
             let lines = curves.iter().map(|(name, curve)| (*name, curve.iter().filter_map(point).collect()));
-            Panel { title, scale: Scale::Log, lines: lines.collect() }
+            Panel { title, scale: Scale::Log, lines: lines.collect(), shaded: Vec::new() }
         });
     plot::write(options.plot.as_deref(), "Offered cycles a second", Scale::Log, &panels)
 }

@@ -1,6 +1,7 @@
 //! `sustain`: fenced locks on new keys for minutes, which shows the stalls and the growth that short runs miss.
 //! A lost session, a refusal or a change of leader fails the run.
 
+mod marks;
 mod plan;
 mod timeline;
 
@@ -20,7 +21,9 @@ use crate::measure::delivery::WatchLoad;
 use crate::measure::floor::Floor;
 use crate::measure::{Measured, Monitor, metrics};
 use crate::process::{descriptors, resident_mb};
-use crate::report::{Report, host, report, within};
+use crate::report::{Report, Spread, host, report, within};
+use crate::turns::{Order, turns};
+use marks::Marker;
 use plan::{NO_BACKGROUND, Plan, Work};
 use timeline::{Timeline, quantiles};
 
@@ -32,6 +35,18 @@ const MB_PER_MIB: f64 = 1.048_576;
 const PROGRESS: &str =
     "{second:5} s  {acquires} cycles/s  p99 {p99_ms:ms}  max {max_ms:ms}  {largest_mib:.0} MiB";
 const LATENCY: &str = "p50 {p50_ms:ms}  p99 {p99_ms:ms}  p99.9 {p999_ms:ms}  max {max_ms:ms}";
+/// What `--against` shows of each build.
+const COMPARED: [&str; 9] = [
+    "operations_per_s",
+    "acquire.p50_ms",
+    "acquire.p99_ms",
+    "acquire.p999_ms",
+    "with_snapshot.p99_ms",
+    "without_snapshot.p99_ms",
+    "pause_ms.median",
+    "server_cpu_us_per_op",
+    "memory_mib.second_half",
+];
 const LAYOUT: &str = "\
 cycles          {acquire.acquires} in {seconds} s, {operations_per_s:.0} a second; {backlog} left waiting, {errors} deferred
 at the leader   {leader.sessions} sessions, {leader.locks} locks, {leader.watches} watches, {leader.keys} keys; \
@@ -42,6 +57,7 @@ CPU us/op       servers {server_cpu_us_per_op}  generator {client_cpu_us_per_op}
 threads, us/op  leader {thread_cpu_us_per_op.leader}
                 follower {thread_cpu_us_per_op.follower}
 cores           others {others_cores}  stolen {steal_cores}
+machine pauses  {pause_ms.median:ms} in the median second, {pause_ms.max:ms} at most
 host            {host}";
 
 #[derive(Args, Clone, Debug)]
@@ -61,6 +77,12 @@ pub(crate) struct Options {
     /// Writes a plot of latency and memory over time to this file, as SVG, even if the run fails midway.
     #[arg(long, value_name = "FILE")]
     plot: Option<PathBuf>,
+    /// Measures this older executable and the current one in alternating rounds, and prints the ratios.
+    #[arg(long, value_name = "PATH", conflicts_with = "plot")]
+    against: Option<PathBuf>,
+    /// The rounds of each build.
+    #[arg(long, default_value_t = 2, requires = "against", value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
     /// Prints one line of JSON, with the figures of every second, instead of text.
     #[arg(long)]
     json: bool,
@@ -70,6 +92,9 @@ pub(crate) struct Options {
 
 pub(super) fn run(options: &Options) -> Result<()> {
     descriptors()?;
+    if options.against.is_some() {
+        return compare(options);
+    }
     // A file that cannot be written must not cost a whole run.
     Timeline::new().plot(options.plot.as_deref())?;
     let none = (options.work == Work::Background).then(|| measure(options, NO_BACKGROUND)).transpose()?;
@@ -82,6 +107,8 @@ pub(super) fn run(options: &Options) -> Result<()> {
     }
     let latencies = [
         ("acquire", "acquire"),
+        ("  in snapshots", "with_snapshot"),
+        ("  otherwise", "without_snapshot"),
         ("no background", "none.acquire"),
         ("watch event", "watch"),
         ("floor, idle", "idle_floor"),
@@ -97,6 +124,27 @@ pub(super) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+fn compare(new: &Options) -> Result<()> {
+    let old =
+        Options { launch: Launch { palisade: new.against.clone(), ..new.launch.clone() }, ..new.clone() };
+    let mut rounds = [Vec::new(), Vec::new()];
+    for (round, side) in turns(2, new.rounds, Order::Rotated) {
+        eprintln!("round {round}, {} build", ["old", "new"][side]);
+        rounds[side].push(measure([&old, new][side], Plan::of(new.work))?);
+    }
+    if new.json {
+        println!("{}", report! { "old": rounds[0], "new": rounds[1], "host": host() });
+        return Ok(());
+    }
+    println!("{:<24} {:>12} {:>12} {:>12}", "medians", "old", "new", "new / old");
+    for name in COMPARED {
+        let [old, new] = rounds.each_ref().map(|side| Spread::over(side, name).map(|it| it.median));
+        let row = report! { "old": old, "new": new, "ratio": new.zip(old).map(|(new, old)| new / old) };
+        println!("{name:<24} {}", row.text("{old:12.2} {new:12.2} {ratio:12.3}"));
+    }
+    Ok(())
+}
+
 fn measure(options: &Options, mut plan: Plan) -> Result<Report> {
     (plan.seconds, plan.rate) = (options.duration.unwrap_or(plan.seconds), options.rate.or(plan.rate));
     let length = Duration::from_secs(plan.seconds.into());
@@ -109,6 +157,7 @@ fn measure(options: &Options, mut plan: Plan) -> Result<Report> {
     let mut driver = Driver::start(plan.scenario(options.key_bytes.into()), &cluster.endpoints())?;
     driver.watch_locks(plan.watches)?;
     let floor = Floor::start(cluster.dir(), plan.delay)?;
+    let marker = Marker::start((0..plan.nodes).map(|node| cluster.node_dir(node)).collect());
 
     let (start, sampler) = (Instant::now() + WARMUP, Sampler::new(&cluster.pids()));
     let observers = (plan.observers > 0).then(|| observe(&cluster, plan.observers, length));
@@ -118,7 +167,7 @@ fn measure(options: &Options, mut plan: Plan) -> Result<Report> {
     driver.set_pace(Pace::of(plan.rate, Pace::TICK_US));
     driver.run_for(WARMUP)?;
     let (mut timeline, retries) = (Timeline::new(), driver.totals().retries);
-    let end = follow(&plan, &mut driver, &floor, &cluster.pids(), &mut timeline);
+    let end = follow(&plan, &mut driver, &floor, &marker, &cluster.pids(), &mut timeline);
     let after = sampler.sample()?;
     timeline.plot(options.plot.as_deref())?;
     end?;
@@ -146,17 +195,19 @@ fn follow(
     plan: &Plan,
     driver: &mut Driver,
     floor: &Floor,
+    marker: &Marker,
     pids: &[u32],
     timeline: &mut Timeline,
 ) -> Result<()> {
     let start = driver.clock.now();
     driver.next_window();
     floor.take()?;
+    marker.take();
     for second in 1..=u64::from(plan.seconds) {
         driver.run_until(start + second * SECOND, |_| false)?;
         let memory: Option<Vec<f64>> = pids.iter().map(|pid| Some(resident_mb(*pid)? / MB_PER_MIB)).collect();
         let memory = memory.ok_or_else(|| BenchError::Clients("a node has ended".to_owned()))?;
-        let figures = timeline.add(&driver.next_window().latency(), &floor.take()?, memory);
+        let figures = timeline.add(&driver.next_window().latency(), &floor.take()?, marker.take(), memory);
         if second % 10 == 0 {
             eprintln!("{}", figures.text(PROGRESS));
         }

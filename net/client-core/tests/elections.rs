@@ -192,6 +192,29 @@ fn a_node_that_never_tells_of_a_leader_is_left_after_an_election_s_time() {
 }
 
 #[test]
+fn calls_that_are_shorter_than_the_wait_for_a_leader_do_not_restart_it() {
+    for (patience, pause) in [(10, 1), (100, 300), (450, 10), (450, 60_000)] {
+        let mut w = World::announcing();
+        let mut call = w.core.call(w.now, read(ReadFrom::Leader));
+        let first = w.greet(None);
+        let latest = w.now + ms(1_100);
+        loop {
+            w.run();
+            w.advance(patience);
+            if w.dialed.is_some() {
+                break;
+            }
+            assert!(w.now < latest, "calls of {patience} ms, {pause} ms apart, stay at the node");
+            w.core.drop_call(call);
+            w.advance(pause);
+            assert!(w.link.is_some(), "a client without work has no reason to leave");
+            call = w.core.call(w.now, read(ReadFrom::Leader));
+        }
+        assert_ne!(w.await_dial(), first);
+    }
+}
+
+#[test]
 fn a_node_that_tells_nobody_is_left_at_once_for_the_next() {
     let mut w = World::new();
     w.open(TTL);

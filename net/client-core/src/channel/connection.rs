@@ -39,7 +39,13 @@ pub(crate) struct Need {
     pub(crate) is_hurried: bool,
 }
 
-/// How pressing that is. It is asked only when the main link changes.
+impl Need {
+    fn leaves_follower(self) -> bool {
+        self.leader && !self.is_pinned
+    }
+}
+
+/// How pressing a [`Need`] is. It is asked only when the main link changes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
     /// What is left of its shortest lease.
@@ -163,7 +169,8 @@ impl<T> Connection<T> {
     /// When something is due. Without a main link that depends on whether the owner needs one.
     pub(super) fn deadline(&self, need: Need) -> Time {
         let dial_at = if need.link { self.search.dial_at } else { Time::FAR };
-        let main = |link: &Link<T>| link.deadline(&self.config).min(self.search.leave_at);
+        let leave_at = if need.leaves_follower() { self.search.leave_at } else { Time::FAR };
+        let main = |link: &Link<T>| link.deadline(&self.config).min(leave_at);
         self.link.as_ref().map_or(dial_at, main).min(self.sides.due).min(self.relay_due(need))
     }
 

@@ -61,7 +61,8 @@ pub(super) struct Search {
     pub(super) dial_at: Time,
     /// The same if somebody waits for an answer.
     haste_at: Time,
-    /// When to stop waiting for news at a node that does not lead. `FAR` elsewhere.
+    /// When to stop waiting for news at a node that does not lead. `FAR` elsewhere. It outlasts the call that began the
+    /// wait, because otherwise calls that are shorter than the wait would never get away from that node.
     pub(super) leave_at: Time,
     streak: Streak,
     /// Whom the last node to greet or push took for the leader.
@@ -116,14 +117,16 @@ pub(crate) enum Step {
 
 impl<T> Connection<T> {
     pub(crate) fn due_step(&mut self, now: Time, need: Need) -> Option<Step> {
-        let follower = self.peer().filter(|peer| !peer.leads() && need.leader && !need.is_pinned);
+        let follower = self.peer().filter(|peer| !peer.leads());
         if follower.is_none() {
             self.search.leave_at = Time::FAR;
         }
         let is_time = self.search.leave_at == Time::FAR || now >= self.search.leave_at;
         let is_missing = need.link && self.link.is_none() && now >= self.search.dial_at;
         let switch = self.better_node(need).map(Step::Switch);
-        switch.or(follower.filter(|_| is_time).map(Step::Seek)).or(is_missing.then_some(Step::Dial))
+        switch
+            .or(follower.filter(|_| is_time && need.leaves_follower()).map(Step::Seek))
+            .or(is_missing.then_some(Step::Dial))
     }
 
     pub(crate) fn step(

@@ -165,6 +165,7 @@ impl Clients {
                 refused.iter().for_each(|(_, refusal)| rights::note_refusal(conn, refusal, sockets));
             }
             Reply::SessionClosed { .. } if !group.has_sessions(conn) => self.queue.keeps_nothing(conn),
+            Reply::Leader { leader: None, .. } => self.queue.answered_no_leader(conn),
             Reply::Refused(refusal) => rights::note_refusal(conn, refusal, sockets),
             _ => {}
         }

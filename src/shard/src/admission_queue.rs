@@ -390,7 +390,7 @@ impl AdmissionQueue {
         let was_unheard = core::mem::replace(&mut self.is_unheard, before.1.is_some() && leader.is_none());
         if before == (term, leader) {
             if was_unheard {
-                // It is back: those who have entered meanwhile do not know it.
+                // It is back: those who have entered or asked meanwhile do not know it.
                 self.telling = Some(ConnId(0));
             }
             return;
@@ -406,6 +406,18 @@ impl AdmissionQueue {
             self.ended = self.change;
         }
         self.telling = Some(ConnId(0));
+    }
+
+    /// A client has asked who leads, and the answer named nobody. It now waits for news, even of the leader it knew.
+    pub fn answered_no_leader(&mut self, conn: ConnId) {
+        // Any other leader, and any leadership of this node, is a change that all clients are told of.
+        if self.leader.1.is_some_and(|leader| leader != self.node)
+            && let Some(admitted) = self.admitted.get_mut(&conn)
+        {
+            admitted.told = admitted.told.min(self.change - 1);
+            // The leader may be back before `note_leader` has seen it missing.
+            self.is_unheard = true;
+        }
     }
 
     /// Whether some clients do not know yet who leads.

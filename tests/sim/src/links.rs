@@ -453,6 +453,9 @@ impl World {
                 | Reply::Attached { .. }
                 | Reply::AttachedMany { .. }
                 | Reply::RenewedWithTokens { .. } => self.nodes[node].listener.keeps(conn),
+                Reply::Leader { leader: None, .. } => {
+                    self.nodes[node].listener.queue.answered_no_leader(conn)
+                }
                 Reply::SessionClosed { .. } => self.session_is_over(node, conn),
                 _ => {}
             }

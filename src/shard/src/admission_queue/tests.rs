@@ -178,6 +178,28 @@ fn who_was_greeted_while_the_leader_was_not_heard_is_told_when_it_is_back() {
 }
 
 #[test]
+fn a_client_that_was_answered_with_no_leader_is_told_when_the_leader_is_back() {
+    let (gone, back) = (None, Some(OTHER));
+    // What the queue has noted before the answer is sent, and after it.
+    for (before, after) in [
+        (vec![gone], vec![back]),
+        (vec![], vec![gone, back]),
+        (vec![], vec![back]),
+        (vec![gone, back], vec![back]),
+    ] {
+        let mut r = with_standbys(2, 2);
+        r.note_leader(Term(1), back);
+        r.tell();
+        before.into_iter().for_each(|leader| r.note_leader(Term(1), leader));
+        r.answered_no_leader(ConnId(2));
+        after.into_iter().for_each(|leader| r.note_leader(Term(1), leader));
+        assert_eq!(told(&mut r), (back, vec![ConnId(2)]));
+        r.note_leader(Term(1), back);
+        assert!(!r.is_telling());
+    }
+}
+
+#[test]
 fn whoever_leads_anew_says_so_since_all_attachments_are_void() {
     let mut r = with(10, &[keep(1_000)]);
     r.note_leader(Term(1), Some(OWN));

@@ -169,6 +169,13 @@ impl Ledger {
         }
     }
 
+    /// The hard state in memory is durable ahead of its persist. Returns when that was handed out, if it was.
+    pub(crate) fn on_hard_durable(&mut self) -> Option<Time> {
+        let flight = self.flights.iter().find(|flight| flight.hard == self.hard_accepted)?;
+        self.hard_durable = flight.hard;
+        Some(flight.submitted_at)
+    }
+
     /// Asserts `accepted >= submitted >= durable`.
     pub(crate) fn check(&self, last: LogIndex) {
         assert!(

@@ -85,6 +85,7 @@
 extern crate alloc;
 
 mod announce;
+mod catch_up;
 mod change;
 mod check;
 mod condition;

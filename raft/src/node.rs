@@ -99,6 +99,8 @@ pub struct Raft {
     pub(crate) snapshot: Option<SnapshotId>,
     /// The log was cut as far as could be up to here.
     pub(crate) compacted: LogIndex,
+    /// See [`Raft::set_catch_up_bytes`].
+    pub(crate) catch_up_bytes: u64,
     /// A snapshot on its way here.
     pub(crate) receiving: Option<Receiving>,
     /// Adopted, and not yet handed to the disk, or to the driver.
@@ -168,6 +170,7 @@ impl Raft {
             follower_reads: FollowerReads::default(),
             snapshot: restored.snapshot,
             compacted: restored.base.index,
+            catch_up_bytes: 0,
             receiving: None,
             install_persist: None,
             install_state: None,
@@ -314,6 +317,23 @@ impl Raft {
                 self.advance_commit();
             }
         }
+    }
+
+    /// This term and vote are durable, although earlier persists may still wait for disk space. Returns whether that
+    /// is news.
+    ///
+    /// Term and vote may overtake the log, because a node claims and counts only the blocks that
+    /// [`Raft::on_persisted`] has reported. After a crash, the others are like messages that never arrived.
+    pub fn on_vote_stored(&mut self, now: Time, stored: HardState) -> bool {
+        if !self.is_writing_vote() || (stored.term, stored.vote) != (self.term, self.vote) {
+            return false;
+        }
+        self.advance(now);
+        let Some(submitted_at) = self.ledger.on_hard_durable() else { return false };
+        self.await_outcome(self.now.since(submitted_at));
+        self.outbox.release(&self.ledger);
+        self.count_own_vote();
+        true
     }
 
     /// Whether [`Raft::take_ready`] has anything to give.

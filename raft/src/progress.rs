@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 
 use palisade_types::{LogIndex, SnapshotId, Time};
 
+use crate::catch_up::CatchUp;
 use crate::condition::Condition;
 use crate::repair::PeerRepair;
 
@@ -81,6 +82,7 @@ pub(crate) struct Progress {
     inflight_bytes: usize,
     /// In the state [`ProgressState::Snapshot`], once there is a snapshot to send.
     pub(crate) sending: Option<Sending>,
+    pub(crate) catch_up: Option<CatchUp>,
     /// What it said of itself last.
     pub(crate) condition: Condition,
     /// Set while the follower is in repair: its answers count for no commit and no round.
@@ -102,6 +104,7 @@ impl Progress {
             inflight: VecDeque::new(),
             inflight_bytes: 0,
             sending: None,
+            catch_up: None,
             condition: Condition::default(),
             repair: None,
             begun_anew: 0,

@@ -49,7 +49,7 @@ pub struct Ready {
 pub struct ChunkWanted {
     /// The follower.
     pub to: NodeId,
-    /// The snapshot: the newest durable one, when this was asked.
+    /// The snapshot: the newest durable one when the transfer began.
     pub id: SnapshotId,
     /// The number of the chunk, from 0.
     pub chunk: u32,

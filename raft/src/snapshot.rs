@@ -26,16 +26,22 @@ impl Raft {
     fn take_for_newest(&mut self, id: SnapshotId) {
         if self.snapshot.is_none_or(|newest| newest.last < id.last) {
             self.snapshot = Some(id);
+            self.review_catch_ups(id);
             self.compact();
         }
     }
 
-    /// The newest snapshot turned out to be unreadable. Nobody is sent it any more; the log stays
-    /// cut where it is. A new one is to be taken.
+    /// A snapshot turned out to be unreadable. Nobody is sent it any more; the log stays
+    /// cut where it is. If it is the newest, a new one is to be taken.
     pub fn on_snapshot_lost(&mut self, id: SnapshotId) {
+        if let State::Leader(lead) = &mut self.state {
+            for peer in lead.peers.values_mut().filter(|peer| peer.sending.is_some()) {
+                peer.catch_up.take_if(|catch_up| catch_up.id == id);
+            }
+        }
         if self.snapshot == Some(id) {
             self.snapshot = None;
-            self.chunks_wanted.clear();
+            self.chunks_wanted.retain(|wanted| wanted.id != id);
         }
     }
 
@@ -79,7 +85,11 @@ impl Raft {
     }
 
     fn cut_log(&mut self, keep_bytes: u64) {
-        if !self.log.compact(self.compacted, keep_bytes) {
+        let upto = self.led().filter_map(|(_, peer)| peer.needs_after()).fold(self.compacted, Ord::min);
+        // What is kept for a follower counts toward `keep_bytes`.
+        let kept = self.log.after(upto).take_while(|block| block.last() <= self.compacted);
+        let keep_bytes = keep_bytes.saturating_sub(kept.map(|block| block.bytes().len() as u64).sum());
+        if !self.log.compact(upto, keep_bytes) {
             return;
         }
         let start = self.log.start().index;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use palisade_types::{NodeId, SnapshotId, Time};
 
+use crate::catch_up::CatchUp;
 use crate::message::{Message, Snapshot, SnapshotReply};
 use crate::node::{Raft, State};
 use crate::progress::{ProgressState, Sending};
@@ -16,14 +17,6 @@ use crate::ready::ChunkWanted;
 const RETRY_BEATS: u32 = 4;
 
 impl Raft {
-    /// Whether a snapshot is on its way to anybody who answers. Whoever holds back the next snapshot meanwhile
-    /// lets the transfer, and what comes behind it, come to an end.
-    pub fn is_sending_snapshot(&self) -> bool {
-        let State::Leader(lead) = &self.state else { return false };
-        let answers = |contact: Time| self.now < contact + self.config.election_max;
-        lead.peers.values().any(|p| p.sending.is_some() && answers(p.contact))
-    }
-
     /// Asks the driver for the chunks that may be sent now.
     pub(crate) fn pump_snapshot(&mut self, peer: NodeId) {
         let retry_at = self.now + self.config.heartbeat * RETRY_BEATS;
@@ -34,7 +27,13 @@ impl Raft {
         }
         // Who does not answer heartbeats is not sent anything large.
         let answers = self.now < progress.contact + self.config.election_max;
-        let Some(id) = self.snapshot.filter(|_| answers) else {
+        let patience = self.config.election_max + self.config.disk_stall;
+        let begun = progress
+            .catch_up
+            .filter(|it| progress.sending.is_some() && self.now < it.confirmed_at + patience);
+        let newest = self.snapshot.map(|id| CatchUp { id, confirmed_at: self.now });
+        progress.catch_up = begun.or(newest).filter(|_| answers);
+        let Some(CatchUp { id, .. }) = progress.catch_up else {
             progress.sending = None;
             return;
         };
@@ -84,6 +83,9 @@ impl Raft {
             && sending.on_have(m.have)
         {
             sending.retry_at = retry_at;
+        }
+        if let Some(catch_up) = progress.catch_up.as_mut().filter(|it| it.id == m.id && m.have > 0) {
+            catch_up.confirmed_at = now;
         }
         self.confirm_rounds();
         self.pump(from);

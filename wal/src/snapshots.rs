@@ -124,6 +124,10 @@ pub(crate) struct Snapshots {
     mutants: Mutants,
     /// Whole and durable, by rising index.
     kept: Vec<SnapshotHeader>,
+    /// The snapshots that peers are being sent.
+    in_transfer: Vec<SnapshotId>,
+    /// Outdated snapshots that stay until their transfers end. The log does not reach back to them.
+    outdated: Vec<SnapshotHeader>,
     /// The log was replaced: what is older than the oldest kept is of no use.
     replaced: bool,
     /// Rotten ones, to be removed with the next that is whole.
@@ -154,6 +158,8 @@ impl Snapshots {
             owner,
             mutants,
             kept,
+            in_transfer: Vec::new(),
+            outdated: Vec::new(),
             replaced: false,
             stale,
             writing: None,
@@ -497,17 +503,29 @@ impl Snapshots {
             .kept
             .len()
             .saturating_sub(if self.mutants.has(Mutant::DeleteBeforeRenameDurable) { 1 } else { KEPT });
-        for old in self.kept.drain(..surplus) {
-            let old = OldSnapshot { file: snapshot_file(shard, old.id.last), chunks: old.id.chunks };
-            self.removals.push_back(Removal::Outdated(old));
-        }
+        self.outdated.extend(self.kept.drain(..surplus));
+        self.remove_outdated();
         let stale = core::mem::take(&mut self.stale);
         self.removals.extend(stale.into_iter().filter(|s| *s != file).map(Removal::Snapshot));
     }
 
+    pub(crate) fn set_in_transfer(&mut self, ids: impl Iterator<Item = SnapshotId>) {
+        self.in_transfer.clear();
+        self.in_transfer.extend(ids);
+        self.remove_outdated();
+    }
+
+    fn remove_outdated(&mut self) {
+        for old in self.outdated.extract_if(.., |old| !self.in_transfer.contains(&old.id)) {
+            let old =
+                OldSnapshot { file: snapshot_file(self.owner.shard, old.id.last), chunks: old.id.chunks };
+            self.removals.push_back(Removal::Outdated(old));
+        }
+    }
+
     /// Queues the read of a chunk for a peer.
     pub(crate) fn read_chunk(&mut self, tag: u64, id: SnapshotId, chunk: u32) {
-        let header = self.kept.iter().find(|h| h.id == id && chunk < id.chunks);
+        let header = self.kept.iter().chain(&self.outdated).find(|h| h.id == id && chunk < id.chunks);
         match header {
             Some(header) => self.reads.ask(tag, *header, chunk),
             None => {

@@ -4,6 +4,8 @@
 //! one after the other), then one batch with its mark, then one sync. What arrives meanwhile is the
 //! next flight. Beside it one background operation may run (`writer/background.rs`); and, apart from
 //! these, one step of a snapshot and one read of a chunk (`snapshots.rs`).
+//!
+//! Only a hard state can overtake, and only a flight that waits for disk space: its own file needs none.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -252,7 +254,7 @@ impl Wal {
     /// The next operation to begin, if there is one. Ask until there is none.
     pub fn poll_op(&mut self, now: Time) -> Option<DiskOp> {
         self.start_flight(now);
-        if let Some(op) = self.flight_op(now) {
+        if let Some(op) = self.flight_op(now).or_else(|| self.overtaking_op()) {
             return Some(op);
         }
         self.background_op(now).or_else(|| self.snapshot_op())
@@ -297,6 +299,11 @@ impl Wal {
         self.durable
     }
 
+    /// The durable term and vote while the log is out of space, when they can be ahead of [`Wal::durable`].
+    pub fn vote_ahead(&self) -> Option<HardState> {
+        self.no_space.then(|| self.hard.value().state)
+    }
+
     /// Nothing is under way and nothing waits: what is appended now is written at once.
     pub fn is_idle(&self) -> bool {
         self.flight.is_none() && self.queue.is_empty()
@@ -311,7 +318,8 @@ impl Wal {
     /// When [`Wal::poll_op`] may have something to do although nothing was reported or appended.
     pub fn next_deadline(&self) -> Time {
         let seal = self.seal_at.filter(|_| self.is_idle());
-        let retry = self.retry_at.filter(|_| self.background.is_none());
+        let is_overtaken = !self.is_open() && self.flight.as_ref().is_some_and(|f| f.issued.is_some());
+        let retry = self.retry_at.filter(|_| self.background.is_none() && !is_overtaken);
         seal.unwrap_or(Time::FAR).min(retry.unwrap_or(Time::FAR))
     }
 
@@ -438,6 +446,29 @@ impl Wal {
         if let Some(flight) = &mut self.flight {
             flight.issued = Some(op.id());
         }
+        Some(op)
+    }
+
+    /// Puts the newest queued term and vote ahead of a flight that waits for space. Without them the node would have
+    /// to stay silent.
+    fn overtaking_op(&mut self) -> Option<DiskOp> {
+        // Recovery refuses a directory that has a term but no segment.
+        if !self.no_space || !self.is_open() && self.begins.len() == 1 {
+            return None;
+        }
+        let flight = self.flight.as_mut().filter(|flight| flight.issued.is_none())?;
+        // All are taken, so that no older one is written later.
+        let newest =
+            self.queue.iter_mut().fold(None, |newest, queued| queued.hard_state.take().or(newest))?;
+        // The new commit index may be true only of the log that is not written yet.
+        let old = *self.hard.value();
+        let state = HardState { commit: old.state.commit, ..newest };
+        flight.staged = Some(self.hard.stage(HardRecord { state, ..old }));
+        flight.steps.retain(|step| matches!(step, Step::Open | Step::Batch));
+        flight.steps.push_front(Step::HardSecond);
+        flight.steps.push_front(Step::HardFirst);
+        let op = self.hard_op(0);
+        self.flight.as_mut()?.issued = Some(op.id());
         Some(op)
     }
 
@@ -578,7 +609,7 @@ impl Wal {
     }
 
     fn is_open(&self) -> bool {
-        self.flight.as_ref().is_none_or(|f| f.steps.front() != Some(&Step::Open))
+        self.flight.as_ref().is_none_or(|f| !f.steps.contains(&Step::Open))
     }
 }
 

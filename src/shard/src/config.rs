@@ -69,8 +69,9 @@ pub struct ShardConfig {
     /// that is more; and by an eighth of `log_bytes_max` in any case. Both should be equal on all nodes, so that they take
     /// theirs at the same places and one can go on with what another has sent. Default 64 MiB.
     pub snapshot_bytes: u64,
-    /// While a snapshot is on its way to another node none is taken, lest the transfer begin anew, until the log has so many
-    /// bytes, or four times what lies between two snapshots; and half of `log_bytes_max` at most. Default 512 MiB.
+    /// A leader keeps so many bytes of blocks in memory for a follower that catches up from a snapshot, or four times what
+    /// lies between two snapshots. A backup delays the next snapshot until the log on disk has that size, or half of
+    /// `log_bytes_max`. Default 512 MiB.
     pub snapshot_hold_bytes: u64,
     /// Chunks of snapshots that are made, or taken in, in one turn. A large chunk counts as several, and a snapshot that
     /// falls behind the log gets more. Default 2.

@@ -96,6 +96,9 @@ impl Shard {
                 self.replica.raft.on_persisted(now, palisade_raft::PersistNumber(self.persisted));
                 moved = true;
             }
+            if let Some(stored) = self.replica.wal.vote_ahead() {
+                moved |= self.replica.raft.on_vote_stored(now, stored);
+            }
             if self.replica.wal.take_repair_cleared() {
                 self.replica.raft.on_repair_recorded(now);
                 self.replica.repair = None;

@@ -108,7 +108,7 @@ impl RaftCluster {
             let m = &mut self.members[node];
             let Some(raft) = &m.raft else { continue };
             let newest = raft.status().snapshot;
-            let sends = raft.is_sending_snapshot();
+            let sends = raft.snapshots_in_transfer().next().is_some();
             if m.taking || !chosen || m.state.index <= newest || (sends && !beside) {
                 continue;
             }

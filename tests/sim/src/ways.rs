@@ -77,11 +77,11 @@ impl World {
         let answers = |n: usize| {
             let node = &self.nodes[n];
             let Some(shard) = &node.shard else { return false };
-            // Its first answer in a term waits for its disk, behind any batch that lacks space.
+            // Its first answer in a term waits for its disk.
             let has_answered = status.peers.iter().any(|peer| peer.node == node.id && peer.match_index.0 > 0);
             let follows = shard.raft().term() <= status.term
                 && shard.repair().is_none()
-                && (has_answered || node.drag.is_quick(self.now) && !self.is_disk_full(n));
+                && (has_answered || node.drag.is_quick(self.now));
             !node.paused && (n == leader || follows && is_quick(leader, n) && is_quick(n, leader))
         };
         self.is_quorum(|n| answers(n) && is_able(n))

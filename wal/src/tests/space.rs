@@ -80,3 +80,33 @@ fn a_failed_write_ends_the_log_and_is_not_acknowledged() {
         assert!(run.recovered().blocks.len() <= 1);
     }
 }
+
+#[test]
+fn term_and_vote_overtake_a_log_that_waits_for_space() {
+    for restarts in [false, true] {
+        let mut run = Run::fresh();
+        run.disk.set_quota(Some(0));
+        for _ in 0..6 {
+            run.append(1, 10);
+            run.settle();
+        }
+        if restarts {
+            run = Run::start(run.disk, 2);
+        }
+        let durable = run.wal.durable();
+        for term in [3, 5] {
+            run.append(term - 1, 10);
+            run.append(term, 10);
+            run.settle();
+            assert_eq!(run.wal.vote_ahead(), Some(super::hard(term, 1)));
+            let stored = run.recovered();
+            assert_eq!((stored.hard_state.term.0, stored.blocks.len()), (term, 4));
+            assert_eq!(run.wal.durable(), durable, "no block is reported");
+        }
+        run.disk.set_quota(None);
+        run.pass(1000);
+        assert_eq!(run.wal.durable(), run.persist);
+        let stored = run.recovered();
+        assert_eq!((stored.hard_state.term.0, stored.blocks), (5, run.log));
+    }
+}

@@ -161,6 +161,11 @@ impl Wal {
         self.snapshots.removals.extend(aside.into_iter().map(Removal::Snapshot));
     }
 
+    /// Until the next call, these snapshots stay readable even if newer ones replace them.
+    pub fn keep_for_transfer(&mut self, ids: impl Iterator<Item = SnapshotId>) {
+        self.snapshots.set_in_transfer(ids);
+    }
+
     /// Wants a chunk of a snapshot for a peer. It comes by [`Wal::take_chunk`] under the same tag.
     pub fn read_chunk(&mut self, tag: u64, id: SnapshotId, chunk: u32) {
         self.snapshots.read_chunk(tag, id, chunk);

@@ -170,3 +170,25 @@ fn snapshots_are_taken_at_the_same_places_also_by_who_starts_between_two_of_them
         [0, 1, 2].map(|at| newest(&c, at))
     );
 }
+
+#[test]
+fn a_node_whose_log_has_no_space_left_votes_and_answers_in_a_new_term() {
+    for restarts in [false, true] {
+        let mut c = Cluster::new(small_segments);
+        let session = c.open();
+        let (old, full) = (c.leader().expect("a leader"), c.follower());
+        let third = 3 - old - full;
+        c.nodes[full].disk.set_quota(Some(0));
+        work(&mut c, session, 1..80);
+        if restarts {
+            restart(&mut c, full, small_segments);
+        }
+        let durable = c.nodes[full].shard.raft().durable();
+        assert!(durable < c.nodes[old].shard.applied());
+        c.isolate(old);
+        c.pass_until(|c| c.nodes[third].shard.raft().full_voter() == Some(NodeId(full as u32 + 1)));
+        assert!(c.nodes[third].shard.raft().acknowledged().all(|(_, index)| index <= durable));
+        c.nodes[full].disk.set_quota(None);
+        c.pass_until(|c| c.leader() == Some(third));
+    }
+}

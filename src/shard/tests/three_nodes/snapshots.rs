@@ -130,3 +130,39 @@ fn a_request_for_a_chunk_beyond_the_end_does_not_discard_the_snapshot() {
     assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
     assert_eq!(c.nodes[leader].shard.raft().snapshot(), Some(id));
 }
+
+#[test]
+fn a_slow_transfer_outlasts_newer_snapshots_as_long_as_the_blocks_fit_in_memory() {
+    for (locks, fits) in [(60, true), (400, false)] {
+        let mut c = Cluster::new(|config| {
+            super::room::low_limit(config);
+            (config.snapshot_bytes, config.snapshot_hold_bytes) = (12 << 10, 0);
+            config.raft.log_keep_bytes = 0;
+            config.raft.disk_stall = Duration::from_secs(60);
+        });
+        let session = c.open_for(60_000);
+        let (leader, follower) = (c.leader().expect("a leader"), c.follower());
+        c.isolate(follower);
+        work(&mut c, session, 1..80);
+        c.cut.clear();
+        c.nodes[follower].hung = Some(Vec::new());
+        c.pass_until(|c| c.nodes[follower].shard.raft().receiving().is_some());
+        let first = c.nodes[follower].shard.raft().receiving();
+        // Every lock is granted, although more is logged than the log's limit.
+        work(&mut c, session, 80..80 + locks);
+        assert_eq!(c.nodes[follower].shard.raft().receiving() == first, fits);
+        assert!(c.nodes[leader].shard.raft().log_bytes() < 52 << 10);
+        for op in c.nodes[follower].hung.take().expect("it hangs") {
+            let id = op.id();
+            c.nodes[follower].disk.begin(op);
+            let result = c.nodes[follower].disk.complete(id);
+            c.turn(follower, Some(Input::Disk { id, result }));
+        }
+        c.pass_until(|c| c.nodes[follower].shard.applied() == c.nodes[leader].shard.applied());
+        assert_eq!(c.nodes[follower].shard.counters().snapshots_installed, 1);
+        work(&mut c, session, 500..510);
+        let Node { shard, disk, .. } = &c.nodes[leader];
+        assert!(shard.raft().log_bytes() < 2 << 10, "the blocks are freed");
+        assert_eq!(disk.files().iter().filter(|file| file.contains("/snap-")).count(), 2);
+    }
+}

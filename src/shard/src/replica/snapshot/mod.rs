@@ -35,7 +35,7 @@ use crate::replica::snapshot::shortage::Shortage;
 const SLICE_BYTES: usize = 24 << 10;
 /// A turn may give a late snapshot so many more bytes for each byte of the log that the turn has applied.
 const LATE_PER_APPLIED: usize = 8;
-/// A snapshot may be put off for the sake of others until the log has so many times what lies between two marks.
+/// The log that is kept for a follower or a backup may have so many times what lies between two marks.
 const MARKS_HELD: u64 = 4;
 /// The pause between attempts to replace an unreadable snapshot.
 const REPLACE_EVERY: Duration = Duration::from_secs(5);
@@ -128,13 +128,16 @@ impl Replica {
         }
     }
 
-    /// One at a time, and none that a transfer or a backup under way would have to begin anew for.
+    /// How much of the log is kept for a follower or a backup that began with an earlier snapshot.
+    fn hold_bytes(&self) -> u64 {
+        self.config.snapshot_hold_bytes.max(MARKS_HELD.saturating_mul(self.mark_every()))
+    }
+
+    /// One at a time, and none that a backup under way would have to begin anew for.
     fn may_take_snapshot(&self, now: Time) -> bool {
-        let is_in_use = self.raft.is_sending_snapshot() || self.snapshots.lent.is_in_use(now);
-        let hold = self.config.snapshot_hold_bytes.max(MARKS_HELD.saturating_mul(self.mark_every()));
-        let is_held = is_in_use
+        let is_held = self.snapshots.lent.is_in_use(now)
             && !self.is_newest_unreadable()
-            && self.wal.log_bytes() < hold.min(self.config.log_bytes_max / 2);
+            && self.wal.log_bytes() < self.hold_bytes().min(self.config.log_bytes_max / 2);
         let is_busy = self.machine.is_frozen() || self.wal.is_writing_snapshot();
         !is_held && !is_busy && self.snapshots.receiving.is_none() && self.snapshots.ready.is_none()
     }
@@ -236,13 +239,15 @@ impl Replica {
             }
         }
         self.drop_outrun();
+        let has_room = !self.wal.is_out_of_space() && !self.snapshots.shortage.has_begun();
+        self.wal.keep_for_transfer(self.raft.snapshots_in_transfer().filter(|_| has_room));
         moved
     }
 
     /// A chunk could not be read. Of a snapshot that was replaced meanwhile that is no loss.
     pub(crate) fn chunk_unreadable(&mut self, id: SnapshotId, fault: DiskFault, out: &mut Actions) {
+        self.raft.on_snapshot_lost(id);
         if self.wal.snapshot() == Some(id) && !self.is_newest_unreadable() {
-            self.raft.on_snapshot_lost(id);
             self.snapshots.unreadable = Some(id);
             out.notes.push(Note::SnapshotUnreadable { last: id.last, fault });
         }
@@ -260,6 +265,7 @@ impl Replica {
             _ => {
                 self.counters.snapshots_taken += 1;
                 out.notes.push(Note::SnapshotTaken(id));
+                self.raft.set_catch_up_bytes(self.hold_bytes());
                 self.raft.on_snapshot_durable(now, id);
                 // One that a leader has sent, and the log outran, says nothing of the state here.
                 if self.snapshots.own.take() == Some(id) {

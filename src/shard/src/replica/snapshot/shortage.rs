@@ -29,6 +29,12 @@ pub(crate) struct Shortage {
     uses_reserve: bool,
 }
 
+impl Shortage {
+    pub(super) fn has_begun(&self) -> bool {
+        self.retry_at.is_some()
+    }
+}
+
 impl Replica {
     /// Whether this node's snapshots keep failing for lack of space.
     pub(crate) fn lacks_room_for_snapshot(&self) -> bool {

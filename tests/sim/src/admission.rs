@@ -211,9 +211,7 @@ impl World {
             }
             Admission::TurnAway { conn, retry_after_ms } => {
                 self.admission_counts.turned_away += 1;
-                if shard.is_serving() && self.nodes[node].listener.queue.is_full() {
-                    self.calm.probes.rejected.insert(self.links.get(conn).client, self.now);
-                }
+                self.examine_rejection(node, shard, conn);
                 self.turn_away(conn, retry_after_ms);
             }
             Admission::Dismiss { conn, retry_after_ms } => {

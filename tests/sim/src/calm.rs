@@ -4,11 +4,11 @@
 //! then be met by its deadline (`deadline.rs`). Only after a miss are the disks examined for an [`Obstacle`].
 
 mod deadline;
+mod limits;
 mod obstacle;
 mod probes;
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use palisade_types::{LogIndex, SessionId, Time};
 
@@ -55,8 +55,6 @@ struct Round {
 #[derive(Default)]
 pub(crate) struct Calm {
     round: Option<Round>,
-    /// The snapshots that a healed node was receiving while the leader's log was too long to hold the next one back.
-    outrun: BTreeSet<(usize, LogIndex)>,
     pub(crate) probes: Probes,
     pub(crate) obstacle: Option<Obstacle>,
 }
@@ -162,7 +160,6 @@ impl World {
     }
 
     fn begin_round(&mut self) -> Checked {
-        self.calm.outrun.clear();
         self.calm.round = Some(Round {
             began: self.now,
             committed: self.raft.committed(),
@@ -208,7 +205,6 @@ impl World {
             return self.begin_round();
         }
         self.run_probes()?;
-        self.note_outrun_transfers(&round.behind);
         self.extend_budget(&mut round.budget);
         let mut goals = self.unmet_goals(&mut round);
         // A node outside may go on leading with a majority of its own. It must serve the clients, but it cannot feed
@@ -239,10 +235,8 @@ impl World {
                 self.heal_all()?;
                 return self.begin_round();
             }
-            match goal {
-                Goal::Lock { client } => self.calm.probes.settle(client),
-                Goal::CatchUp { node } => round.behind.retain(|other| *other != node),
-                Goal::Leader | Goal::End { .. } => {}
+            if let Goal::Lock { client } = goal {
+                self.calm.probes.settle(client);
             }
         }
         if !is_over {

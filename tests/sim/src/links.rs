@@ -103,6 +103,12 @@ impl Links {
         !c.server_closed
     }
 
+    /// How many connections a node's process has greeted and not closed.
+    pub(crate) fn admitted_at(&self, node: usize, life: u64) -> usize {
+        let is_there = |c: &&Connection| c.node == node && c.node_life == Some(life);
+        self.all.iter().filter(is_there).filter(|c| c.greeted && !c.server_closed).count()
+    }
+
     /// Whether it cannot answer any more, although its client may not know that yet.
     pub(crate) fn is_broken(&self, conn: ConnId) -> bool {
         let c = self.get(conn);

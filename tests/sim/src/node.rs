@@ -202,7 +202,7 @@ impl Node {
         config.lease_reads = options.leases;
         let every = options.snapshots.every_bytes;
         config.snapshot_bytes = if every == 0 { u64::MAX } else { every };
-        config.snapshot_hold_bytes = options.snapshots.hold_bytes();
+        config.snapshot_hold_bytes = every.saturating_mul(4);
         config.snapshot_slices = 1 + options.snapshots.window % 3;
         config.compare_every = options.snapshots.compare_every;
         config.harm_at =
@@ -361,6 +361,7 @@ impl World {
         if !self.forgotten {
             self.look(node, applied, installed.collect(), out.stop.is_some())?;
         }
+        self.examine_refusals(node, &out);
         self.perform(node, out)?;
         self.follow_members(node);
         self.count_turn(node)

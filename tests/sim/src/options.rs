@@ -330,13 +330,6 @@ pub struct SnapshotOptions {
     pub compare_every: u64,
 }
 
-impl SnapshotOptions {
-    /// A transfer holds the next snapshot back until the log has this size.
-    pub(crate) fn hold_bytes(&self) -> u64 {
-        self.every_bytes.saturating_mul(4)
-    }
-}
-
 /// What the clients do.
 #[derive(Clone, Copy, Debug)]
 pub struct WorkloadOptions {

@@ -7,6 +7,11 @@ use palisade_types::{Name, Refusal};
 use super::Model;
 
 impl Model {
+    /// The bytes by which the state may still grow.
+    pub fn state_room(&self) -> u64 {
+        self.limits.state_bytes.saturating_sub(self.state_bytes() - self.remembered())
+    }
+
     /// See `Machine::state_bytes`.
     pub fn state_bytes(&self) -> u64 {
         let sessions = self.sessions.iter().map(|s| 256 + len(&s.owner) + len(&s.incarnation));

@@ -1,7 +1,7 @@
 //! The oracle of L2: do the disks prove that a missed goal could not be met? Each reason that it accepts is listed in
 //! `docs/start/guarantees.md`, and a node must report it.
 
-use palisade_types::{LimitKind, LogIndex, Term};
+use palisade_types::{LogIndex, Term};
 use palisade_wal::{RepairKind, recover_shard};
 
 use super::Goal;
@@ -9,12 +9,8 @@ use crate::check::{Violation, demand};
 use crate::node::{Node, SHARD};
 use crate::world::World;
 
-/// The log can always be cut to fewer segments than this. A server accepts no smaller limit, but the profile `rough`
-/// uses one to keep the log full.
-const SEGMENTS_KEPT: u64 = 4;
-
 /// Why a majority that runs cannot make progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     /// A node's last write is unreadable, and only a node outside can tell whether that write was committed.
     TailInDoubt,
@@ -26,8 +22,6 @@ pub enum Obstacle {
     StateFull,
     /// Other clients had all the connections that the leader allows.
     ConnectionsFull,
-    /// The other nodes commit more during a snapshot's transfer than the leader may keep, so the transfer starts again.
-    TransferOutrun,
 }
 
 impl Obstacle {
@@ -67,28 +61,8 @@ impl World {
         {
             return Ok(Some(obstacle));
         }
-        if let Goal::CatchUp { node } = goal {
-            let transfers = self.calm.outrun.iter().filter(|(receiver, _)| *receiver == node).count();
-            return Ok((transfers > 1).then_some(Obstacle::TransferOutrun));
-        }
         let Goal::Lock { client } = goal else { return Ok(None) };
-        let is_too_small = self.options.shard.log_bytes_max < SEGMENTS_KEPT * self.options.disk.segment_bytes;
-        Ok(match self.calm.probes.last_limit(client, self.now) {
-            Some(LimitKind::Log) if is_too_small => Some(Obstacle::LogFull),
-            // S8 has compared the refusal with a replay of the committed log.
-            Some(LimitKind::StateBytes) => Some(Obstacle::StateFull),
-            _ => self.calm.probes.is_rejected(client, self.now).then_some(Obstacle::ConnectionsFull),
-        })
-    }
-
-    pub(super) fn note_outrun_transfers(&mut self, behind: &[usize]) {
-        let Some(leader) = self.leader().and_then(|node| self.nodes[node].shard.as_ref()) else { return };
-        let kept = self.options.snapshots.hold_bytes().min(self.options.shard.log_bytes_max / 2);
-        let Some(snapshot) = leader.snapshot().filter(|_| leader.wal().log_bytes() >= kept) else { return };
-        let receives = |node: &&usize| {
-            self.nodes[**node].shard.as_ref().is_some_and(|shard| shard.raft().receiving().is_some())
-        };
-        self.calm.outrun.extend(behind.iter().filter(receives).map(|node| (*node, snapshot.last)));
+        Ok(self.calm.probes.obstacle(client, self.now))
     }
 
     /// Whether a node is healed, or is outside the quorum without a fault that matters to the healed nodes.

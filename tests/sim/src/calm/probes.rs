@@ -8,6 +8,7 @@ use palisade_client_core::{
 };
 use palisade_types::{Class, Key, LimitKind, Refusal, SessionId, SessionToken, Ticket, Time};
 
+use super::Obstacle;
 use crate::check::Checked;
 use crate::world::World;
 
@@ -47,7 +48,9 @@ impl<A> Probe<A> {
 pub(crate) struct Probes {
     began: Time,
     /// When a leader last rejected each client at its connection limit.
-    pub(crate) rejected: BTreeMap<usize, Time>,
+    pub(super) rejected: BTreeMap<usize, Time>,
+    /// When the log and the state were last proved to be full.
+    pub(super) proved: BTreeMap<Obstacle, Time>,
     clients: Vec<Probe<(SessionHandle, ClaimId)>>,
     callers: Vec<Probe<(SessionId, Ticket)>>,
 }
@@ -57,6 +60,7 @@ impl Probes {
         Probes {
             began,
             rejected: BTreeMap::new(),
+            proved: BTreeMap::new(),
             clients: vec![Probe::NEW; clients],
             callers: vec![Probe::NEW; callers],
         }
@@ -78,16 +82,23 @@ impl Probes {
         served.enumerate().filter(|(_, is_served)| !is_served).map(|(client, _)| client)
     }
 
-    /// The limit that has refused the client's latest attempt. The pauses between attempts double, with jitter, so an
-    /// attempt in the first quarter of the wait cannot be the latest.
-    pub(super) fn last_limit(&self, client: usize, now: Time) -> Option<LimitKind> {
+    /// The limit that is proved to have kept this client from its lock.
+    pub(super) fn obstacle(&self, client: usize, now: Time) -> Option<Obstacle> {
+        // The pauses between attempts double, with jitter, so an attempt in the first quarter of the wait cannot be
+        // the latest.
+        let is_recent = |at: &Time| at.since(self.began) >= now.since(self.began) / 4;
         let mut limits = self.clients.iter().map(|it| it.limit).chain(self.callers.iter().map(|it| it.limit));
-        let (kind, at) = limits.nth(client)??;
-        (at.since(self.began) >= now.since(self.began) / 4).then_some(kind)
+        let told = match limits.nth(client)?.filter(|(_, at)| is_recent(at)) {
+            Some((LimitKind::Log, _)) => Some(Obstacle::LogFull),
+            Some((LimitKind::StateBytes, _)) => Some(Obstacle::StateFull),
+            _ => None,
+        };
+        told.filter(|told| self.proved.get(told).is_some_and(is_recent))
+            .or(self.is_rejected(client, now).then_some(Obstacle::ConnectionsFull))
     }
 
     /// Whether the client has been kept out for most of its wait.
-    pub(super) fn is_rejected(&self, client: usize, now: Time) -> bool {
+    fn is_rejected(&self, client: usize, now: Time) -> bool {
         self.rejected.get(&client).is_some_and(|at| at.since(self.began) >= now.since(*at))
     }
 

@@ -172,6 +172,11 @@ impl Witness {
         self.served.keys().any(|(_, answer)| *answer == LOG_FULL)
     }
 
+    /// The bytes by which the committed state may still grow.
+    pub(crate) fn state_room(&self) -> u64 {
+        self.model.state_room()
+    }
+
     /// How many answers were compared.
     pub fn answers(&self) -> u64 {
         self.answers

@@ -28,7 +28,7 @@ impl Client {
     /// Searches the locks under `prefix` for `text` in the key, or in the owner tag of a holder or waiter. The search
     /// ignores ASCII case.
     ///
-    /// One call returns at most 250 rows, and examines about 10,000 keys and owner tags per shard. Keep calling until
+    /// One call returns at most 250 rows, and examines about 2,000 keys and owner tags per shard. Keep calling until
     /// [`SearchStep::next`] is `None`.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! The node's clients: requests on their way to the group and answers on their way back, whichever core has the socket.
 
 mod admission;
+mod bulk;
 mod relays;
 mod rights;
 pub(crate) mod socket_cores;
@@ -14,6 +15,7 @@ use palisade_types::reply::{Difference, LinkStatus};
 use palisade_types::{Class, ConnId, Fence, Name, Reply, RequestId, Time};
 use palisade_wire::{Push, Query, Request, ServerHello};
 
+use self::bulk::BulkReplies;
 use self::relays::Followed;
 use self::socket_cores::SocketCores;
 use crate::group::Group;
@@ -26,6 +28,7 @@ pub(crate) struct Clients {
     pub(crate) cores: SocketCores,
     /// Decides who is let in, and who is told first of a new leader.
     queue: AdmissionQueue,
+    bulk: BulkReplies,
     /// What a client is greeted with, but for its version and the leader.
     hello: ServerHello,
     announcement: Announcement,
@@ -62,6 +65,7 @@ impl Clients {
         let mut clients = Clients {
             cores,
             queue,
+            bulk: BulkReplies::default(),
             hello,
             announcement,
             addresses,
@@ -125,7 +129,13 @@ impl Clients {
         }
         self.metrics.replies.add(actions.replies.len() as u64);
         for (conn, id, reply) in actions.replies.drain(..) {
-            self.answer(conn, id, reply, now, sockets, group);
+            match group.shard().filter(|_| BulkReplies::is_piece(&reply)) {
+                Some(shard) => self.bulk.push(now, shard.applied(), (conn, id, reply)),
+                None => self.answer(conn, id, reply, now, sockets, group),
+            }
+        }
+        while let Some((conn, id, reply)) = self.bulk.pop(now) {
+            self.order(conn, Order::Reply { conn, id, reply, is_signed: false }, now, sockets);
         }
         for (conn, push) in actions.pushes.drain(..) {
             self.push(conn, push, now, sockets, group);
@@ -143,6 +153,11 @@ impl Clients {
             self.cores.drain(drain);
         }
         self.flush(sockets);
+    }
+
+    /// When [`Clients::carry_out`] has something to send, even without actions.
+    pub(crate) fn next_deadline(&self) -> Time {
+        self.bulk.next_deadline()
     }
 
     #[inline]

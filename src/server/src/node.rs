@@ -271,7 +271,8 @@ impl Node {
     fn next_deadline(&self) -> Time {
         let stop = self.stopping.map_or(Time::FAR, Stopping::deadline);
         let cluster = self.cluster.next_deadline(&self.group).min(self.context.settings.due);
-        self.group.next_deadline().min(cluster).min(self.sockets.next_deadline()).min(stop)
+        let clients = self.clients.next_deadline().min(self.sockets.next_deadline());
+        self.group.next_deadline().min(cluster).min(clients).min(stop)
     }
 
     fn take_event(&mut self, event: Event, now: Time) {

@@ -1,5 +1,5 @@
 //! The search by a part of a key or of an owner tag. It has no index, because an acquire would have to maintain that.
-//! A step walks the keys in order until it has done [`FIND_SCAN_MAX`] units of work, and says where the next one begins.
+//! A step walks the keys in order until it has done [`STEP_WORK`] units of work, and says where the next one begins.
 
 use alloc::string::String;
 
@@ -11,6 +11,8 @@ use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::claims::State;
 
+/// All other requests wait while a step lasts.
+pub(crate) const STEP_WORK: usize = 2_000;
 /// Each name is one unit of work, and one more for every so many bytes.
 const BYTES_PER_UNIT: usize = 64;
 
@@ -66,7 +68,7 @@ impl Machine {
         if matcher.matches(Some(key)) {
             return found(None);
         }
-        // A step cannot end within a key, so each key may take as much work as a whole step.
+        // A step cannot end within a key, so each key has a limit of its own.
         let work_max = matcher.work + FIND_SCAN_MAX;
         let holders = self.holders_of(lock).map(|claim| &self.claims.records[claim]);
         let waiters = self.claims.iter(&self.locks.records[lock].queue).map(|(_, claim)| claim);
@@ -97,7 +99,7 @@ fn step<'k, T>(
             Examined::Crowded => matches.crowded.push(key.clone()),
             Examined::Missed => {}
         }
-        if matcher.work >= FIND_SCAN_MAX || matches.rows.len() >= search.rows.min(SEARCH_ROWS_MAX) as usize {
+        if matcher.work >= STEP_WORK || matches.rows.len() >= search.rows.min(SEARCH_ROWS_MAX) as usize {
             matches.next = records.next().map(|_| key.clone());
             break;
         }

@@ -85,7 +85,7 @@ fn a_step_ends_after_a_bounded_amount_of_work_and_the_next_one_continues_there()
     let (mut w, long) = (World::new(), "x".repeat(500));
     let session = open_as(&mut w, 1, &long);
     // Key and owner are 16 units together.
-    let (per_step, key) = (FIND_SCAN_MAX / 16, |n| format!("{n:04}{long}"));
+    let (per_step, key) = (crate::queries::search::STEP_WORK / 16, |n| format!("{n:04}{long}"));
     for n in 1..=per_step + 1 {
         w.take(session, n as u64, &key(n));
     }

@@ -520,7 +520,7 @@ fn check_tail(
     let bytes = live.iter().map(|s| s.junk).sum();
     match judge(evidence) {
         Diagnosis::Damaged => {
-            let what = format!("batch {seq} was acknowledged, but is unreadable ({evidence:?})");
+            let what = format!("batch {seq} was acknowledged, but is unreadable");
             Err(RecoverError::Damaged { file, offset, what })
         }
         Diagnosis::Suspect => {

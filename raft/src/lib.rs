@@ -69,6 +69,7 @@
 //! The driver performs [`Persist`]s strictly in order, each whole (hard state first, then
 //! installation, truncation and blocks), and reports them with [`Raft::on_persisted`]. It may send
 //! [`Ready::messages`] and apply [`Ready::committed`] at once: what may not leave yet is not there.
+//! Only while the log waits for disk space may a hard state overtake it ([`Raft::on_vote_stored`]).
 //!
 //! Messages may be lost, delayed, repeated and reordered. They must come from who they say
 //! they come from; links authenticate cluster, shard, node and incarnation.

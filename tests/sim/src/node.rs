@@ -288,7 +288,7 @@ impl World {
         if self.options.operators.is_none() {
             self.introduce(node);
         }
-        self.sessions.on_start(self.witness.log_was_full());
+        self.sessions.on_start();
         self.run_turn(node)
     }
 
@@ -467,7 +467,7 @@ impl World {
             match note {
                 Note::Stalled { ms } => self.sessions.on_stall(Duration::from_millis(*ms)),
                 // It knows of leaderships what the snapshot says of them.
-                Note::SnapshotInstalled(_) => self.sessions.on_start(self.witness.log_was_full()),
+                Note::SnapshotInstalled(_) => self.sessions.on_start(),
                 Note::DiskFull | Note::DiskHasRoom => self.note_space(node, note),
                 Note::Repaired { .. } => {
                     self.repairs += 1;

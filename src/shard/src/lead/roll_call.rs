@@ -3,7 +3,7 @@
 //!
 //! After a change of leader all sessions come within moments, so those of a turn go into the log together, and before everything
 //! else: such an entry passes as releases do, and is never refused. Once it is applied the renewals join a round of
-//! confirmation, as those behind them do from the beginning. Where the log has no room for lists, one small entry says that
+//! confirmation, as those behind them do from the beginning. Where a disk has no room for lists, one small entry says that
 //! everybody was heard, so that the dead live a little longer and renewals are not held up.
 //!
 //! While a session is unheard, the leader also logs again and again how long ago leaderships began. Only memory knows

@@ -119,11 +119,10 @@ impl Replica {
         self.wal.log_bytes() >= self.config.log_bytes_max
     }
 
-    /// Whether the log has room for lists that grow with the number of sessions. Else what is left of it is for those who free
-    /// something.
+    /// Whether the disks have room for lists that grow with the number of sessions. Else what is left is for those who free
+    /// something. The log's limit does not apply: without the lists, each new leader would extend the dead sessions.
     pub(crate) fn has_room_for_lists(&self) -> bool {
-        let is_short = self.space.is_full || self.space.short_at.is_some();
-        !is_short && !self.is_log_full()
+        !self.space.is_full && self.space.short_at.is_none()
     }
 
     /// Takes snapshots, mark or not, as long as the own log is in the way. True if one waits for a block to be

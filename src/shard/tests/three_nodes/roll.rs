@@ -293,7 +293,29 @@ fn a_dead_session_outlives_restarts_of_all_nodes_only_if_the_ages_are_not_logged
 }
 
 #[test]
-fn where_the_log_has_no_room_for_lists_one_entry_says_that_everybody_was_heard() {
+fn where_the_disks_have_no_room_for_lists_one_entry_says_that_everybody_was_heard() {
+    let mut c = risen(|config| config.wal.segment_bytes = 1 << 20);
+    let (session, other) = (c.open(), open_as(&mut c, 2, 0));
+    c.nodes.iter_mut().for_each(|node| node.disk.set_quota(Some(0)));
+    for ticket in (1..200).map(Ticket) {
+        c.pass_until(|c| c.leader().is_some());
+        if c.nodes.iter().all(|node| node.shard.is_disk_full()) {
+            break;
+        }
+        let leader = c.leader().expect("a leader");
+        c.ask(leader, Request::Attach { token: SessionToken(1), session });
+        c.ask(leader, Request::Release { session, ticket });
+    }
+    let old = c.leader().expect("a leader");
+    c.isolate(old);
+    c.pass_until(|c| c.leader().is_some_and(|leader| leader != old));
+    let leader = c.leader().expect("a leader");
+    assert_eq!(renew(&mut c, leader, session), Reply::Renewed { refused: vec![] });
+    assert!(c.nodes[leader].shard.machine().is_heard(other));
+}
+
+#[test]
+fn a_log_at_its_limit_does_not_make_a_new_leader_extend_silent_sessions() {
     let mut c = risen(room::low_limit);
     let session = c.open();
     let others: Vec<SessionId> = (2..40).map(|token| open_as(&mut c, token, 0)).collect();
@@ -301,5 +323,5 @@ fn where_the_log_has_no_room_for_lists_one_entry_says_that_everybody_was_heard()
     room::fill(&mut c, session);
     let leader = change_leader(&mut c);
     assert_eq!(renew(&mut c, leader, session), Reply::Renewed { refused: vec![] });
-    assert!(others.iter().all(|other| c.nodes[leader].shard.machine().is_heard(*other)));
+    assert!(others.iter().all(|other| !c.nodes[leader].shard.machine().is_heard(*other)));
 }

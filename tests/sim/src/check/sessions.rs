@@ -92,11 +92,8 @@ impl SessionsCheck {
     }
 
     /// A node starts: it knows of earlier leaderships only what was written of them.
-    pub fn on_start(&mut self, log_was_full: bool) {
-        let has_served = core::mem::take(&mut self.has_served);
-        if log_was_full {
-            self.live.values_mut().for_each(|live| live.unheard = Duration::ZERO);
-        } else if has_served {
+    pub fn on_start(&mut self) {
+        if core::mem::take(&mut self.has_served) {
             self.live.values_mut().for_each(|live| live.unheard = live.unheard.saturating_sub(AGES_WITHIN));
         }
     }
@@ -237,9 +234,10 @@ mod tests {
             |from: u64, upto: u64| (from..upto).find_map(|n| c.look(at(n), leader(n), second).err());
         assert_eq!(look(0, 11), None);
         assert_eq!(look(11, 13).map(|violation| violation.rule), Some("S13"));
-        c.on_start(false);
+        c.on_start();
         assert!(c.look(at(13), leader(13), second).is_err(), "a start forgets little");
-        c.on_start(true);
+        let mut c = SessionsCheck::new(second);
+        c.on_opened(at(13), s, 4_000);
         assert_eq!((13..23).find_map(|n| c.look(at(n), leader(n), second).err()), None);
         assert_eq!((23..90).find_map(|n| c.look(at(n), None, second).err()), None, "nobody led");
     }

@@ -31,8 +31,7 @@ use self::shown::{one_leads, shows};
 use self::subjects::{subject_of_command, subject_of_request};
 use super::notes::NotesCheck;
 use super::outcomes::{
-    Counts, LOG_FULL, kind_of_command, kind_of_reply, kind_of_request, kind_of_service,
-    kind_of_service_refusal,
+    Counts, kind_of_command, kind_of_reply, kind_of_request, kind_of_service, kind_of_service_refusal,
 };
 use super::pools::PoolsCheck;
 use super::reads::mark_of;
@@ -165,11 +164,6 @@ impl Witness {
     /// How often requests got each kind of answer that is not from the log.
     pub fn served(&self) -> &Counts {
         &self.served
-    }
-
-    /// Whether a request was refused because the log had reached its limit.
-    pub fn log_was_full(&self) -> bool {
-        self.served.keys().any(|(_, answer)| *answer == LOG_FULL)
     }
 
     /// The bytes by which the committed state may still grow.

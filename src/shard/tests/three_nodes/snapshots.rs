@@ -166,3 +166,18 @@ fn a_slow_transfer_outlasts_newer_snapshots_as_long_as_the_blocks_fit_in_memory(
         assert_eq!(disk.files().iter().filter(|file| file.contains("/snap-")).count(), 2);
     }
 }
+
+#[test]
+fn an_unreadable_snapshot_is_replaced_although_nothing_can_be_committed() {
+    let mut c = Cluster::new(small);
+    let session = c.open_for(60_000);
+    let (leader, follower) = (c.leader().expect("a leader"), c.follower());
+    c.isolate(follower);
+    work(&mut c, session, 1..40);
+    let disk = &mut c.nodes[leader].disk;
+    for file in disk.files().iter().filter(|file| file.contains("/snap-")) {
+        disk.cut(file, 100);
+    }
+    c.isolate(3 - leader - follower);
+    c.pass_until(|c| c.nodes[follower].shard.counters().snapshots_installed == 1);
+}

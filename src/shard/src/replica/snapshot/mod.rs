@@ -92,6 +92,12 @@ impl Replica {
         if now >= self.snapshots.replace_at && self.take_snapshot_soon() {
             self.snapshots.replace_at = now + REPLACE_EVERY;
         }
+        // The next commit may need the very follower that waits for this snapshot.
+        if self.awaits_block(now)
+            && let Some(edge) = self.snapshots.last_block.filter(|edge| edge.index == self.applied)
+        {
+            self.begin_snapshot(now, edge);
+        }
         // Attempts must not use up the reserve of a full disk.
         !self.wal.is_out_of_space() && self.awaits_block(now)
     }

@@ -87,6 +87,12 @@ impl Raft {
         self.changes.newest().map(|change| &change.members)
     }
 
+    /// The record before the newest, for as long as the newest could still be cut off.
+    pub fn fallback_members(&self) -> Option<&Members> {
+        let [.., before, newest] = &self.changes.records[..] else { return None };
+        (newest.at > self.known_committed()).then_some(&before.members)
+    }
+
     /// Rises whenever other members are in force.
     pub fn members_version(&self) -> u64 {
         self.changes.version

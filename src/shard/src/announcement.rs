@@ -1,7 +1,8 @@
 //! The members that a node announces to its clients, in hellos and in pushes.
 //!
 //! The list comes from the log, even before the shard has started. The configuration file is never updated, so it may
-//! name only nodes that have left.
+//! name only nodes that have left. A node stays in the list until its removal is committed, because the next leader
+//! may discard the removal.
 
 use alloc::vec::Vec;
 
@@ -22,8 +23,8 @@ pub struct Announcement {
     /// An initial member's configuration is the true list until the log has a record.
     is_initial_member: bool,
     log_end: LogPosition,
-    /// Raft's version of the members in `recorded`.
-    version: Option<u64>,
+    /// Raft's version of the members in `recorded`, and whether they could still be taken back.
+    version: Option<(u64, bool)>,
 }
 
 impl Announcement {
@@ -34,12 +35,17 @@ impl Announcement {
         recovered: &Recovered,
         state: Option<&Machine>,
     ) -> Announcement {
-        let logged = recovered.blocks.iter().rev().find_map(Block::members);
-        let record = logged.as_ref().or_else(|| state?.members());
+        let logged = recovered.blocks.iter().rev().filter_map(|block| Some((block.last(), block.members()?)));
+        let saved = state.and_then(|state| Some((state.members_at(), state.members()?.clone())));
+        let mut records = logged.chain(saved);
+        let (at, record) = records.next().unzip();
+        let fallback =
+            records.next().filter(|_| at > Some(recovered.hard_state.commit)).map(|(_, members)| members);
         let end = recovered.blocks.last().map_or(recovered.base, Block::edge);
         Announcement {
             configured,
-            recorded: listed(config, record).filter(|_| !config.mutants.has(Mutant::OlderMembersTaken)),
+            recorded: listed(config, record.as_ref(), fallback.as_ref())
+                .filter(|_| !config.mutants.has(Mutant::OlderMembersTaken)),
             is_initial_member: config.raft.voters.contains(&config.node),
             log_end: LogPosition { term: end.term, index: end.index },
             version: None,
@@ -51,11 +57,12 @@ impl Announcement {
         let raft = &shard.replica.raft;
         let (term, index) = raft.log_end();
         self.log_end = LogPosition { term, index };
-        if self.version.replace(raft.members_version()) == Some(raft.members_version()) {
+        let version = (raft.members_version(), raft.fallback_members().is_some());
+        if self.version.replace(version) == Some(version) {
             return false;
         }
-        let before = core::mem::replace(&mut self.recorded, listed(&shard.replica.config, raft.members()));
-        before != self.recorded
+        let listed = listed(&shard.replica.config, raft.members(), raft.fallback_members());
+        core::mem::replace(&mut self.recorded, listed) != self.recorded
     }
 
     pub fn members(&self) -> &[Member] {
@@ -73,6 +80,10 @@ impl Announcement {
 }
 
 /// A joining node passes through records that are older than its configuration.
-fn listed(config: &ShardConfig, record: Option<&Members>) -> Option<Vec<Member>> {
-    to_follow(record?, config.node)
+fn listed(config: &ShardConfig, record: Option<&Members>, fallback: Option<&Members>) -> Option<Vec<Member>> {
+    let record = record?;
+    to_follow(
+        fallback.filter(|before| before.nodes().len() > record.nodes().len()).unwrap_or(record),
+        config.node,
+    )
 }

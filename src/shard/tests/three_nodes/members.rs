@@ -431,3 +431,29 @@ fn no_addition_uses_up_the_node_ids() {
         assert_eq!(matches!(c.order(add(id)), Reply::OperatorDone { .. }), is_added, "{id}");
     }
 }
+
+#[test]
+fn a_node_is_announced_until_its_removal_is_committed_also_after_a_restart() {
+    let mut c = Cluster::founded();
+    let leader = c.leader().expect("a leader");
+    // The numbers of members that the leader would announce at a start, and that it announces now.
+    let announced = |c: &Cluster| {
+        let Node { identity, shard, disk, .. } = &c.nodes[leader];
+        let raft = palisade_raft::Config::new(identity.node, SHARD, identity.voters.clone());
+        let config =
+            ShardConfig::new(identity.node, raft, WalConfig::new(identity, SHARD, 1), identity.limits);
+        let recovered = recover_shard(disk, identity, SHARD).expect("a whole directory");
+        let mut announcement = palisade_shard::Announcement::at_start(&config, Vec::new(), &recovered, None);
+        let at_start = announcement.members().len();
+        announcement.follow(shard);
+        [at_start, announcement.members().len()]
+    };
+    c.order(add(4));
+    c.send(leader, operate(change(None, Some(4))));
+    while c.nodes[leader].shard.raft().others().count() == 3 {
+        c.pass_message();
+    }
+    assert_eq!(announced(&c), [4, 4]);
+    c.pass(Duration::from_millis(100));
+    assert_eq!(announced(&c), [3, 3]);
+}

@@ -18,6 +18,7 @@ mod report;
 mod root;
 mod sys;
 mod topology;
+mod trim;
 
 use std::path::Path;
 
@@ -29,6 +30,7 @@ pub use placement::{Placement, confine_all_threads, confine_current_thread, pin_
 pub use report::Report;
 pub use sys::{begin_heaps_whole, free_at_once, keep_freed_memory, try_io_uring};
 pub use topology::Topology;
+pub use trim::heap_trimmer;
 
 use root::Root;
 

@@ -2,7 +2,10 @@
 #![allow(unsafe_code)]
 
 use std::io;
+use std::mem::MaybeUninit;
+use std::ops::Range;
 use std::os::fd::{FromRawFd, OwnedFd};
+use std::time::Duration;
 
 /// Whether this process may use io_uring: sets up a small ring and closes it.
 ///
@@ -46,8 +49,9 @@ pub fn begin_heaps_whole(is_whole: bool) {
     keep_freed_memory();
 }
 
-/// Makes the allocator keep up to 64 MiB of freed memory. Otherwise glibc returns the top of the heap to the kernel
-/// whenever a few buffers are freed there, and a busy core waits again and again for the kernel to clear a huge page.
+/// Makes the allocator keep up to 64 MiB of freed memory for each thread. Otherwise glibc returns the top of the heap to
+/// the kernel whenever a few buffers are freed there, and a busy core waits again and again for the kernel to clear a
+/// huge page.
 pub fn keep_freed_memory() {
     // SAFETY: no pointers are passed.
     #[cfg(target_env = "gnu")]
@@ -56,6 +60,45 @@ pub fn keep_freed_memory() {
         libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
     }
+}
+
+/// The CPU time and the page faults of the calling thread.
+pub(crate) fn thread_usage() -> (Duration, usize) {
+    // SAFETY: all zeros are a valid `rusage`, and the kernel writes only that struct.
+    let usage = unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage);
+        usage
+    };
+    let time = |time: libc::timeval| Duration::new(time.tv_sec as u64, time.tv_usec as u32 * 1_000);
+    (time(usage.ru_utime) + time(usage.ru_stime), usage.ru_minflt as usize)
+}
+
+pub(crate) fn page_bytes() -> usize {
+    // SAFETY: no pointers are passed.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as usize }
+}
+
+/// The addresses of the pages that lie entirely within these addresses.
+fn whole_pages(Range { start, end }: Range<usize>) -> Range<usize> {
+    start.next_multiple_of(page_bytes())..end - end % page_bytes()
+}
+
+/// How many bytes of the whole pages at these addresses are in memory.
+pub(crate) fn resident_bytes(addresses: Range<usize>) -> usize {
+    let pages = whole_pages(addresses);
+    let mut flags = vec![0_u8; pages.len() / page_bytes()];
+    // SAFETY: the kernel does not touch the pages, and writes at most one flag for each.
+    unsafe { libc::mincore(std::ptr::without_provenance_mut(pages.start), pages.len(), flags.as_mut_ptr()) };
+    flags.iter().filter(|flag| **flag & 1 == 1).count() * page_bytes()
+}
+
+/// Gives the whole pages of this memory to the kernel, which supplies new ones when the memory is used again.
+pub(crate) fn discard_pages(memory: &mut [MaybeUninit<u8>]) {
+    let start = memory.as_mut_ptr();
+    let pages = whole_pages(start.addr()..start.addr() + memory.len());
+    // SAFETY: the pages lie within memory that is borrowed exclusively, and that may have any content.
+    unsafe { libc::madvise(start.with_addr(pages.start).cast(), pages.len(), libc::MADV_DONTNEED) };
 }
 
 /// Restricts a thread of this process to these CPUs, if the kernel allows it. Thread 0 is the calling thread.

@@ -37,7 +37,11 @@ pub struct Proxy {
     /// If it reloads its certificate itself.
     files: Option<Arc<Reloading<TlsSet>>>,
     setup: ThreadSetup,
+    /// One for each thread, or none.
+    upkeep: Vec<Upkeep>,
 }
+
+type Upkeep = Box<dyn FnMut() -> Duration + Send + Sync>;
 
 impl Proxy {
     /// Reads the certificate, raises the limit on open files, and listens. It needs no runtime.
@@ -63,7 +67,7 @@ impl Proxy {
         };
         let sockets = config.listen.iter().map(bind).collect::<Result<_, _>>()?;
         config.limits.connections = config.limits.connections.min(room_for_connections(&config));
-        Ok(Proxy { config, sockets, tls, files: None, setup: Arc::new(|_| ()) })
+        Ok(Proxy { config, sockets, tls, files: None, setup: Arc::new(|_| ()), upkeep: Vec::new() })
     }
 
     /// Runs `setup` first on each thread that the proxy starts. It gets the thread's number, from 1 on, or `None` on a
@@ -71,6 +75,13 @@ impl Proxy {
     #[must_use]
     pub fn on_thread_start(self, setup: impl Fn(Option<usize>) + Send + Sync + 'static) -> Proxy {
         Proxy { setup: Arc::new(setup), ..self }
+    }
+
+    /// Runs a clone of `upkeep` on each thread that serves, and again after the time that it returns.
+    #[must_use]
+    pub fn with_upkeep(self, upkeep: impl FnMut() -> Duration + Clone + Send + Sync + 'static) -> Proxy {
+        let upkeep = (0..self.config.threads.max(1)).map(|_| Box::new(upkeep.clone()) as Upkeep).collect();
+        Proxy { upkeep, ..self }
     }
 
     /// Where it listens, with the ports that were chosen for 0.
@@ -105,6 +116,14 @@ impl Proxy {
         }
         if needs_lookout {
             tasks.spawn(lookout::run(Arc::clone(&shared.pool)));
+        }
+        for (thread, mut upkeep) in self.upkeep.into_iter().enumerate() {
+            let _entered = threads.enter(thread);
+            tasks.spawn(async move {
+                loop {
+                    sleep(upkeep()).await;
+                }
+            });
         }
         tasks.spawn(sweep(Arc::clone(&shared)));
         shared.server.serve(ports, stop, END_WITHIN).await;

@@ -112,6 +112,7 @@ impl Serving {
         let serve = move || {
             affinity::pin(cpus[0]);
             let proxy = proxy.on_thread_start(move |number| affinity::pin(number.and_then(|at| cpus[at])));
+            let proxy = proxy.with_upkeep(palisade_tuning::heap_trimmer());
             let served = runtime.block_on(proxy.serve_boxed(Box::pin(async { drop(stopped.await) })));
             // A name that is being looked up must not hold up the node's end.
             runtime.shutdown_background();

@@ -113,7 +113,8 @@ pub(crate) async fn run(global: &Global, args: ProxyArgs) -> Result<u8, Failure>
     config.limits.tokens = args.tokens_max;
     config.threads = args.threads;
     let mut ends = Ends::but_hang_up()?;
-    let proxy = Proxy::bind(config).map_err(failure)?;
+    palisade_tuning::keep_freed_memory();
+    let proxy = Proxy::bind(config).map_err(failure)?.with_upkeep(palisade_tuning::heap_trimmer());
     let addresses: Vec<String> = proxy.addresses().iter().map(Address::to_string).collect();
     // Nobody may be there to read it, or may be late.
     tokio::spawn(output::print_aside(format!("ready: {}", addresses.join(" "))));

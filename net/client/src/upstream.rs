@@ -53,13 +53,11 @@ struct Inner {
 }
 
 /// Withdraws a call whose future is dropped.
-struct Withdrawal<'a>(&'a Inner, Option<CallId>);
+struct Withdrawal<'a>(&'a Inner, CallId);
 
 impl Drop for Withdrawal<'_> {
     fn drop(&mut self) {
-        if let Some(call) = self.1 {
-            let _ = self.0.orders.send(Order::Withdraw(call));
-        }
+        let _ = self.0.orders.send(Order::Withdraw(self.1));
     }
 }
 
@@ -101,7 +99,8 @@ impl Upstream {
     pub async fn shards(&self) -> Result<u32, Failure> {
         match self.0.known.shards() {
             Some(shards) => Ok(shards),
-            None => self.greet().await,
+            // Boxed, because this future is a part of every request.
+            None => Box::pin(self.greet()).await,
         }
     }
 
@@ -191,8 +190,8 @@ impl Upstream {
         Ok(result.map_err(|failure| self.explain(ShardId(0), failure))?.shards)
     }
 
-    /// Returns the action that ends this kind of work.
-    async fn ask(&self, shard: ShardId, work: Work) -> Result<Action, Failure> {
+    /// Begins this work, and returns the action that ends it. The future is small, because it does not hold the work.
+    fn ask(&self, shard: ShardId, work: Work) -> impl Future<Output = Result<Action, Failure>> {
         let (call, (reply, answer)) =
             (CallId(self.0.calls.fetch_add(2, Ordering::Relaxed)), oneshot::channel());
         // If the task is gone, so is the reply's sender.
@@ -202,10 +201,12 @@ impl Upstream {
             work,
             reply,
         ));
-        let mut withdrawal = Withdrawal(&self.0, Some(call));
-        let result = answer.await;
-        withdrawal.1 = None;
-        result.unwrap_or_else(|_| Err(Failure::Unavailable("the proxy is stopping".to_owned())))
+        let withdrawal = Withdrawal(&self.0, call);
+        async move {
+            let result = answer.await;
+            std::mem::forget(withdrawal);
+            result.unwrap_or_else(|_| Err(Failure::Unavailable("the proxy is stopping".to_owned())))
+        }
     }
 
     fn explain(&self, shard: ShardId, failure: core::Failure) -> Failure {

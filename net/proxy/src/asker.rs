@@ -1,6 +1,6 @@
 //! How one caller asks the cluster, over the connections that all callers of its identity share.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use palisade_client::upstream::{Answer, CallerId};
 use palisade_listener::Peer;
 use palisade_types::ShardId;
+use palisade_types::hash::hash128;
 use palisade_types::reply::Consistency;
 use palisade_wire::{Query, Request};
 
@@ -32,15 +33,17 @@ impl Deref for Asker {
 impl Asker {
     pub(crate) fn new(pooled: Arc<Entry>, peer: Peer) -> Asker {
         let caller = match peer {
-            Peer::Host(address) => BuildHasherDefault::<DefaultHasher>::default().hash_one(address),
+            // The prefix of a mapped address keeps it apart from the user IDs.
+            Peer::Host(IpAddr::V4(address)) => address.to_ipv6_mapped().to_bits() as u64,
+            Peer::Host(IpAddr::V6(address)) => hash128(&address.octets()) as u64,
             Peer::User(id) => id.into(),
         };
         Asker { pooled, caller: CallerId(caller) }
     }
 
     /// Asks the shard of the request's key or session.
-    pub(crate) async fn call(&self, request: Request) -> Result<Answer, Problem> {
-        self.claim(request, Duration::ZERO).await
+    pub(crate) fn call(&self, request: Request) -> impl Future<Output = Result<Answer, Problem>> {
+        self.claim(request, Duration::ZERO)
     }
 
     /// The same, and waits so long for the end of a claim that is queued.

@@ -1,9 +1,11 @@
 //! The body of a request: received within limits, and read as JSON with errors that name the field.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
+use futures_util::future::poll_immediate;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use palisade_types::SHARDS_MAX;
 use palisade_wire::RENEW_SESSIONS_MAX;
@@ -44,7 +46,7 @@ async fn read(body: Body, bytes_max: usize, mut take: impl FnMut(&[u8])) -> Resu
         return Err(too_large());
     }
     let mut body = Limited::new(body, bytes_max);
-    let reading = async {
+    let mut reading = pin!(async {
         while let Some(frame) = body.frame().await {
             match frame {
                 Ok(frame) => frame.data_ref().into_iter().for_each(|piece| take(piece)),
@@ -56,14 +58,18 @@ async fn read(body: Body, bytes_max: usize, mut take: impl FnMut(&[u8])) -> Resu
             }
         }
         Ok(())
-    };
+    });
+    // Most bodies arrive with their headers, and need no timer.
+    if let Some(result) = poll_immediate(&mut reading).await {
+        return result;
+    }
     let too_slow = |_| {
         Problem::new(
             Code::TooSlow,
             format!("the request body did not arrive within {BODY_WITHIN:?} of the headers"),
         )
     };
-    tokio::time::timeout(BODY_WITHIN, reading).await.map_err(too_slow)?
+    Box::pin(tokio::time::timeout(BODY_WITHIN, reading)).await.map_err(too_slow)?
 }
 
 /// Reads a JSON object. No body is an object without fields.

@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
 use palisade_client::upstream::{ClusterPin, Identity};
 use palisade_listener::{Peer, Serving};
-use palisade_types::SessionToken;
+use palisade_types::{ClusterIdentity, SessionToken};
 use palisade_wire::Request;
 use tokio::time::Instant;
 
@@ -33,11 +33,20 @@ pub(crate) struct Origin {
     links: PlainLinks,
     /// Kept while the connection is open, so that the nodes go on counting a plain client.
     plain: OnceLock<Arc<Entry>>,
+    /// The cluster of the first answer, and its ID as a header.
+    cluster: OnceLock<(ClusterIdentity, Option<HeaderValue>)>,
 }
 
 impl Origin {
     pub(crate) fn new(ingress: Ingress, links: PlainLinks) -> Origin {
-        Origin { ingress, links, plain: OnceLock::new() }
+        Origin { ingress, links, plain: OnceLock::new(), cluster: OnceLock::new() }
+    }
+
+    /// The value of `Palisade-Cluster` in an answer. It is formatted once, unless the cluster is replaced.
+    pub(crate) fn cluster_header(&self, cluster: ClusterIdentity) -> Option<HeaderValue> {
+        let format = || HeaderValue::try_from(cluster.to_string()).ok();
+        let (first, header) = self.cluster.get_or_init(|| (cluster, format()));
+        if *first == cluster { header.clone() } else { format() }
     }
 
     /// The entry of the caller, once a node has accepted its token, or that it has none.
@@ -83,7 +92,7 @@ impl Arrival {
         match pin? {
             Some(pin) => pin::admit(pin, &entry, &shared.pool.layout).await?,
             // This caller will take the cluster ID from the answer.
-            None if headers.contains_key(echo::REQUEST) => pin::identify(&entry).await?,
+            None if headers.contains_key(echo::REQUEST) => Box::pin(pin::identify(&entry)).await?,
             None => {}
         }
         Ok(Call { shared, entry, headers, serving: Arc::new(serving.admitted()), permit, is_batched: false })

@@ -65,8 +65,14 @@ pub(crate) fn as_text<S: Serializer>(what: &impl fmt::Display, to: S) -> Result<
     to.collect_str(what)
 }
 
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Name(#[serde(serialize_with = "as_text")] pub(crate) palisade_types::Name);
+#[derive(Clone, Debug)]
+pub(crate) struct Name(pub(crate) palisade_types::Name);
+
+impl Serialize for Name {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(self.0.as_str())
+    }
+}
 
 text_field!(Name, name, {
     "description": "A key, resource name, slot or tag. It must be 1 to 512 bytes of UTF-8, without control characters.",

@@ -15,8 +15,20 @@ pub(crate) fn session_id(text: &str) -> Option<SessionId> {
 }
 
 pub(crate) fn token(text: &str) -> Option<SessionToken> {
-    let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_hex.then(|| u128::from_str_radix(text, 16).ok().map(SessionToken))?
+    // A table, because a branch on whether a random digit is a letter cannot be predicted.
+    static VALUES: [u8; 256] = {
+        let (mut values, mut byte) = ([u8::MAX; 256], 0);
+        while byte < values.len() {
+            if let Some(value) = (byte as u8 as char).to_digit(16) {
+                values[byte] = value as u8;
+            }
+            byte += 1;
+        }
+        values
+    };
+    let mut values =
+        <&[u8; 32]>::try_from(text.as_bytes()).ok()?.iter().map(|byte| VALUES[usize::from(*byte)]);
+    values.try_fold(0, |token, value| (value < 16).then(|| token << 4 | u128::from(value))).map(SessionToken)
 }
 
 /// What each further part adds to the text of a [`Session`].

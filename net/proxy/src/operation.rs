@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 
@@ -62,12 +63,12 @@ impl Operation {
     {
         let start: Arc<Start<Response>> = Arc::new(move |call, body| {
             let request = body::parse(body)?;
-            Ok(Box::pin(async move { handler(call, request).await.map(A::respond) }))
+            Ok(Box::pin(handler(call, request).map_ok(A::respond)))
         });
         let batched = A::PART.map(|part| -> Box<Start<Part>> {
             Box::new(move |call, body| {
                 let request = body::parse(body)?;
-                Ok(Box::pin(async move { handler(call, request).await.map(part) }))
+                Ok(Box::pin(handler(call, request).map_ok(part)))
             })
         });
         let is_required = body::parse::<R>(b"").is_err();

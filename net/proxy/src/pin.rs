@@ -39,7 +39,7 @@ pub(crate) async fn admit(pin: ClusterPin, entry: &Asker, known: &KnownLayout) -
     if known.fits(pin) == Some(true) {
         return Ok(());
     }
-    identify(entry).await?;
+    Box::pin(identify(entry)).await?;
     refuse_other(pin, known)?;
     known.fits(pin).map(drop).ok_or_else(unknown)
 }

@@ -149,7 +149,8 @@ impl Pool {
         match self.find(key, identity, peer)? {
             Found::Entry(entry) => Ok(entry),
             Found::OnTrial(mut trial) => {
-                let result = trial.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+                let result =
+                    Box::pin(trial.wait_for(Option::is_some)).await.ok().and_then(|result| result.clone());
                 result.unwrap_or_else(|| Err(Problem::stopping()))
             }
         }

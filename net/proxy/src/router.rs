@@ -51,10 +51,12 @@ pub(crate) async fn answer(
         }
         response
     });
-    let cluster = known.identity().filter(|_| names_cluster);
-    let cluster = cluster.and_then(|identity| HeaderValue::try_from(identity.to_string()).ok());
-    response.headers_mut().extend(cluster.map(|cluster| (pin::HEADER, cluster)));
-    response.headers_mut().extend(echo.map(|echo| (echo::ANSWER, echo)));
+    if names_cluster && let Some(cluster) = known.identity().and_then(|it| origin.cluster_header(it)) {
+        response.headers_mut().insert(pin::HEADER, cluster);
+    }
+    if let Some(echo) = echo {
+        response.headers_mut().insert(echo::ANSWER, echo);
+    }
     shared.metrics.answered(operation.map_or("other", |operation| operation.path), response.status());
     response
 }
@@ -84,7 +86,7 @@ async fn handle(
             (operation, Some(entry), body::receive(body, bytes_max).await?)
         }
         other => {
-            body::discard(body).await;
+            Box::pin(body::discard(body)).await;
             match other? {
                 Target::File(file) => return Ok(file),
                 Target::Operation(operation, _) => (operation, None, Bytes::new()),

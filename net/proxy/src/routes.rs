@@ -20,7 +20,6 @@ pub(crate) mod tie;
 mod waits;
 mod writes;
 
-use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use axum::http::StatusCode;
@@ -35,9 +34,8 @@ static TABLE: LazyLock<Vec<Operation>> = LazyLock::new(table);
 
 /// The operation that has this path.
 pub(crate) fn find(path: &str) -> Option<&'static Operation> {
-    static BY_PATH: LazyLock<HashMap<&str, &Operation>> =
-        LazyLock::new(|| TABLE.iter().map(|operation| (operation.path, operation)).collect());
-    BY_PATH.get(path).copied()
+    // Most paths differ in length, and those of locks come early, so this is faster than hashing.
+    TABLE.iter().find(|operation| operation.path == path)
 }
 
 fn table() -> Vec<Operation> {

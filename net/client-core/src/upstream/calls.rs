@@ -146,7 +146,8 @@ impl Call {
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     pub(super) connection: ConnectionId,
-    all: BTreeMap<CallId, Call>,
+    /// Boxed, because the map moves its values with every removal.
+    all: BTreeMap<CallId, Box<Call>>,
     unsent: Unsent,
     window: Window,
     by_claim: BTreeSet<(SessionId, WaitsFor, CallId)>,
@@ -165,7 +166,7 @@ impl Calls {
     }
 
     pub(super) fn may_have_written(&self, id: CallId) -> bool {
-        self.all.get(&id).is_some_and(Call::may_have_written)
+        self.all.get(&id).is_some_and(|call| call.may_have_written())
     }
 
     pub(super) fn deadline(&self) -> Time {
@@ -193,7 +194,7 @@ impl Calls {
         }
         self.timers.set(id, &mut call.timer, call.timeout.until);
         self.by_claim.extend(call.claim.map(|(session, claims)| (session, claims, id)));
-        self.all.insert(id, call);
+        self.all.insert(id, Box::new(call));
     }
 
     fn remove(&mut self, id: CallId) -> Option<Call> {
@@ -210,7 +211,7 @@ impl Calls {
         if let Some((session, claims)) = call.claim {
             self.by_claim.remove(&(session, claims, id));
         }
-        Some(call)
+        Some(*call)
     }
 
     fn end(&mut self, channel: &mut Channel, id: CallId, result: Result<Answer, Failure>) {
@@ -239,6 +240,9 @@ impl Calls {
 
     /// Forgets a call if its caller has left.
     fn remove_orphan(&mut self, id: CallId) -> Option<Call> {
+        if self.orphans.is_empty() {
+            return None;
+        }
         let token = self.all.get(&id)?.token()?;
         self.orphans.take(&(token, id)).and_then(|_| self.remove(id))
     }
@@ -326,7 +330,7 @@ impl Calls {
         signature: Option<Signature>,
     ) {
         // The answer counts even if its caller has left.
-        if self.all.get(&id).is_some_and(Call::is_in_window) {
+        if self.all.get(&id).is_some_and(|call| call.is_in_window()) {
             self.window.answered(matches!(reply, Reply::Refused(Refusal::Busy { .. })));
         }
         self.remove_orphan(id);
@@ -451,7 +455,7 @@ impl Calls {
         let awaits = (session, WaitsFor::Several, CallId(0))..=(session, WaitsFor::Several, CallId(u64::MAX));
         for &(.., id) in self.by_claim.range(awaits) {
             if let Some(Call { stage: Stage::Queued(_), request, awaited: Some(awaited), timer, .. }) =
-                self.all.get_mut(&id)
+                self.all.get_mut(&id).map(Box::as_mut)
                 && let Request::Await { tickets, .. } = request.inner()
                 && ends(id, tickets, awaited)
             {

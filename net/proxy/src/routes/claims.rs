@@ -142,16 +142,46 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
     }
     // No quarantine: the close of a tie would lift it.
     let on_death = OnDeath::Release;
-    let pool = size.map(|size| (key.clone(), size));
-    let asked = claim.send(&call, |session, ticket, wait| match size {
-        None => Request::Acquire { session, ticket, key, class, resource, mode, wait, on_death },
-        Some(size) => Request::AcquirePlace { session, ticket, key, class, resource, size, wait, on_death },
-    });
-    let Some((pool, size)) = pool else { return asked.await };
+    let Some(size) = size else {
+        let request = move |session, ticket, wait| Request::Acquire {
+            session,
+            ticket,
+            key,
+            class,
+            resource,
+            mode,
+            wait,
+            on_death,
+        };
+        return claim.send(&call, request).await;
+    };
+    let pool = key.clone();
+    let request = move |session, ticket, wait| Request::AcquirePlace {
+        session,
+        ticket,
+        key,
+        class,
+        resource,
+        size,
+        wait,
+        on_death,
+    };
+    // Rare paths are boxed, because every request allocates and copies the whole future of its handler.
+    let placed = Box::pin(acquire_place(&call, pool, size, claim.send(&call, request)));
+    placed.await
+}
+
+/// Completes the claim `asked`, and adds the place and the actual size of the pool to its answer.
+async fn acquire_place(
+    call: &Call,
+    pool: Key,
+    size: PoolSize,
+    asked: impl Future<Output = Result<Claimed, Problem>>,
+) -> Result<Claimed, Problem> {
     let mut has = None;
     // A stale read needs no quorum, so its answer comes before that of the claim.
     let compare = async {
-        has = size_of_pool(&call, pool.clone(), Consistency::Stale).await;
+        has = size_of_pool(call, pool.clone(), Consistency::Stale).await;
         std::future::pending().await
     };
     let mut claimed = tokio::select! {
@@ -162,7 +192,7 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
     if has.is_none() {
         // There was no pool. Another caller may have created it just before this claim arrived. This thread's
         // upstream may be at a follower, which has not yet applied the claim.
-        let read = size_of_pool(&call, pool, Consistency::Linearizable);
+        let read = size_of_pool(call, pool, Consistency::Linearizable);
         has = tokio::time::timeout(SIZE_WAIT, read).await.ok().flatten();
     }
     if let State::Granted { key, place, .. } = &mut claimed.state {
@@ -243,7 +273,7 @@ impl Claim {
             Owner::Known(session, ticket) => (session, ticket, None),
             Owner::New(open) => {
                 let has_secret = open.secret.is_some();
-                let opened = open.send(call).await?;
+                let opened = Box::pin(open.send(call)).await?;
                 untold = (!has_secret).then(|| Untold::new(&call.entry, opened.session.clone()));
                 // The caller cannot renew before it has the answer.
                 wait = wait.min(Duration::from_millis(opened.ttl_ms.into()) / 3);
@@ -262,9 +292,9 @@ impl Claim {
         let answer = tokio::select! {
             biased;
             answer = ask_for_key(&call.entry, &session, ticket, &self.key, request, wait) => answer,
-            () = call.stopping(), if !wait.is_zero() => return Err(Problem::stopping()),
+            () = async { Box::pin(call.stopping()).await }, if !wait.is_zero() => return Err(Problem::stopping()),
             // The caller has probably gone, so the wait ends. One that has only closed its sending side gets an answer.
-            Some(again) = async { call.serving.link.stopped_sending().await; again }, if !wait.is_zero() => {
+            Some(again) = async { Box::pin(call.serving.link.stopped_sending()).await; again }, if !wait.is_zero() => {
                 let request = |part| again(part, ticket, Wait::Forever);
                 let asked = ask_for_key(&call.entry, &session, ticket, &self.key, request, Duration::ZERO);
                 let answer = Box::pin(asked).await;

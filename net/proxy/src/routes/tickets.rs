@@ -26,11 +26,18 @@ pub(super) async fn ask_for_key(
     request: impl FnOnce(SessionId) -> Request,
     wait: Duration,
 ) -> Result<Answer, Problem> {
-    // Without a part there, the first gets the refusal.
-    let own = session.part_in(shard_of(key, entry.shards().await?)).unwrap_or(session.id());
-    let others = session.parts().filter(|part| *part != own);
-    try_join_all(others.map(|part| spend(entry, session.token(), part, ticket))).await?;
+    let mut own = session.id();
+    if has_several_parts(session) {
+        // Without a part there, the first gets the refusal.
+        own = session.part_in(shard_of(key, entry.shards().await?)).unwrap_or(own);
+        let others = session.parts().filter(|part| *part != own);
+        try_join_all(others.map(|part| spend(entry, session.token(), part, ticket))).await?;
+    }
     entry.claim(with_token(session.token(), request(own)), wait).await
+}
+
+fn has_several_parts(session: &Session) -> bool {
+    session.parts().nth(1).is_some()
 }
 
 /// Succeeds when this part says that the ticket is finished without effect. Fails if the ticket has served another
@@ -69,6 +76,9 @@ pub(super) async fn ask_all(
     request: impl Fn(SessionId) -> Request,
 ) -> Result<Reply, Problem> {
     let ask = |part| entry.call(with_token(session.token(), request(part)));
+    if !has_several_parts(session) {
+        return ask(session.id()).await.map(|answer| answer.reply);
+    }
     let answers = join_all(session.parts().map(ask)).await;
     combine(answers.into_iter().map(|answer| answer.map(|answer| answer.reply)), ticket)
 }

@@ -3,7 +3,6 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::http::{HeaderMap, HeaderValue};
-use bytes::Bytes;
 use palisade_client::upstream::{ClusterPin, Identity};
 use palisade_listener::{Peer, Serving};
 use palisade_types::{ClusterIdentity, SessionToken};
@@ -70,7 +69,7 @@ impl Origin {
     }
 }
 
-/// A whole request.
+/// A request whose body has been received.
 pub(crate) struct Arrival {
     pub(crate) shared: Arc<Shared>,
     pub(crate) serving: Serving,
@@ -80,12 +79,11 @@ pub(crate) struct Arrival {
     /// The header `Palisade-Cluster`. A bad value is refused only when the call is admitted.
     pub(crate) pin: Result<Option<ClusterPin>, Problem>,
     pub(crate) headers: HeaderMap,
-    pub(crate) body: Bytes,
 }
 
 impl Arrival {
     pub(crate) async fn admit(self) -> Result<Call, Problem> {
-        let Arrival { shared, serving, entry, lane, pin, headers, .. } = self;
+        let Arrival { shared, serving, entry, lane, pin, headers } = self;
         let entry = Asker::new(entry.expect("a public operation admits no caller"), serving.link.peer);
         let caller = entry.key.token().map_or(Caller::Peer(serving.link.peer), Caller::Token);
         let permit = shared.quotas.admit(caller, lane, Instant::now())?;
@@ -103,6 +101,7 @@ impl Arrival {
 pub(crate) struct Call {
     pub(crate) shared: Arc<Shared>,
     pub(crate) entry: Asker,
+    /// Empty in a batch, and for an operation that ignores headers.
     pub(crate) headers: HeaderMap,
     pub(crate) serving: Arc<Serving>,
     pub(crate) permit: Permit,

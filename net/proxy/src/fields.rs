@@ -344,6 +344,15 @@ mod tests {
     }
 
     #[test]
+    fn a_secret_has_exactly_32_hexadecimal_digits_of_either_case() {
+        for (digit, zeros) in ('\0'..='ÿ').flat_map(|digit| [29, 30, 31].map(|zeros| (digit, zeros))) {
+            let text = format!("f{digit}{}", "0".repeat(zeros));
+            let expected = u128::from_str_radix(&text, 16).ok().filter(|_| zeros == 30);
+            assert_eq!(token(&text).map(|token| token.0), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn any_bytes_come_back_as_they_were_given() {
         let mut random = palisade_types::Rng::new(1);
         for length in (0..500).map(|n| n % 5) {

@@ -1,7 +1,6 @@
 //! A row of the table of routes: a handler, and what its types say about it.
 
 use std::pin::Pin;
-use std::sync::Arc;
 
 use axum::http::Method;
 use axum::response::Response;
@@ -17,12 +16,18 @@ use crate::quota::Lane;
 use crate::reader::Reader;
 use crate::{body, echo, pin};
 
-type Handling<T = Response> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send>>;
-type Handle = dyn Fn(Arrival) -> Handling + Send + Sync;
+pub(crate) type Handling<T = Response> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send>>;
 /// Parses the body of an admitted call, and starts the handler.
 type Start<T> = dyn Fn(Call, &[u8]) -> Result<Handling<T>, Problem> + Send + Sync;
 type Shapes = fn(&mut SchemaGenerator) -> Vec<Shape>;
 type Read = dyn Fn(Reader, Bytes) -> Handling + Send + Sync;
+
+pub(crate) enum Handle {
+    /// A call of the API, which is admitted first.
+    Call(Box<Start<Response>>),
+    /// A page, which admits its caller itself if it needs to.
+    Page(Box<dyn Fn(Arrival) -> Handling + Send + Sync>),
+}
 
 pub(crate) struct Operation {
     pub(crate) method: Method,
@@ -31,13 +36,15 @@ pub(crate) struct Operation {
     pub(crate) lane: Lane,
     /// It needs no token, and works without TLS.
     pub(crate) is_public: bool,
+    /// Its handler gets the headers of the request.
+    pub(crate) keeps_headers: bool,
     /// Its problems, beside those that every operation has.
     pub(crate) refusals: Vec<Code>,
     /// The names, patterns and meanings of its optional headers.
     pub(crate) headers: Vec<[&'static str; 3]>,
     pub(crate) request: Option<RequestBody>,
     pub(crate) shapes: Shapes,
-    pub(crate) handle: Box<Handle>,
+    pub(crate) handle: Handle,
     /// Of one that only reads: the same for any reader.
     pub(crate) read: Option<Box<Read>>,
     /// Of one that can be in a batch: the same for a call that is admitted already.
@@ -61,7 +68,7 @@ impl Operation {
         A: Answer + 'static,
         F: Future<Output = Result<A, Problem>> + Send + 'static,
     {
-        let start: Arc<Start<Response>> = Arc::new(move |call, body| {
+        let start: Box<Start<Response>> = Box::new(move |call, body| {
             let request = body::parse(body)?;
             Ok(Box::pin(handler(call, request).map_ok(A::respond)))
         });
@@ -81,23 +88,14 @@ impl Operation {
         path: &'static str,
         summary: &'static str,
         shapes: Shapes,
-        start: Arc<Start<Response>>,
+        start: Box<Start<Response>>,
     ) -> Operation {
-        let handle = move |mut arrival: Arrival| -> Handling {
-            let start = Arc::clone(&start);
-            Box::pin(async move {
-                let body = std::mem::take(&mut arrival.body);
-                let handling = start(arrival.admit().await?, &body)?;
-                drop(body);
-                handling.await
-            })
-        };
         Operation {
             method: Method::POST,
             lane: Lane::Ordinary,
             refusals: vec![Code::ClusterReset, Code::OtherCluster, Code::NotYet],
             headers: vec![echo::DESCRIPTION, pin::DESCRIPTION],
-            ..Operation::new(path, summary, shapes, Box::new(handle))
+            ..Operation::new(path, summary, shapes, Handle::Call(start))
         }
     }
 
@@ -132,16 +130,17 @@ impl Operation {
     {
         let handle =
             move |arrival| -> Handling { Box::pin(async move { handler(arrival).await.map(A::respond) }) };
-        Operation::new(path, summary, A::shapes, Box::new(handle))
+        Operation::new(path, summary, A::shapes, Handle::Page(Box::new(handle)))
     }
 
-    fn new(path: &'static str, summary: &'static str, shapes: Shapes, handle: Box<Handle>) -> Operation {
+    fn new(path: &'static str, summary: &'static str, shapes: Shapes, handle: Handle) -> Operation {
         Operation {
             method: Method::GET,
             path,
             summary,
             lane: Lane::Probes,
             is_public: false,
+            keeps_headers: true,
             refusals: Vec::new(),
             headers: Vec::new(),
             request: None,
@@ -159,6 +158,11 @@ impl Operation {
     /// Keeps it out of batches, because it must not wait for other calls, or they for it.
     pub(crate) fn alone(self) -> Operation {
         Operation { batched: None, ..self }
+    }
+
+    /// Frees the headers before the handler waits for the cluster.
+    pub(crate) fn ignores_headers(self) -> Operation {
+        Operation { keeps_headers: false, ..self }
     }
 
     pub(crate) fn public(self) -> Operation {

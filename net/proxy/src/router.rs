@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use palisade_client::upstream::ClusterPin;
 use palisade_listener::{Peer, Serving};
 
 use crate::call::{Arrival, Origin};
-use crate::operation::Operation;
+use crate::operation::{Handle, Handling, Operation};
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
@@ -33,7 +33,10 @@ pub(crate) async fn answer(
     let (operation, echo) = (routes::find(request.uri().path()), echo::of(request.headers()));
     let parsed = pin::of(request.headers());
     let pin = parsed.as_ref().ok().copied().flatten();
-    let mut result = handle(shared, operation, origin, serving, parsed, request).await;
+    let mut result = match begin(shared, operation, origin, serving, parsed, request).await {
+        Ok(handling) => handling.await,
+        Err(problem) => Err(problem),
+    };
     let (known, status) =
         (&shared.pool.layout, result.as_ref().map_or_else(|problem| problem.code.status(), Response::status));
     let names_cluster =
@@ -67,15 +70,16 @@ fn is_of_cluster(status: StatusCode) -> bool {
         || [StatusCode::CONFLICT, StatusCode::GONE, StatusCode::MISDIRECTED_REQUEST].contains(&status)
 }
 
+/// Returns the request's handler, and frees what the handler does not need while that memory is still in the CPU's cache.
 /// Keeps a body only for a caller whom the nodes accept.
-async fn handle(
+async fn begin(
     shared: &Arc<Shared>,
     operation: Option<&Operation>,
     origin: &Origin,
     serving: Serving,
     pin: Result<Option<ClusterPin>, Problem>,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Handling, Problem> {
     let (head, body) = request.into_parts();
     let (operation, entry, body) = match target(shared, operation, origin, serving.link.peer, &head).await {
         Ok(Target::Operation(operation, Some(entry))) => {
@@ -88,13 +92,23 @@ async fn handle(
         other => {
             Box::pin(body::discard(body)).await;
             match other? {
-                Target::File(file) => return Ok(file),
+                Target::File(file) => return Ok(Box::pin(std::future::ready(Ok(file)))),
                 Target::Operation(operation, _) => (operation, None, Bytes::new()),
             }
         }
     };
     let (shared, lane, headers) = (Arc::clone(shared), operation.lane, head.headers);
-    (operation.handle)(Arrival { shared, serving, entry, lane, pin, headers, body }).await
+    let arrival = Arrival { shared, serving, entry, lane, pin, headers };
+    match &operation.handle {
+        Handle::Page(start) => Ok(start(arrival)),
+        Handle::Call(start) => {
+            let mut call = arrival.admit().await?;
+            if !operation.keeps_headers {
+                call.headers = HeaderMap::new();
+            }
+            start(call, &body)
+        }
+    }
 }
 
 async fn target<'a>(

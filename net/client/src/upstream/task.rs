@@ -1,7 +1,6 @@
 //! The task that drives the pure upstream of one identity.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::Add;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
@@ -84,28 +83,11 @@ pub(super) enum Order {
     Withdraw(CallId),
 }
 
-/// The proxy numbers the calls itself, so their hash needs no secret key.
-#[derive(Default)]
-struct CallHasher(u64);
-
-impl Hasher for CallHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
-
 pub(super) struct Task {
     upstream: Upstream,
     links: Links,
-    replies: HashMap<CallId, (ShardId, Reply), BuildHasherDefault<CallHasher>>,
+    /// The proxy numbers the calls itself, so their hash needs no secret key.
+    replies: HashMap<CallId, (ShardId, Reply), foldhash::fast::FixedState>,
     registrations: Registrations,
     known: KnownLayout,
     /// The cluster in `known` when this task last read or wrote it. One that it has found replaced must not come back.

@@ -42,6 +42,7 @@ const JOB_REFUSALS: &[Code] = &[
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::post("/v1/locks/acquire", "Acquire a lock, or a place in a pool.", acquire)
+            .ignores_headers()
             .refuses(REFUSALS),
         Operation::post("/v1/elections/campaign", "Campaign to become the leader of an election.", campaign)
             .refuses(REFUSALS),

@@ -34,7 +34,8 @@ pub(super) fn operations() -> Vec<Operation> {
             release,
         )
         .refuses(&[Code::LimitReached, Code::SessionEnded])
-        .lane(Lane::Endings),
+        .lane(Lane::Endings)
+        .ignores_headers(),
         Operation::post(
             "/v1/elections/proclaim",
             "Change the value that you publish as the leader of an election.",

@@ -19,9 +19,9 @@ import { renewSoon } from "./renewal.js";
 
 const ROWS = 25;
 /** A search of so few requests is repeated in every renewal. A longer one would burden the cluster. */
-const LIVE_STEPS = 3;
+const LIVE_STEPS = 15;
 /** A page ends after so many requests, even without rows. */
-const STEPS_MAX = 500;
+const STEPS_MAX = 2500;
 /** How long a search runs before it shows what it has found so far. */
 const TURN_MS = 300;
 

@@ -298,6 +298,8 @@ impl Chaos {
         self.calm = true;
         for claim in self.claims.keys().copied().collect::<Vec<_>>() {
             self.give_up(claim);
+            // That may have run timers. What they reported was said before the next claim is given up.
+            self.look();
         }
         for _ in 0..4_000 {
             self.serve();

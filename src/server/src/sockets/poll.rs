@@ -185,6 +185,7 @@ mod tests {
         };
         let _clients = [Role::Client; 20].map(&mut ready);
         let (peer, _far) = ready(Role::Dialled(NodeId(2)));
+        sockets.connected(peer);
         sockets.introduce(peer, Role::PeerOut(NodeId(2)));
         sockets.poll(Duration::ZERO).unwrap();
         let first = sockets.next_arrival(Time::ZERO, &mut Vec::new());

@@ -38,7 +38,7 @@ pub(crate) struct Pace {
     crowd: usize,
     /// Until when that is believed.
     crowd_until: Time,
-    /// Rises with each whole gap that brought the crowd again, and falls with each that did not.
+    /// Rises with each whole gap that brought the crowd again, and falls faster with each that did not.
     steadiness: u8,
     /// Until when several callers count as active.
     shared_until: Time,
@@ -89,7 +89,7 @@ impl Pace {
         if now >= self.next() || commands >= self.bounds.full {
             self.steadiness = match in_hand.abs_diff(self.crowd) <= in_hand / STRAGGLERS {
                 true => (self.steadiness + 1).min(2 * STEADY),
-                false => self.steadiness.saturating_sub(1),
+                false => self.steadiness.saturating_sub(STEADY),
             };
             (self.crowd, self.crowd_until) = (in_hand, now + self.gap() * CROWD_GAPS);
         }
@@ -128,6 +128,8 @@ impl Pace {
         if now >= self.crowd_until || self.is_light() && self.steadiness < STEADY {
             return full;
         }
+        // A large crowd keeps the nodes busy by moving in several blocks. A small crowd is cheapest in one.
+        let pending = if self.is_light() { 0 } else { pending };
         (self.crowd - self.crowd / STRAGGLERS).saturating_sub(pending).min(full)
     }
 

@@ -55,10 +55,14 @@ impl Lead {
     ) -> Result<(), Refusal> {
         // The cluster may have names by the time that this is applied.
         let is_unsure = (!self.serving || self.raising) && !has_names(replica) && !caller.is_anonymous();
-        if is_unsure || !self.open.fits(Command::BYTES_MAX + Caller::BYTES_MAX + Command::ROLL_BYTES_MAX) {
+        if is_unsure || !self.has_room_for_deed() {
             return Err(BUSY);
         }
         self.admit(replica, priority)
+    }
+
+    fn has_room_for_deed(&self) -> bool {
+        self.open.fits(Command::BYTES_MAX + Caller::BYTES_MAX + Command::ROLL_BYTES_MAX)
     }
 
     /// Appends a deed that was admitted. Its caller is left out where it has no name, or members could not read it.
@@ -109,16 +113,13 @@ impl Lead {
                     ttl_ms: replica.machine.session(session).map_or(0, |view| view.ttl_ms),
                 }
             }
-            Ok(Tie::Changed) => match self.submit_deed(
-                replica,
-                conn,
-                Deed::TakeOver { session, token },
-                Origin::client(conn, id),
-                Priority::Release,
-            ) {
-                Ok(()) => return,
-                Err(refusal) => Reply::Refused(refusal),
-            },
+            // The session's renewals wait for this entry, so it passes under overload, as a first renewal does.
+            Ok(Tie::Changed) if self.has_room_for_deed() => {
+                let (caller, deed) =
+                    (Arc::clone(replica.clients.caller(conn)), Deed::TakeOver { session, token });
+                return self.push_deed(replica, &Named { caller, deed }, Origin::client(conn, id));
+            }
+            Ok(Tie::Changed) => Reply::Refused(BUSY),
             Err(refusal) => Reply::Refused(refusal),
         };
         out.replies.push((conn, id, reply));

@@ -140,3 +140,17 @@ fn such_a_request_is_refused_before_its_client_takes_the_leader_for_silent() {
     c.pass(Duration::from_millis(1_100));
     assert!(matches!(c.take(leader, id), Some(Reply::Refused(Refusal::Busy { .. }))));
 }
+
+#[test]
+fn a_session_attaches_with_new_credentials_although_the_leader_is_full() {
+    let (mut c, leader, session, _) = flooded(0);
+    c.raise();
+    hang_disks(&mut c);
+    (1..5).for_each(|n| _ = c.send(leader, Request::Release { session, ticket: Ticket(n) }));
+    c.connect(&["cn:worker"]);
+    let id = c.send(leader, Request::Attach { token: SessionToken(1), session });
+    c.pass(Duration::from_millis(50));
+    (0..3).for_each(|node| c.unhang(node));
+    c.pass(Duration::from_millis(50));
+    assert!(matches!(c.take(leader, id), Some(Reply::Attached { .. })));
+}

@@ -179,6 +179,8 @@ impl<T> FairQueue<T> {
             {
                 self.bytes -= bytes;
                 old.push(item);
+                // It has waited long enough for any large item before, and sits out no further turn.
+                lane.spent = 0;
             }
             if lane.items.is_empty() {
                 emptied.push((conn, lane.position));
@@ -303,5 +305,19 @@ mod tests {
             assert!((0..lanes * 20).all(|n| q.push(ConnId(n % lanes), n % lanes, 1, drop)));
             assert_eq!(core::iter::from_fn(|| q.pop()).position(|lane| lane != 0), Some(turn));
         }
+    }
+
+    #[test]
+    fn a_lane_whose_item_was_refused_as_old_sits_out_no_further_turn() {
+        let mut queue =
+            FairQueue::new(Limits { bytes: 1 << 20, lane_items: 1_000, turn_bytes: 1 }, Mutants::NONE);
+        for (conn, item, bytes) in
+            [(1, "large", 100), (1, "old", 1), (1, "lock", 1)].into_iter().chain([(2, "other", 1); 200])
+        {
+            assert!(queue.push(ConnId(conn), item, bytes, drop));
+        }
+        assert_eq!(queue.pop(), Some("large"));
+        assert_eq!(queue.take_old(9, |item| *item == "old"), ["old"]);
+        assert_eq!([queue.pop(), queue.pop()], [Some("other"), Some("lock")]);
     }
 }

@@ -21,6 +21,8 @@ fn stopped_cluster(settings: &str) -> Cluster {
     run(everybody_caught_up(&cluster));
     serves(&cluster);
     run(everybody_caught_up(&cluster));
+    // A node that outlived the leader would vote, and its hard state would prove that its last write was complete.
+    (1..=3).for_each(|node| cluster.signal_node(node, Signal::STOP));
     cluster.kill_all();
     cluster
 }
@@ -110,8 +112,9 @@ fn a_crash_loop_is_harmless_and_an_operator_can_vouch_for_that_of_an_old_release
 /// Leaves only the mark of the last batch with commands, and nothing of the later batches. See `wal/FORMAT.md`.
 fn tear_last_write(cluster: &Cluster, node: u16) {
     let path = cluster.node_dir(node).join(segment_file(palisade_client::ShardId(0), 1));
-    let bytes = std::fs::read(&path).expect("a segment");
     let file = OpenOptions::new().write(true).open(&path).expect("a segment");
+    file.lock().expect("the writes of the killed node end");
+    let bytes = std::fs::read(&path).expect("a segment");
     let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
     let has_commands = |at: &usize| bytes[*at..].starts_with(b"PBAT") && number(at + 88) > 0;
     let batch = (0..bytes.len()).step_by(PAGE).rfind(has_commands).expect("a batch");

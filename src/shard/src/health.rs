@@ -88,7 +88,13 @@ impl Replica {
                     .because(format!("catching up: applied {applied} of {commit} committed entries")),
             );
         }
-        (self.is_left_behind() || self.has_old_rights()).then(|| {
+        let is_behind = self.is_left_behind() || self.has_old_rights();
+        if !is_behind && self.awaits_first_commit() {
+            return Some(
+                Reason::Starting.because("catching up: the new leader's first entry is not applied yet"),
+            );
+        }
+        is_behind.then(|| {
             Reason::Behind.because(format!(
                 "more than {LAG_MAX_S} s behind the leader: applied {applied} of {commit} committed entries; \
                  hint: if this node does not catch up, check its disk, CPU and network"

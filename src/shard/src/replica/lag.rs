@@ -82,6 +82,8 @@ pub(crate) struct Lag {
     caught_up_at: Option<Time>,
     /// When a leader was last known and not suspected. This node counts as one only while it serves.
     led_at: Option<Time>,
+    /// The same for a leader of whose term this node had applied an entry.
+    current_at: Option<Time>,
     /// It served in the last turn.
     has_served: bool,
     slow_until: Time,
@@ -130,6 +132,9 @@ impl Replica {
         let (lag, raft) = (&mut self.lag, &self.raft);
         if serves || (raft.leader().is_some() && !raft.leads() && raft.suspect().is_none()) {
             lag.led_at = Some(now);
+            if self.applied_term == raft.term() {
+                lag.current_at = Some(now);
+            }
         }
         // A leader that steps down with no later term in sight has lost its quorum or its disk. That is no failover.
         if core::mem::replace(&mut lag.has_served, serves) && !raft.leads() && raft.term() == lag.term.0 {
@@ -175,6 +180,12 @@ impl Replica {
     /// Whether there is no leader, and not merely for the moment of a failover.
     pub(crate) fn misses_leader(&self) -> bool {
         self.lag.led_at.is_none_or(|at| at + MISSED_AFTER <= self.seen)
+    }
+
+    /// Whether a failover has lasted for nearly [`LAG_MAX`]. A new leader does not know what its predecessor has committed
+    /// until it commits an entry itself.
+    pub(crate) fn awaits_first_commit(&self) -> bool {
+        self.lag.current_at.is_some_and(|at| at + 2 * MISSED_AFTER <= self.seen)
     }
 
     /// Whether a peer has no link, or says nothing.

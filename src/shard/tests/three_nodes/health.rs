@@ -293,3 +293,19 @@ fn a_leader_whose_disk_hangs_goes_only_if_the_others_still_write_when_it_is_read
         assert_eq!(c.leader().map(|now| now == leader), Some(!later.is_empty()), "{later:?}");
     }
 }
+
+#[test]
+fn a_follower_is_not_ready_for_long_under_a_new_leader_that_has_committed_nothing() {
+    let mut c = Cluster::new(|config| config.raft.disk_stall = Duration::from_secs(60));
+    let old = c.leader().expect("a leader");
+    c.turn(old, Some(Input::HandOver));
+    while c.nodes.iter().enumerate().all(|(at, node)| at == old || !node.shard.raft().leads()) {
+        let (from, to, message) = c.wire.pop_front().expect("a message");
+        c.turn(to, Some(Input::Peer { from: NodeId(from as u32 + 1), message }));
+    }
+    c.nodes.iter_mut().for_each(|node| node.hung = Some(Vec::new()));
+    c.pass(Duration::from_millis(4_500));
+    assert!(c.nodes[old].shard.leader().is_some() && c.nodes[old].shard.health().node.is_some());
+    (0..3).for_each(|node| c.unhang(node));
+    c.pass_until(|c| c.nodes[old].shard.health().node.is_none());
+}

@@ -160,11 +160,10 @@ impl Replica {
         }
         let keeps_log_full = self.lacks_room_for_snapshot() && self.is_log_full();
         if let Some(node) = self.space.short_at.or(keeps_log_full.then_some(self.config.node)) {
-            return Some(
-                Reason::DiskFull.because(format!(
-"the disk of node {node} is full, and a majority of the voters needs free space; hint: {MAKE_ROOM}"
-)),
-            );
+            return Some(Reason::DiskFull.because(format!(
+                "the disk of node {node} is full, and a majority of the voters needs free space; \
+                 hint: {MAKE_ROOM}"
+            )));
         }
         let text = "the leader's log has reached `log_bytes_max`; hint: wait for the next snapshot, or raise \
                     the limit";

@@ -150,6 +150,15 @@ impl Raft {
         }
     }
 
+    /// How much of the log may be sent. A lone voter sends only what is on its disk. If a learner held a block that the
+    /// voter's disk had torn, the voter would stay in doubt, and no other node could lead the repair (`lost_tail.rs`).
+    fn sendable(&self) -> LogIndex {
+        match self.membership.was_alone(self.config.id) {
+            true => self.ledger.log_durable(),
+            false => self.log.last().index,
+        }
+    }
+
     pub(crate) fn pump(&mut self, peer: NodeId) {
         loop {
             let State::Leader(lead) = &self.state else { return };
@@ -159,7 +168,7 @@ impl Raft {
             }
             let room = progress.has_room(self.config.inflight_messages_max, self.config.inflight_bytes_max);
             // A probe is sent even with nothing to say: its answer is the news.
-            let due = progress.next <= self.log.last().index || progress.state != ProgressState::Replicate;
+            let due = progress.next <= self.sendable() || progress.state != ProgressState::Replicate;
             if !room || !due {
                 return;
             }
@@ -168,13 +177,14 @@ impl Raft {
     }
 
     pub(crate) fn send_append(&mut self, peer: NodeId, with_blocks: bool) {
+        let sendable = self.sendable();
         let State::Leader(lead) = &mut self.state else { return };
         let Some(progress) = lead.peers.get_mut(&peer) else { return };
         let prev = self.log.edge(progress.next.prev()).expect("sending starts at an edge");
         let mut blocks = Vec::new();
         let mut bytes = 0;
         if with_blocks {
-            for block in self.log.after(prev.index) {
+            for block in self.log.after(prev.index).take_while(|block| block.last() <= sendable) {
                 let len = block.bytes().len();
                 if !blocks.is_empty() && bytes + len > self.config.append_bytes_max {
                     break;

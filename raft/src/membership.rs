@@ -65,6 +65,11 @@ impl Membership {
         self.sets().any(|set| set.binary_search(&node).is_ok())
     }
 
+    /// Whether a node is the only voter, or was until the change that is under way.
+    pub(crate) fn was_alone(&self, node: NodeId) -> bool {
+        self.sets().last() == Some(&[node])
+    }
+
     /// Whether so many of one set of voters, of `n`, are a quorum: more than half.
     fn is_majority(count: usize, n: usize) -> bool {
         2 * count > n

@@ -315,6 +315,9 @@ impl Raft {
             State::Leader(lead) => {
                 lead.race = Race::default();
                 self.advance_commit();
+                if self.membership.was_alone(self.config.id) {
+                    self.pump_all();
+                }
             }
         }
     }

@@ -8,7 +8,8 @@
 //! All followers suspect at the same moment, so chance cannot keep them from splitting the vote. Three rules do:
 //! - They take turns, a tenth of a heartbeat apart, beginning with the next id behind the leader. Clients try that node
 //!   first, too. Who would make a poor leader comes after all others.
-//! - Who grants a pre-vote *backs* that node for half a heartbeat: it gives up its own, and grants no other.
+//! - Who grants a pre-vote *backs* that node for half a heartbeat: it gives up its own, and grants no other. That
+//!   time quadruples with each term that brings no leader, because the network or the other's disk may be slower.
 //! - Of two that ask each other with equal logs, the one whose turn came first *insists*. It does so for a heartbeat,
 //!   because it may be unable to win.
 //!
@@ -24,6 +25,8 @@ use crate::node::{Raft, State};
 
 /// The turns of a heartbeat.
 const TURNS: u32 = 10;
+/// How often the time for which a node is backed can quadruple.
+const GROWTHS_MAX: u64 = 2;
 /// For so many shortest election timeouts a delay makes a follower more patient.
 const PATIENT_FOR: u32 = 30;
 
@@ -46,6 +49,8 @@ pub(crate) struct Vigil {
 #[derive(Clone, Copy, Debug)]
 struct Suspicion {
     leader: NodeId,
+    /// The term of that leader.
+    term: Term,
     /// The turns begin then, at the earliest.
     from: Time,
 }
@@ -73,7 +78,7 @@ impl Raft {
     pub fn on_unlinked(&mut self, now: Time, peer: NodeId) {
         self.advance(now);
         if self.trusted().is_some_and(|(leader, _)| leader == peer) {
-            self.vigil.suspicion = Some(Suspicion { leader: peer, from: self.now });
+            self.vigil.suspicion = Some(Suspicion { leader: peer, term: self.term, from: self.now });
         }
     }
 
@@ -130,7 +135,7 @@ impl Raft {
     pub(crate) fn tick_silence(&mut self) {
         let Some((leader, heard_at)) = self.trusted() else { return };
         if self.now >= self.suspects_at(heard_at) {
-            self.vigil.suspicion = Some(Suspicion { leader, from: self.now });
+            self.vigil.suspicion = Some(Suspicion { leader, term: self.term, from: self.now });
         } else if self.now >= self.vigil.look_at {
             self.vigil.look_at = self.now + self.config.heartbeat;
         }
@@ -138,7 +143,7 @@ impl Raft {
 
     /// When this node asks for pre-votes out of suspicion.
     pub(crate) fn turn_at(&self) -> Time {
-        let Some(Suspicion { leader, from }) = self.vigil.suspicion else { return Time::FAR };
+        let Some(Suspicion { leader, from, .. }) = self.vigil.suspicion else { return Time::FAR };
         if self.pre_vote.as_ref().is_some_and(|ballot| !ballot.is_for_impasse) || !self.is_able_to_stand() {
             return Time::FAR;
         }
@@ -167,13 +172,12 @@ impl Raft {
 
     /// This node has granted a pre-vote.
     pub(crate) fn give_way(&mut self, to: NodeId) {
-        if !self.vigil.suspects() {
-            return;
-        }
+        let Some(suspicion) = self.vigil.suspicion else { return };
         self.pre_vote = None;
         // One that asks again and again without winning must not hold this node for ever.
         if self.vigil.backed.is_none_or(|(node, _)| node != to) {
-            self.vigil.backed = Some((to, self.now + self.config.heartbeat / 2));
+            let failed_terms = (self.term.0 - suspicion.term.0).min(GROWTHS_MAX) as u32;
+            self.vigil.backed = Some((to, self.now + self.config.heartbeat / 2 * 4_u32.pow(failed_terms)));
         }
     }
 

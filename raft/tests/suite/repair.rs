@@ -249,6 +249,30 @@ fn a_voter_that_is_left_alone_ends_its_doubt_by_itself() {
     }
 }
 
+#[test]
+fn a_lone_voter_with_learners_returns_after_a_torn_write() {
+    for promotes in [false, true] {
+        let mut cluster = Cluster::new(1);
+        cluster.elect(1, &[1]);
+        for learner in [2, 3] {
+            cluster.join(learner);
+            add_learner(&mut cluster, 1, learner);
+            cluster.run(&cluster.ids(), 300);
+        }
+        let kept = cluster.status(1).last;
+        let mut torn = cluster.propose(1, "torn").expect("it leads");
+        if promotes {
+            torn = vote(&mut cluster, 1, Some(2), None).expect("it leads");
+        }
+        cluster.ready(1);
+        cluster.take_packets(Some(1), None).into_iter().take(2).for_each(|packet| cluster.deliver(packet));
+        cluster.settle(&[2, 3]);
+        cluster.damage(1, kept.0, tail(torn.term().0, torn.last().0));
+        cluster.run(&[1, 2, 3], 20_000);
+        assert_eq!((cluster.status(1).in_doubt, cluster.leaders()), (None, vec![1]), "{promotes}");
+    }
+}
+
 /// The third is dead, and what the second may have lost the first has, and no more than that.
 #[test]
 fn a_tail_in_doubt_votes_for_who_has_exactly_that() {

@@ -111,9 +111,14 @@ impl Lead {
             Unfit::DiskFull => replica.raft.voter_with_room(),
             _ => replica.raft.successor(),
         };
-        if to.is_some_and(|to| replica.may_succeed(to))
-            && self.begin_hand_over(replica, now, to, Some(why), out).is_ok()
-        {
+        if !to.is_some_and(|to| replica.may_succeed(to)) {
+            return;
+        }
+        // An idle disk that hangs looks healthy. The successor is invited only when it has stored this command.
+        if !replica.space.is_full {
+            self.push_no_op(replica);
+        }
+        if self.begin_hand_over(replica, now, to, Some(why), out).is_ok() {
             replica.hold_offs[why as usize].begin(now);
             replica.counters.unfit_hand_overs[why as usize] += 1;
         }

@@ -101,7 +101,14 @@ impl Lead {
             return;
         }
         let helps_voter = replica.take_block_for_room(now);
-        if (awaits_block || helps_voter || replica.raft.wants_trial()) && !self.sweeping {
+        if awaits_block || helps_voter || replica.raft.wants_trial() {
+            self.push_no_op(replica);
+        }
+    }
+
+    /// Makes sure that a command is on its way into the log.
+    pub(crate) fn push_no_op(&mut self, replica: &mut Replica) {
+        if !self.sweeping {
             self.sweeping = true;
             self.push(replica, CommandRef::Sweep { releases: 0 }, Origin::Sweep);
         }

@@ -68,6 +68,17 @@ fn a_leader_whose_certificate_is_out_of_date_hands_over_to_one_whose_is_not() {
 }
 
 #[test]
+fn an_unfit_leader_does_not_hand_over_to_an_idle_disk_that_hangs() {
+    let mut c = Cluster::new(|_| ());
+    let (unfit, there) = (leader(&c), c.follower());
+    play(&mut c, 12, |_| ());
+    c.nodes.iter_mut().for_each(|node| node.hung = Some(Vec::new()));
+    assert_eq!(play(&mut c, 8, |c| complain(c, there, &[(1, 71), (2, 72)])), [Unfit::Unreached]);
+    assert!(c.nodes.iter().all(|node| node.shard.raft().term() == c.nodes[unfit].shard.raft().term()));
+    assert_eq!(c.leader(), Some(unfit));
+}
+
+#[test]
 fn where_all_certificates_have_expired_the_leader_stays_until_one_is_renewed() {
     let mut c = Cluster::new(|_| ());
     let renewed = c.follower();

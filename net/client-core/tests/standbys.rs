@@ -504,3 +504,53 @@ fn a_watch_goes_elsewhere_at_once_when_its_node_is_behind() {
     c.run();
     assert_eq!(c.times(1, Kind::Watch), [START]);
 }
+
+#[test]
+fn a_node_that_names_a_deposed_leader_does_not_hide_the_new_leader() {
+    for (seed, (stale, new)) in (0..8).zip([(2, 3), (3, 2)].into_iter().cycle()) {
+        let mut c = client(config(1..=3), SideLinks { standbys: false, ..ALLOWED }, seed);
+        let handle = open(&mut c);
+        (c.node(1).leader, c.node(stale).leader) = (None, Some(1));
+        (c.node(new).term, c.node(new).leader) = (2, Some(new));
+        c.push(1, &Push::LeaderChanged { leader: None, term: Term(1) });
+        acquire(&mut c, handle);
+        c.advance(15_000);
+        assert!(is_granted(&c), "seed {seed}: {:?}", c.dialed());
+    }
+}
+
+#[test]
+fn a_replaced_leader_that_keeps_talking_does_not_hold_its_client() {
+    let mut c = client(config(1..=3), SideLinks { standbys: false, ..ALLOWED }, 1);
+    let handle = open(&mut c);
+    c.node(1).state = State::Syncing;
+    c.elect(2, [2, 3]);
+    acquire(&mut c, handle);
+    for _ in 0..6 {
+        c.push(1, &Push::Registering);
+        c.advance(50);
+    }
+    assert!(is_granted(&c));
+}
+
+#[test]
+fn scouts_go_to_nodes_that_were_away_when_standbys_were_dialed() {
+    for away in [State::Dead, State::Stopped] {
+        let mut c = client(config(1..=3), ALLOWED, 1);
+        let handle = open(&mut c);
+        for node in [2, 3] {
+            c.reset(node);
+            c.node(node).state = away;
+        }
+        c.advance(12_000);
+        for node in [2, 3] {
+            c.cut(node);
+            c.node(node).state = State::Up;
+        }
+        c.node(1).state = State::Syncing;
+        c.elect(2, [2, 3]);
+        acquire(&mut c, handle);
+        c.advance(300);
+        assert!(is_granted(&c), "{away:?}");
+    }
+}

@@ -53,6 +53,8 @@ pub(crate) struct Endpoint {
     pub(crate) failures: u32,
     /// Until then it ranks behind the others, and is not dialed even if its node is said to lead.
     pub(crate) not_before: Time,
+    /// Orders the addresses by when this search last left them. 0 if it has not tried this one.
+    left: u64,
     /// The last main link there was not made, was not greeted, or fell silent. From this time on, a follower may relay the next.
     unreached: Option<Time>,
 }
@@ -61,7 +63,7 @@ impl Endpoint {
     fn new(address: &str, is_given: bool) -> Endpoint {
         let (greeter, health) = (Greeter::Nobody, Health::Fine);
         let (address, not_before) = (address.into(), Time::ZERO);
-        Endpoint { address, is_given, greeter, health, failures: 0, not_before, unreached: None }
+        Endpoint { address, is_given, greeter, health, failures: 0, not_before, left: 0, unreached: None }
     }
 
     pub(crate) fn is_unreached(&self) -> bool {
@@ -240,8 +242,9 @@ impl Endpoints {
             }
     }
 
-    /// The ranking: the best address at which to find this node, or any. Among equals it is the next behind `last` in the
-    /// list, so that the clients of a dead leader gather at one node, which then stands for election first.
+    /// The ranking: the best address at which to find this node, or any. Among equals it is the one that was tried
+    /// longest ago, so that two nodes that refer to each other cannot hide a third. Then it is the next after `last` in
+    /// the list, so that the clients of a dead leader gather at one node, which stands for election first.
     pub(crate) fn best(&self, now: Time, node: Option<NodeId>, last: &str) -> Option<&Endpoint> {
         let has_answering =
             self.all.iter().any(|e| e.is_given && matches!(e.health, Health::Fine | Health::Full));
@@ -264,7 +267,7 @@ impl Endpoints {
         let (before, behind) =
             self.all.split_at(self.all.iter().position(|e| e.address == last).map_or(0, |at| at + 1));
         let ranked = behind.iter().chain(before).filter_map(|e| Some((rank(e)?, e)));
-        ranked.min_by_key(|(rank, _)| *rank).map(|(_, e)| e)
+        ranked.min_by_key(|(rank, e)| (*rank, e.left)).map(|(_, e)| e)
     }
 
     /// A node of this cluster has greeted at an address.
@@ -326,7 +329,9 @@ impl Endpoints {
         not_before: Time,
         relay_at: Option<Time>,
     ) {
+        let latest = self.all.iter().map(|e| e.left).max().unwrap_or(0);
         let Some(endpoint) = self.get_mut(address) else { return };
+        endpoint.left = latest + 1;
         endpoint.failures = endpoint.failures.saturating_add(u32::from(health == Health::Down));
         endpoint.unreached = relay_at.map(|at| at.min(endpoint.relay_at()));
         (endpoint.health, endpoint.not_before) = (health, not_before);
@@ -338,7 +343,7 @@ impl Endpoints {
             if e.health == Health::Fine && e.greeter != Greeter::Nobody {
                 e.not_before = Time::ZERO;
             }
-            (e.health, e.failures) = (Health::Fine, 0);
+            (e.health, e.failures, e.left) = (Health::Fine, 0, 0);
             e.unreached.take_if(|_| by_leader);
         }
     }

@@ -415,7 +415,7 @@ impl<T> Link<T> {
     }
 
     /// When the oldest unanswered request was sent.
-    fn oldest(&self) -> Option<Time> {
+    pub(crate) fn oldest(&self) -> Option<Time> {
         self.pending.front().map(|request| request.sent)
     }
 

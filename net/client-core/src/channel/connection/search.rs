@@ -282,7 +282,7 @@ impl<T> Connection<T> {
         if aim.is_none() {
             self.check_sides(now);
         }
-        let side = if relay.is_none() { self.take_side(aim, endpoints) } else { None };
+        let side = if relay.is_none() { self.take_side(now, aim, endpoints) } else { None };
         let Some(mut link) = side else {
             let id = endpoints.next_link();
             self.link.insert(Link::new(id, now, due)).relay = relay;

@@ -37,6 +37,8 @@ const GREETING: Duration = Duration::from_secs(20);
 const LINGER: Duration = Duration::from_secs(10);
 /// How often a follower is told that its leader is not reached.
 const REPORT: Duration = Duration::from_secs(1);
+/// Scouts disregard earlier failures at most so often.
+const SCOUT_AFRESH: Duration = Duration::from_secs(1);
 /// The most scouts of who knows no members yet.
 const SCOUTS_MAX: usize = 4;
 
@@ -52,6 +54,8 @@ struct Side<T> {
 struct Rest {
     address: String,
     until: Time,
+    /// Until when the node itself has asked to be left alone.
+    asked_until: Time,
     failures: u32,
 }
 
@@ -65,6 +69,8 @@ pub(super) struct Sides<T> {
     ripe_at: Time,
     /// No address is worth dialing before.
     look_at: Time,
+    /// A delay of the main link that begins from then on is new trouble.
+    afresh_at: Time,
     /// When those are closed that are not needed. `FAR` while all are.
     drop_at: Time,
     /// When [`Connection::tend`] has something to do.
@@ -74,7 +80,16 @@ pub(super) struct Sides<T> {
 impl<T> Sides<T> {
     pub(super) fn new(allowed: Option<SideLinks>) -> Sides<T> {
         let (all, rests, never) = (Vec::new(), Vec::new(), Time::FAR);
-        Sides { allowed, all, rests, ripe_at: never, look_at: Time::ZERO, drop_at: never, due: never }
+        Sides {
+            allowed,
+            all,
+            rests,
+            ripe_at: never,
+            look_at: Time::ZERO,
+            afresh_at: Time::ZERO,
+            drop_at: never,
+            due: never,
+        }
     }
 
     pub(super) fn links(&mut self) -> impl Iterator<Item = &mut Link<T>> {
@@ -131,6 +146,11 @@ impl<T> Sides<T> {
     }
 }
 
+/// Whether a new attempt is likely to be quicker than this one, whose packets may have been lost.
+fn is_unanswered<T>(link: &Link<T>, now: Time) -> bool {
+    link.peer().is_none() && !link.is_in_line && now >= link.heard + SLOW
+}
+
 impl<T> Connection<T> {
     /// Dials, closes and questions side links, and tells followers of a leader that is not reached.
     pub(crate) fn tend(&mut self, now: Time, need: Need, endpoints: &mut Endpoints) {
@@ -154,7 +174,10 @@ impl<T> Connection<T> {
             (sides.ripe_at, sides.look_at) = (now + jittered(least, &mut self.rng), Time::ZERO);
         }
         let scout_at = if sides.is_any_up() { Time::FAR } else { slow_at };
-        if now >= scout_at.min(sides.ripe_at).max(sides.look_at) {
+        if main.is_some() && (sides.afresh_at..=now).contains(&scout_at) {
+            self.scout_afresh(now);
+        }
+        if now >= scout_at.min(self.sides.ripe_at).max(self.sides.look_at) {
             let is_standby = now < scout_at;
             self.dial_sides(now, if is_standby { wanted } else { usize::MAX }, is_standby, endpoints);
         }
@@ -167,6 +190,16 @@ impl<T> Connection<T> {
             [dial_at, sides.drop_at, ping_at, report_at, if now < slow_at { slow_at } else { Time::FAR }];
         let links = sides.all.iter().map(|side| side.link.deadline(&self.config));
         sides.due = links.chain(own).min().unwrap_or(Time::FAR);
+    }
+
+    /// New trouble calls for news from any node. A node that was down or cut off a moment ago may lead by now, so neither
+    /// its rest nor an unanswered attempt at a standby keeps a scout from it.
+    fn scout_afresh(&mut self, now: Time) {
+        let sides = &mut self.sides;
+        let stale = sides.all.extract_if(.., |side| side.link.stands_by && is_unanswered(&side.link, now));
+        self.commands.extend(stale.map(|side| Command::Hangup(side.link.id)));
+        sides.rests.iter_mut().for_each(|rest| rest.until = rest.asked_until);
+        (sides.look_at, sides.afresh_at) = (Time::ZERO, now + SCOUT_AFRESH);
     }
 
     /// A claim is queued. Nothing would tell it that its leader has stopped, so its first standbys come early.
@@ -184,7 +217,10 @@ impl<T> Connection<T> {
             Some(peer) => need.leader && peer.has_standbys() && link.is_asked(),
         };
         let slow = if self.is_unhurried() { SLOW_UPKEEP } else { SLOW };
-        if is_owed { link.silent_since() + slow } else { Time::FAR }
+        // A leader that is cut off from its followers still refuses requests and answers stale reads. Unless a side
+        // link would tell of its successor, those answers must not hide the request that it cannot answer.
+        let since = link.oldest().filter(|_| !self.sides.is_any_up()).unwrap_or(link.silent_since());
+        if is_owed { since + slow } else { Time::FAR }
     }
 
     /// Whether no caller waits for the main link's node, and a standby would tell of another leader.
@@ -399,7 +435,8 @@ impl<T> Connection<T> {
         let before = rests.iter().position(|rest| rest.address == address).map(|at| rests.swap_remove(at));
         let failures = before.map_or(0, |rest| rest.failures.saturating_add(1));
         let least = doubled(REST, failures, 3).max(link.retry_after.unwrap_or_default());
-        rests.push(Rest { address, until: now + jittered(least, &mut self.rng), failures });
+        let until = now + jittered(least, &mut self.rng);
+        rests.push(Rest { address, until, asked_until: link.retry_after.map_or(now, |_| until), failures });
     }
 
     /// Closes a side link whose credentials are outdated. The next is dialed after the usual time.
@@ -418,7 +455,12 @@ impl<T> Connection<T> {
     }
 
     /// The side link that the next main link need not be dialed for: that to the node aimed at, or to the address.
-    pub(super) fn take_side(&mut self, aim: Option<NodeId>, endpoints: &Endpoints) -> Option<Link<T>> {
+    pub(super) fn take_side(
+        &mut self,
+        now: Time,
+        aim: Option<NodeId>,
+        endpoints: &Endpoints,
+    ) -> Option<Link<T>> {
         if let Some(at) = aim.and_then(|node| self.sides.position(node)) {
             return Some(self.sides.all.remove(at).link);
         }
@@ -427,8 +469,8 @@ impl<T> Connection<T> {
         match link.peer() {
             // A new link may reach another node there.
             Some(peer) if aim.is_some() || endpoints.may_balance(&self.address, peer.leader) => None,
-            // Its node would let it in last.
-            None if link.stands_by => {
+            // Its node would let a standby in last.
+            None if link.stands_by || is_unanswered(link, now) => {
                 self.commands.push_back(Command::Hangup(self.sides.all.remove(at).link.id));
                 None
             }

@@ -29,6 +29,9 @@ impl World {
             }
             return Ok(());
         }
+        if let NodeInput::Connect { conn } = input {
+            self.links.get_mut(conn).has_arrived = true;
+        }
         let Some(input) = self.reach_core(node, input) else { return Ok(()) };
         let n = &mut self.nodes[node];
         let Some(input) = n.sockets.keep(n.clock, self.now, input) else { return Ok(()) };

@@ -48,6 +48,8 @@ struct Round {
     has_had_leader: bool,
     /// The healed nodes that have yet to catch up.
     behind: Vec<usize>,
+    /// For how long a leader outside has served that cannot feed all of them.
+    unfed: Duration,
     budget: Budget,
 }
 
@@ -170,6 +172,7 @@ impl World {
             committed: self.raft.committed(),
             has_had_leader: false,
             behind: self.healed(),
+            unfed: Duration::ZERO,
             budget: self.budget(),
         });
         self.replace_probes(Probes::new(self.now, self.options.workload.clients, self.http.callers()))
@@ -218,6 +221,7 @@ impl World {
             self.outside[leader] && !self.healed().iter().all(|&node| self.feeds(leader, node))
         });
         if let Some(leader) = outsider {
+            round.unfed = self.now.since(round.began);
             goals.retain(|goal| !matches!(goal, Goal::CatchUp { node } if !self.feeds(leader, *node)));
             if goals.iter().all(|goal| matches!(goal, Goal::End { .. })) && self.calm.obstacle.is_none() {
                 self.cut_permanently(self.peer_directions(leader));
@@ -227,7 +231,10 @@ impl World {
         let calm_began = Time::ZERO + self.options.storm;
         let mut is_over = self.now >= calm_began + ALONE_MIN;
         for &goal in &goals {
-            if self.now <= round.budget.deadline(&self.options, goal) {
+            // If that leader goes by itself, the catching up begins then.
+            let begins_late = outsider.is_none() && matches!(goal, Goal::CatchUp { .. });
+            let delay = if begins_late { round.unfed } else { Duration::ZERO };
+            if self.now <= round.budget.deadline(&self.options, goal) + delay {
                 is_over = false;
                 continue;
             }

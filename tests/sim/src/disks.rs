@@ -135,6 +135,7 @@ impl World {
 
     /// A node's disk is as quick as ever.
     pub(crate) fn mend_disk(&mut self, node: usize) {
+        self.office.on_disk_mended();
         let drag = &mut self.nodes[node].drag;
         (drag.slow, drag.hangs_from) = (Duration::ZERO, None);
         for (life, op) in drag.held.drain(..) {

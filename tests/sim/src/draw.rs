@@ -392,7 +392,8 @@ fn draw_snapshots(rng: &mut Rng) -> SnapshotOptions {
 fn draw_overload(shard: &mut ShardOptions, seed: u64) {
     let mut rng = Rng::new(seed ^ 0xdefe_44ed);
     if shard.in_hand_max < shard.in_hand_min {
-        shard.deferred_bytes_max = 0;
+        // Room for about two requests. Without any queue there are no turns, and no node runs that way.
+        shard.deferred_bytes_max = 512;
     } else if rng.per_mille(250) {
         shard.in_hand_max = rng.between(2, 8) as usize;
         shard.deferred_bytes_max = 1 << rng.between(9, 18);

@@ -33,6 +33,8 @@ pub(crate) struct Connection {
     pub(crate) link: LinkId,
     pub(crate) node: usize,
     node_life: Option<u64>,
+    /// The node's kernel has it, whether or not the process has accepted it.
+    pub(crate) has_arrived: bool,
     /// The proxy that it goes through, and since when.
     pub(crate) proxy: Option<(usize, Time)>,
     /// The follower that relays it, and in which of its lives.
@@ -71,6 +73,7 @@ impl Links {
             link,
             node,
             node_life: None,
+            has_arrived: false,
             proxy: None,
             via: None,
             unsent: None,
@@ -256,7 +259,7 @@ impl World {
     pub(crate) fn break_links_of_node(&mut self, node: usize, life: u64, silent: bool) {
         for i in 0..self.links.all.len() {
             let c = &mut self.links.all[i];
-            if c.node != node || c.server_closed || c.node_life != Some(life) {
+            if c.node != node || c.server_closed || !c.node_life.map_or(c.has_arrived, |of| of == life) {
                 continue;
             }
             c.server_closed = true;

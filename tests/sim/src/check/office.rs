@@ -41,6 +41,11 @@ impl OfficeCheck {
         OfficeCheck { election: 4 * election_max, ..OfficeCheck::default() }
     }
 
+    /// A disk works again. If all hang at the next look, that is another stall.
+    pub fn on_disk_mended(&mut self) {
+        self.stalled = None;
+    }
+
     /// Takes note of who serves.
     ///
     /// # Errors

@@ -18,7 +18,7 @@ use core::fmt;
 /// | 6 | force-released locks that are kept on record until released, changeable limits, pools, offers and stops of job runs, dates, and snapshots of format 4 |
 /// | 7 | digests of finished writes, reusable tokens of unused sessions, a record of the longest TTL, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
 /// | 8 | acquires that register their resource, budgets for the records of free keys, a record of pauses and drains, details for the history, tags in the access policy, and snapshots of format 6 |
-/// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks |
+/// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks; snapshot format 7 |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -60,6 +60,8 @@ impl ClusterVersion {
     pub const TAGGED_PREFIXES: ClusterVersion = ClusterVersion::REGISTERING;
     /// The first version in which growth does not push out the records of keys and resources that are in use.
     pub const RESERVES: ClusterVersion = ClusterVersion(9);
+    /// The first version in which the records of keys that were locked once are packed.
+    pub const PACKING: ClusterVersion = ClusterVersion::RESERVES;
     /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::RESERVES;
 }

@@ -4,8 +4,8 @@
 //! The log on disk says how a snapshot is written, the machine what is in it, Raft what it means for
 //! the log and when which chunk is sent. Here is what joins them:
 //!
-//! - Own snapshots are taken at *marks*: the ends of blocks at which what the log takes on a disk since the
-//!   last mark reaches [`crate::ShardConfig::snapshot_every`]. All nodes count alike, from the blocks and the state
+//! - Own snapshots are taken at *marks*: the ends of blocks at which the log since the last mark has become too long
+//!   to replay or to keep ([`Replica::weight_of`]). All nodes count alike, from the blocks and the state
 //!   alone, and go on counting after a start, so they take theirs at the same places; who cannot take one at a
 //!   mark takes the next.
 //! - One is taken between marks where the log must be let go at once ([`crate::replica::disk_full`]), and after the newest
@@ -42,7 +42,7 @@ const REPLACE_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    /// What the log has taken on a disk since the last mark, as far as it was applied.
+    /// The weight of the log since the last mark, as far as it was applied.
     pub(crate) since: u64,
     /// Bytes of the blocks that this turn has applied.
     applied_in_turn: usize,
@@ -111,16 +111,32 @@ impl Replica {
         self.config.snapshot_every(self.machine.state_bytes())
     }
 
+    /// The most disk space that the log takes between two marks.
+    fn mark_span(&self) -> u64 {
+        // Older builds must find the same marks.
+        match self.machine.version() >= ClusterVersion::PACKING {
+            true => self.config.snapshot_span(self.machine.state_bytes()),
+            false => self.mark_every(),
+        }
+    }
+
+    /// What a block counts toward [`Replica::mark_every`]: its bytes, which cost memory and replay time, or else its
+    /// share of [`Replica::mark_span`]. At light load each block takes whole pages on disk, however little is in them.
+    fn weight_of(&self, block: &Block) -> u64 {
+        let bytes = block.bytes().len();
+        let share = u128::from(batch_span(bytes)) * u128::from(self.mark_every())
+            / u128::from(self.mark_span().max(1));
+        (share as u64).max(bytes as u64)
+    }
+
     /// Whether a snapshot is to be taken with the next block and could be.
     pub(crate) fn awaits_block(&self, now: Time) -> bool {
         self.snapshots.overdue && self.may_take_snapshot(now)
     }
 
     /// Counts a block that was applied, and begins a snapshot at a mark. `before` is the edge before it.
-    ///
-    /// The block counts as a batch of its own, which it is at light load: whole pages, however little is in them.
     pub(crate) fn mark_block(&mut self, now: Time, block: &Block, before: Edge) {
-        self.snapshots.since += batch_span(block.bytes().len());
+        self.snapshots.since += self.weight_of(block);
         self.snapshots.applied_in_turn += block.bytes().len();
         self.snapshots.last_block = Some(block.edge());
         let is_mark = self.snapshots.since >= self.mark_every();
@@ -134,16 +150,17 @@ impl Replica {
         }
     }
 
-    /// How much of the log is kept for a follower or a backup that began with an earlier snapshot.
-    fn hold_bytes(&self) -> u64 {
-        self.config.snapshot_hold_bytes.max(MARKS_HELD.saturating_mul(self.mark_every()))
+    /// How much of the log is kept for a follower or a backup that began with an earlier snapshot, if so much lies
+    /// between two marks.
+    fn hold_bytes(&self, between_marks: u64) -> u64 {
+        self.config.snapshot_hold_bytes.max(MARKS_HELD.saturating_mul(between_marks))
     }
 
     /// One at a time, and none that a backup under way would have to begin anew for.
     fn may_take_snapshot(&self, now: Time) -> bool {
         let is_held = self.snapshots.lent.is_in_use(now)
             && !self.is_newest_unreadable()
-            && self.wal.log_bytes() < self.hold_bytes().min(self.config.log_bytes_max / 2);
+            && self.wal.log_bytes() < self.hold_bytes(self.mark_span()).min(self.config.log_bytes_max / 2);
         let is_busy = self.machine.is_frozen() || self.wal.is_writing_snapshot();
         !is_held && !is_busy && self.snapshots.receiving.is_none() && self.snapshots.ready.is_none()
     }
@@ -271,7 +288,7 @@ impl Replica {
             _ => {
                 self.counters.snapshots_taken += 1;
                 out.notes.push(Note::SnapshotTaken(id));
-                self.raft.set_catch_up_bytes(self.hold_bytes());
+                self.raft.set_catch_up_bytes(self.hold_bytes(self.mark_every()));
                 self.raft.on_snapshot_durable(now, id);
                 // One that a leader has sent, and the log outran, says nothing of the state here.
                 if self.snapshots.own.take() == Some(id) {

@@ -26,7 +26,7 @@ impl Machine {
     /// what is out of service, by the account.
     pub fn state_bytes(&self) -> u64 {
         let sessions = self.sessions.live() as u64 * SESSION_COST + self.sessions.tag_bytes();
-        let keys = self.locks.records.len() as u64 * KEY_COST + self.locks.name_bytes;
+        let keys = self.locks.len() as u64 * KEY_COST + self.locks.name_bytes;
         let claims = self.claims.records.len() as u64 * CLAIM_COST + self.claims.resource_bytes();
         let values = self.values.len() as u64 * VALUE_COST + self.values.bytes();
         let resources = self.resources.bytes();

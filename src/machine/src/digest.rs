@@ -7,6 +7,8 @@ use palisade_types::{Cause, Class, ClusterVersion, Key, LogIndex, Name, Operator
 use crate::machine::Machine;
 use crate::queries::describe::Happened;
 use crate::records::claims::{List, State};
+use crate::records::lookup::View;
+use crate::records::packed::By;
 use crate::records::session::Session;
 
 use crate::containers::slab::Slot;
@@ -120,9 +122,9 @@ impl Machine {
         for session in self.sessions.after(LogIndex(0)) {
             self.digest_session(&mut d, session);
         }
-        d.u64(self.locks.records.len() as u64);
-        for slot in self.locks.walk(None, None) {
-            self.digest_lock(&mut d, slot);
+        d.u64(self.locks.len() as u64);
+        for found in self.locks.walk(By::Key, "", None) {
+            self.digest_lock(&mut d, &self.locks.view(found));
         }
         d.u64(u64::from(self.locks.idle_len()));
         for lock in self.locks.idle() {
@@ -283,8 +285,8 @@ impl Machine {
         session.tickets.digests().into_iter().for_each(|digest| d.u64(digest.into()));
     }
 
-    fn digest_lock(&self, d: &mut Digest, slot: Slot) {
-        let lock = &self.locks.records[slot];
+    fn digest_lock(&self, d: &mut Digest, view: &View<'_>) {
+        let (slot, lock) = (view.slot, &view.lock);
         d.name(Some(&lock.key));
         d.u64(lock.epoch.0);
         d.u64(match lock.class {
@@ -296,7 +298,7 @@ impl Machine {
         if self.has_budgets() {
             d.bytes(&[lock.rank as u8, lock.is_registered().into()]);
         }
-        let transitions = self.transitions(slot);
+        let transitions = self.transitions(view);
         d.u64(transitions.len() as u64);
         for happened in &transitions {
             d.happened(happened);

@@ -518,7 +518,7 @@ impl Machine {
     pub fn counts(&self) -> Counts {
         Counts {
             sessions: self.sessions.live() as u64,
-            keys: self.locks.records.len() as u64,
+            keys: self.locks.len() as u64,
             idle_keys: u64::from(self.locks.idle_len()),
             claims: self.claims.records.len() as u64,
             backlog: self.backlog_len() as u64,

@@ -116,6 +116,8 @@ impl Machine {
         // They are those of the old cluster.
         self.members = None;
         self.roll = Roll::default();
+        // A record that loses its holder below is notable, and so is not packed again.
+        self.locks.unpack_all();
         let (sessions, values) = (self.sessions.live() as u64, self.values.ephemeral().keys);
         let held = self.held_keys();
         let waits = self.drop_queues(at);
@@ -179,7 +181,8 @@ impl Machine {
     /// No grant so far has had a higher epoch.
     pub fn highest_epoch(&self) -> Epoch {
         let of_records = self.locks.records.iter().map(|(_, lock)| lock.epoch);
-        of_records.fold(self.locks.epoch_floor, Epoch::max)
+        let packed = self.locks.packed.iter().map(|at| self.locks.packed.get(at).0.epoch);
+        of_records.chain(packed).fold(self.locks.epoch_floor, Epoch::max)
     }
 
     fn held_keys(&self) -> u64 {

@@ -27,6 +27,7 @@ mod news;
 mod notes;
 mod once;
 mod operators;
+mod packed;
 mod pools;
 mod quarantine;
 mod random;

@@ -36,7 +36,7 @@ const GOLDEN: [&[u8]; 7] = [
     include_bytes!("../../../src/machine/src/tests/snapshot_v4.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v5.golden"),
     include_bytes!("../../../src/machine/src/tests/snapshot_v6.golden"),
-    include_bytes!("../../../src/machine/src/tests/snapshot_v6_pins.golden"),
+    include_bytes!("../../../src/machine/src/tests/snapshot_v7.golden"),
 ];
 const CHUNK_HEADER: usize = 20;
 

@@ -77,6 +77,13 @@ pub(crate) fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
+#[inline]
+pub(crate) fn hash_name(hasher: FixedState, name: &[u8]) -> u32 {
+    let mut hash = hasher.build_hasher();
+    hash.write(name);
+    hash.finish() as u32
+}
+
 impl Catalog {
     pub(crate) fn new(hasher: FixedState) -> Catalog {
         let mut ranges = Ranges::default();
@@ -97,9 +104,7 @@ impl Catalog {
 
     #[inline]
     pub(crate) fn hash(&self, name: &[u8]) -> u32 {
-        let mut hash = self.hasher.build_hasher();
-        hash.write(name);
-        hash.finish() as u32
+        hash_name(self.hasher, name)
     }
 
     #[inline]
@@ -116,13 +121,11 @@ impl Catalog {
         self.by_hash.find(spread(hash), |&(of, _)| of == hash).map_or(NONE, |&(_, slot)| slot)
     }
 
-    /// Prefetches what the removal of these slots will need, one step at a time for all of them.
-    pub(crate) fn warm_removals(&self, slots: &Few<Slot>) {
+    /// Prefetches what the removal of these slots will need, one step at a time for all of them. Returns their hashes.
+    pub(crate) fn warm_removals(&self, slots: &Few<Slot>) -> Few<u32> {
         let entries = slots.pass(|slot| self.entries.get(slot));
-        entries.touch(|it| Some(self.buckets[it.bucket as usize].slots[it.position as usize].into()));
-        let moved = entries.pass(|it| self.buckets[it.bucket as usize].slots.last().copied());
-        moved.touch(|slot| Some(self.entries.get(slot?).hash.into()));
         entries.touch(|it| Some(self.guess(it.hash).into()));
+        entries.pass(|it| it.hash)
     }
 
     /// Adds a slot whose name is not in the catalog.

@@ -110,6 +110,10 @@ impl Machine {
         }
         let slot = match &wish.key {
             Wanted::Known(slot) => *slot,
+            &Wanted::Packed(_, has) if has != wish.class => return refuse(Refusal::ClassMismatch { has }),
+            Wanted::Packed(..) => {
+                return self.over_limit(owner, None).or_else(|| self.over_value(wish)).and_then(refuse);
+            }
             Wanted::New(key) => {
                 let cost = cost_of_new(key, wish.resource.as_ref()) + wish.value_bytes();
                 return self.over_limit(owner, None).or_else(|| self.over_quota(cost)).and_then(refuse);
@@ -171,6 +175,11 @@ impl Machine {
                 if self.locks.records[lock].holder == NONE {
                     self.locks.wake(lock);
                 }
+                self.locks.records[lock].rank = Rank::Reused;
+                (lock, true)
+            }
+            Wanted::Packed(key, _) => {
+                let lock = self.locks.unpack(self.locks.find(key.as_bytes()).expect("it was just found"));
                 self.locks.records[lock].rank = Rank::Reused;
                 (lock, true)
             }

@@ -3,7 +3,9 @@
 use alloc::vec::Vec;
 
 use palisade_types::limits::SHARED_GRANTS_PER_ENTRY;
-use palisade_types::{Class, Epoch, Fence, Happened, Mutant, SessionId, Ticket, TransitionKind};
+use palisade_types::{
+    Class, ClusterVersion, Epoch, Fence, Happened, Mutant, SessionId, Ticket, TransitionKind,
+};
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Effect, Machine};
@@ -205,7 +207,7 @@ impl Machine {
         }
         let record = &self.locks.records[lock];
         if record.holder == NONE {
-            self.locks.make_idle(lock, self.limits.idle_keys);
+            self.locks.make_idle(lock, self.limits.idle_keys, self.version >= ClusterVersion::PACKING);
         } else if was_awaited && record.queue.len == 0 {
             self.sort_backlog(lock);
         }

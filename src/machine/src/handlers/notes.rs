@@ -140,7 +140,8 @@ impl Machine {
     pub(crate) fn check_notes(&self) {
         let Notes { by_key, value_bytes, key_bytes } = &self.notes;
         for (key, note) in by_key.iter() {
-            let lock = &self.locks.records[self.locks.find(key.as_bytes()).expect("a note keeps its key")];
+            let lock =
+                &self.locks.records[self.locks.find_slot(key.as_bytes()).expect("a note keeps its key")];
             assert!(lock.has_note() && note.epoch <= lock.epoch && !note.value.is_empty());
         }
         assert_eq!(self.locks.records.iter().filter(|(_, lock)| lock.has_note()).count(), by_key.len());

@@ -60,6 +60,7 @@ impl Machine {
         let over = |more| self.over_share(LimitKind::JobBytes, self.jobs.share_bytes() + of_slot + more);
         let lock = match key {
             Wanted::Known(lock) => &self.locks.records[*lock],
+            &Wanted::Packed(_, has) => return refuse(Refusal::ClassMismatch { has }),
             Wanted::New(_) if self.jobs.len() >= JOBS_MAX => {
                 return refuse(LimitKind::Jobs.exceeded(JOBS_MAX as u64));
             }

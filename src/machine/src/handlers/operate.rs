@@ -125,8 +125,8 @@ impl Machine {
         epoch: Epoch,
         effects: &mut Vec<Effect>,
     ) -> Result<LogIndex, Refusal> {
-        let Some(slot) = self.locks.find(key.as_bytes()) else {
-            return Err(Refusal::NotHeld { asked: epoch, last: self.locks.epoch_floor });
+        let Some(slot) = self.locks.find_slot(key.as_bytes()) else {
+            return Err(Refusal::NotHeld { asked: epoch, last: self.locks.last_epoch(key) });
         };
         // After a restore several places may be in quarantine under one epoch. A repetition must not take the next.
         if self.locks.records[slot].role == Role::Pool
@@ -159,7 +159,7 @@ impl Machine {
 
     /// The claim that holds a key, or a place of that pool, under this epoch.
     pub(crate) fn holder_at(&self, slot: Slot, epoch: Epoch) -> Option<Slot> {
-        let lock = &self.locks.records[slot];
+        let lock = self.locks.records.get(slot)?;
         if lock.holder == NONE {
             return self.pools.holders(slot).find(|claim| self.tenure_of(*claim).0 == epoch);
         }
@@ -205,9 +205,8 @@ impl Machine {
     /// Forgets a free key whose last grant has this epoch, with its note, its slots and its claims to resources. A key
     /// whose record was reclaimed may have claims all the same: they go if the epoch is the floor.
     fn retire(&mut self, at: Applied, key: &Key, epoch: Epoch) -> Result<LogIndex, Refusal> {
-        let found = self.locks.find(key.as_bytes());
-        let last = found.map_or(self.locks.epoch_floor, |slot| self.locks.records[slot].epoch);
-        let Some(slot) = found.filter(|_| last == epoch) else {
+        let (found, last) = (self.locks.find(key.as_bytes()), self.locks.last_epoch(key));
+        let Some(record) = found.filter(|_| last == epoch) else {
             let act = OperatorAct::Retire { key: key.clone(), epoch };
             if let Some(action) = self.acts.before(&act) {
                 return Ok(action);
@@ -217,6 +216,7 @@ impl Machine {
             }
             return Err(Refusal::NotAtEpoch { asked: epoch, last });
         };
+        let slot = self.locks.unpack(record);
         if self.is_in_use(slot) {
             return Err(Refusal::InUse);
         }

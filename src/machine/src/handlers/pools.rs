@@ -21,6 +21,7 @@ use crate::machine::{Applied, Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
 use crate::records::idle::Rank;
 use crate::records::locks::{Lock, Role};
+use crate::records::packed::By;
 use crate::records::tally::Use;
 
 /// Why a claim and a key do not fit, where a pool is concerned.
@@ -82,7 +83,7 @@ impl Machine {
         }
         let (pool, place) = place_of(key)?;
         self.locks
-            .find(pool.as_bytes())
+            .find_slot(pool.as_bytes())
             .filter(|pool| self.locks.records[*pool].role == Role::Pool)
             .zip(Some(place))
     }
@@ -101,7 +102,8 @@ impl Machine {
                 (false, true) => Misfit::IsNoPool,
                 _ => return None,
             },
-            (Wanted::New(_), false) => return None,
+            (_, false) => return None,
+            (Wanted::Packed(..), true) => Misfit::IsNoPool,
             _ if place_key(key, PoolSize::MAX.get() - 1).is_err() => Misfit::TooLong,
             _ if self.pools.sizes.len() >= POOLS_MAX => {
                 return Some(LimitKind::Pools.exceeded(POOLS_MAX as u64));
@@ -114,13 +116,13 @@ impl Machine {
     /// The first key below a new pool's that it cannot take over as a free place.
     fn in_the_way(&self, pool: &str) -> Option<&str> {
         let prefix = format!("{pool}{PLACE_MARK}");
-        let is_free_place = |lock: &&Lock| {
+        let is_free_place = |lock: &Lock| {
             lock.holder == NONE
                 && lock.role == Role::Lock
                 && place_of(&lock.key).is_some_and(|(of, _)| of == pool)
         };
-        let mut below = self.locks.walk(Some(&prefix), None).map(|slot| &self.locks.records[slot]);
-        below.find(|lock| !is_free_place(lock)).map(|lock| lock.key.as_str())
+        let mut below = self.locks.walk(By::Key, &prefix, None);
+        below.find(|found| !is_free_place(&self.locks.view(*found).lock)).map(|found| self.locks.key(found))
     }
 
     /// Makes a new record a pool.
@@ -145,8 +147,10 @@ impl Machine {
         self.pools.take(pool, number, claim);
         let Lock { ref key, class, epoch, .. } = self.locks.records[pool];
         let key = place_key(key, number).expect("a pool's key leaves room");
-        let place =
-            self.locks.find(key.as_bytes()).unwrap_or_else(|| self.locks.create(key, class, Rank::Reused));
+        let place = match self.locks.find(key.as_bytes()) {
+            Some(found) => self.locks.unpack(found),
+            None => self.locks.create(key, class, Rank::Reused),
+        };
         self.locks.wake(place);
         let record = &mut self.locks.records[place];
         (record.class, record.rank) = (class, Rank::Reused);
@@ -214,7 +218,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<LogIndex, Refusal> {
         self.must(caller, Need::Key(Verb::Operate, key))?;
-        let found = self.pools.sizes.get(key).copied().zip(self.locks.find(key.as_bytes()));
+        let found = self.pools.sizes.get(key).copied().zip(self.locks.find_slot(key.as_bytes()));
         let (has, pool) = found.ok_or_else(|| Misfit::IsNoPool.refusal())?;
         if has == to {
             return Ok(at.index);

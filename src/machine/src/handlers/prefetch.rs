@@ -58,7 +58,10 @@ impl Machine {
         let locks = acquires.pass(|(_, hash, _)| self.locks.guess(hash));
         let sessions = acquires.pass(|(opened, ..)| self.sessions.guess(opened));
         if locks.items().contains(&NONE) {
-            self.locks.warm_creations(&acquires.pass(|(.., resource)| resource));
+            self.locks.warm_creations(
+                &acquires.pass(|(_, hash, _)| hash),
+                &acquires.pass(|(.., resource)| resource),
+            );
         }
         let locks = locks.pass(|slot| self.locks.records.get(slot));
         self.warm_trailers(&sessions, |slot| slot);
@@ -90,19 +93,10 @@ impl Machine {
         let places =
             locks.pass(|found| found.map(|(slot, lock)| self.locks.history(slot).place_of(lock.epoch)));
         places.touch(|place| place?.as_ref().map(|tenure| tenure.session.0 ^ tenure.ended.clock_ms));
-        let brief = locks.items().iter().flatten().filter(|(_, lock)| lock.rank == Rank::Brief).count();
-        if brief > 1 {
-            self.warm_oldest(brief);
+        let brief = locks.items().iter().flatten().filter(|(_, lock)| lock.rank == Rank::Brief);
+        if brief.clone().count() > 1 {
+            self.locks.warm_packing(&brief.map(|(slot, _)| *slot).collect());
         }
-    }
-
-    /// The release of a new key usually pushes out the oldest, which has long left the caches.
-    fn warm_oldest(&self, count: usize) {
-        let slots: Few<Slot> = self.locks.idle_of(Rank::Brief).take(count).collect();
-        let locks = slots.pass(|slot| self.locks.records.get(slot));
-        slots.touch(|slot| self.locks.history(slot).iter().next().map(|tenure| tenure.session.0));
-        locks.touch(|lock| lock.map(names));
-        self.locks.warm_removals(&slots);
     }
 }
 

@@ -16,6 +16,8 @@ use palisade_types::{Actor, Caller, Key, LimitKind, Mutant, Name, Reply};
 use crate::containers::slab::Slot;
 use crate::machine::{Applied, Machine};
 use crate::records::limits::EVICTIONS_MAX;
+use crate::records::lookup::Found;
+use crate::records::packed::By;
 use crate::records::registry;
 
 /// The part of a limit that pinned claims may use. The rest is for new claims, which would otherwise be forgotten at once.
@@ -95,15 +97,14 @@ impl Machine {
     #[inline(never)]
     pub(crate) fn change_resource(&mut self, lock: Slot, claim: Slot) {
         if self.locks.records[lock].is_registered() {
-            self.move_to_registry(lock);
+            self.move_to_registry(Found::Slot(lock));
             self.trim_registry();
         }
         self.locks.set_resource(lock, &self.claims.records[claim].resource);
     }
 
-    fn move_to_registry(&mut self, lock: Slot) {
+    fn move_to_registry(&mut self, lock: Found) {
         let (resource, key) = self.locks.registration(lock);
-        let (resource, key) = (resource.clone(), key.clone());
         if self.make_room_for_resource(&key) {
             self.resources.claim(resource, key, false);
         }
@@ -133,7 +134,7 @@ impl Machine {
     }
 
     pub(crate) fn is_registered(&self, resource: &str, key: &str) -> bool {
-        self.locks.registered_for(resource).is_some_and(|lock| *self.locks.records[lock].key == *key)
+        self.locks.registered_for(resource).is_some_and(|lock| self.locks.key(lock) == key)
     }
 
     /// Puts a claim on record. One that is in the registry already becomes the newest.
@@ -185,11 +186,11 @@ impl Machine {
     /// Keeps only the claims to resources that stay in this shard, also if their keys leave it.
     pub(crate) fn retain_resources(&mut self, stays: impl Fn(&str) -> bool) {
         self.resources.retain(&stays);
-        for lock in self.locks.walk_registered(None).collect::<Vec<_>>() {
+        for lock in self.locks.walk(By::Resource, "", None).collect::<Vec<_>>() {
             let (resource, key) = self.locks.registration(lock);
-            if !stays(resource) {
+            if !stays(&resource) {
                 self.locks.unregister(lock);
-            } else if !stays(key) {
+            } else if !stays(&key) {
                 self.move_to_registry(lock);
                 self.trim_registry();
             }

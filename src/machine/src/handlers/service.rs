@@ -81,7 +81,7 @@ impl Machine {
     /// The record of the pool or of the job, if the key is what the target takes it for.
     pub(crate) fn record_of_target(&self, (key, place): &Target) -> Option<Slot> {
         let role = if place.is_some() { Role::Pool } else { Role::Job };
-        self.locks.find(key.as_bytes()).filter(|lock| self.locks.records[*lock].role == role)
+        self.locks.find_slot(key.as_bytes()).filter(|lock| self.locks.records[*lock].role == role)
     }
 
     /// Takes something out of service that is in service. False if no log leads to such marks.

@@ -9,6 +9,7 @@ use crate::handlers::once::SlotWish;
 use crate::handlers::repeats::Purpose;
 use crate::records::claims::flag;
 use crate::records::locks::Locks;
+use crate::records::packed::By;
 
 /// What an acquire asks for.
 pub(crate) struct Wish<'a> {
@@ -56,8 +57,10 @@ impl<'a> Wish<'a> {
 
 /// The key that an acquire asks for.
 pub(crate) enum Wanted {
-    /// It has a record.
+    /// Its record has a slot.
     Known(Slot),
+    /// It has a packed record of this class. A refusal must leave the record where it is among the idle.
+    Packed(Key, Class),
     /// It has none.
     New(Key),
 }
@@ -67,7 +70,7 @@ impl Wanted {
     pub(crate) fn name<'a>(&'a self, locks: &'a Locks) -> &'a Key {
         match self {
             Wanted::Known(lock) => &locks.records[*lock].key,
-            Wanted::New(key) => key,
+            Wanted::Packed(key, _) | Wanted::New(key) => key,
         }
     }
 }
@@ -80,11 +83,15 @@ impl Locks {
         key: &[u8],
         resource: Option<&[u8]>,
     ) -> Result<(Wanted, Option<Name>), DecodeError> {
-        let Some(slot) = self.find(key) else {
+        let Some(slot) = self.find_slot(key) else {
             let name = Key::from_bytes(key)?;
             let resource =
                 resource.map(|text| if text == key { Ok(name.clone()) } else { Name::from_bytes(text) });
-            return Ok((Wanted::New(name), resource.transpose()?));
+            let wanted = match self.packed.find(By::Key, key) {
+                Some(at) => Wanted::Packed(name, self.packed.get(at).0.class),
+                None => Wanted::New(name),
+            };
+            return Ok((wanted, resource.transpose()?));
         };
         let resource = match (resource, &self.records[slot].resource) {
             (None, _) => None,

@@ -60,7 +60,8 @@ impl Machine {
 
     /// Whether a live session has this grant. A key that waits for a sweep or is in quarantine does not count.
     fn is_held(&self, key: &str, epoch: Epoch) -> bool {
-        let lock = self.locks.find(key.as_bytes()).filter(|&lock| self.locks.records[lock].holder != NONE);
+        let lock =
+            self.locks.find_slot(key.as_bytes()).filter(|&lock| self.locks.records[lock].holder != NONE);
         // Holders come in the order of their epochs.
         let claim =
             lock.and_then(|lock| self.holders_of(lock).find(|&claim| self.tenure_of(claim).0 >= epoch));

@@ -41,7 +41,7 @@ impl Machine {
 
     /// The owners of the holders and waiters that [`Machine::describe`] shows.
     pub fn actors_of(&self, key: &Key) -> Vec<(SessionId, Actor)> {
-        let Some(lock) = self.locks.find(key.as_bytes()) else { return Vec::new() };
+        let Some(lock) = self.locks.find_slot(key.as_bytes()) else { return Vec::new() };
         let waiters = self.claims.iter(&self.locks.records[lock].queue).map(|(claim, _)| claim);
         let row = |claim: Slot| {
             let session = self.claims.records[claim].session;

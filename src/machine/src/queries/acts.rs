@@ -14,7 +14,7 @@ use crate::records::service::{Mark, ServiceAct};
 impl Machine {
     /// Whether an action would end a session or free or forget a key, if it were applied to this state.
     pub fn frees(&self, act: &OperatorAct) -> bool {
-        let find = |key: &Key| self.locks.find(key.as_bytes());
+        let find = |key: &Key| self.locks.find_slot(key.as_bytes());
         match act {
             OperatorAct::ReportDead { session } => self.ends_of(*session).is_some(),
             OperatorAct::Evict { session } => self.find_session(*session).is_some(),
@@ -28,7 +28,11 @@ impl Machine {
             OperatorAct::Retire { key, epoch } if self.only_withdraws(key, *epoch) => true,
             OperatorAct::Retire { key, epoch } => match find(key) {
                 Some(slot) => self.locks.records[slot].epoch == *epoch && !self.is_in_use(slot),
-                None => self.locks.epoch_floor == *epoch && self.resources.is_claimant(key),
+                None => {
+                    let is_known =
+                        self.locks.find(key.as_bytes()).is_some() || self.resources.is_claimant(key);
+                    is_known && self.locks.last_epoch(key) == *epoch
+                }
             },
         }
     }

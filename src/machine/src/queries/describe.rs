@@ -12,6 +12,8 @@ use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Machine, SessionView};
 use crate::queries::page::page;
 use crate::records::claims::State;
+use crate::records::lookup::{Found, View};
+use crate::records::packed::By;
 use crate::records::past::When;
 
 /// One of a key's last transitions.
@@ -27,12 +29,12 @@ pub(crate) struct Happened {
 impl Machine {
     /// What the key is used for; `None` when it has no record.
     pub fn class(&self, key: &Key) -> Option<Class> {
-        self.locks.find(key.as_bytes()).map(|slot| self.locks.records[slot].class)
+        self.locks.view_of(key).map(|view| view.lock.class)
     }
 
     /// Whether somebody waits for a key.
     pub fn is_awaited(&self, key: &[u8]) -> bool {
-        self.locks.find(key).is_some_and(|slot| self.locks.records[slot].queue.len > 0)
+        self.locks.find_slot(key).is_some_and(|slot| self.locks.records[slot].queue.len > 0)
     }
 
     /// Whether somebody waits for the key or the pool of an open claim.
@@ -46,7 +48,7 @@ impl Machine {
 
     /// All about a key; `clock_ms` is the [stamp](Machine::stamp) of the moment of asking.
     pub fn describe(&self, key: &Key, clock_ms: u64) -> Description {
-        let Some(slot) = self.locks.find(key.as_bytes()) else {
+        let Some(view) = self.locks.view_of(key) else {
             return Description {
                 key: key.clone(),
                 class: None,
@@ -60,7 +62,7 @@ impl Machine {
                 transitions: Vec::new(),
             };
         };
-        let lock = &self.locks.records[slot];
+        let (slot, lock) = (view.slot, &view.lock);
         let waiters = self.claims.iter(&lock.queue).take(DESCRIBE_WAITERS_MAX).map(|(_, claim)| {
             let session = &self.sessions.records[claim.session];
             WaiterInfo {
@@ -70,7 +72,7 @@ impl Machine {
                 waited_ms: self.calendar.ago(clock_ms, claim.since.clock_ms),
             }
         });
-        let transitions = self.transitions(slot).into_iter().map(|happened| Transition {
+        let transitions = self.transitions(&view).into_iter().map(|happened| Transition {
             revision: happened.revision,
             kind: happened.kind,
             session: self.id(happened.session),
@@ -106,11 +108,11 @@ impl Machine {
         rows: u32,
         clock_ms: u64,
     ) -> (Vec<LockRow>, bool) {
-        page(self.locks.walk(Some(prefix), after), rows, |slot| self.lock_row(slot, clock_ms))
+        page(self.locks.walk(By::Key, prefix, after), rows, |found| self.lock_row(found, clock_ms))
     }
 
-    pub(crate) fn lock_row(&self, slot: Slot, clock_ms: u64) -> LockRow {
-        let lock = &self.locks.records[slot];
+    pub(crate) fn lock_row(&self, found: Found, clock_ms: u64) -> LockRow {
+        let View { slot, lock, .. } = self.locks.view(found);
         LockRow {
             key: lock.key.clone(),
             class: lock.class,
@@ -140,7 +142,7 @@ impl Machine {
     }
 
     /// The last transitions of a key, newest first.
-    pub(crate) fn transitions(&self, slot: Slot) -> Vec<Happened> {
+    pub(crate) fn transitions(&self, view: &View<'_>) -> Vec<Happened> {
         let granted = |When { revision, clock_ms }, session, epoch| Happened {
             revision,
             clock_ms,
@@ -149,12 +151,12 @@ impl Machine {
             kind: TransitionKind::Granted,
         };
         let mut all = Vec::new();
-        for claim in self.newest_holders(slot).take(TRANSITIONS_KEPT) {
+        for claim in self.newest_holders(view.slot).take(TRANSITIONS_KEPT) {
             let record = &self.claims.records[claim];
             let session = self.sessions.records[record.session].opened;
             all.push(granted(record.since, session, self.tenure_of(claim).0));
         }
-        for tenure in self.locks.history(slot).iter() {
+        for tenure in view.history.iter() {
             let (session, epoch) = (tenure.session, tenure.epoch);
             let When { revision, clock_ms } = tenure.ended;
             all.push(Happened { revision, clock_ms, session, epoch, kind: tenure.how });
@@ -178,7 +180,7 @@ impl Machine {
 
     /// The claim that holds a key alone, or the group that shares it.
     fn alone_or_group(&self, slot: Slot) -> (Option<Slot>, Slot) {
-        let lock = &self.locks.records[slot];
+        let Some(lock) = self.locks.records.get(slot) else { return (None, NONE) };
         match lock.holder {
             NONE => (None, NONE),
             holder if self.claims.records[holder].is_shared() => (None, lock.holder_group()),
@@ -205,7 +207,7 @@ impl Machine {
 
     /// Of those that hold a key, the one with the lowest epoch; of a pool, that of the lowest place.
     pub(crate) fn holder_info(&self, lock: Slot, clock_ms: u64) -> Option<HolderInfo> {
-        let holder = Some(self.locks.records[lock].holder).filter(|holder| *holder != NONE);
+        let holder = Some(self.locks.records.get(lock)?.holder).filter(|holder| *holder != NONE);
         holder.or_else(|| self.pools.holders(lock).next()).map(|claim| self.claim_info(claim, clock_ms))
     }
 

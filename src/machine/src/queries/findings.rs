@@ -16,6 +16,8 @@ use crate::queries::describe::session_row;
 use crate::queries::page::page;
 use crate::records::claims::State;
 use crate::records::jobs::Run;
+use crate::records::lookup::Found;
+use crate::records::packed::By;
 
 impl Machine {
     /// What the state holds. Its clock and its timings are left to the caller.
@@ -48,10 +50,10 @@ impl Machine {
         rows: u32,
         now: u64,
     ) -> (Vec<FoundLock>, bool) {
-        let lock_of = |claim: Slot| self.claims.records[claim].lock;
+        let lock_of = |claim: Slot| Found::Slot(self.claims.records[claim].lock);
         let is_in = |claim: Slot, state| self.claims.records[claim].state == state;
         // Each step may give a lock, and the claim to show as its holder.
-        let mut steps: Box<dyn Iterator<Item = Option<(Slot, Option<Slot>)>>> = match state {
+        let mut steps: Box<dyn Iterator<Item = Option<(Found, Option<Slot>)>>> = match state {
             LockState::Awaited => Box::new(self.claims.heads().map(|claim| Some((lock_of(claim), None)))),
             LockState::Quarantined => {
                 let claims = self.sessions.quarantined_after(LogIndex(0)).flat_map(|dead| dead.open.iter());
@@ -60,13 +62,13 @@ impl Machine {
             LockState::Led => Box::new(
                 self.candidates.claims().map(|it| (!is_in(it, State::Queued)).then(|| (lock_of(it), None))),
             ),
-            _ => Box::new(self.locks.walk(Some(prefix), None).map(|lock| Some((lock, None)))),
+            _ => Box::new(self.locks.walk(By::Key, prefix, None).map(|lock| Some((lock, None)))),
         };
-        let key = |lock: Slot| self.locks.records[lock].key.as_str();
+        let key = |lock| self.locks.key(lock);
         let found = steps.by_ref().take(FIND_SCAN_MAX).flatten();
         let found = found.filter(|(lock, _)| key(*lock).starts_with(prefix) && is_shown(key(*lock)));
-        let row = |(lock, holder): (Slot, Option<Slot>)| {
-            let (mut row, first) = (self.lock_row(lock, now), self.locks.records[lock].queue.head);
+        let row = |(lock, holder): (Found, Option<Slot>)| {
+            let (mut row, first) = (self.lock_row(lock, now), self.locks.view(lock).lock.queue.head);
             row.holder = holder.map(|claim| self.claim_info(claim, now)).or(row.holder);
             FoundLock { lock: row, waited_ms: (first != NONE).then(|| self.age_of(first, now)) }
         };
@@ -96,7 +98,7 @@ impl Machine {
         page(keys.filter_map(|key| Some((key, self.jobs.newest(key)?))), rows, |(key, (epoch, run))| {
             let row = |(epoch, run): (Epoch, &Run)| run.row(key, epoch, self.calendar, now);
             let waiting =
-                self.locks.find(key.as_bytes()).map_or(0, |lock| self.locks.records[lock].queue.len);
+                self.locks.find_slot(key.as_bytes()).map_or(0, |lock| self.locks.records[lock].queue.len);
             let mut result =
                 JobResult::new(row((epoch, run)), self.jobs.newest_success(key).map(row), waiting);
             result.failure = self.jobs.failure(key).map(row);

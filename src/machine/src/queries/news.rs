@@ -158,7 +158,7 @@ impl Machine {
     ) -> Option<Place> {
         let mut last = None;
         if let Place::Holder(key, shown) = place
-            && let Some(slot) = self.locks.find(key.as_bytes())
+            && let Some(slot) = self.locks.find_slot(key.as_bytes())
             && let Some(shown) = self.present_holders(slot, *shown, left, show)
         {
             return Some(Place::Holder(key.clone(), shown));
@@ -170,7 +170,7 @@ impl Machine {
             }
             _ => None,
         };
-        for slot in self.locks.walk(prefix, after) {
+        for slot in self.locks.walk_slots(prefix, after) {
             let record = &self.locks.records[slot];
             let value = self.leader_value(record).map_or(0, |value| value.len());
             if !left.has_room(value) {
@@ -221,13 +221,13 @@ impl Machine {
                 Place::Holder(_, shown) => *shown,
                 _ => Epoch(0),
             };
-            let slot = self.locks.find(key.as_bytes());
+            let slot = self.locks.find_slot(key.as_bytes());
             if let Some(slot) = slot.filter(|&slot| self.locks.records[slot].holder != NONE) {
                 if let Some(shown) = self.present_holders(slot, shown, left, &mut show) {
                     return Some(Place::Holder(key.clone(), shown));
                 }
             } else if shown == Epoch(0) {
-                let epoch = slot.map_or(self.locks.epoch_floor, |slot| self.locks.records[slot].epoch);
+                let epoch = self.locks.last_epoch(key);
                 left.take(0);
                 show(self.nobodys(self.applied, key, Happened::Free { epoch }));
             }

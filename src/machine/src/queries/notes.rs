@@ -19,7 +19,9 @@ impl Machine {
     #[inline]
     pub fn note(&self, key: &Key) -> Option<&Note> {
         // Every grant asks. The key's record is in the cache then, and the tree of notes is not.
-        if self.notes.by_key.is_empty() || !self.locks.records[self.locks.find(key.as_bytes())?].has_note() {
+        if self.notes.by_key.is_empty()
+            || !self.locks.records[self.locks.find_slot(key.as_bytes())?].has_note()
+        {
             return None;
         }
         self.notes.by_key.get(key)

@@ -55,7 +55,7 @@ impl Machine {
             examined == most || self.claims.records[claim].resource.as_ref() == Some(resource)
         };
         self.locks
-            .find(key.as_bytes())
+            .find_slot(key.as_bytes())
             .is_some_and(|lock| self.holders_of(lock).chain(self.pools.holders(lock)).enumerate().any(fits))
     }
 

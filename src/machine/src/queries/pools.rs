@@ -10,7 +10,7 @@ use crate::queries::page::page;
 
 impl Machine {
     fn pool_row(&self, key: &Key, size: PoolSize) -> Option<PoolRow> {
-        let pool = self.locks.find(key.as_bytes())?;
+        let pool = self.locks.find_slot(key.as_bytes())?;
         Some(PoolRow::new(key.clone(), size, self.pools.held(pool), self.locks.records[pool].queue.len))
     }
 

@@ -10,6 +10,7 @@ use palisade_types::{Key, LogIndex, Name, Reply, ResourceRow, SessionId, Ticket}
 use crate::containers::prefix::with_prefix;
 use crate::machine::Machine;
 use crate::queries::page::page;
+use crate::records::packed::By;
 use crate::records::registry;
 
 /// The first other key that the claimant may read, so that a stranger's key hides no conflict.
@@ -89,12 +90,15 @@ impl Machine {
             });
         let mut found: Vec<ResourceRow> = several.collect();
         if !conflicts {
-            let registered = self.locks.walk_registered(after).map(|lock| self.locks.registration(lock));
-            let sole = registered.take(most).chain(self.resources.walk_sole(after).take(most));
+            let registered =
+                self.locks.walk(By::Resource, "", after).map(|lock| self.locks.registration(lock));
+            let others =
+                self.resources.walk_sole(after).map(|(resource, key)| (resource.clone(), key.clone()));
+            let sole = registered.take(most).chain(others.take(most));
             found.extend(sole.map(|(resource, key)| ResourceRow {
-                resource: resource.clone(),
+                resource,
                 count: 1,
-                keys: Vec::from([key.clone()]),
+                keys: Vec::from([key]),
             }));
             found.sort_by(|a, b| a.resource.cmp(&b.resource));
         }

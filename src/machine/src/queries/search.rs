@@ -7,9 +7,10 @@ use palisade_types::limits::FIND_SCAN_MAX;
 use palisade_types::search::{Claimant, Match, Matches, SEARCH_ROWS_MAX, Search};
 use palisade_types::{Key, Value, ValueRow};
 
-use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::claims::State;
+use crate::records::lookup::Found;
+use crate::records::packed::By;
 
 /// All other requests wait while a step lasts.
 pub(crate) const STEP_WORK: usize = 2_000;
@@ -47,7 +48,8 @@ impl Machine {
         let after = search.after.as_deref();
         if search.values {
             let values = prefixes.flat_map(|prefix| self.values.after(prefix, after));
-            return step(search, values, |matcher, key, value| {
+            let values = values.map(|entry| (entry.0.as_str(), entry));
+            return step(search, values, |matcher, _, (key, value)| {
                 if !matcher.matches(Some(key)) && !matcher.matches(value.owner.as_deref()) {
                     return Examined::Missed;
                 }
@@ -57,17 +59,18 @@ impl Machine {
                 }))
             });
         }
-        let locks = prefixes.flat_map(|prefix| self.locks.walk(Some(prefix), after));
-        let locks = locks.map(|lock| (&self.locks.records[lock].key, lock));
+        let locks = prefixes.flat_map(|prefix| self.locks.walk(By::Key, prefix, after));
+        let locks = locks.map(|lock| (self.locks.key(lock), lock));
         step(search, locks, |matcher, key, lock| self.examine_lock(matcher, key, lock, now))
     }
 
     /// The holders of a pool are found at its places, which have records of their own.
-    fn examine_lock(&self, matcher: &mut Matcher, key: &Key, lock: Slot, now: u64) -> Examined {
+    fn examine_lock(&self, matcher: &mut Matcher, key: &str, lock: Found, now: u64) -> Examined {
         let found = |claimant| Examined::Found(Match::Lock(self.lock_row(lock, now), claimant));
         if matcher.matches(Some(key)) {
             return found(None);
         }
+        let Found::Slot(lock) = lock else { return Examined::Missed };
         // A step cannot end within a key, so each key has a limit of its own.
         let work_max = matcher.work + FIND_SCAN_MAX;
         let holders = self.holders_of(lock).map(|claim| &self.claims.records[claim]);
@@ -88,19 +91,19 @@ impl Machine {
 
 fn step<'k, T>(
     search: &Search,
-    mut records: impl Iterator<Item = (&'k Key, T)>,
-    examine: impl Fn(&mut Matcher, &Key, T) -> Examined,
+    mut records: impl Iterator<Item = (&'k str, T)>,
+    examine: impl Fn(&mut Matcher, &str, T) -> Examined,
 ) -> Matches {
     let text = search.text.as_deref().unwrap_or_default().to_ascii_lowercase();
     let (mut matcher, mut matches) = (Matcher { text, lowered: String::new(), work: 0 }, Matches::default());
     while let Some((key, record)) = records.next() {
         match examine(&mut matcher, key, record) {
             Examined::Found(row) => matches.rows.push(row),
-            Examined::Crowded => matches.crowded.push(key.clone()),
+            Examined::Crowded => matches.crowded.extend(Key::new(key)),
             Examined::Missed => {}
         }
         if matcher.work >= STEP_WORK || matches.rows.len() >= search.rows.min(SEARCH_ROWS_MAX) as usize {
-            matches.next = records.next().map(|_| key.clone());
+            matches.next = records.next().and(Key::new(key).ok());
             break;
         }
     }

@@ -17,6 +17,7 @@ use palisade_types::{
 use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::claims::flag;
+use crate::records::lookup::View;
 
 impl Machine {
     /// Whether the last command has ended a grant.
@@ -53,7 +54,7 @@ impl Machine {
     /// were not looked at.
     pub fn held_tenures(&self, query: &HistoryQuery, most: usize, undated: u64) -> (Vec<Tenure>, u32) {
         let is_due = query.below.revision == HistoryPosition::HELD;
-        let Some(slot) = self.locks.find(query.key.as_bytes()).filter(|_| is_due) else {
+        let Some(slot) = self.locks.find_slot(query.key.as_bytes()).filter(|_| is_due) else {
             return (Vec::new(), 0);
         };
         let holders = self.shown_holders(slot).take(HISTORY_HOLDERS_MAX);
@@ -72,9 +73,9 @@ impl Machine {
     /// The grants among the transitions of [`Machine::describe`], by falling position. Of a grant that has ended, the
     /// state keeps neither the owner nor the mode nor the place.
     pub fn recent_tenures(&self, key: &Key, undated: u64) -> Vec<Tenure> {
-        let Some(slot) = self.locks.find(key.as_bytes()) else { return Vec::new() };
+        let Some(View { slot, history, .. }) = self.locks.view_of(key) else { return Vec::new() };
         let held = self.newest_holders(slot).take(TRANSITIONS_KEPT).map(|it| self.held_tenure(it, undated));
-        let ended = self.locks.history(slot).iter().map(|past| {
+        let ended = history.iter().map(|past| {
             let (revision, how) = (past.ended.revision, past.how);
             let at_ms = self.calendar.date_of(past.ended.clock_ms, undated);
             let tenure = TenureRef {
@@ -117,12 +118,12 @@ impl Machine {
 
     /// Whether the state still shows that a session has or had this grant.
     pub fn shows_grant(&self, key: &Key, session: SessionId, epoch: Epoch) -> bool {
-        let Some(slot) = self.locks.find(key.as_bytes()) else { return false };
+        let Some(View { slot, history, .. }) = self.locks.view_of(key) else { return false };
         let holder = || {
             let claim = &self.claims.records[self.holder_at(slot, epoch)?];
             Some(self.sessions.records[claim.session].opened)
         };
-        let opened = self.locks.history(slot).tenure(epoch).map(|past| past.session).or_else(holder);
+        let opened = history.tenure(epoch).map(|past| past.session).or_else(holder);
         opened.map(|opened| self.id(opened)) == Some(session)
     }
 

@@ -29,7 +29,7 @@ impl Machine {
         from: u32,
         now: u64,
     ) -> (Vec<WaitRow>, Option<u32>) {
-        let also = also.and_then(|key| self.locks.find(key.as_bytes()));
+        let also = also.and_then(|key| self.locks.find_slot(key.as_bytes()));
         let mut rows = Vec::new();
         if self.claims.counts().waiting == 0 && also.is_none() {
             return (rows, None);

@@ -15,9 +15,12 @@ use crate::containers::steps::StepBudget;
 use crate::records::claims::List;
 use crate::records::idle::{Idle, Rank, exceeds_reserve};
 use crate::records::limits::EVICTIONS_MAX;
+use crate::records::lookup::Found;
+use crate::records::packed::{By, Packed};
 use crate::records::past::History;
 
 /// What every acquire and release of a key touches: one cache line.
+#[derive(Clone)]
 #[repr(align(64))]
 pub(crate) struct Lock {
     pub(crate) key: Key,
@@ -63,6 +66,23 @@ pub(crate) enum Role {
 const _: () = assert!(size_of::<Option<Lock>>() == 64);
 
 impl Lock {
+    /// A record that nobody holds, and that is not among the idle.
+    #[inline]
+    pub(crate) fn free(key: Key, class: Class, rank: Rank, epoch: Epoch) -> Lock {
+        Lock {
+            key,
+            resource: None,
+            epoch,
+            holder: NONE,
+            queue: List::EMPTY,
+            chunk_or_group: NONE,
+            class,
+            marks: 0,
+            rank,
+            role: Role::Lock,
+        }
+    }
+
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
         self.marks & mark::DUE != 0
@@ -83,12 +103,12 @@ impl Lock {
     }
 
     #[inline]
-    fn name_bytes(&self) -> u64 {
+    pub(super) fn name_bytes(&self) -> u64 {
         self.key.len() as u64 + bytes_of(self.resource.as_ref())
     }
 
     #[inline]
-    fn resource_bytes(&self) -> &[u8] {
+    pub(super) fn resource_bytes(&self) -> &[u8] {
         self.resource.as_deref().unwrap_or_default().as_bytes()
     }
 
@@ -127,9 +147,11 @@ pub(crate) struct Locks {
     pub(crate) records: Slab<Lock>,
     /// Beside `records`, in the same places: what only `describe` reads.
     histories: Slab<History>,
-    by_key: Catalog,
+    pub(super) by_key: Catalog,
     /// Only the registered records.
-    by_resource: Catalog,
+    pub(super) by_resource: Catalog,
+    /// Idle records of [`Rank::Brief`] that have no slot. They are newer than those that have one.
+    pub(crate) packed: Packed,
     /// The idle keys of each rank, and what they count in the account of the state.
     idle: [Idle; Rank::ALL.len()],
     idle_bytes: [u64; Rank::ALL.len()],
@@ -151,6 +173,7 @@ impl Locks {
             histories: Slab::new(),
             by_key: Catalog::new(hasher),
             by_resource: Catalog::new(hasher),
+            packed: Packed::new(hasher),
             idle: Rank::ALL.map(|_| Idle::new()),
             idle_bytes: [0; Rank::ALL.len()],
             epoch_floor: Epoch(0),
@@ -161,18 +184,21 @@ impl Locks {
     pub(crate) fn freeze(&mut self, is_leaky: bool) {
         self.records.freeze(is_leaky);
         self.histories.freeze(is_leaky);
+        self.packed.freeze();
         self.idle.iter_mut().for_each(Idle::freeze);
     }
 
     pub(crate) fn thaw(&mut self, garbage: &mut Garbage) {
         self.records.thaw(garbage);
         self.histories.thaw(garbage);
+        self.packed.thaw(garbage);
         self.idle.iter_mut().for_each(|idle| idle.thaw(garbage));
     }
 
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.records.discard(garbage);
         self.histories.discard(garbage);
+        self.packed.discard(garbage);
         self.by_key.discard(garbage);
         self.by_resource.discard(garbage);
     }
@@ -189,6 +215,7 @@ impl Locks {
             let keys: Few<u32> = some.iter().map(|(_, lock)| self.by_key.hash(lock.key.as_bytes())).collect();
             keys.touch(|hash| Some(self.by_key.guess(hash).into()));
             self.warm_creations(
+                &keys,
                 &some.iter().map(|(_, lock)| lock.is_registered().then(|| lock.resource_bytes())).collect(),
             );
         }
@@ -197,17 +224,21 @@ impl Locks {
 
     fn restore_one(&mut self, slot: Slot, lock: Lock) -> bool {
         let chunk_or_group = if lock.holder == NONE { NONE } else { lock.chunk_or_group };
+        let is_restored = self.is_new(&lock) && self.records.restore(slot, Lock { chunk_or_group, ..lock });
+        if is_restored {
+            self.list(slot);
+        }
+        is_restored
+    }
+
+    /// Adds the next of a snapshot's packed records. False if its key or registered resource has another record.
+    pub(crate) fn restore_packed(&mut self, lock: &Lock, history: &History) -> bool {
+        self.is_new(lock).then(|| self.pack(lock, history)).is_some()
+    }
+
+    fn is_new(&self, lock: &Lock) -> bool {
         let registered = lock.resource.as_ref().filter(|_| lock.is_registered());
-        if self.find(lock.key.as_bytes()).or_else(|| self.registered_for(registered?)).is_some()
-            || !self.records.restore(slot, Lock { chunk_or_group, ..lock })
-        {
-            return false;
-        }
-        self.list(slot);
-        if self.records[slot].is_registered() {
-            self.register(slot);
-        }
-        true
+        self.find(lock.key.as_bytes()).or_else(|| self.registered_for(registered?)).is_none()
     }
 
     /// Puts the next of a snapshot's idle keys at the end of their order. False if somebody holds it, or awaits
@@ -239,8 +270,9 @@ impl Locks {
         self.idle.iter_mut().find_map(|idle| idle.give(max))
     }
 
+    /// The record of a key, unless it is packed.
     #[inline]
-    pub(crate) fn find(&self, key: &[u8]) -> Option<Slot> {
+    pub(crate) fn find_slot(&self, key: &[u8]) -> Option<Slot> {
         self.by_key.find(key, |slot| self.records[slot].key.as_bytes())
     }
 
@@ -255,18 +287,23 @@ impl Locks {
         self.by_key.guess(hash)
     }
 
-    /// Prefetches what new records with these resources will need.
-    pub(crate) fn warm_creations(&self, resources: &Few<Option<&[u8]>>) {
+    /// Prefetches what new records will need, given the hashes of their keys and their resources.
+    pub(crate) fn warm_creations(&self, keys: &Few<u32>, resources: &Few<Option<&[u8]>>) {
         let hashes = resources.pass(|resource| Some(self.by_resource.hash(resource?)));
+        keys.touch(|hash| self.packed.touch(By::Key, hash));
+        hashes.touch(|hash| self.packed.touch(By::Resource, hash?));
         hashes.touch(|hash| Some(self.by_resource.guess(hash?).into()));
         let count = hashes.items().len();
         black_box(self.records.look_free(count) ^ self.histories.look_free(count));
     }
 
-    pub(crate) fn warm_removals(&self, slots: &Few<Slot>) {
-        self.by_key.warm_removals(slots);
+    /// Prefetches what the packing of these records will need.
+    pub(crate) fn warm_packing(&self, slots: &Few<Slot>) {
+        self.by_key.warm_removals(slots).touch(|hash| self.packed.touch(By::Key, hash));
         let registered = slots.items().iter().copied().filter(|&slot| self.records[slot].is_registered());
-        self.by_resource.warm_removals(&registered.collect());
+        self.by_resource
+            .warm_removals(&registered.collect())
+            .touch(|hash| self.packed.touch(By::Resource, hash));
     }
 
     /// Reads from an idle key's place in the order, for the sake of reading.
@@ -284,7 +321,18 @@ impl Locks {
         &mut self.histories[slot]
     }
 
+    /// How many keys have a record.
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        self.records.len() + self.packed.count(By::Key)
+    }
+
     pub(crate) fn idle_len(&self) -> u32 {
+        self.idle_slots() + self.packed.count(By::Key) as u32
+    }
+
+    /// How many idle records are not packed.
+    pub(crate) fn idle_slots(&self) -> u32 {
         self.idle.iter().map(Idle::len).sum()
     }
 
@@ -296,22 +344,58 @@ impl Locks {
     /// A record for a key that has none. Nobody holds it, and it is not among the idle: the caller
     /// grants it at once.
     pub(crate) fn create(&mut self, key: Key, class: Class, rank: Rank) -> Slot {
-        let slot = self.records.insert(Lock {
-            key,
-            resource: None,
-            epoch: self.epoch_floor,
-            holder: NONE,
-            queue: List::EMPTY,
-            chunk_or_group: NONE,
-            class,
-            marks: 0,
-            rank,
-            role: Role::Lock,
-        });
-        let history = self.histories.insert(History::EMPTY);
-        assert_eq!(history, slot, "records and histories come and go together");
+        self.insert(Lock::free(key, class, rank, self.epoch_floor), History::EMPTY)
+    }
+
+    #[inline]
+    fn insert(&mut self, lock: Lock, history: History) -> Slot {
+        let slot = self.records.insert(lock);
+        assert_eq!(self.histories.insert(history), slot, "records and histories come and go together");
         self.list(slot);
         slot
+    }
+
+    /// Removes a free record that is not among the idle.
+    #[inline]
+    fn remove(&mut self, slot: Slot) -> (Lock, History) {
+        let lock = self.records.remove(slot);
+        self.by_key.remove(slot);
+        if lock.is_registered() {
+            self.by_resource.remove(slot);
+        }
+        self.name_bytes -= lock.name_bytes();
+        (lock, self.histories.remove(slot))
+    }
+
+    fn pack(&mut self, lock: &Lock, history: &History) {
+        self.name_bytes += lock.name_bytes();
+        self.idle_bytes[Rank::Brief as usize] += KEY_COST + lock.name_bytes();
+        self.packed.push(lock, history);
+    }
+
+    fn discount_packed(&mut self, name_bytes: u64) {
+        self.name_bytes -= name_bytes;
+        self.idle_bytes[Rank::Brief as usize] -= KEY_COST + name_bytes;
+    }
+
+    /// The slot of a record that is about to be granted or reclaimed. A packed record gets one, and leaves the idle.
+    pub(crate) fn unpack(&mut self, found: Found) -> Slot {
+        match found {
+            Found::Slot(slot) => slot,
+            Found::Packed(at) => {
+                let (lock, history) = self.packed.take(at);
+                self.discount_packed(lock.name_bytes());
+                self.insert(lock, history)
+            }
+        }
+    }
+
+    /// Gives every record a slot, and changes nothing else.
+    pub(crate) fn unpack_all(&mut self) {
+        while let Some(oldest) = { self.packed.iter().next() } {
+            let slot = self.unpack(Found::Packed(oldest));
+            self.push_idle(slot);
+        }
     }
 
     /// Notes the resource of a key's last grant. The key is neither idle nor registered.
@@ -325,6 +409,9 @@ impl Locks {
     fn list(&mut self, slot: Slot) {
         self.name_bytes += self.records[slot].name_bytes();
         self.by_key.insert(slot, |slot| self.records[slot].key.as_bytes());
+        if self.records[slot].is_registered() {
+            self.register(slot);
+        }
     }
 
     /// Makes a record the claim to its resource, for which no other is registered.
@@ -333,23 +420,18 @@ impl Locks {
         self.by_resource.insert(slot, |slot| self.records[slot].resource_bytes());
     }
 
-    pub(crate) fn unregister(&mut self, slot: Slot) {
-        self.records[slot].set(mark::REGISTERED, false);
-        self.by_resource.remove(slot);
-    }
-
-    pub(crate) fn registered_for(&self, resource: &str) -> Option<Slot> {
-        self.by_resource.find(resource.as_bytes(), |slot| self.records[slot].resource_bytes())
+    pub(crate) fn unregister(&mut self, found: Found) {
+        match found {
+            Found::Slot(slot) => {
+                self.records[slot].set(mark::REGISTERED, false);
+                self.by_resource.remove(slot);
+            }
+            Found::Packed(at) => self.packed.unregister(at),
+        }
     }
 
     pub(crate) fn registered_len(&self) -> usize {
-        self.by_resource.len()
-    }
-
-    /// The resource and the key of a registered record.
-    pub(crate) fn registration(&self, slot: Slot) -> (&Name, &Key) {
-        let lock = &self.records[slot];
-        (lock.resource.as_ref().expect("a registered record has a resource"), &lock.key)
+        self.by_resource.len() + self.packed.count(By::Resource)
     }
 
     #[inline]
@@ -360,16 +442,22 @@ impl Locks {
     }
 
     /// Puts a key that nobody holds or awaits at the end of the idle ones, and reclaims old records
-    /// if there are too many now. A key that is kept stays out of this.
-    pub(crate) fn make_idle(&mut self, slot: Slot, idle_max: u32) {
+    /// if there are too many now. A key that is kept stays out of this. With `packs`, a brief record loses its slot.
+    pub(crate) fn make_idle(&mut self, slot: Slot, idle_max: u32, packs: bool) {
         let lock = &self.records[slot];
         assert!(lock.holder == NONE && lock.queue.len == 0 && !lock.is_due(), "idle is free and not awaited");
         if lock.is_kept() {
             return;
         }
-        self.push_idle(slot);
+        if packs && lock.rank == Rank::Brief {
+            let (lock, history) = self.remove(slot);
+            self.pack(&lock, &history);
+        } else {
+            self.push_idle(slot);
+        }
         for _ in 0..(self.idle_len().saturating_sub(idle_max) as usize).min(EVICTIONS_MAX) {
-            let count = |rank: &Rank| self.idle[*rank as usize].len() as usize;
+            let packed = |rank| if rank == Rank::Brief { self.packed.count(By::Key) } else { 0 };
+            let count = |rank: &Rank| self.idle[*rank as usize].len() as usize + packed(*rank);
             let lowest =
                 Rank::ALL.into_iter().find(|rank| exceeds_reserve(count(rank), self.idle_len() as usize));
             let rank = lowest.or_else(|| Rank::ALL.into_iter().rfind(|rank| count(rank) > 0));
@@ -381,7 +469,13 @@ impl Locks {
     #[inline(never)]
     pub(crate) fn forget_oldest(&mut self, rank: Rank) -> bool {
         let oldest = self.idle_of(rank).next();
-        oldest.map(|slot| self.reclaim(slot)).is_some()
+        if oldest.is_some() || rank != Rank::Brief {
+            return oldest.map(|slot| self.reclaim(slot)).is_some();
+        }
+        let Some(row) = self.packed.pop() else { return false };
+        self.discount_packed(row.name_bytes.into());
+        self.epoch_floor = self.epoch_floor.max(row.epoch);
+        true
     }
 
     /// Takes a free key out of the idle ones, if it is there, to be granted.
@@ -397,18 +491,12 @@ impl Locks {
     /// Forgets the record of a free key; its epoch lives on in the floor.
     pub(crate) fn reclaim(&mut self, slot: Slot) {
         self.wake(slot);
-        let lock = self.records.remove(slot);
-        self.by_key.remove(slot);
-        if lock.is_registered() {
-            self.by_resource.remove(slot);
-        }
-        self.name_bytes -= lock.name_bytes();
-        self.histories.remove(slot);
+        let (lock, _) = self.remove(slot);
         self.epoch_floor = self.epoch_floor.max(lock.epoch);
     }
 
-    /// Records whose keys begin so, from behind a key, in order.
-    pub(crate) fn walk<'a>(
+    /// Records whose keys begin so, from behind a key, in order. Packed records are left out.
+    pub(crate) fn walk_slots<'a>(
         &'a self,
         prefix: Option<&'a str>,
         after: Option<&'a str>,
@@ -416,19 +504,9 @@ impl Locks {
         self.by_key.walk(prefix.unwrap_or_default(), after, |slot| self.records[slot].key.as_bytes())
     }
 
-    /// The registered records whose resources are above `after`, in the order of the resources.
-    pub(crate) fn walk_registered<'a>(&'a self, after: Option<&'a str>) -> impl Iterator<Item = Slot> + 'a {
-        self.by_resource.walk("", after, |slot| self.records[slot].resource_bytes())
-    }
-
-    /// The idle records of a rank, the one to be reclaimed first ahead.
+    /// The idle slots of a rank, the one to be reclaimed first ahead.
     pub(crate) fn idle_of(&self, rank: Rank) -> impl Iterator<Item = Slot> {
         self.idle[rank as usize].iter()
-    }
-
-    /// All idle records, rank by rank.
-    pub(crate) fn idle(&self) -> impl Iterator<Item = &Lock> {
-        self.idle.iter().flat_map(Idle::iter).map(|slot| &self.records[slot])
     }
 
     pub(crate) fn check(&self) {
@@ -437,10 +515,19 @@ impl Locks {
         assert_eq!(all().filter(|lock| lock.is_registered()).count(), self.by_resource.len());
         self.by_key.check(|slot| self.records[slot].key.as_bytes());
         self.by_resource.check(|slot| self.records[slot].resource_bytes());
-        assert_eq!(self.name_bytes, all().map(Lock::name_bytes).sum::<u64>());
+        self.packed.check();
+        let mut packed_bytes = 0;
+        for at in self.packed.iter() {
+            let ((lock, _), own) = (self.packed.get(at), Some(Found::Packed(at)));
+            assert!(self.find(lock.key.as_bytes()) == own, "a key has one record");
+            assert!(lock.resource.iter().all(|it| (self.registered_for(it) == own) == lock.is_registered()));
+            packed_bytes += lock.name_bytes();
+        }
+        assert_eq!(self.name_bytes, packed_bytes + all().map(Lock::name_bytes).sum::<u64>());
+        packed_bytes += KEY_COST * self.packed.count(By::Key) as u64;
         for rank in Rank::ALL {
             self.idle[rank as usize].check();
-            let mut bytes = 0;
+            let mut bytes = if rank == Rank::Brief { packed_bytes } else { 0 };
             for lock in self.idle_of(rank).map(|slot| &self.records[slot]) {
                 assert!(lock.is_idle() && lock.queue.len == 0 && !lock.is_kept(), "nobody needs an idle key");
                 assert!(lock.rank == rank);
@@ -449,6 +536,6 @@ impl Locks {
             assert_eq!(bytes, self.idle_bytes(rank));
         }
         let free = all().filter(|lock| lock.holder == NONE && !lock.is_kept()).count();
-        assert_eq!(free, self.idle_len() as usize, "every free key is idle or kept");
+        assert_eq!(free, self.idle_slots() as usize, "every free key is idle or kept");
     }
 }

@@ -29,6 +29,7 @@ pub(crate) const TENURES_KEPT: usize = TRANSITIONS_KEPT / 2;
 /// A key's last tenures. A grant has an epoch one above the grant before, so each tenure has its place,
 /// and no other is read to write it. Holders that share a key may leave in any order: of those with
 /// the same place the last to leave is kept.
+#[derive(Clone)]
 pub(crate) enum History {
     /// Most keys never have a second tenure.
     First(CacheLine),
@@ -36,6 +37,7 @@ pub(crate) enum History {
     Several(Box<[Option<Tenure>; TENURES_KEPT]>),
 }
 
+#[derive(Clone)]
 #[repr(align(64))]
 pub(crate) struct CacheLine(Option<Tenure>);
 

@@ -13,6 +13,7 @@ use super::{code, format_at, frame, records, roll, seal, section, v1, v2, v3, v4
 use crate::containers::slab::Slot;
 use crate::machine::Machine;
 use crate::records::acts;
+use crate::records::packed::By;
 
 /// A chunk ends with the record that fills it: about so many bytes. The largest record, a campaign with two
 /// values of 16 KiB, still leaves it far below the most that a chunk may have.
@@ -44,6 +45,7 @@ pub(crate) struct Freeze {
     writes: Option<v5::Writes>,
     service: Option<v5::Service>,
     service_acts: Option<u32>,
+    packed: Option<u32>,
 }
 
 impl Machine {
@@ -75,6 +77,7 @@ impl Machine {
             writes: (format >= 5).then(|| self.writes_record()),
             service: (format >= 5).then(|| self.service_record()),
             service_acts: (format >= 6).then(|| self.service.acts.len() as u32),
+            packed: (format >= 7).then(|| self.locks.packed.count(By::Key) as u32),
         }));
         self.sessions.records.freeze(is_leaky);
         self.locks.freeze(is_leaky);
@@ -191,7 +194,7 @@ impl Machine {
             holds.len(),
             groups.len(),
             self.candidates.len(),
-            self.locks.idle_len() as usize,
+            self.locks.idle_slots() as usize,
             self.due.len(),
             ended,
             self.acts.len(),
@@ -252,6 +255,8 @@ impl Machine {
                 freeze.service_acts.take().map(|count| chunk(at, &Vec::from([count])))
             }
             section::SERVICE_ACTS => self.service_act_chunk(BYTES),
+            section::PACKED_COUNT => freeze.packed.take().map(|count| chunk(at, &Vec::from([count]))),
+            section::PACKED => self.packed_chunk(),
             section::ENDED => self.ended_chunk(freeze.format),
             _ => self.plain_chunk(at),
         }

@@ -118,7 +118,7 @@ impl Machine {
             held += self.link_group(slot, budget).await?;
         }
         require(
-            free == self.locks.idle_len(),
+            free == self.locks.idle_slots(),
             "the list of idle keys does not match the keys without holders",
         )?;
         require(groups == self.holders.groups_slab().len(), "a group of holders belongs to no key")?;

@@ -27,6 +27,7 @@ pub(crate) mod v3;
 mod v4;
 mod v5;
 mod v6;
+mod v7;
 
 pub(crate) use archive::Freeze;
 pub use restore::Restore;
@@ -34,7 +35,7 @@ pub use restore::Restore;
 /// Of every chunk, in its first four bytes.
 const MAGIC: u32 = u32::from_le_bytes(*b"PSNP");
 /// The newest format. This build reads all up to it.
-const FORMAT_MAX: u16 = 6;
+const FORMAT_MAX: u16 = 7;
 /// magic 4, format 2, section 2, count 4, payload length 4, crc32 4.
 const HEADER: usize = 20;
 const CRC_AT: usize = 16;
@@ -86,7 +87,10 @@ pub(crate) mod section {
     /// Only from format 6 on: see [`super::v6`].
     pub(crate) const SERVICE_ACT_COUNT: u16 = 37;
     pub(crate) const SERVICE_ACTS: u16 = 38;
-    pub(crate) const LAST: u16 = SERVICE_ACTS;
+    /// Only from format 7 on: see [`super::v7`].
+    pub(crate) const PACKED_COUNT: u16 = 39;
+    pub(crate) const PACKED: u16 = 40;
+    pub(crate) const LAST: u16 = PACKED;
     /// How many of them the head counts: all up to there but itself.
     pub(crate) const COUNTED: usize = RESOURCES as usize;
 }
@@ -150,6 +154,7 @@ fn format_at(version: ClusterVersion) -> u16 {
         ClusterVersion::LIMITS,
         ClusterVersion::REPEATS,
         ClusterVersion::BUDGETS,
+        ClusterVersion::PACKING,
     ];
     1 + steps.into_iter().map(|step| u16::from(version >= step)).sum::<u16>()
 }

@@ -14,7 +14,7 @@ use rkyv::rancor;
 use rkyv::string::ArchivedString;
 use rkyv::vec::ArchivedVec;
 
-use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6};
+use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6, v7};
 use crate::TICKET_MAX;
 use crate::containers::slab::Slot;
 use crate::containers::steps::{Steps, at_once};
@@ -203,6 +203,7 @@ impl Restore {
         self.missing[usize::from(section::SERVICE)] = u64::from(format_at(self.machine.version) >= 5);
         self.missing[usize::from(section::SERVICE_ACT_COUNT)] =
             u64::from(format_at(self.machine.version) >= 6);
+        self.missing[usize::from(section::PACKED_COUNT)] = u64::from(format_at(self.machine.version) >= 7);
         self.has_head = true;
         Ok(1)
     }
@@ -278,6 +279,13 @@ impl Restore {
                     m.locks.registered_for(&resource).is_none() && m.resources.restore(number, resource, key)
                 })
             }
+            section::PACKED_COUNT => to.all(FIELD, slot, |count| {
+                missing[usize::from(section::PACKED)] = count.into();
+                true
+            }),
+            section::PACKED => to.all("a packed key or its resource has another record", v7::packed, |it| {
+                m.restore_packed(it)
+            }),
             _ => take_uncounted(at, to, m, missing),
         }
     }

@@ -97,7 +97,7 @@ impl Machine {
 
     /// The record of a key that is not idle and has reached an epoch.
     fn record_of_note_or_job(&self, key: &Key, epoch: Epoch) -> Option<Slot> {
-        let slot = self.locks.find(key.as_bytes())?;
+        let slot = self.locks.find_slot(key.as_bytes())?;
         let lock = &self.locks.records[slot];
         (!lock.is_idle() && epoch <= lock.epoch).then_some(slot)
     }

@@ -71,7 +71,7 @@ impl Machine {
     /// False if the pool does not follow the last, or does not fit its key.
     pub(super) fn restore_pool(&mut self, (key, size): (Key, PoolSize)) -> bool {
         let follows = self.pools.sizes.last_key_value().is_none_or(|(last, _)| *last < key);
-        let Some(slot) = self.locks.find(key.as_bytes()).filter(|_| follows) else { return false };
+        let Some(slot) = self.locks.find_slot(key.as_bytes()).filter(|_| follows) else { return false };
         let lock = &mut self.locks.records[slot];
         let fits = lock.holder == NONE && !lock.is_idle() && !lock.is_kept() && lock.class != Class::Election;
         lock.role = Role::Pool;

@@ -7,6 +7,20 @@ use palisade_types::{LimitKind, OperatorAct};
 
 use super::*;
 
+pub(super) fn fenced(session: SessionId, ticket: u64, key: &str, resource: &str) -> Command {
+    Command::Acquire {
+        session,
+        ticket: Ticket(ticket),
+        key: name(key),
+        class: Class::Fenced,
+        resource: Some(name(resource)),
+        mode: Mode::Exclusive,
+        wait: true,
+        on_death: OnDeath::Release,
+        registers: true,
+    }
+}
+
 /// One session that locks keys.
 pub(super) struct App {
     pub(super) w: World,
@@ -25,19 +39,14 @@ impl App {
         App { session: w.open(1), w, ticket: 0 }
     }
 
-    pub(super) fn acquire(&mut self, key: &str, resource: &str) -> Reply {
+    pub(super) fn next_ticket(&mut self) -> u64 {
         self.ticket += 1;
-        self.w.reply(&Command::Acquire {
-            session: self.session,
-            ticket: Ticket(self.ticket),
-            key: name(key),
-            class: Class::Fenced,
-            resource: Some(name(resource)),
-            mode: Mode::Exclusive,
-            wait: true,
-            on_death: OnDeath::Release,
-            registers: true,
-        })
+        self.ticket
+    }
+
+    pub(super) fn acquire(&mut self, key: &str, resource: &str) -> Reply {
+        let command = fenced(self.session, self.next_ticket(), key, resource);
+        self.w.reply(&command)
     }
 
     /// Holds a key for so long, and returns the epoch.
@@ -231,11 +240,14 @@ pub(super) fn some_of_everything() -> World {
 #[test]
 fn the_bytes_of_format_6_are_those_of_the_golden_file() {
     let machine = snapshot_damage::read_and_write_again(include_bytes!("snapshot_v6.golden"));
-    assert!(machine.locks.idle().map(|lock| (&*lock.key, lock.rank as u8)).eq([
-        ("brief", 0),
-        ("notable", 1),
-        ("reused", 2)
-    ]));
+    assert!(
+        machine.locks.idle().map(|lock| (lock.key.clone(), lock.rank as u8)).eq([
+            "brief", "notable", "reused"
+        ]
+        .map(name)
+        .into_iter()
+        .zip(0..))
+    );
     assert_eq!(
         machine.list_resources(false, None, 9),
         some_of_everything().model.list_resources(false, None, 9)

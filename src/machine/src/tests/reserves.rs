@@ -110,15 +110,33 @@ fn pins_leave_room_for_other_claims_and_outlast_them() {
     }
 }
 
-#[test]
-fn the_bytes_of_pinned_claims_are_those_of_the_golden_file() {
+/// Pinned claims and packed keys, beside all that format 6 has.
+pub(super) fn some_of_everything() -> World {
     let mut w = new_keys::some_of_everything();
     w.apply(&Command::RaiseVersion { version: ClusterVersion::RESERVES });
     for command in [pin("db", "held", true), pin("far", "k", true), claim("newer", "k")] {
         w.apply(&command);
     }
-    let machine = snapshot_damage::read_and_write_again(include_bytes!("snapshot_v6_pins.golden"));
-    assert_eq!(machine.digest(), w.machine.digest());
+    w.apply(&set_limits::set(
+        &rights::admin(),
+        &[(palisade_types::ClusterLimit::IdleKeys, 20)],
+        w.machine.limits_past.changed.0,
+    ));
+    let session = w.open(1);
+    for (ticket, (key, resource)) in (6..).zip([("alike", "alike"), ("order", "row"), ("rival", "db")]) {
+        w.apply(&new_keys::fenced(session, ticket, key, resource));
+        w.release(session, ticket);
+    }
+    w
+}
+
+#[test]
+fn the_bytes_of_format_7_are_those_of_the_golden_file() {
+    let machine = snapshot_damage::read_and_write_again(include_bytes!("snapshot_v7.golden"));
+    assert_eq!(
+        (machine.digest(), machine.locks.packed.iter().count()),
+        (some_of_everything().machine.digest(), 3)
+    );
     assert!(machine.has_pin("db", "held") && machine.has_pin("far", "k") && !machine.has_pin("newer", "k"));
 }
 

@@ -186,7 +186,9 @@ fn lasting(m: &Machine) -> BTreeSet<(Key, alloc::string::String)> {
         .map(|((key, epoch), run)| (key.clone(), format!("{epoch} {} {:?}", run.slot, run.state)));
     let pools = m.pools.sizes.iter().map(|(key, size)| (key.clone(), format!("{size:?}")));
     let resources = m.resources.iter().map(|(_, resource, key)| (resource, key));
-    let resources = resources.chain(m.locks.walk_registered(None).map(|lock| m.locks.registration(lock)));
+    let resources = resources.map(|(resource, key)| (resource.clone(), key.clone())).chain(
+        m.locks.walk(crate::records::packed::By::Resource, "", None).map(|lock| m.locks.registration(lock)),
+    );
     let resources = resources.map(|(resource, key)| (resource.clone(), format!("of {key}")));
     let keys = m.list_values("", None, 1_000).0.into_iter().map(|row| (row.key.clone(), format!("{row:?}")));
     closed.chain(keys).chain(notes).chain(runs).chain(pools).chain(resources).collect()

@@ -3,8 +3,7 @@
 use super::snapshot::{chunks, new, restore};
 use super::*;
 use crate::{Restore, SnapshotFault};
-use palisade_types::members::MEMBERS_COMMAND;
-use palisade_types::{Incarnation, Members, NodeId, Rng};
+use palisade_types::Rng;
 
 const HEADER: usize = 20;
 
@@ -77,6 +76,11 @@ fn any_flipped_bit_of_the_limits_and_lost_claims_is_refused_or_gives_a_machine_t
     flip_each_bit(set_limits::some_of_everything().machine);
 }
 
+#[test]
+fn any_flipped_bit_of_packed_keys_is_refused_or_gives_a_machine_that_goes_on() {
+    flip_each_bit(reserves::some_of_everything().machine);
+}
+
 fn flip_each_bit(mut machine: Machine) {
     use crate::snapshot::section;
     let whole = chunks(&mut machine);
@@ -147,9 +151,9 @@ fn what_is_wrong_with_a_chunk_is_said() {
     flipped[HEADER] ^= 1;
     assert!(matches!(restore().push(&flipped), Err(SnapshotFault::Damaged { chunk: 0, .. })));
     let mut newer = whole[0].clone();
-    newer[4] = 7;
+    newer[4] = 8;
     seal(&mut newer);
-    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 7 }));
+    assert_eq!(restore().push(&newer), Err(SnapshotFault::Newer { chunk: 0, format: 8 }));
     let mut other_format = whole[0].clone();
     other_format[4] = other_format[4] % 6 + 1;
     seal(&mut other_format);
@@ -182,17 +186,12 @@ fn a_freeze_that_is_given_up_leaves_nothing_behind() {
     assert_eq!((machine.digest(), chunks(&mut machine)), (digest, whole));
 }
 
-/// Makes the golden file of format 6 anew, which is right only until the format is released:
+/// Makes the golden file of format 7 anew, which is right only until the format is released:
 /// `cargo test -p palisade-machine --lib print_the_golden -- --ignored --nocapture | sed -n 's/^golden //p' | xxd -r -p`
 #[test]
 #[ignore = "prints bytes"]
 fn print_the_golden_file() {
-    let mut machine = new_keys::some_of_everything().machine;
-    let member = |n| (NodeId(n), Incarnation(n.into()), Name::new("host:7400").unwrap());
-    let mut members = alloc::vec![MEMBERS_COMMAND];
-    members.extend(Members::initial((1..=3).map(member).collect()).to_bytes());
-    let at = Applied { index: machine.applied().next(), clock_ms: 0 };
-    machine.apply(at, &members, &mut Vec::new()).unwrap();
+    let mut machine = reserves::some_of_everything().machine;
     for line in chunks(&mut machine).concat().chunks(64) {
         let hex: alloc::string::String = line.iter().map(|b| alloc::format!("{b:02x}")).collect();
         std::println!("\ngolden {hex}");

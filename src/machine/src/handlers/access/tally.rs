@@ -60,7 +60,7 @@ impl Machine {
 
     async fn usage_under(&self, prefix: &str, budget: &mut StepBudget) -> Usage {
         let mut usage = Usage::default();
-        for slot in self.locks.walk(Some(prefix), None) {
+        for slot in self.locks.walk_slots(Some(prefix), None) {
             budget.one().await;
             let lock = &self.locks.records[slot];
             usage[Use::Key as usize] += (self.holding(slot) + lock.queue.len) as i32;

@@ -4,6 +4,9 @@
 //! divided into ranges, and each range has an unsorted bucket of slots. The bounds of all ranges fit the CPU's caches,
 //! and a removal compares no names at all. A listing sorts each bucket that it enters.
 //!
+//! The newest records are *young*: they have no range yet, and a small table of their own. A lock that is released
+//! within milliseconds leaves while it is young, so it writes only to memory that is in the caches.
+//!
 //! The names stay in the records, so most methods take a function that gives the name of a slot.
 
 use alloc::boxed::Box;
@@ -11,15 +14,21 @@ use alloc::vec::Vec;
 use core::hash::{BuildHasher, Hasher};
 
 use foldhash::fast::FixedState;
+use hashbrown::HashTable;
 
 use crate::containers::few::Few;
 use crate::containers::garbage::Garbage;
 use crate::containers::index::Index;
 use crate::containers::ranges::{Range, Ranges, TOP};
+use crate::containers::runs::merged_pair;
 use crate::containers::slab::{NONE, Slot};
 
 /// A bucket that reaches this size is split in half.
 const BUCKET_MAX: usize = 512;
+/// When so many records are young, all get their ranges. Every listing reads their names.
+const YOUNG_MAX: usize = 768;
+/// In place of the bucket of a young record.
+const YOUNG: u32 = u32::MAX;
 /// Entries are allocated in segments of this size, so that no insertion copies all of them.
 const SEGMENT: usize = 512;
 
@@ -64,6 +73,7 @@ pub(crate) struct Catalog {
     hasher: FixedState,
     /// Each slot with its hash, so that neither a miss nor the growth of a table reads a record.
     by_hash: Index<(u32, Slot)>,
+    young: HashTable<(u32, Slot)>,
     entries: Entries,
     /// Only the bucket of the last range can be empty.
     ranges: Ranges,
@@ -91,6 +101,7 @@ impl Catalog {
         Catalog {
             hasher,
             by_hash: Index::default(),
+            young: HashTable::new(),
             entries: Entries::default(),
             ranges,
             buckets: Vec::from([Bucket { bound: TOP.into(), slots: Vec::new() }]),
@@ -99,7 +110,7 @@ impl Catalog {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.by_hash.len()
+        self.by_hash.len() + self.young.len()
     }
 
     #[inline]
@@ -109,30 +120,45 @@ impl Catalog {
 
     #[inline]
     pub(crate) fn find<'a>(&self, name: &[u8], name_of: impl Fn(Slot) -> &'a [u8]) -> Option<Slot> {
-        let hash = self.hash(name);
-        self.by_hash
-            .find(spread(hash), |&(of, slot)| of == hash && name_of(slot) == name)
-            .map(|&(_, slot)| slot)
+        self.lookup(self.hash(name), |slot| name_of(slot) == name)
+    }
+
+    #[inline]
+    fn lookup(&self, hash: u32, is_it: impl Fn(Slot) -> bool) -> Option<Slot> {
+        let is_it = |&(of, slot): &(u32, Slot)| of == hash && is_it(slot);
+        self.by_hash.find(spread(hash), is_it).or_else(|| self.young.find(spread(hash), is_it)).map(|it| it.1)
     }
 
     /// The slot that probably has the name with this hash, or [`NONE`]. For prefetching.
     #[inline]
     pub(crate) fn guess(&self, hash: u32) -> Slot {
-        self.by_hash.find(spread(hash), |&(of, _)| of == hash).map_or(NONE, |&(_, slot)| slot)
+        self.lookup(hash, |_| true).unwrap_or(NONE)
     }
 
     /// Prefetches what the removal of these slots will need, one step at a time for all of them. Returns their hashes.
     pub(crate) fn warm_removals(&self, slots: &Few<Slot>) -> Few<u32> {
         let entries = slots.pass(|slot| self.entries.get(slot));
-        entries.touch(|it| Some(self.guess(it.hash).into()));
+        let old: Few<Entry> = entries.items().iter().copied().filter(|it| it.bucket != YOUNG).collect();
+        old.touch(|it| Some(self.buckets[it.bucket as usize].slots[it.position as usize].into()));
+        old.touch(|it| Some(self.guess(it.hash).into()));
         entries.pass(|it| it.hash)
     }
 
     /// Adds a slot whose name is not in the catalog.
     pub(crate) fn insert<'a>(&mut self, slot: Slot, name_of: impl Fn(Slot) -> &'a [u8]) {
-        let name = name_of(slot);
-        let hash = self.hash(name);
-        let bucket = self.ranges.starting_at(name)[0].bucket;
+        let hash = self.hash(name_of(slot));
+        *self.entries.get_mut(slot) = Entry { hash, bucket: YOUNG, position: 0 };
+        self.young.insert_unique(spread(hash), (hash, slot), |&(hash, _)| spread(hash));
+        if self.young.len() == YOUNG_MAX {
+            let mut young = core::mem::take(&mut self.young);
+            young.drain().for_each(|(hash, slot)| self.give_range(hash, slot, &name_of));
+            self.young = young;
+        }
+    }
+
+    #[inline(never)]
+    fn give_range<'a>(&mut self, hash: u32, slot: Slot, name_of: impl Fn(Slot) -> &'a [u8]) {
+        let bucket = self.ranges.starting_at(name_of(slot))[0].bucket;
         let slots = &mut self.buckets[bucket as usize].slots;
         *self.entries.get_mut(slot) = Entry { hash, bucket, position: slots.len() as u32 };
         slots.push(slot);
@@ -165,6 +191,13 @@ impl Catalog {
 
     pub(crate) fn remove(&mut self, slot: Slot) {
         let Entry { hash, bucket: number, position } = self.entries.get(slot);
+        if number == YOUNG {
+            self.young
+                .find_entry(spread(hash), |&(_, other)| other == slot)
+                .expect("it was inserted")
+                .remove();
+            return;
+        }
         self.by_hash
             .remove(spread(hash), |&(_, other)| other == slot)
             .expect("only what was inserted is removed");
@@ -194,13 +227,15 @@ impl Catalog {
         let ranges = self.ranges.starting_at(prefix.max(after)).iter();
         let ranges =
             ranges.take_while(move |range| core::mem::replace(&mut goes_on, range.bound.starts_with(prefix)));
-        ranges.flat_map(move |range| {
-            let slots = self.buckets[range.bucket as usize].slots.iter();
-            let mut named: Vec<_> = slots.map(|&slot| (name_of(slot), slot)).collect();
+        let sorted = move |slots: &[Slot]| {
+            let mut named: Vec<_> = slots.iter().map(|&slot| (name_of(slot), slot)).collect();
             named.retain(|(name, _)| name.starts_with(prefix) && *name > after);
             named.sort_unstable_by_key(|&(name, _)| name);
-            named.into_iter().map(|(_, slot)| slot)
-        })
+            named.into_iter()
+        };
+        let young = sorted(&self.young.iter().map(|&(_, slot)| slot).collect::<Vec<_>>());
+        let old = ranges.flat_map(move |range| sorted(&self.buckets[range.bucket as usize].slots));
+        merged_pair(young, old).map(|(_, slot)| slot)
     }
 
     pub(crate) fn discard(self, garbage: &mut Garbage) {
@@ -211,7 +246,12 @@ impl Catalog {
     }
 
     pub(crate) fn check<'a>(&self, name_of: impl Fn(Slot) -> &'a [u8]) {
-        let (mut below, mut count): (&[u8], usize) = (&[], 0);
+        let (mut below, mut count): (&[u8], usize) = (&[], self.young.len());
+        for &(_, slot) in &self.young {
+            assert!(
+                self.entries.get(slot).bucket == YOUNG && self.find(name_of(slot), &name_of) == Some(slot)
+            );
+        }
         let ranges = self.ranges.starting_at(&[]);
         for &Range { ref bound, bucket: number, .. } in ranges {
             let bucket = &self.buckets[number as usize];

@@ -2,38 +2,38 @@
 //!
 //! A plain table moves everything into one twice its size whenever it is full: with a million entries that
 //! is a quarter of a second, within a single command, on all replicas at the same entry of the log. This one
-//! is many small tables once it is more than small, and each of them grows alone. Which of them an entry is
-//! in follows from its hash, so that a look-up costs one step more, and none that searches.
+//! is many small tables, and grows by splitting one at a time (linear hashing). Which of them an entry is in follows from
+//! its hash. There are no more tables than the entries need, so the list of tables stays in the CPU's caches.
 
 use alloc::vec::Vec;
 
 use hashbrown::HashTable;
 
-/// The tables of one that is more than small.
-const PARTS: usize = 1 << 10;
-/// As many entries as one table of 8,192 places takes: the most that are ever moved to become many tables.
-const SMALL: usize = 7 << 10;
+/// The entries of a table on average. The table that is split next has up to twice as many.
+const PER_PART: usize = 320;
 /// Of a hash: the tables use the lowest bits and the highest seven.
-const PART_BITS_AT: u32 = 57 - PARTS.trailing_zeros();
+const PART_BITS_AT: u32 = 32;
 
 /// Entries found by their hash, which the caller knows of each. There is no order to depend on.
 #[derive(Debug)]
 pub struct Index<T> {
-    /// One, or [`PARTS`].
     parts: Vec<HashTable<T>>,
+    /// The bits that are needed to number the parts.
+    mask: usize,
     len: usize,
 }
 
 impl<T> Default for Index<T> {
     fn default() -> Index<T> {
-        Index { parts: alloc::vec![HashTable::new()], len: 0 }
+        Index { parts: alloc::vec![HashTable::new()], mask: 0, len: 0 }
     }
 }
 
 impl<T> Index<T> {
     #[inline]
     fn part(&self, hash: u64) -> usize {
-        (hash >> PART_BITS_AT) as usize & (self.parts.len() - 1)
+        let part = (hash >> PART_BITS_AT) as usize & self.mask;
+        part & self.mask >> u32::from(part >= self.parts.len())
     }
 
     /// How many entries there are.
@@ -61,7 +61,7 @@ impl<T> Index<T> {
 
     /// Adds an entry that is not there. `hash_of` tells the hashes of entries that have to move.
     pub fn insert(&mut self, hash: u64, entry: T, hash_of: impl Fn(&T) -> u64) {
-        if self.len == SMALL && self.parts.len() == 1 {
+        if self.len == PER_PART * self.parts.len() {
             self.divide(&hash_of);
         }
         let part = self.part(hash);
@@ -79,9 +79,12 @@ impl<T> Index<T> {
 
     #[cold]
     fn divide(&mut self, hash_of: &impl Fn(&T) -> u64) {
-        let small = core::mem::take(&mut self.parts);
-        self.parts.resize_with(PARTS, HashTable::new);
-        for entry in small.into_iter().flatten() {
+        let new = self.parts.len();
+        self.mask |= new;
+        self.parts.push(HashTable::with_capacity(PER_PART));
+        for entry in
+            core::mem::replace(&mut self.parts[new & self.mask >> 1], HashTable::with_capacity(PER_PART))
+        {
             let hash = hash_of(&entry);
             let part = self.part(hash);
             self.parts[part].insert_unique(hash, entry, hash_of);
@@ -105,10 +108,10 @@ mod tests {
     use palisade_types::Rng;
 
     #[test]
-    fn no_insertion_moves_more_than_a_few_thousand_entries_however_many_there_are() {
+    fn no_insertion_moves_more_than_a_thousand_entries_however_many_there_are() {
         let hasher = FixedState::with_seed(1);
         let (mut index, moved) = (Index::default(), Cell::new(0));
-        let (mut most, mut most_when_large) = (0, 0);
+        let mut most = 0;
         for n in 0..600_000_u64 {
             moved.set(0);
             index.insert(hasher.hash_one(n), n, |&n| {
@@ -116,12 +119,8 @@ mod tests {
                 hasher.hash_one(n)
             });
             most = most.max(moved.get());
-            if n > 2 * SMALL as u64 {
-                most_when_large = most_when_large.max(moved.get());
-            }
         }
-        assert!(most <= 2 * SMALL, "{most} entries moved at once");
-        assert!(most_when_large <= 1_000, "{most_when_large} of 600,000 entries moved at once");
+        assert!(most <= 1_000, "{most} of 600,000 entries moved at once");
     }
 
     #[test]
@@ -143,7 +142,7 @@ mod tests {
             }
             assert_eq!(index.len(), plain.len());
         }
-        assert!(index.parts.len() == PARTS && !index.is_empty());
+        assert!(index.parts.len() > 32 && !index.is_empty());
         for &n in &plain {
             assert_eq!(index.find_mut(hasher.hash_one(n), |&m| m == n), Some(&mut n.clone()));
         }

@@ -48,6 +48,17 @@ pub(crate) fn merged<T: Ord>(mut runs: Vec<impl Iterator<Item = T>>) -> impl Ite
     })
 }
 
+/// The same for two runs of different types.
+pub(crate) fn merged_pair<T: Ord>(
+    one: impl Iterator<Item = T>,
+    other: impl Iterator<Item = T>,
+) -> impl Iterator<Item = T> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    core::iter::from_fn(move || {
+        one.next_if(|it| other.peek().is_none_or(|rival| it < rival)).or_else(|| other.next())
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use palisade_types::Rng;

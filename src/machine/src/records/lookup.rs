@@ -4,12 +4,10 @@
 //! [`Locks::walk_slots`], because a packed record has none of those.
 
 use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 use palisade_types::{Epoch, Key, Name};
 
-use crate::containers::runs::merged;
+use crate::containers::runs::merged_pair;
 use crate::containers::slab::{NONE, Slot};
 use crate::records::idle::Rank;
 use crate::records::locks::{Lock, Locks};
@@ -95,9 +93,7 @@ impl Locks {
         let name = move |slot| name_of(&self.records[slot]);
         let slots = catalog.walk(prefix, after, name).map(move |slot| (name(slot), Found::Slot(slot)));
         let packed = self.packed.walk(by, prefix.as_bytes(), after.unwrap_or_default().as_bytes());
-        let packed: Box<dyn Iterator<Item = _>> =
-            Box::new(packed.map(|(name, at)| (name, Found::Packed(at))));
-        merged(Vec::from([packed, Box::new(slots)])).map(|(_, found)| found)
+        merged_pair(slots, packed.map(|(name, at)| (name, Found::Packed(at)))).map(|(_, found)| found)
     }
 
     /// All idle records, rank by rank, each rank in the order in which it is forgotten.

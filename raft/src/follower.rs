@@ -30,6 +30,7 @@ impl Raft {
         }
         self.promise(m.promise.unwrap_or(self.config.election_min));
         self.told_commit = self.told_commit.max(m.leader_commit);
+        self.vigil.sent = self.vigil.sent.max((m.term, m.prev_index));
         let round_is_new = self.note_round(m.round);
         let is_heartbeat = m.blocks.is_empty();
         let m = if self.config.mutants.has(Mutant::CompactedIndexIsConflict) {

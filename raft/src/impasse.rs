@@ -44,7 +44,7 @@ impl Raft {
 
     /// Whether this follower is idle, although it lacks entries, or a log that ends here has entries to commit.
     pub(crate) fn sees_impasse(&self, last_term: Term, last_index: LogIndex) -> bool {
-        let is_behind = || self.log.last().term < self.term || self.log.last().index < self.told_commit;
+        let is_behind = || self.log_end() < self.vigil.sent.max((self.term, self.told_commit));
         self.now >= self.vigil.advance.at + self.config.election_max
             && (last_term == self.term && last_index > self.told_commit || is_behind())
             && !self.is_advancing()

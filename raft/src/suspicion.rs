@@ -43,6 +43,8 @@ pub(crate) struct Vigil {
     suspicion: Option<Suspicion>,
     /// The node that was backed last in this term, and until when.
     backed: Option<(NodeId, Time)>,
+    /// The end of what a leader has sent, as its Appends tell. Some of that may have been lost.
+    pub(crate) sent: (Term, LogIndex),
     pub(crate) advance: Advance,
 }
 

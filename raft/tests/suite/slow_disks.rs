@@ -137,6 +137,26 @@ fn followers_replace_a_leader_whose_disk_hangs_and_that_hears_too_few_of_them() 
 }
 
 #[test]
+fn a_follower_that_has_missed_a_block_asks_for_pre_votes_if_the_leader_neither_resends_nor_commits_it() {
+    for is_missed in [false, true] {
+        let mut timed = Timed::led_by(1, 3, 1, |_| ());
+        timed.sync.extend([1, 2].map(|id| (id, ms(600_000))));
+        timed.cut.extend([(1, 3), (3, 1)]);
+        if is_missed {
+            timed.cluster.propose(1, "lost").unwrap();
+        }
+        timed.run(ms(5));
+        timed.cut.remove(&(1, 3));
+        timed.run(ms(2_500));
+        let cluster = &mut timed.cluster;
+        cluster.now = cluster.now + ms(110);
+        cluster.tick(3);
+        cluster.ready(3);
+        assert_eq!(!cluster.take_packets(Some(3), Some(2)).is_empty(), is_missed);
+    }
+}
+
+#[test]
 fn a_leader_whose_disk_hangs_stays_if_a_follower_is_dead() {
     let mut timed = Timed::led_by(1, 3, 1, |_| ());
     timed.kill(3);

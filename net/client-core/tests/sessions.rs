@@ -68,6 +68,19 @@ fn an_open_answered_so_late_that_a_renewal_is_due_counts_only_once_that_is_ackno
 }
 
 #[test]
+fn the_renewal_of_an_open_session_does_not_wait_for_the_confirmation_of_another() {
+    let mut w = World::new();
+    let (_, open) = w.open(3_000);
+    w.begin_open(1_500);
+    let (id, _) = w.request();
+    w.advance(800);
+    w.opened(id, session_id(77), 1_500);
+    for session in [session_id(77), open] {
+        assert_eq!(w.request().1, Request::Renew { sessions: vec![session] });
+    }
+}
+
+#[test]
 fn a_session_renews_at_a_third_and_the_acknowledgement_counts_from_when_it_was_sent() {
     let mut w = World::new();
     let (handle, session) = w.open(TTL);

@@ -554,3 +554,20 @@ fn scouts_go_to_nodes_that_were_away_when_standbys_were_dialed() {
         assert!(is_granted(&c), "{away:?}");
     }
 }
+
+#[test]
+fn a_dead_standby_does_not_deny_that_its_node_leads() {
+    for seed in 0..8 {
+        let (mut c, handle) = lasting(seed);
+        for node in [2, 3] {
+            c.push(node, &Push::Registering);
+            c.cut(node);
+        }
+        c.elect(2, [2, 3]);
+        (c.node(1).term, c.node(1).leader) = (2, Some(2));
+        c.reset(1);
+        acquire(&mut c, handle);
+        c.advance(300);
+        assert!(is_granted(&c), "seed {seed}");
+    }
+}

@@ -149,7 +149,7 @@ impl Parts {
         shard.must_renew = true;
     }
 
-    /// One frame renews all parts of a shard that are due, or nearly.
+    /// One frame renews all open parts of a shard that are due, or nearly.
     pub(super) fn send_renewals(&mut self, out: &mut Outbox, shard: ShardId) {
         if !self.0.get_mut(shard.0 as usize).is_some_and(|it| ::core::mem::take(&mut it.must_renew)) {
             return;
@@ -161,8 +161,12 @@ impl Parts {
         // Clients that came back together would otherwise renew together for ever.
         let shortest = due().map(|part| part.ttl).min().filter(|_| due().any(|part| part.is_back));
         let early = shortest.map_or(Duration::ZERO, |ttl| up_to(ttl / 6, &mut out.channel.rng));
-        let due: Vec<_> = due().filter_map(|part| Some((part.name.session, part.id?))).collect();
-        for chunk in due.chunks(RENEW_SESSIONS_MAX) {
+        // The renewal that confirms a part may wait for a commit, and must not hold up the parts that have locks.
+        let groups = [false, true].map(|is_open| -> Vec<_> {
+            let parts = due().filter(|part| part.is_open() == is_open);
+            parts.filter_map(|part| Some((part.name.session, part.id?))).collect()
+        });
+        for chunk in groups.iter().flat_map(|group| group.chunks(RENEW_SESSIONS_MAX)) {
             let (handles, sessions) = chunk.iter().copied().unzip();
             let request = out.send(shard, Subject::Renewal(handles), &Request::Renew { sessions });
             of_shard(&mut self.0, shard).last_renewal = Some(request);

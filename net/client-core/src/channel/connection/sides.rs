@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use palisade_types::{NodeId, Time};
 use palisade_wire::{Push, RefusedReason, Request};
 
-use super::{Command, Connection, Need, next_request};
+use super::{Command, Connection, Need, Reason, next_request};
 use crate::channel::endpoints::{Endpoints, Health};
 use crate::channel::link::{Arrival, Link, Peer};
 use crate::config::SideLinks;
@@ -466,16 +466,21 @@ impl<T> Connection<T> {
         }
         let at = self.sides.all.iter().position(|side| side.address == self.address)?;
         let link = &self.sides.all[at].link;
-        match link.peer() {
+        let is_usable = match link.peer() {
             // A new link may reach another node there.
-            Some(peer) if aim.is_some() || endpoints.may_balance(&self.address, peer.leader) => None,
-            // Its node would let a standby in last.
-            None if link.stands_by || is_unanswered(link, now) => {
-                self.commands.push_back(Command::Hangup(self.sides.all.remove(at).link.id));
-                None
+            Some(peer) if aim.is_some() || endpoints.may_balance(&self.address, peer.leader) => return None,
+            // A leader's link that has missed that leader's election is probably dead.
+            Some(peer) => {
+                self.search.reason != Reason::Named || !peer.has_standbys() || peer.term >= self.term
             }
-            _ => Some(self.sides.all.remove(at).link),
+            // Its node would let a standby in last.
+            None => !link.stands_by && !is_unanswered(link, now),
+        };
+        let link = self.sides.all.remove(at).link;
+        if !is_usable {
+            self.commands.push_back(Command::Hangup(link.id));
         }
+        is_usable.then_some(link)
     }
 
     /// Whether the main link should stay as a side link when it is left. A command that is merely sent on keeps none.

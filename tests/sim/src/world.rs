@@ -45,6 +45,8 @@ use crate::writers::Writers;
 
 /// After the calm the clients close their sessions, and everything must come to rest within this.
 const QUIET: Duration = Duration::from_secs(14);
+/// The time for a block that was proposed at the very end.
+const LAST_BLOCK: Duration = Duration::from_secs(1);
 
 /// At the end of that nobody has anything to do any more.
 const REST: Duration = Duration::from_secs(3);
@@ -136,7 +138,9 @@ pub(crate) enum Event {
     /// Everything should be at rest from now on.
     Rest,
     /// The end.
-    End,
+    End {
+        is_final: bool,
+    },
 }
 
 /// What arrives at a node.
@@ -454,11 +458,22 @@ impl World {
                 self.liveness.on_rest(self.network.counts.carried);
                 Ok(())
             }
-            Event::End => {
+            // A leader whose log stays near its limit proposes a block every 5 s, which may be under way just now.
+            Event::End { is_final: false } if self.has_long_log() && self.raft.converged().is_err() => {
+                self.queue.push(self.now + LAST_BLOCK, Event::Rest);
+                self.queue.push(self.now + LAST_BLOCK + REST, Event::End { is_final: true });
+                Ok(())
+            }
+            Event::End { .. } => {
                 self.ended = true;
                 Ok(())
             }
         }
+    }
+
+    fn has_long_log(&self) -> bool {
+        let shard = self.leader().and_then(|leader| self.shard_at(leader));
+        shard.is_some_and(|shard| shard.status().log_bytes >= self.options.shard.log_bytes_max / 4 * 3)
     }
 
     /// Where a fault that looks for the leader finds it.
@@ -556,7 +571,7 @@ impl World {
         self.phase = Phase::Quiet;
         let end = self.now + QUIET;
         self.queue.push(end - REST, Event::Rest);
-        self.queue.push(end, Event::End);
+        self.queue.push(end, Event::End { is_final: false });
         self.trace.line(|| "the clients stop".into());
         (0..self.clients.len()).try_for_each(|client| self.wind_down(client))
     }

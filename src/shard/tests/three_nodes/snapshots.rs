@@ -181,3 +181,27 @@ fn an_unreadable_snapshot_is_replaced_although_nothing_can_be_committed() {
     c.isolate(3 - leader - follower);
     c.pass_until(|c| c.nodes[follower].shard.counters().snapshots_installed == 1);
 }
+
+#[test]
+fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way() {
+    use palisade_types::{ClusterVersion, Value};
+    let taken = |version, log_bytes_max| {
+        let mut c = Cluster::new(|config| {
+            small(config);
+            (config.supports, config.log_bytes_max) = (version, log_bytes_max);
+        });
+        (0..3).for_each(|node| c.say(node, Some(version)));
+        assert_eq!(c.versions(), [version; 3]);
+        let (session, leader) = (c.open(), c.leader().expect("a leader"));
+        for n in 1..=16 {
+            let (key, value) = (Name::new(&format!("v{n}")).expect("a name"), Value::from(&[1; 16_000][..]));
+            c.ask(leader, Request::Put { session, ticket: Ticket(n), key, value });
+        }
+        let before = c.nodes[leader].shard.counters().snapshots_taken;
+        work(&mut c, session, 17..270);
+        c.nodes[leader].shard.counters().snapshots_taken - before
+    };
+    let old = taken(ClusterVersion::BUDGETS, 1 << 30);
+    assert!((old / 5..=old / 3).contains(&taken(ClusterVersion::PACKING, 1 << 30)) && old >= 10, "{old}");
+    assert!(taken(ClusterVersion::PACKING, 1 << 20) >= old - 1, "a small log still gets its snapshots");
+}

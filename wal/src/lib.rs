@@ -73,6 +73,7 @@ mod scan;
 mod scrub;
 pub mod segment;
 pub mod slots;
+mod snapshot_pace;
 mod snapshots;
 pub mod source;
 pub mod writer;

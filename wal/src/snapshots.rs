@@ -12,7 +12,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use palisade_types::snapshot::{Edge, SNAPSHOT_CHUNK_MAX, SnapshotId};
-use palisade_types::{Mutant, Mutants};
+use palisade_types::{Mutant, Mutants, Time};
 
 use crate::archive::{
     LogStart, SnapshotHeader, Sum, chunk_buffers, chunk_offset, read_header, snapshot_file, temporary_file,
@@ -22,6 +22,7 @@ use crate::chunk_reads::ChunkReads;
 use crate::free::OldSnapshot;
 use crate::op::{DiskFault, DiskOp, DiskResult, OpId, Part};
 use crate::page::{Owner, PAGE};
+use crate::snapshot_pace::SnapshotPace;
 
 /// The most bytes of one write.
 const WRITE_MAX: usize = 256 << 10;
@@ -31,11 +32,6 @@ const SYNC_EVERY: usize = 4 << 20;
 const QUEUE_MAX: usize = 4;
 /// Chunks that are read for peers and backups at a time.
 const READS_MAX: usize = 8;
-/// A snapshot is late unless it has written or checked so many bytes for each byte by which the log has grown. So the
-/// log grows by about half of the snapshot's size until the snapshot is finished.
-const MOVED_PER_LOGGED: u64 = 4;
-/// So much growth of the log makes no snapshot late.
-const LOGGED_FREELY: u64 = 2 << 20;
 /// The bytes of a late snapshot that wait for the disk, and that are written or checked at a time.
 const LATE_BYTES: usize = 4 << 20;
 /// How many snapshots are kept: the newest, and one in case that rots. The log reaches back to the older.
@@ -115,8 +111,7 @@ struct Writing {
     old_chunks: u32,
     /// Bytes of the chunks in `queue`.
     queued: usize,
-    /// Bytes by which the log has grown since the snapshot began.
-    logged: u64,
+    pace: SnapshotPace,
 }
 
 pub(crate) struct Snapshots {
@@ -220,7 +215,7 @@ impl Snapshots {
             checks: ChunkReads::new(self.owner),
             old_chunks: 0,
             queued: 0,
-            logged: 0,
+            pace: SnapshotPace::default(),
         });
     }
 
@@ -243,8 +238,25 @@ impl Snapshots {
 
     pub(crate) fn logged(&mut self, bytes: usize) {
         if let Some(writing) = &mut self.writing {
-            writing.logged += bytes as u64;
+            writing.pace.logged += bytes as u64;
         }
+    }
+
+    pub(crate) fn set_pace(&mut self, pace: SnapshotPace) {
+        if let Some(writing) = &mut self.writing {
+            writing.pace = pace;
+        }
+    }
+
+    /// Whether the snapshot that is being written must wait until [`Snapshots::deadline`].
+    pub(crate) fn rests(&mut self, now: Time) -> bool {
+        self.writing
+            .as_mut()
+            .is_some_and(|w| w.pace.rests(now, w.pushed.bytes - w.queued as u64 + w.checked.bytes))
+    }
+
+    pub(crate) fn deadline(&self) -> Time {
+        self.writing.as_ref().map_or(Time::FAR, |w| w.pace.deadline())
     }
 
     pub(crate) fn is_late(&self) -> bool {
@@ -546,14 +558,9 @@ impl Snapshots {
 }
 
 impl Writing {
-    /// The bytes that the snapshot must have moved by now.
-    fn due(&self) -> u64 {
-        self.logged.saturating_sub(LOGGED_FREELY) * MOVED_PER_LOGGED
-    }
-
     /// The bytes by which the snapshot is late.
     fn lag(&self) -> usize {
-        self.due().saturating_sub(self.pushed.bytes + self.checked.bytes) as usize
+        self.pace.due().saturating_sub(self.pushed.bytes + self.checked.bytes) as usize
     }
 
     fn next_check(&mut self, op_id: impl FnOnce() -> OpId) -> Option<DiskOp> {
@@ -581,7 +588,7 @@ impl Writing {
     fn next_parts(&mut self, owner: &Owner) -> Vec<Part> {
         let mut parts = Vec::new();
         let mut bytes = 0;
-        let is_late = self.due() > self.pushed.bytes - self.queued as u64;
+        let is_late = self.pace.due() > self.pushed.bytes - self.queued as u64;
         let most = if is_late { LATE_BYTES } else { WRITE_MAX - 2 * PAGE };
         while let Some((number, chunk)) =
             self.queue.pop_front_if(|(_, c)| bytes == 0 || bytes + c.len() <= most)

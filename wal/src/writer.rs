@@ -257,7 +257,7 @@ impl Wal {
         if let Some(op) = self.flight_op(now).or_else(|| self.overtaking_op()) {
             return Some(op);
         }
-        self.background_op(now).or_else(|| self.snapshot_op())
+        self.background_op(now).or_else(|| self.snapshot_op(now))
     }
 
     /// An operation is over.
@@ -320,7 +320,7 @@ impl Wal {
         let seal = self.seal_at.filter(|_| self.is_idle());
         let is_overtaken = !self.is_open() && self.flight.as_ref().is_some_and(|f| f.issued.is_some());
         let retry = self.retry_at.filter(|_| self.background.is_none() && !is_overtaken);
-        seal.unwrap_or(Time::FAR).min(retry.unwrap_or(Time::FAR))
+        seal.unwrap_or(Time::FAR).min(retry.unwrap_or(Time::FAR)).min(self.snapshots.deadline())
     }
 
     /// Bytes of the log: what its batches take up, not what is allocated ahead.

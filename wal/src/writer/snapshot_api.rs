@@ -3,13 +3,14 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use palisade_types::{Edge, LogIndex, SnapshotId, Term};
+use palisade_types::{Edge, LogIndex, SnapshotId, Term, Time};
 
 use super::{Accepted, Queued, Wal, draw_salt};
 use crate::archive::LogStart;
 use crate::op::{DiskOp, DiskResult, OpId};
 use crate::scan::Begin;
 use crate::segment::segment_file;
+use crate::snapshot_pace::SnapshotPace;
 use crate::snapshots::{LogEnd, Removal, SnapshotLost};
 
 impl Wal {
@@ -21,6 +22,12 @@ impl Wal {
     pub fn snapshot_begin(&mut self, last: LogIndex, term: Term, chain: u128, clock_ms: u64) {
         let salt = draw_salt(&mut self.salts, last.0, self.seq);
         self.snapshots.begin(Edge { index: last, term, chain, clock_ms }, salt);
+    }
+
+    /// Says that nothing waits for the snapshot that was just begun, so it may be spread out. It will have about
+    /// `bytes`, and should be finished before the log has grown by `growth`.
+    pub fn snapshot_is_routine(&mut self, bytes: u64, growth: u64) {
+        self.snapshots.set_pace(SnapshotPace::routine(bytes, growth));
     }
 
     /// Says of the snapshot that was just begun how many bytes its caller has counted since the last place at which
@@ -177,7 +184,8 @@ impl Wal {
         self.snapshots.take_chunk()
     }
 
-    pub(super) fn snapshot_op(&mut self) -> Option<DiskOp> {
+    pub(super) fn snapshot_op(&mut self, now: Time) -> Option<DiskOp> {
+        let rests = self.snapshots.rests(now);
         if !self.is_open() {
             return None;
         }
@@ -188,9 +196,8 @@ impl Wal {
         };
         let log_start = |edge: Edge| log_start_before(begins, edge.index.min(*committed));
         let end = LogEnd { durable: *durable, seq: *seq };
-        snapshots
-            .poll(end, &mut free.snapshot, log_start, &mut op_id)
-            .or_else(|| snapshots.poll_read(&mut op_id))
+        let own = if rests { None } else { snapshots.poll(end, &mut free.snapshot, log_start, &mut op_id) };
+        own.or_else(|| snapshots.poll_read(&mut op_id))
     }
 
     pub(super) fn removed(&mut self, removal: &Removal) {

@@ -169,11 +169,15 @@ impl Replica {
         if self.wal.snapshot().is_some_and(|newest| newest.last >= edge.index) || edge.index.0 == 0 {
             return;
         }
-        self.snapshots.overdue = false;
         self.raft.on_snapshot_begun();
         self.machine.freeze();
         self.wal.snapshot_begin(edge.index, edge.term, edge.chain, edge.clock_ms);
         self.wal.snapshot_is_behind_mark(self.snapshots.since);
+        if !core::mem::take(&mut self.snapshots.overdue) {
+            // A snapshot of locks has about a third of what the account says, and one of values has more.
+            let bytes = self.wal.snapshot().map_or(0, |id| id.bytes).max(self.machine.state_bytes() / 3);
+            self.wal.snapshot_is_routine(bytes, self.mark_every() / 2);
+        }
         self.snapshots.taking = Some(edge.index);
         if self.config.mutants.has(Mutant::CompactBeforeDurable) {
             let Edge { index: last, term, chain, clock_ms } = edge;

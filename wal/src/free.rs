@@ -16,8 +16,9 @@ use crate::hard::shard_dir;
 use crate::segment::number_behind;
 
 const PREFIX: &str = "free-";
-/// How many are kept. By default a snapshot lets two or three segments go.
-pub(crate) const FREE_MAX: usize = 4;
+/// How many are kept. By default a snapshot lets two or three segments go, and about ten with 100,000 locks at light load.
+/// Unit tests reach the limit with shorter logs.
+pub(crate) const FREE_MAX: usize = if cfg!(test) { 4 } else { 16 };
 
 /// The file of a snapshot with fewer chunks is not worth keeping.
 pub(crate) const REUSED_CHUNKS_MIN: u32 = 64;

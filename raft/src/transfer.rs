@@ -24,6 +24,8 @@ pub(crate) struct Transfer {
     to: Option<NodeId>,
     /// Given up then.
     pub(crate) until: Time,
+    /// How often `until` may still be put off because blocks wait for their commit.
+    extensions: u32,
     /// Who was invited, and the end of the log at that time.
     pub(crate) invited: Option<(NodeId, LogIndex)>,
 }
@@ -46,7 +48,7 @@ pub enum TransferError {
     /// There is no other voter.
     #[error("there is no other voter to transfer leadership to")]
     Alone,
-    /// Another hand-over is under way; it ends within one shortest election timeout.
+    /// Another hand-over is under way.
     #[error("a leadership transfer is already in progress")]
     UnderWay,
 }
@@ -79,11 +81,21 @@ impl Raft {
         }
         let until = self.now + self.config.election_min;
         if let State::Leader(lead) = &mut self.state {
-            lead.transfer = Some(Transfer { to, until, invited: None });
+            lead.transfer = Some(Transfer { to, until, extensions: 0, invited: None });
         }
         self.pump_all();
         self.invite();
         Ok(())
+    }
+
+    /// Lets the hand-over that has just begun wait up to so many more timeouts for commits. It could otherwise never
+    /// succeed on slow disks, and new proposals would only queue behind those commits.
+    pub fn let_transfer_await_commits(&mut self, timeouts: u32) {
+        if let State::Leader(lead) = &mut self.state
+            && let Some(transfer) = &mut lead.transfer
+        {
+            transfer.extensions = timeouts;
+        }
     }
 
     /// Whether a follower has answered lately.
@@ -149,6 +161,14 @@ impl Raft {
 
     /// Gives a hand-over up that takes too long: proposals are taken again.
     pub(crate) fn tick_transfer(&mut self) {
+        if let State::Leader(lead) = &mut self.state
+            && let Some(transfer) =
+                lead.transfer.as_mut().filter(|it| it.extensions > 0 && self.now >= it.until)
+            && self.delivered < self.log.last().index
+        {
+            transfer.extensions -= 1;
+            transfer.until = self.now + self.config.election_min;
+        }
         let now = self.now;
         let State::Leader(lead) = &mut self.state else { return };
         if lead.transfer.take_if(|transfer| now >= transfer.until).is_none() {

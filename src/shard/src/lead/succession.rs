@@ -25,6 +25,8 @@ const GRACE_OF_ONE: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(1);
 /// A client was heard lately if that was no longer ago. With the default TTL it renews so often.
 const LATELY: Duration = Duration::from_secs(10);
+/// For so many more election timeouts a hand-over waits for the commit of its last block.
+const COMMIT_TIMEOUTS: u32 = 10;
 /// How often a leader looks for a reason to go.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -119,6 +121,7 @@ impl Lead {
             self.push_no_op(replica);
         }
         if self.begin_hand_over(replica, now, to, Some(why), out).is_ok() {
+            replica.raft.let_transfer_await_commits(if replica.space.is_full { 0 } else { COMMIT_TIMEOUTS });
             replica.hold_offs[why as usize].begin(now);
             replica.counters.unfit_hand_overs[why as usize] += 1;
         }

@@ -68,7 +68,7 @@ fn a_leader_whose_certificate_is_out_of_date_hands_over_to_one_whose_is_not() {
 }
 
 #[test]
-fn an_unfit_leader_does_not_hand_over_to_an_idle_disk_that_hangs() {
+fn an_unfit_leader_hands_over_only_when_idle_disks_have_stopped_hanging() {
     let mut c = Cluster::new(|_| ());
     let (unfit, there) = (leader(&c), c.follower());
     play(&mut c, 12, |_| ());
@@ -76,6 +76,8 @@ fn an_unfit_leader_does_not_hand_over_to_an_idle_disk_that_hangs() {
     assert_eq!(play(&mut c, 8, |c| complain(c, there, &[(1, 71), (2, 72)])), [Unfit::Unreached]);
     assert!(c.nodes.iter().all(|node| node.shard.raft().term() == c.nodes[unfit].shard.raft().term()));
     assert_eq!(c.leader(), Some(unfit));
+    (0..3).for_each(|at| c.unhang(at));
+    assert_eq!((play(&mut c, 1, |_| ()), leader(&c)), (vec![Unfit::Unreached], there));
 }
 
 #[test]

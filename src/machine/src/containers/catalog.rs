@@ -73,6 +73,7 @@ pub(crate) struct Catalog {
     hasher: FixedState,
     /// Each slot with its hash, so that neither a miss nor the growth of a table reads a record.
     by_hash: Index<(u32, Slot)>,
+    /// Its order depends on the seed. That never shows, because listings are sorted and ranges are not replicated.
     young: HashTable<(u32, Slot)>,
     entries: Entries,
     /// Only the bucket of the last range can be empty.

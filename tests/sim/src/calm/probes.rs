@@ -76,6 +76,11 @@ impl Probes {
         self.clients.get(client).is_some_and(|probe| !probe.is_served && now >= self.began + PATIENCE)
     }
 
+    /// The same for a caller of the HTTP API, which could otherwise cancel its probe again and again.
+    pub(crate) fn caller_holds_back(&self, caller: usize, now: Time) -> bool {
+        self.callers.get(caller).is_some_and(|probe| !probe.is_served && now >= self.began + PATIENCE)
+    }
+
     pub(super) fn unserved(&self) -> impl Iterator<Item = usize> {
         let served =
             self.clients.iter().map(|it| it.is_served).chain(self.callers.iter().map(|it| it.is_served));

@@ -27,6 +27,8 @@ use crate::world::{Event, Phase, World};
 
 /// Tickets that a caller has open at a time.
 const TICKETS_MAX: usize = 4;
+/// Overdue attempts that a caller leaves open beside its newest one.
+const OVERDUE_MAX: usize = 7;
 
 /// What a caller may need an answer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +44,7 @@ enum Need {
 struct Asked {
     number: u64,
     sent: Time,
-    given_up: Time,
+    overdue_at: Time,
     /// Of a renewal: the caller's claims that the log had released by force when it was sent.
     forced: Vec<Ticket>,
 }
@@ -67,6 +69,8 @@ struct Session {
     last_ticket: Ticket,
     tickets: BTreeMap<Ticket, Stage>,
     asked: BTreeMap<Need, Asked>,
+    /// Earlier attempts to open or renew, oldest first. Their answers still count.
+    overdue: Vec<(Need, Asked)>,
     is_closing: bool,
     /// It waits for all its queued claims with one request.
     shares_waits: bool,
@@ -101,6 +105,20 @@ impl Session {
     fn awaited(&self) -> Vec<Ticket> {
         let awaited = self.tickets.iter().filter(|(_, stage)| matches!(stage, Stage::Awaiting(_)));
         awaited.map(|(ticket, _)| *ticket).collect()
+    }
+
+    /// Makes way for new attempts. A caller never abandons one that could still extend its lease.
+    fn note_overdue(&mut self, local: Time) {
+        let overdue = self.asked.extract_if(.., |_, asked| local >= asked.overdue_at);
+        self.overdue.extend(overdue.filter(|(need, _)| matches!(need, Need::Open | Need::Renewal)));
+        if self.overdue.len() > OVERDUE_MAX {
+            self.overdue.remove(OVERDUE_MAX / 2);
+        }
+    }
+
+    fn take_attempt(&mut self, number: u64) -> Option<(Need, Asked)> {
+        let newest = self.asked.extract_if(.., |_, asked| asked.number == number).next();
+        newest.or_else(|| self.overdue.extract_if(.., |(_, asked)| asked.number == number).next())
     }
 
     /// What is to be asked now, with how long to wait for its answer.
@@ -260,16 +278,18 @@ impl World {
     /// What the application does, and what befalls it.
     fn caller_acts(&mut self, caller: usize) {
         let (now, o, rng) = (self.now, self.options.workload, &mut self.http.rng);
+        let holds_back = self.calm.probes.caller_holds_back(caller, now);
         let c = &mut self.http.callers[caller];
         let session = c.session.get_or_insert_with(|| Session {
             token: SessionToken(u128::from(rng.next_u64()) << 1),
-            ttl: Duration::from_millis(rng.between(1_000, 9_000)),
+            ttl: Duration::from_millis(if holds_back { 9_000 } else { rng.between(1_000, 9_000) }),
             id: None,
             counts_from: c.clock.local(now),
             failed_proxy: None,
             last_ticket: Ticket(0),
             tickets: BTreeMap::new(),
             asked: BTreeMap::new(),
+            overdue: Vec::new(),
             is_closing: false,
             shares_waits: rng.per_mille(500),
         });
@@ -288,6 +308,9 @@ impl World {
                 Request::Acquire { session: id, ticket, key, class, resource: None, mode, wait, on_death };
             session.tickets.insert(ticket, Stage::Asking(request));
             probe.attempt = Some((id, ticket));
+        }
+        if holds_back {
+            return;
         }
         let any = session.tickets.keys().nth(rng.below(TICKETS_MAX as u64) as usize).copied();
         let held = session.held().next().map(|(_, fence, ..)| fence.clone());
@@ -394,7 +417,7 @@ impl World {
     fn ask_what_is_lacking(&mut self, caller: usize) {
         let c = &mut self.http.callers[caller];
         let (local, Some(mut session)) = (c.clock.local(self.now), c.session.take()) else { return };
-        session.asked.retain(|_, asked| local < asked.given_up);
+        session.note_overdue(local);
         for (need, question, patience) in session.questions(local) {
             if session.asked.contains_key(&need) {
                 continue;
@@ -408,7 +431,7 @@ impl World {
                     wanted.map(|(ticket, _)| *ticket).filter(|ticket| self.witness.is_forced(id, *ticket)),
                 );
             }
-            session.asked.insert(need, Asked { number, sent: local, given_up: local + patience, forced });
+            session.asked.insert(need, Asked { number, sent: local, overdue_at: local + patience, forced });
             self.ask_proxy(proxy, Try { caller, number }, question);
         }
         self.http.callers[caller].session = Some(session);
@@ -425,8 +448,7 @@ impl World {
             matches!(response, Response::Failed(Failure::Refused(Refusal::TicketMismatch { .. })));
         self.http.counts.mismatches += u64::from(is_mismatch);
         let Some(session) = &mut self.http.callers[caller].session else { return Ok(()) };
-        let awaited = session.asked.extract_if(.., |_, asked| asked.number == to.number).next();
-        let Some((need, asked)) = awaited else { return Ok(()) };
+        let Some((need, asked)) = session.take_attempt(to.number) else { return Ok(()) };
         self.trace.event(self.now, 31, &[caller as u64, to.number]);
         self.trace.line(|| format!("h{caller} is answered {}: {response:?}", to.number));
         if let Some(probe) = self.calm.probes.of_caller(caller)
@@ -465,6 +487,8 @@ impl World {
             (_, Response::Answered(answer)) => match answer.reply {
                 Reply::Opened { session: id, .. } => {
                     session.id = Some(id);
+                    session.asked.remove(&Need::Open);
+                    session.overdue.clear();
                     self.http.sessions.push(id);
                     self.keeping.on_opened(self.now, self.options.workload.clients + caller);
                     self.note_lease(caller);
@@ -510,6 +534,7 @@ impl World {
         }
         let Some(session) = &mut self.http.callers[caller].session else { return Ok(()) };
         (session.counts_from, session.failed_proxy) = (asked.sent, None);
+        session.overdue.retain(|(_, other)| other.sent > asked.sent);
         renewal.lost.iter().for_each(|(_, ticket)| session.give_up(*ticket));
         let is_wanted =
             |ticket: &&Ticket| !matches!(session.tickets.get(ticket), None | Some(Stage::Releasing));

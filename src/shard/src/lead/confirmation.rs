@@ -132,6 +132,15 @@ impl Rounds {
         self.reads.extend(reads);
     }
 
+    /// These need no round: an entry that this leader proposed after they arrived has just been applied. A quorum took
+    /// that entry in this term, which is all that a round would prove.
+    pub(crate) fn confirmed_by_commit(&mut self, applied: LogIndex, items: Vec<Item>) {
+        if !items.is_empty() {
+            let at = self.confirmed.partition_point(|(index, _)| *index <= applied);
+            self.confirmed.insert(at, (applied, items.into_iter()));
+        }
+    }
+
     /// A bug for the simulator: this is served without a round.
     pub(crate) fn skip(&mut self, item: Item) {
         self.confirmed.push_front((LogIndex(0), alloc::vec![item].into_iter()));

@@ -2,8 +2,8 @@
 //! session was heard. All others never touch the log.
 //!
 //! After a change of leader all sessions come within moments, so those of a turn go into the log together, and before everything
-//! else: such an entry passes as releases do, and is never refused. Once it is applied the renewals join a round of
-//! confirmation, as those behind them do from the beginning. Where a disk has no room for lists, one small entry says that
+//! else: such an entry passes as releases do, and is never refused. Its commit also confirms the leadership, so these
+//! renewals need no confirmation round. Where a disk has no room for lists, one small entry says that
 //! everybody was heard, so that the dead live a little longer and renewals are not held up.
 //!
 //! While a session is unheard, the leader also logs again and again how long ago leaderships began. Only memory knows
@@ -185,10 +185,9 @@ impl Lead {
 
     /// An entry with those who were heard is applied: who waited for it goes on.
     pub(crate) fn roll_called(&mut self, replica: &Replica) {
-        for item in self.roll.waiting.pop_front().into_iter().flatten() {
-            self.rounds.join(item);
-        }
+        self.rounds.confirmed_by_commit(replica.applied, self.roll.waiting.pop_front().unwrap_or_default());
         // If the disks are slow, these sessions have renewed again in the meantime, and must not wait for a second write.
+        // The entry is older than those renewals, so it does not confirm them.
         let is_heard = |item: &mut Item| renewed(item).iter().all(|id| replica.machine.is_heard(*id));
         for later in self.roll.waiting.iter_mut().chain([&mut self.roll.gathering]) {
             later.extract_if(.., is_heard).for_each(|item| self.rounds.join(item));

@@ -105,6 +105,24 @@ fn a_renewal_waits_only_for_the_first_entry_that_names_its_sessions() {
 }
 
 #[test]
+fn a_commit_confirms_only_the_renewals_that_arrived_before_its_entry() {
+    for (renewals, rounds_needed) in [(1, 0), (2, 1)] {
+        let mut c = risen(|_| ());
+        let session = c.open();
+        let leader = change_leader(&mut c);
+        c.ask(leader, Request::Attach { token: SessionToken(1), session });
+        let before = rounds(&c, leader);
+        let ids: Vec<RequestId> =
+            (0..renewals).map(|_| c.send(leader, Request::Renew { sessions: vec![session] })).collect();
+        c.settle();
+        for id in ids {
+            assert_eq!(c.take(leader, id), Some(Reply::Renewed { refused: vec![] }));
+        }
+        assert_eq!(rounds(&c, leader) - before, rounds_needed);
+    }
+}
+
+#[test]
 fn a_first_renewal_is_not_acknowledged_before_a_quorum_has_that_it_was_heard() {
     let mut c = risen(|_| ());
     let session = c.open();

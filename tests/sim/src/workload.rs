@@ -20,7 +20,7 @@ use crate::world::{Event, Phase, World};
 /// A session awaits and holds at most about so many keys, mostly.
 const CLAIMS: usize = 4;
 
-/// A reader waits for at most so many answers.
+/// A client that waits for so many answers makes no further read.
 const CALLS: usize = 8;
 
 pub(crate) fn draw_key(rng: &mut Rng, o: &WorkloadOptions) -> Key {
@@ -158,6 +158,12 @@ impl World {
         if client >= o.clients && c.calls.len() >= CALLS {
             // The nodes have little room in some runs: who waits for so much asks for no more.
             return Ok(());
+        }
+        if self.options.profile != Profile::Floods && self.calm.probes.withdraws(client, now) {
+            if let Some(core) = &mut c.core {
+                std::mem::take(&mut c.calls).into_iter().for_each(|call| core.drop_call(call));
+            }
+            return self.wind_down(client);
         }
         if self.has_tenants()
             && let Some(request) = self.tenant_call(client)
@@ -396,11 +402,12 @@ impl World {
         self.call(client, request);
     }
 
-    /// Makes a call.
+    /// Makes a call, unless it is one read too many.
     pub fn call(&mut self, client: usize, request: CallRequest) {
         let now = self.now;
         let c = &mut self.clients[client];
-        if let Some(core) = &mut c.core {
+        let is_read = matches!(request, CallRequest::Read { .. } | CallRequest::ReadByLease { .. });
+        if let Some(core) = c.core.as_mut().filter(|_| !is_read || c.calls.len() < CALLS) {
             c.calls.insert(core.call(c.clock.local(now), request));
         }
     }

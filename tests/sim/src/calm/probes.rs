@@ -81,6 +81,11 @@ impl Probes {
         self.callers.get(caller).is_some_and(|probe| !probe.is_served && now >= self.began + PATIENCE)
     }
 
+    /// Whether a client also gives up its earlier requests. Each would take a turn, for which the deadline has no time.
+    pub(crate) fn withdraws(&self, client: usize, now: Time) -> bool {
+        self.holds_back(client, now) && now >= self.began + 3 * PATIENCE
+    }
+
     pub(super) fn unserved(&self) -> impl Iterator<Item = usize> {
         let served =
             self.clients.iter().map(|it| it.is_served).chain(self.callers.iter().map(|it| it.is_served));

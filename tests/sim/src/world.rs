@@ -569,7 +569,7 @@ impl World {
 
     fn become_quiet(&mut self) -> Checked {
         self.phase = Phase::Quiet;
-        let end = self.now + QUIET;
+        let end = self.now + QUIET + self.transfer_time();
         self.queue.push(end - REST, Event::Rest);
         self.queue.push(end, Event::End { is_final: false });
         self.trace.line(|| "the clients stop".into());

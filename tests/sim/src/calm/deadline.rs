@@ -43,10 +43,14 @@ impl Options {
 }
 
 impl Budget {
+    fn transfer_time(&self) -> Duration {
+        // A chunk is read from one disk, and written to another.
+        self.step * (self.log_steps + 2 * self.chunks)
+    }
+
     pub(super) fn deadline(&self, options: &Options, goal: Goal) -> Time {
         let elected = self.from + options.raft.election_max * ELECTION_TIMEOUTS + self.step * ELECTION_STEPS;
-        // A chunk is read from one disk, and written to another.
-        let caught_up = elected + self.step * (TRANSFER_STEPS + self.log_steps + 2 * self.chunks);
+        let caught_up = elected + self.step * TRANSFER_STEPS + self.transfer_time();
         match goal {
             Goal::Leader => elected,
             Goal::CatchUp { .. } => caught_up,
@@ -64,6 +68,13 @@ impl Budget {
 }
 
 impl World {
+    /// How long it takes to send the healed nodes what they lack now.
+    pub(crate) fn transfer_time(&self) -> Duration {
+        let mut budget = self.budget();
+        self.extend_budget(&mut budget);
+        budget.transfer_time()
+    }
+
     pub(super) fn budget(&self) -> Budget {
         let (healed, raft) = (self.healed(), &self.options.raft);
         let unfinished = healed.iter().map(|node| self.nodes[*node].drag.extra(self.now)).max();

@@ -66,7 +66,7 @@ impl Deferred {
             releases: queue(usize::MAX),
             others: queue(config.deferred_per_connection),
             overtaken: 0,
-            overtaken_max: RELEASES_PER_OTHER * config.in_hand_min,
+            overtaken_max: RELEASES_PER_OTHER * config.in_hand_min.min(config.in_hand_max),
             displaced: Vec::new(),
             expire_at: Time::ZERO,
         }

@@ -84,15 +84,17 @@ fn a_leader_that_steps_down_redirects_deferred_acquires_and_releases() {
 
 #[test]
 fn a_flood_of_releases_does_not_starve_an_acquire() {
-    let mut c = Cluster::new(|config| (config.in_hand_min, config.in_hand_max) = (2, 2));
-    let (session, leader) = (c.open(), c.leader().expect("a leader"));
-    for ticket in (2..60).map(Ticket) {
-        c.send(leader, Request::Release { session, ticket });
+    for in_hand_min in [2, 32] {
+        let mut c = Cluster::new(|config| (config.in_hand_min, config.in_hand_max) = (in_hand_min, 2));
+        let (session, leader) = (c.open(), c.leader().expect("a leader"));
+        for ticket in (2..60).map(Ticket) {
+            c.send(leader, Request::Release { session, ticket });
+        }
+        let id = c.send(leader, acquire(session, 1));
+        c.pass(Duration::from_secs(1));
+        // Four releases were in hand, and eight may overtake.
+        assert_eq!(answered(&c, leader).iter().position(|other| *other == id), Some(12));
     }
-    let id = c.send(leader, acquire(session, 1));
-    c.pass(Duration::from_secs(1));
-    // Four releases were in hand, and eight may overtake.
-    assert_eq!(answered(&c, leader).iter().position(|other| *other == id), Some(12));
 }
 
 #[test]

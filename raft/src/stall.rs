@@ -5,6 +5,8 @@
 //! *trial*, a block that is proposed when the leader is ready to go. A stall of shared storage may reach their disks a
 //! moment after its own, and disks without work look well.
 
+use core::time::Duration;
+
 use palisade_types::{LogIndex, Time};
 
 use crate::message::{Message, TimeoutNow};
@@ -23,18 +25,28 @@ pub(crate) struct Race {
     pub(crate) lost_at: Time,
     /// When the trial began, and its first index.
     trial: Option<(Time, LogIndex)>,
+    is_retrial: bool,
 }
 
 impl Default for Race {
     fn default() -> Race {
-        Race { lost_at: Time::FAR, trial: None }
+        Race { lost_at: Time::FAR, trial: None, is_retrial: false }
+    }
+}
+
+impl Race {
+    /// Whether the leader resigns at `lost_at`. A first trial that itself stalled proves little: the others may have
+    /// finished it between two stalls.
+    fn is_decisive(&self, stall: Duration) -> bool {
+        self.trial.is_some_and(|(began, _)| self.is_retrial || self.lost_at.since(began) < 2 * stall)
     }
 }
 
 impl Raft {
     /// Whether this node leads, and will resign at a tick at this time because of its disk.
     pub fn is_outrun(&self, now: Time) -> bool {
-        matches!(&self.state, State::Leader(lead) if lead.race.trial.is_some() && now >= lead.race.lost_at)
+        let State::Leader(lead) = &self.state else { return false };
+        now >= lead.race.lost_at && lead.race.is_decisive(self.config.disk_stall)
     }
 
     /// Whether the driver should propose any block now, to try the disks of the others.
@@ -49,8 +61,9 @@ impl Raft {
         let (Some(flight), State::Leader(lead)) = (self.ledger.oldest_flight(), &mut self.state) else {
             return;
         };
-        if lead.race.trial.is_none() && now >= lead.race.lost_at {
-            lead.race = Race { lost_at: Time::FAR, trial: Some((now, next)) };
+        if now >= lead.race.lost_at && !lead.race.is_decisive(stall) {
+            lead.race =
+                Race { lost_at: Time::FAR, trial: Some((now, next)), is_retrial: lead.race.trial.is_some() };
         }
         let ((began, end), grace_max) =
             lead.race.trial.map_or((flight, stall * GRACE_MAX), |trial| (trial, stall));

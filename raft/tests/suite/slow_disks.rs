@@ -179,6 +179,28 @@ fn a_leader_with_one_follower_stays_if_a_stall_reaches_that_follower_later() {
 }
 
 #[test]
+fn a_trial_that_ended_between_two_stalls_does_not_depose_the_leader() {
+    for stalls_again in [false, true] {
+        let mut timed = Timed::led_by(1, 3, 1, |_| ());
+        timed.sync.insert(1, ms(600_000));
+        timed.cluster.propose(1, "stuck").unwrap();
+        timed.run(ms(2_100));
+        timed.set_syncs(ms(600_000));
+        timed.cluster.propose(1, "trial").unwrap();
+        timed.run(ms(9_000));
+        [2, 3].into_iter().for_each(|id| timed.end_stall(id));
+        timed.run(ms(2_200));
+        assert!(timed.raft(1).wants_trial());
+        if stalls_again {
+            timed.set_syncs(ms(600_000));
+        }
+        timed.cluster.propose(1, "trial").unwrap();
+        timed.run(ms(3_000));
+        assert_eq!(timed.cluster.leaders() == [1], stalls_again);
+    }
+}
+
+#[test]
 fn a_leader_whose_disk_alone_hangs_hands_over_when_it_has_stalled() {
     let mut timed = Timed::led_by(1, 3, 1, |_| ());
     timed.sync.insert(1, ms(60_000));

@@ -247,6 +247,15 @@ fn a_connection_that_merely_broke_is_made_again_with_the_same_leader() {
 }
 
 #[test]
+fn a_client_returns_to_an_old_leader_whose_link_broke_as_soon_as_another_node_names_it() {
+    let mut w = World::new();
+    w.open(TTL);
+    w.cut();
+    assert_ne!(w.greet(Some(1)), 1);
+    assert_eq!(w.greet(Some(1)), 1);
+}
+
+#[test]
 fn a_leader_that_is_deposed_is_the_place_to_wait_and_its_late_answers_do_not_count() {
     let mut w = World::announcing();
     let (handle, session) = w.open(TTL);

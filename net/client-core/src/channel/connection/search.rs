@@ -443,6 +443,13 @@ impl<T> Connection<T> {
                 let asked = link.retry_after.unwrap_or(short);
                 asked + up_to(asked / 4, &mut self.rng)
             }
+            // The oldest releases do not say when they are deposed, so another node is asked first. If that node
+            // names the same leader, the link merely broke.
+            (Health::Fine, LinkError::Closed, _)
+                if link.peer().is_some_and(|peer| peer.leads() && !peer.announces_leaders()) =>
+            {
+                Duration::ZERO
+            }
             (Health::Fine, ..) => short,
             (.., Some(unproven)) => doubled(election, unproven.failures, 2),
             (_, LinkError::Timeout | LinkError::Silent, _) => {

@@ -43,6 +43,10 @@ pub(crate) struct Succession {
     missed_since: Option<Time>,
     /// When a client last used this node directly.
     last_heard: Time,
+    /// `last_heard` as of the last look, and how many clients were stranded at that time.
+    when_heard: (Time, u32),
+    /// Since when many more are stranded than that.
+    deserted_since: Option<Time>,
     /// Since when this node is unfit.
     unfit_since: Option<Time>,
 }
@@ -83,13 +87,26 @@ impl Succession {
     fn is_unreached(&mut self, now: Time, stranded: u32) -> bool {
         let are_enough = lasts(&mut self.stranded_since, now, stranded >= STRANDED_MIN, GRACE);
         let is_missed = lasts(&mut self.missed_since, now, stranded > 0, GRACE_OF_ONE);
+        let is_deserted = self.is_deserted(now, stranded);
         if stranded == 0 {
             self.heard = None;
             return false;
         }
         let heard = self.heard.get_or_insert_default();
         heard.retain(|_, until| now < *until);
-        (are_enough && stranded as usize > heard.len()) || (is_missed && now >= self.last_heard + LATELY)
+        is_deserted
+            || (are_enough && stranded as usize > heard.len())
+            || (is_missed && now >= self.last_heard + LATELY)
+    }
+
+    /// Whether most of the stranded clients came after the last request of any client. Those that were heard before
+    /// may be among them, and must not count for this leader until they lapse.
+    fn is_deserted(&mut self, now: Time, stranded: u32) -> bool {
+        if self.when_heard.0 != self.last_heard {
+            self.when_heard = (self.last_heard, stranded);
+        }
+        let before = self.when_heard.1;
+        lasts(&mut self.deserted_since, now, stranded >= before + before.max(STRANDED_MIN), GRACE)
     }
 }
 
@@ -124,6 +141,27 @@ impl Lead {
             replica.raft.let_transfer_await_commits(if replica.space.is_full { 0 } else { COMMIT_TIMEOUTS });
             replica.hold_offs[why as usize].begin(now);
             replica.counters.unfit_hand_overs[why as usize] += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_that_were_heard_before_they_were_stranded_do_not_keep_the_leader() {
+        for (before, after, is_deaf, leaves) in
+            [(1, 9, true, true), (4, 9, true, true), (1, 9, false, false), (4, 6, true, false)]
+        {
+            let mut succession = Succession::default();
+            let left_at = (0..5_000).step_by(100).find(|&ms| {
+                if ms < 2_000 || !is_deaf {
+                    (0..10).for_each(|conn| succession.hear(Time::from_millis(ms), ConnId(conn)));
+                }
+                succession.is_unreached(Time::from_millis(ms), if ms < 3_000 { before } else { after })
+            });
+            assert_eq!(left_at, leaves.then_some(4_000), "{before}, then {after}");
         }
     }
 }

@@ -12,7 +12,7 @@ use palisade_wire::{Query, Request, Wait};
 
 use crate::node::SHARD;
 use crate::rough::Own;
-use crate::world::World;
+use crate::world::{Phase, World};
 
 /// So many finished tickets, none next to another, fill a session: the limit is 2,000.
 const RANGES: u64 = 2_000;
@@ -419,6 +419,10 @@ impl World {
 
     /// Leadership is handed over, again, and to nodes that there are and are not.
     fn transfer_drill(&mut self, pen: &mut Pen, rng: &mut Rng) {
+        // A change of leader may give a dead session a second bound, as S13 checks. L2 allows for only one.
+        if self.phase != Phase::Storm {
+            return;
+        }
         let nodes = self.nodes.len() as u32;
         let leader = self.leader().and_then(|node| self.nodes[node].shard.as_ref());
         let Some(term) = leader.map(|shard| shard.raft().status().term).filter(|_| nodes > 1) else { return };

@@ -7,7 +7,6 @@ mod running;
 mod shards;
 mod staging;
 
-use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -187,7 +186,7 @@ fn write(
 }
 
 /// Reads a file as [`palisade_wal::BackupReader`] wants it.
-pub(crate) fn pull_from(file: File) -> impl FnMut(&mut [u8]) -> Result<usize, String> {
+pub(crate) fn pull_from(file: impl Read) -> impl FnMut(&mut [u8]) -> Result<usize, String> {
     let mut file = BufReader::with_capacity(1 << 20, file);
     move |to| {
         let mut read = 0;

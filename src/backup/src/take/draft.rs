@@ -2,7 +2,7 @@
 //! into a pipe or a device, piece by piece as it comes.
 
 use std::fs::{File, OpenOptions, Permissions, TryLockError};
-use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
+use std::io::{self, BufWriter, ErrorKind, IsTerminal, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -141,7 +141,6 @@ impl<'a> Draft<'a> {
             beside,
             out: BufWriter::with_capacity(WRITE_BYTES, out),
             bytes: 0,
-
             pace: Pace::beside_unknown_log(),
         })
     }
@@ -251,10 +250,26 @@ fn publish(beside: &Path, file: &Path, force: bool) -> Result<(), TakeError> {
     Ok(renamed.map_err(failed(file, "rename"))?)
 }
 
+/// A new backup has left the page cache, so reading it back is bulk I/O too.
+struct PacedFile {
+    file: File,
+    pace: Pace,
+    piece: Vec<u8>,
+}
+
+impl Read for PacedFile {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        self.piece.clear();
+        let read = self.pace.read(&self.file, to.len().min(PIECE), &mut self.piece)?;
+        to[..read].copy_from_slice(&self.piece);
+        Ok(read)
+    }
+}
+
 fn verify(path: &Path, header: &BackupHeader) -> Result<(), TakeError> {
     let unverified = |error| TakeError::Unverified { path: path.to_owned(), error };
     let file = File::open(path).map_err(failed(path, "open"))?;
-    let mut pull = pull_from(file);
+    let mut pull = pull_from(PacedFile { file, pace: Pace::beside_unknown_log(), piece: Vec::new() });
     let mut reader = BackupReader::begin(&mut pull).map_err(unverified)?;
     while reader.next_part().map_err(unverified)?.is_some() {}
     if reader.header() != header {
@@ -315,6 +330,20 @@ mod tests {
                 assert!(draft.bytes - draft.pace.moved() <= WRITE_BYTES as u64);
             }
         }
+    }
+
+    #[test]
+    fn a_backup_is_read_back_whole_and_piece_by_piece() {
+        let dir = tempfile::tempdir().unwrap();
+        let bytes: Vec<u8> = (0..2 * PIECE + 5).map(|n| (n % 251) as u8).collect();
+        std::fs::write(dir.path().join("file"), &bytes).unwrap();
+        let file = File::open(dir.path().join("file")).unwrap();
+        let mut paced = PacedFile { file, pace: Pace::beside_unknown_log(), piece: Vec::new() };
+        let mut read = vec![0; bytes.len()];
+        assert_eq!(paced.read(&mut read).unwrap(), PIECE);
+        read.truncate(PIECE);
+        paced.read_to_end(&mut read).unwrap();
+        assert!(read == bytes && paced.pace.moved() >= bytes.len() as u64);
     }
 
     #[test]

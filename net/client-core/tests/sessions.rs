@@ -68,6 +68,23 @@ fn an_open_answered_so_late_that_a_renewal_is_due_counts_only_once_that_is_ackno
 }
 
 #[test]
+fn a_session_is_not_reported_open_on_a_lease_that_is_nearly_over() {
+    let mut w = World::new();
+    w.begin_open(1_500);
+    w.connect(1);
+    let (id, _) = w.request();
+    w.advance(800);
+    w.opened(id, session_id(5), 1_500);
+    let (first, _) = w.request();
+    w.advance(900);
+    let (second, _) = w.request();
+    w.reply(first, renewed());
+    w.no_event();
+    w.reply(second, renewed());
+    assert!(matches!(w.take_events()[..], [Event::SessionOpened { .. }]));
+}
+
+#[test]
 fn the_renewal_of_an_open_session_does_not_wait_for_the_confirmation_of_another() {
     let mut w = World::new();
     let (_, open) = w.open(3_000);

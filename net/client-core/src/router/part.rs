@@ -314,7 +314,8 @@ impl Part {
         match (self.phase, self.joining) {
             (Phase::Live, _) => return self.is_open().then_some(Change::Renewed),
             (Phase::Opening, _) | (_, Some(Joining { must_reach: None, .. })) => {}
-            _ if out.now() >= deadline => {}
+            // If the next renewal were as slow, it would come too late, so the caller would get a dying session.
+            _ if out.now() + self.ttl / 3 >= deadline => {}
             (_, Some(Joining { must_reach: Some(least), .. })) if deadline < least => {
                 self.renew_at = out.now()
             }

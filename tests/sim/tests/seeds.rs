@@ -37,7 +37,7 @@ fn seeds(profile: Profile) -> u64 {
         Profile::Rough => 100,
         Profile::Operators => 100,
         Profile::Rights => 24,
-        Profile::Pools => 16,
+        Profile::Pools => 24,
         Profile::Tokens => 30,
         Profile::Stalls => 20,
         Profile::Invitations | Profile::Floods => 5,

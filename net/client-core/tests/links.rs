@@ -92,6 +92,10 @@ fn a_hint_at_a_server_that_has_just_failed_is_not_followed_at_once() {
     let mut w = World::new();
     w.open(TTL);
     w.cut();
+    // The link may merely have broken, so the leader gets one attempt.
+    w.greet(Some(1));
+    assert_eq!(w.await_dial(), 1);
+    w.fail_dial();
     for _ in 0..2 {
         let node = w.await_dial();
         assert_ne!(node, 1, "{:?}", w.dials);

@@ -132,8 +132,8 @@ impl Rounds {
         self.reads.extend(reads);
     }
 
-    /// These need no round: an entry that this leader proposed after they arrived has just been applied. A quorum took
-    /// that entry in this term, which is all that a round would prove.
+    /// These need no round: an entry that this leader proposed after they arrived has just been applied. Every later
+    /// leadership begins after that entry in the log, even if a successor committed it. So none served when they arrived.
     pub(crate) fn confirmed_by_commit(&mut self, applied: LogIndex, items: Vec<Item>) {
         if !items.is_empty() {
             let at = self.confirmed.partition_point(|(index, _)| *index <= applied);

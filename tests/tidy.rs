@@ -486,7 +486,7 @@ fn pure_crates_are_no_std_and_name_no_clock_file_thread_or_foreign_runtime() {
 fn only_the_clock_modules_ask_the_system_for_the_time() {
     const ASKS: &[&str] = &["Instant::now", "SystemTime::now", "clock_gettime"];
     const MAY: &[&str] =
-        &["src/os/src/clock.rs", "src/server/src/sys.rs", "net/client/src/clock.rs", "net/client/src/sys.rs"];
+        &["src/os/src/clock.rs", "src/server/src/sys.rs", "net/client/src/clock.rs", "net/client/src/clock/linux.rs", "net/client/src/clock/portable/sys.rs"];
     let mut wrong = Vec::new();
     for layer in LAYERS.iter().filter(|l| l.dir.starts_with("src/") || [".", "net/client"].contains(&l.dir)) {
         for path in sources_of(layer) {
@@ -514,7 +514,7 @@ fn unsafe_code_lives_in_the_named_modules_only() {
             let name = path.strip_prefix(root()).unwrap_or(&path).to_string_lossy().into_owned();
             let allows = text.contains(concat!("allow(", "unsafe_code)"))
                 || text.contains(concat!("expect(", "unsafe_code"));
-            let may = ["/sys.rs", "/seccomp.rs", "net/client/src/clock.rs"];
+            let may = ["/sys.rs", "/seccomp.rs"];
             if allows && !may.iter().any(|m| name.ends_with(m)) && name != "tests/tidy.rs" {
                 wrong.push(name);
             }

@@ -1,38 +1,30 @@
 //! The lease clock, and an alarm based on it. The clock keeps running while the machine is suspended, so a laptop wakes
 //! up knowing that its lease has expired. Corrections to the wall clock do not change its rate.
-//!
-//! This module has the client's only unsafe code, which registers the timer with the runtime.
-#![allow(unsafe_code)]
+
+#[cfg(all(target_os = "linux", not(feature = "portable-clock")))]
+mod linux;
+#[cfg(any(test, not(target_os = "linux"), feature = "portable-clock"))]
+mod portable;
 
 use std::io;
-use std::os::fd::OwnedFd;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use palisade_types::lease_clock::nap;
-use palisade_types::time::nanos;
-use palisade_types::{LeaseClock, Moment, SystemClock, Time};
-use rustix::time::{
-    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
-    timerfd_create, timerfd_settime,
-};
-use tokio::io::unix::AsyncFd;
+use palisade_types::{LeaseClock, Time};
 
-const NANOS: u64 = 1_000_000_000;
-/// Ahead of the origins: in a container whose clocks begin at zero, RAW may stand a little before that.
+#[cfg(all(target_os = "linux", not(feature = "portable-clock")))]
+use linux::{Timer, moment, since_boot};
+#[cfg(any(not(target_os = "linux"), feature = "portable-clock"))]
+use portable::{Timer, moment, since_boot};
+
+/// Added to every reading. In a container whose clocks begin at zero, a clock can show a slightly negative time.
 const ORIGIN: u64 = 1 << 60;
 
-/// What the clock of leases says now. No other process can do anything with it.
+/// Reads the lease clock. The result has no meaning in another process.
 pub(crate) fn now() -> Time {
     static CLOCK: LeaseClock = LeaseClock::new();
-    CLOCK.show(Moment::now(|clock| {
-        let t = clock_gettime(match clock {
-            SystemClock::Raw => ClockId::MonotonicRaw,
-            SystemClock::Monotonic => ClockId::Monotonic,
-            SystemClock::Boottime => ClockId::Boottime,
-        });
-        Time(ORIGIN.wrapping_add_signed(t.tv_sec * NANOS.cast_signed() + t.tv_nsec))
-    }))
+    CLOCK.show(moment())
 }
 
 /// The time of day. It names slots, and no lease depends on it.
@@ -40,18 +32,16 @@ pub(crate) fn wall() -> SystemTime {
     SystemTime::now()
 }
 
-/// A time of the clock of leases as CLOCK_BOOTTIME will show it, if it is slewed no more.
+/// Converts a time of the lease clock to the host's time since boot, assuming that no time daemon slews that clock.
 pub(crate) fn as_boottime(at: Time) -> Time {
-    let t = clock_gettime(ClockId::Boottime);
-    let now = now();
-    // Both parts are positive: the origin is the boot.
-    Time(t.tv_sec.unsigned_abs() * NANOS + t.tv_nsec.unsigned_abs()) + at.since(now) - now.since(at)
+    let (boot, now) = (since_boot(), now());
+    boot + at.since(now) - now.since(at)
 }
 
-/// An alarm on the clock of leases. Its timer counts CLOCK_BOOTTIME, which goes on while the machine sleeps and may be
-/// slewed. So it can be late by a part of its sleep, but not for an expiry, which it approaches in naps.
+/// An alarm on the lease clock. The system's timer may be slewed, so the alarm can be late by a fraction of its sleep.
+/// It is not late for an expiry, which it approaches in several shorter sleeps.
 pub(crate) struct Alarm {
-    timer: AsyncFd<OwnedFd>,
+    timer: Timer,
     wanted: Times,
     /// What the timer was set for. That may be earlier: then it is set again when it rings.
     wound: Times,
@@ -80,12 +70,7 @@ impl Alarm {
     /// # Errors
     /// When the kernel gives no timer.
     pub(crate) fn new() -> io::Result<Alarm> {
-        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        let timer = timerfd_create(TimerfdClockId::Boottime, flags)?;
-        // SAFETY: the descriptor is open and owned by the AsyncFd from here on: nothing else closes it,
-        // and an OwnedFd names the same descriptor as long as it lives.
-        let timer = unsafe { AsyncFd::register(timer) }.map_err(io::Error::from)?;
-        Ok(Alarm { timer, wanted: Times::OFF, wound: Times::OFF, is_postponed: false })
+        Ok(Alarm { timer: Timer::new()?, wanted: Times::OFF, wound: Times::OFF, is_postponed: false })
     }
 
     /// Sets the alarm of somebody whose first lease ends at `expiry`, which is not before `at`. [`Time::FAR`] is never.
@@ -102,22 +87,13 @@ impl Alarm {
 
     fn wind(&mut self) -> io::Result<()> {
         self.wound = self.wanted;
-        // All zero switches a timer off.
-        let left = if self.wanted.at == Time::FAR { 0 } else { nanos(self.wanted.sleep(now())).max(1) };
-        let it_value = Timespec {
-            tv_sec: i64::try_from(left / NANOS).unwrap_or(i64::MAX),
-            tv_nsec: i64::try_from(left % NANOS).unwrap_or(0),
-        };
-        let it_interval = Timespec { tv_sec: 0, tv_nsec: 0 };
-        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval, it_value })?;
-        Ok(())
+        self.timer.set((self.wanted.at != Time::FAR).then(|| self.wanted.sleep(now())))
     }
 
     /// Ready when the time has come; the alarm is then off.
     pub(crate) fn poll_rung(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            // The timer need not be read: setting it clears it, and the clock says whether the time has come.
-            std::task::ready!(self.timer.poll_read_ready(cx))?.clear_ready();
+            std::task::ready!(self.timer.poll_fired(cx))?;
             self.is_postponed = false;
             if now() >= self.wanted.at {
                 (self.wanted, self.wound) = (Times::OFF, Times::OFF);

@@ -77,10 +77,12 @@ mod credentials;
 mod cutoffs;
 mod diagnosis;
 mod error;
+mod host;
 mod pin;
 mod random;
 mod rejections;
 mod schedule;
+mod termination;
 mod throttle;
 
 // The commands that handles send to the background task, and the state that the task reports back.
@@ -195,6 +197,6 @@ pub use schedule::{Period, Schedule, ScheduleError};
 pub use search::SearchStep;
 pub use session::{Session, SessionBuilder};
 pub use set::{SetError, SetGuard, SetRequest};
-pub use shutdown::Termination;
+pub use termination::Termination;
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};
 pub use write::{WriteError, WriteRequest};

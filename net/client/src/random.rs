@@ -1,18 +1,12 @@
-//! Random bytes from the kernel.
+//! Random bytes from the operating system.
 
 use std::io;
 
-use rustix::rand::{GetRandomFlags, getrandom};
-
 pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    let mut filled = 0;
-    while filled < N {
-        match getrandom(&mut bytes[filled..], GetRandomFlags::empty()) {
-            Ok(n) => filled += n,
-            Err(rustix::io::Errno::INTR) => (),
-            Err(e) => return Err(e.into()),
-        }
-    }
+    getrandom::fill(&mut bytes).map_err(|error| match error.raw_os_error() {
+        Some(code) => io::Error::from_raw_os_error(code),
+        None => io::Error::other(error.to_string()),
+    })?;
     Ok(bytes)
 }

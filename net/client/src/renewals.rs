@@ -12,6 +12,7 @@ use crate::command::Lease;
 ///
 /// Both times are nanoseconds of `CLOCK_BOOTTIME`, and are meaningless on another host or in another time namespace.
 /// That clock can be slewed, so sleep in several steps and call [`Renewals::now`] after each step.
+/// On macOS the clock is `mach_continuous_time`, and on Windows the performance counter, converted to nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimes {
     /// The time until which you can rely on the session and its locks. Stop the work by this time.

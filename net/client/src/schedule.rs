@@ -208,7 +208,7 @@ fn local_zone() -> Result<TimeZone, ScheduleError> {
     let name = std::env::var_os("TZ").unwrap_or_else(|| HOST_ZONE.into());
     match name.to_string_lossy().trim_start_matches(':') {
         // By localtime(5), such a host is in UTC.
-        HOST_ZONE if std::fs::symlink_metadata(HOST_ZONE).is_err() => Ok(TimeZone::UTC),
+        HOST_ZONE if cfg!(unix) && std::fs::symlink_metadata(HOST_ZONE).is_err() => Ok(TimeZone::UTC),
         name => named_zone(name),
     }
 }

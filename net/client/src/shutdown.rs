@@ -5,53 +5,15 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
 use crate::command::Command;
 use crate::error::{CallError, LostReason, ShutDownError};
 use crate::session::{Handle, Session};
+use crate::termination::Termination;
 
 /// How long the close may take when every guard is gone; what it does not reach expires.
 const CLOSE_WITHIN: Duration = Duration::from_secs(3);
-
-/// A listener for SIGTERM and SIGINT. Use it instead of [`Session::shut_down_at_signal`] in a program that opens one
-/// session after another.
-///
-/// After [`Termination::listen`], these signals no longer terminate the process, even if this value is dropped. The
-/// program is then responsible for exiting.
-#[derive(Debug)]
-pub struct Termination {
-    terminate: Signal,
-    interrupt: Signal,
-    came: bool,
-}
-
-impl Termination {
-    /// Installs the signal handlers. Call it at startup, before you take locks.
-    ///
-    /// # Errors
-    /// Fails if the signal handlers cannot be installed.
-    ///
-    /// # Panics
-    /// Panics if called outside a tokio runtime with I/O enabled.
-    pub fn listen() -> io::Result<Termination> {
-        let (terminate, interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-        Ok(Termination { terminate, interrupt, came: false })
-    }
-
-    /// Waits for SIGTERM or SIGINT. Once a signal has arrived, every call returns immediately. This method is cancel
-    /// safe: dropping the future loses no signal.
-    pub async fn received(&mut self) {
-        if !self.came {
-            tokio::select! {
-                _ = self.terminate.recv() => {}
-                _ = self.interrupt.recv() => {}
-            }
-            self.came = true;
-        }
-    }
-}
 
 impl Session {
     /// Tells the work under this session's locks to stop, then closes the session. Use it instead of [`Session::close`]

@@ -42,6 +42,7 @@ pub enum Written {
 ///
 /// Symbolic links are followed and preserved. The file keeps its mode, and also its owner and group if the writer may
 /// set them. The floor is stored in `<path>.fence`, which is accessible to the users who may write the file.
+/// On Windows, both files get the access control list of their directory, and a power cut may undo the last write.
 ///
 /// A writer that is paused in the middle of a write blocks other writers until it continues or exits. It can never
 /// write after a newer holder has written.

@@ -57,12 +57,7 @@ impl RedbLedger {
         made.open_table(IN_FLIGHT)?;
         made.commit()?;
         // The file itself must be found again after a power cut.
-        if let Some(dir) = path.parent() {
-            let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-            std::fs::File::open(dir)
-                .and_then(|dir| dir.sync_all())
-                .map_err(|e| LedgerError(Box::new(redb::Error::Io(e))))?;
-        }
+        crate::place::sync_name(path).map_err(|e| LedgerError(Box::new(redb::Error::Io(e))))?;
         Ok(RedbLedger(store))
     }
 

@@ -2,8 +2,7 @@
 //! is reopened, even if a full disk has free space again.
 
 use std::fs::{File, TryLockError};
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -59,7 +58,7 @@ impl Store {
 /// Writes all of a file again and syncs it. After a sync that failed the system may go on to show what never reached the disk,
 /// and take it for written; whoever finds a floor there must find it after a power cut as well.
 fn write_anew(path: &Path) -> io::Result<()> {
-    let file = File::options().read(true).write(true).open(path)?;
+    let mut file = File::options().read(true).write(true).open(path)?;
     if let Err(TryLockError::WouldBlock) = file.try_lock() {
         // Another process has it now.
         return Err(io::ErrorKind::WouldBlock.into());
@@ -67,11 +66,12 @@ fn write_anew(path: &Path) -> io::Result<()> {
     let mut piece = vec![0; 4096];
     let mut at = 0;
     loop {
-        let len = file.read_at(&mut piece, at)?;
+        let len = file.read(&mut piece)?;
         let Some(read) = piece.get(..len).filter(|read| !read.is_empty()) else { break };
         // Holes stay: nothing was written there, and they take no room.
         if read.iter().any(|byte| *byte != 0) {
-            file.write_all_at(read, at)?;
+            file.seek(SeekFrom::Start(at))?;
+            file.write_all(read)?;
         }
         at += len as u64;
     }

@@ -1,14 +1,22 @@
 //! Reads the files of one set of credentials, and remembers their contents to notice a change.
 
-use std::collections::BTreeMap;
+#[cfg(any(test, not(unix)))]
+mod portable;
+#[cfg(unix)]
+mod unix;
+
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use ring::digest::{Digest, SHA256, digest};
-use rustix::fs::{Mode, OFlags, StatVfsMountFlags};
+
+#[cfg(not(unix))]
+use portable::read;
+#[cfg(unix)]
+pub use unix::is_left_open;
+#[cfg(unix)]
+use unix::read;
 
 /// The longest file. A system's bundle of all public authorities is far shorter.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -115,24 +123,6 @@ pub fn is_exposed(mode: u32, owner: u32) -> bool {
     mode & 0o777 & !allowed != 0
 }
 
-/// Whether to refuse a secret for its mode. Platforms mount secrets readable for all, where only one program can see
-/// them. So it is refused only if others may change it, or if this user may and has left it open, as a umask does.
-///
-/// # Errors
-/// When the system does not describe the file.
-pub fn is_left_open(secret: &File) -> io::Result<bool> {
-    let (there, user) = (secret.metadata()?, rustix::process::geteuid());
-    if !is_exposed(there.mode(), there.uid())
-        || rustix::fs::fstatvfs(secret)?.f_flag.contains(StatVfsMountFlags::RDONLY)
-    {
-        return Ok(false);
-    }
-    let is_given = there.mode() & 0o200 == 0 || (there.uid() != user.as_raw() && !user.is_root());
-    let is_wanted =
-        std::env::var(OPEN_SECRETS).is_ok_and(|it| matches!(it.trim(), "yes" | "true" | "on" | "1"));
-    Ok(!is_wanted && (there.mode() & 0o022 != 0 || !is_given))
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Secrecy {
     Public,
@@ -185,35 +175,6 @@ impl Files {
             read(file, *secrecy).is_ok_and(|bytes| digest(&SHA256, &bytes).as_ref() == before.as_ref())
         })
     }
-}
-
-fn read(file: &Path, secrecy: Secrecy) -> Result<Vec<u8>, Problem> {
-    // Opening a pipe would otherwise wait for its other end.
-    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
-    let open = File::from(rustix::fs::open(file, flags, Mode::empty()).map_err(unreadable)?);
-    let there = open.metadata().map_err(unreadable)?;
-    if there.file_type().is_fifo() {
-        return read_pipe(open, (there.dev(), there.ino()));
-    }
-    if !there.is_file() {
-        return Err(Problem::NoFile);
-    }
-    if secrecy == Secrecy::Secret && is_left_open(&open).map_err(unreadable)? {
-        return Err(Problem::Exposed { mode: there.mode() & 0o7777, owner: there.uid() });
-    }
-    read_all(open)
-}
-
-/// A pipe can be read only once, so it keeps what it has given.
-fn read_pipe(pipe: File, inode: (u64, u64)) -> Result<Vec<u8>, Problem> {
-    static GIVEN: Mutex<BTreeMap<(u64, u64), Vec<u8>>> = Mutex::new(BTreeMap::new());
-    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(bytes) = given.get(&inode) {
-        return Ok(bytes.clone());
-    }
-    rustix::fs::fcntl_setfl(&pipe, OFlags::empty()).map_err(unreadable)?;
-    let bytes = Some(read_all(pipe)?).filter(|bytes| !bytes.is_empty()).ok_or(Problem::NoFile)?;
-    Ok(given.entry(inode).or_insert(bytes).clone())
 }
 
 fn read_all(open: File) -> Result<Vec<u8>, Problem> {

@@ -43,7 +43,9 @@ pub use certificate::{Certificate, EXPIRY_WARNING, unix_now};
 pub use config::{ClientCertificates, client_config, host_of, provider, server_config, server_name};
 pub use connection::{Negotiation, Records, UNFINISHED_MAX};
 pub use explain::{Cause, Explained, Side, expiry, explain, explain_io, is_unknown_ca, span};
-pub use files::{FileError, Files, OPEN_SECRETS, Problem, is_exposed, is_left_open};
+#[cfg(unix)]
+pub use files::is_left_open;
+pub use files::{FileError, Files, OPEN_SECRETS, Problem, is_exposed};
 pub use member::{MEMBER_PROTOCOL, NODE_URI, NotMember, check_member, member_config};
 pub use reload::{RELOAD_INTERVAL, Reloading};
 pub use rustls;

@@ -1,48 +1,41 @@
-// Finds the callbacks that await a call, from V8's async stack trace.
-//
-// An async context would only show who has started the call, and would slow down every promise of the process. V8 builds
-// the trace on demand, by following each promise to its only consumer. Where the trace ends early, no callback is found.
+// A block is a callback that runs while keys are held, together with the release that follows. Closing waits for the
+// open blocks, so that no key passes on while its work is running.
 
-import { randomUUID } from "node:crypto";
+import { now } from "./clock.js";
+import type { Held } from "./held.js";
+import { Queue } from "./queue.js";
+import { atMost } from "./waiting.js";
 
-import type { Lock } from "./held.js";
+/** How long work has to end after it was asked to stop. */
+export const STOP_MS = 10_000;
 
-const FRAMES_MAX = 200;
-const PREFIX = "palisade:";
+export class Blocks {
+  readonly #open = new Queue<readonly Held[]>();
+  readonly #onIdle = new Queue<() => void>();
 
-/** The function that awaits the callback of some locks. Each call has its own. */
-export type Block = () => Promise<unknown>;
+  get isIdle(): boolean {
+    return this.#open.size === 0;
+  }
 
-export function runBlock<T>(locks: Lock[], work: () => T): Promise<Awaited<T>> {
-  // Only an `await` leaves a frame in the trace.
-  const block = async (): Promise<Awaited<T>> => await work();
-  for (const lock of locks) lock.block = block;
-  return block();
-}
+  /** What the open blocks hold, or have lost. */
+  get held(): Held[] {
+    return [...this.#open].flat();
+  }
 
-/** A frame shows only the name of its function, so a block gets a unique name before the first trace that needs it. */
-export function nameOf(block: Block): string {
-  if (!block.name.startsWith(PREFIX)) Object.defineProperty(block, "name", { value: PREFIX + randomUUID() });
-  return block.name;
-}
+  /** Opens a block. Call the result to end the block. */
+  open(held: readonly Held[]): () => void {
+    const link = this.#open.push(held);
+    return () => {
+      this.#open.remove(link);
+      while (this.isIdle && this.#onIdle.size > 0) this.#onIdle.shift()!();
+    };
+  }
 
-/** The names of the blocks that await the running async function, innermost first. Call it after an `await`. */
-export function awaitingBlocks(): string[] {
-  const names = frames().map((frame) => frame.getFunctionName() ?? "");
-  // `Promise.any` can continue without this call.
-  const end = names.indexOf("any");
-  return names.slice(0, end < 0 ? undefined : end).filter((name) => name.startsWith(PREFIX));
-}
-
-function frames(): NodeJS.CallSite[] {
-  const wanted = { stackTraceLimit: FRAMES_MAX, prepareStackTrace: (_: Error, sites: unknown) => sites };
-  const before = Object.keys(wanted).map((name): [string, unknown] => [name, Reflect.get(Error, name)]);
-  try {
-    for (const [name, value] of Object.entries(wanted)) Reflect.set(Error, name, value);
-    // If `Error` is frozen, the stack is a string.
-    const stack: unknown = new Error().stack;
-    return Array.isArray(stack) ? (stack as NodeJS.CallSite[]) : [];
-  } finally {
-    for (const [name, value] of before) Reflect.set(Error, name, value);
+  /** Resolves when no block is open, or after the timeout. */
+  async whenIdle(timeoutMs = Infinity): Promise<void> {
+    const deadline = now() + timeoutMs;
+    while (!this.isIdle && now() < deadline) {
+      await atMost(deadline - now(), new Promise<void>((resolve) => this.#onIdle.push(resolve)));
+    }
   }
 }

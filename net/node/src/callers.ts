@@ -22,12 +22,6 @@ function open(scopes: Scope[] = []): Scope[] {
   return scopes.filter(({ isOpen }) => isOpen);
 }
 
-/** The result tells, in any context, which grants the present caller still has. The newest comes first. */
-export function callerNow(): () => Grant[] {
-  const scopes = context.own;
-  return () => open(scopes).flatMap(({ locks }) => locks.map(({ grant }) => grant).reverse());
-}
-
 export class Callers {
   constructor(
     readonly tracksAll: boolean,

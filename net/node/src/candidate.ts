@@ -2,12 +2,13 @@
 
 import { inspect } from "node:util";
 
+import { STOP_MS, type Blocks } from "./blocks.js";
 import { now } from "./clock.js";
 import { isLossBefore, LostError, PalisadeError, problemOf, UnavailableError } from "./errors.js";
-import { refuseIfGenerator, type Leadership } from "./held.js";
+import type { Leadership } from "./held.js";
 import type { Log } from "./log.js";
 import type { LeadOptions, ObservedLeader } from "./types.js";
-import { backoff, ignore, onAbort, pause, throwIfAborted, type Trigger } from "./waiting.js";
+import { after, backoff, ignore, onAbort, pause, throwIfAborted, type Trigger } from "./waiting.js";
 
 /** How many wrappers around an error of the work are examined. */
 const CAUSES_MAX = 8;
@@ -19,33 +20,51 @@ export interface Election {
   key: string;
   campaign(signal: AbortSignal): Promise<Leadership>;
   observe(signal: AbortSignal): AsyncGenerator<ObservedLeader | undefined, void>;
-  closed: Trigger;
+  closing: Trigger;
+  blocks: Blocks;
   log: Log;
 }
 
-/** Returns when the client is closed. It never ends while a callback runs. */
+/** Returns when the client is closed. After a stop or a close, it waits a limited time for running callbacks. */
 export async function lead(election: Election, { signal, onLost, onLeader }: LeadOptions, work: Work): Promise<void> {
-  const { closed } = election;
-  throwIfAborted([signal, closed]);
+  const { closing } = election;
+  throwIfAborted([signal, closing]);
   const stop = new AbortController();
-  const forget = onAbort([signal], (reason) => stop.abort(reason));
+  const cancels = [onAbort([signal], (reason) => stop.abort(reason))];
+  let leader: Leadership | undefined;
   const campaign = async (): Promise<never> => {
     for (;;) {
-      const leader = await outlasting(election, stop.signal, () => election.campaign(stop.signal));
+      leader = await outlasting(election, stop.signal, () => election.campaign(stop.signal));
       await term(election, leader, work, stop.signal, onLost);
       // Work that returns immediately must not make a busy loop.
-      await pause(backoff(0), [stop.signal, closed]);
+      await pause(backoff(0), [stop.signal, closing]);
     }
   };
   const errors: unknown[] = [];
+  let onError = (error: unknown): void => void errors.push(error);
   const fail = (error: unknown): void => {
-    if (![signal, closed].some((asked) => asked?.aborted && asked.reason === error)) errors.push(error);
+    if ([stop.signal, closing].some((asked) => asked.aborted && asked.reason === error)) return;
+    onError(error);
     stop.abort(error);
   };
-  await Promise.all([campaign().catch(fail), onLeader && report(election, stop.signal, onLeader).catch(fail)]);
-  forget();
+  await new Promise<unknown>((resolve) => {
+    const giveUp = (): void => resolve(leader && leaveToExpire(election, leader));
+    cancels.push(onAbort([stop.signal, closing], () => cancels.push(after(STOP_MS, giveUp))));
+    const loops = [campaign().catch(fail), onLeader && report(election, stop.signal, onLeader).catch(fail)] as const;
+    void Promise.all(loops).then(resolve);
+  });
+  for (const cancel of cancels) cancel();
+  onError = (error) => election.log.warn(`the stopped candidate for "${election.key}" failed: ${messageOf(error)}`);
   if (errors.length > 0) throw errors[0];
   signal?.throwIfAborted();
+}
+
+/** Resigning would let two leaders work, and renewing would keep a leader that hangs. A close has its own limit. */
+function leaveToExpire({ key, closing, log }: Election, { grant }: Leadership): void {
+  if (closing.aborted || !grant.isHeld) return;
+  const problem = `the work for "${key}" has not ended ${STOP_MS / 1000} s after its candidate was stopped`;
+  log.warn(`${problem}, so the session is left to expire; hint: end the work when \`leader.signal\` aborts`);
+  grant.session.lose("deadline_passed", new Error(problem));
 }
 
 async function report(election: Election, stop: AbortSignal, onLeader: LeadOptions["onLeader"]): Promise<void> {
@@ -63,45 +82,47 @@ async function report(election: Election, stop: AbortSignal, onLeader: LeadOptio
 }
 
 /** Repeats a call that fails because it has not reached the cluster, or because an operator has ended its session. */
-async function outlasting<T>({ key, closed, log }: Election, stop: AbortSignal, call: () => Promise<T>): Promise<T> {
+async function outlasting<T>({ key, closing, log }: Election, stop: AbortSignal, call: () => Promise<T>): Promise<T> {
   for (let rounds = 0; ; rounds++) {
     try {
       return await call();
     } catch (error) {
-      throwIfAborted([stop, closed]);
+      throwIfAborted([stop, closing]);
       if (!(error instanceof LostError || isOutage(error))) throw error;
       log[rounds === 0 ? "warn" : "debug"](`cannot campaign for "${key}", retrying: ${(error as Error).message}`);
     }
-    await pause(backoff(rounds), [stop, closed]);
+    await pause(backoff(rounds), [stop, closing]);
   }
 }
 
 /** Does the leader's work, and resigns. At `stop` the work is told first, and the key stays held until it has ended. */
 async function term(
-  { key, closed, log }: Election,
+  { key, closing, blocks, log }: Election,
   leader: Leadership,
   work: Work,
   stop: AbortSignal,
   onLost: LeadOptions["onLost"],
 ): Promise<void> {
   const resign = (): Promise<unknown> => leader[Symbol.asyncDispose]().then(ignore, (error: unknown) => error);
-  if (stop.aborted || closed.aborted || !leader.valid) return void (await resign());
+  if (stop.aborted || closing.aborted || !leader.valid) return void (await resign());
   const forget = onAbort([stop], () => leader.stepDown(new LostError("cancelled")));
   const failures: unknown[] = [];
   const began = now();
+  const endBlock = blocks.open([leader]);
   try {
-    refuseIfGenerator(await work(leader));
+    await work(leader);
   } catch (error) {
     failures.push(error);
   }
   forget();
   // The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
   const ending: unknown = (await resign()) ?? leader.signal.reason;
+  endBlock();
   const loss = ending instanceof LostError ? ending : undefined;
   if (loss && loss.reason !== "cancelled") await onLost?.(loss);
   for (const error of failures) {
     if (loss && isCausedBy(error, isStop)) return;
-    const wasStopped = loss?.reason === "cancelled" || (loss?.reason === "closed" && closed.aborted);
+    const wasStopped = loss?.reason === "cancelled" || (loss?.reason === "closed" && closing.aborted);
     if ((!loss || wasStopped) && !isOutageSince(began, error)) throw error;
     log.warn(`a term as the leader of "${key}" ended with an error: ${messageOf(error)}`);
   }

@@ -2,8 +2,9 @@
 
 import type { Answer } from "./answers.js";
 import { now } from "./clock.js";
-import { BusyError, LostError, problemOf, UnavailableError } from "./errors.js";
-import { Wait, type Explainer, type HeldByCall } from "./explain.js";
+import { BusyError, LostError, problemOf, RefusedError, UnavailableError } from "./errors.js";
+import { Wait, type Explainer } from "./explain.js";
+import type { Lock } from "./held.js";
 import type { Position } from "./local-queue.js";
 import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
@@ -41,6 +42,7 @@ interface Fields {
   key: string;
   shared?: boolean;
   of?: number;
+  quarantine?: boolean;
 }
 
 interface Wish {
@@ -54,7 +56,8 @@ interface Wish {
   closed: Trigger;
   /** A campaign has none. */
   explainer?: Explainer;
-  held?: HeldByCall;
+  /** The locks that the call's set has taken so far. */
+  earlier?: readonly Lock[];
   /** The session in which the caller is known to be queued: at the cluster, or behind a claim that is. */
   queuedIn?: Session;
 }
@@ -66,13 +69,13 @@ export async function claim<F extends Fields>(
   fields: F,
   { timeoutMs = Infinity, signal: caller }: WaitOptions,
   closed: Trigger,
-  held?: HeldByCall,
+  earlier?: readonly Lock[],
 ): Promise<Claim> {
   const signals = [caller, closed];
   const deadline = deadlineOf(timeoutMs);
   const until = (): number => (deadline === Infinity ? Infinity : Math.max(deadline + GRACE_MS, now() + REQUEST_MS));
   const explainer = path === "/v1/elections/campaign" ? undefined : sessions.explainer;
-  const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed, explainer, held };
+  const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed, explainer, earlier };
   const end = until();
   for (let tries = 1, rounds = 0; ; ) {
     throwIfAborted(signals);
@@ -91,10 +94,17 @@ export async function claim<F extends Fields>(
       // The real answer was missed, an operator took the grant before it arrived, or the key is in another shard.
       const problem = problemOf(error);
       const again = problem?.code === "ticket_finished" || error instanceof LostError || sessions.forgetShardsAt(error);
-      if (!again) throw error;
+      if (!again) throw (fields.quarantine && problem && lackOfQuarantine(fields.key, problem)) || error;
       if (tries++ === TICKETS_MAX) throw problem?.outcome === "denied" ? new BusyError(fields.key) : error;
     }
   }
+}
+
+/** An old proxy does not know the field, and a new proxy refuses it until the cluster is upgraded. */
+function lackOfQuarantine(key: string, problem: Problem): RefusedError | undefined {
+  if (problem.code !== "not_yet" && !problem.detail?.includes("unknown field `quarantine`")) return undefined;
+  const detail = `cannot lock "${key}" with quarantine because a server is too old; hint: upgrade all servers`;
+  return new RefusedError({ ...problem, detail });
 }
 
 /** Waits behind the client's other callers of the key, and then asks under one ticket. */
@@ -111,9 +121,8 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
   let ticket: number | undefined;
   try {
     if (wasBehind) {
-      const inQueue = new Wait(session, key, undefined, now(), wish.held);
-      wish.explainer?.add(wish, inQueue);
-      await inQueue.until(turnOf(session, position, signals, deadline));
+      wish.explainer?.add(wish, new Wait(session, key, undefined, now(), wish.earlier));
+      await turnOf(session, position, signals, deadline);
       until = Math.max(until, now() + GRACE_MS);
       if (position.state !== "aside") wish.deadline = Math.max(deadline, queue.grantedAt + HANDOVER_MS);
     }
@@ -184,10 +193,12 @@ async function wait(
   const { path, fields, deadline } = wish;
   const { proxies } = session;
   const request = { session: session.handle, ticket, wait_ms: state === "aside" ? 0 : 1, ...fields };
-  const gather = (until: number): Promise<Answer> => session.call(path, () => request, { signals, until });
+  const needsUpgrade = fields.quarantine;
+  const gather = (until: number): Promise<Answer> =>
+    session.call(path, () => request, { signals, until, needsUpgrade });
   const poll = (until: number, longestMs = Infinity): Promise<Answer> => {
     const waitMs = (): number => Math.floor(Math.max(Math.min(deadline - now(), session.waitMs, longestMs), 1));
-    return session.call(path, () => ({ ...request, wait_ms: waitMs() }), { signals, until, waitMs });
+    return session.call(path, () => ({ ...request, wait_ms: waitMs() }), { signals, until, waitMs, needsUpgrade });
   };
   let answer: Answer;
   const sentAt = now();
@@ -199,17 +210,16 @@ async function wait(
     session.asking--;
   }
   if (answer.state !== "queued") return answer;
-  const inQueue = new Wait(session, fields.key, ticket, sentAt, wish.held);
-  wish.explainer?.add(wish, inQueue);
+  wish.explainer?.add(wish, new Wait(session, fields.key, ticket, sentAt, wish.earlier));
   while (answer.state === "queued") {
     [wish.queuedIn, queue.isBusy, queue.holder] = [session, true, answer.holder];
     if (deadline - now() < 1) throw new BusyError(fields.key, answer.holder);
     if (proxies.isPlain) {
-      answer = await inQueue.until(poll(deadline + GRACE_MS));
+      answer = await poll(deadline + GRACE_MS);
       continue;
     }
-    const grant = await inQueue.until(
-      waitFor<Answer>(signals, deadline, (resolve, reject) => session.waits.add(ticket, { request, resolve, reject })),
+    const grant = await waitFor<Answer>(signals, deadline, (resolve, reject) =>
+      session.waits.add(ticket, { request, resolve, reject }),
     );
     if (grant && fields.of) [grant.place, grant.of] = [Number(grant.key.split("#").at(-1)), answer.of];
     // At the deadline, too, the claim is repeated, so that the error names the present holder.

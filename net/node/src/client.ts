@@ -1,15 +1,12 @@
-import { types as is } from "node:util";
-
 import { OUTAGE_MS } from "./attempts.js";
-import { runBlock } from "./blocks.js";
+import { checkWork, resultOf } from "./callbacks.js";
 import { Callers } from "./callers.js";
 import { lead } from "./candidate.js";
 import { claim } from "./claim.js";
 import { now } from "./clock.js";
-import { BusyError, GivenUpError, LostError, PalisadeError } from "./errors.js";
+import { BusyError, GivenUpError, PalisadeError } from "./errors.js";
 import { Grant } from "./grant.js";
-import { during, holding, Leadership, Lock, refuseGenerator, refuseIfGenerator, Run } from "./held.js";
-import type { Registration } from "./held.js";
+import { Leadership, Lock, Run, type Held, type Registration } from "./held.js";
 import { encodeValue } from "./json.js";
 import { Keys } from "./keys.js";
 import { leaders } from "./leaders.js";
@@ -22,25 +19,20 @@ import { Registry } from "./registry.js";
 import { Sessions } from "./sessions.js";
 import { checkMaxHold, checkOptions, resolveSettings } from "./settings.js";
 import { resolveSlot } from "./slots.js";
-import { Terms } from "./terms.js";
 import { claimTurn } from "./turn.js";
 import type * as types from "./types.js";
-import { atMost, ignore, pending, Trigger } from "./waiting.js";
+import { pending, throwIfAborted, Trigger } from "./waiting.js";
 import { batches, members } from "./watch.js";
 
-function checkWork(work: unknown): void {
-  if (typeof work !== "function") throw new TypeError("the callback must be a function that follows the options");
-  if (is.isGeneratorFunction(work)) refuseGenerator();
-}
-
-/** How long `close` waits for the work of candidates. */
-const STOP_MS = 10_000;
 const SET_OPTIONS = ["advisory", "shared", "timeoutMs", "maxHoldMs", "holder", "reentrant", "signal"];
-const LOCK_OPTIONS = ["resource", "of", ...SET_OPTIONS];
+const LOCK_OPTIONS = ["resource", "of", "quarantine", ...SET_OPTIONS];
 
 function checkLock(options: types.LockOptions<unknown, unknown>, known = LOCK_OPTIONS): void {
   checkOptions(options, ...known);
   checkMaxHold(options.maxHoldMs);
+  if (options.quarantine && options.maxHoldMs !== undefined) {
+    throw new TypeError("`quarantine` cannot be combined with `maxHoldMs`, which releases the key under running work");
+  }
   if ((options.resource === undefined) === !options.advisory) {
     throw new TypeError("a lock needs either `resource` (the name of what it protects) or `advisory: true`");
   }
@@ -59,11 +51,6 @@ function checkLock(options: types.LockOptions<unknown, unknown>, known = LOCK_OP
  * A wait for a key ends within 250 ms after its signal aborts. If an operator evicts the session during the wait, the
  * call throws `LostError`. A generator cannot be a callback, because its body would run after the release.
  *
- * To detect deadlocks, the client reads the async stack trace of a call that has waited for a second or two. The trace
- * follows `await`, `then`, `Promise.all`, `Promise.allSettled` and `Promise.race`. It ends at a promise that has
- * several consumers, at an event or a queue, and in code that was compiled for a target older than ES2017. A deadlock
- * through such code is reported at most as possible.
- *
  * The client ignores fake timers. A fake date affects only the slots `day`, `hour` and `week`, and a `schedule`.
  */
 export class Client implements AsyncDisposable {
@@ -73,9 +60,11 @@ export class Client implements AsyncDisposable {
   readonly #keys: Keys;
   readonly #callers: Callers;
   readonly #locks: Locks;
-  readonly #terms = new Terms();
+  /** Ends waits, candidates and watches as soon as `close` is called. */
+  readonly #closing = new Trigger();
+  /** Ends reads and writes, which open blocks can still use while `close` waits. */
   readonly #closed = new Trigger();
-  #closing?: Promise<void>;
+  #closeResult?: Promise<void>;
 
   /**
    * Creates a client without connecting to the cluster.
@@ -91,7 +80,7 @@ export class Client implements AsyncDisposable {
     this.#registry = new Registry(this.#sessions);
     this.#keys = new Keys(this.#sessions, this.#registry, this.#closed);
     this.#callers = new Callers(settings.trackCallers, settings.log);
-    this.#locks = new Locks(this.#sessions, this.#keys, this.#callers, this.#closed, settings.log);
+    this.#locks = new Locks(this.#sessions, this.#keys, this.#callers, this.#closing, settings.log);
   }
 
   /** Creates a holder for re-entrant locks. Create one for each request or task. No request is sent. */
@@ -119,7 +108,7 @@ export class Client implements AsyncDisposable {
     checkLock(options ?? {});
     this.#checkCaller(options, work);
     const lock = await pending(this.#locks.take(key, options));
-    return work ? during(lock, () => this.#asHolder([lock], () => work(lock), options)) : lock;
+    return work ? this.#during(lock, [lock], () => this.#asHolder(lock, [lock], work, options)) : lock;
   }
 
   /**
@@ -164,7 +153,7 @@ export class Client implements AsyncDisposable {
     this.#checkCaller(options, work);
     const locks = await pending(this.#locks.takeSet(inOrder(keys, options.advisory), options));
     const all = new LockSet(locks);
-    return work ? during(all, () => this.#asHolder(locks, () => work(all), options)) : all;
+    return work ? this.#during(all, locks, () => this.#asHolder(all, locks, work, options)) : all;
   }
 
   /**
@@ -200,6 +189,7 @@ export class Client implements AsyncDisposable {
     }
     const lock = (key: string, ofCall: object, work: (lock: Lock) => unknown): Promise<unknown> =>
       this.lock(key, { ...others, ...ofCall, timeoutMs } as types.LockOptions, work);
+    const { log } = this.#proxies;
     return async function (this: unknown, ...args: A): Promise<unknown> {
       const textOf = (given: types.FromArguments<A>): string => {
         const text = typeof given === "function" ? given.apply(this, args) : given;
@@ -209,9 +199,9 @@ export class Client implements AsyncDisposable {
       let hasBegun = false;
       try {
         const [name, protects] = [textOf(key), resource === undefined ? undefined : textOf(resource)];
-        return await lock(name, { resource: protects, holder: holder?.apply(this, args) }, (lock) => {
+        return await lock(name, { resource: protects, holder: holder?.apply(this, args) }, async (lock) => {
           hasBegun = true;
-          return work.call(this, lock, ...args);
+          return await resultOf(work, work.call(this, lock, ...args), name, log);
         });
       } catch (error) {
         if (skipIfBusy && !hasBegun && error instanceof BusyError) return undefined;
@@ -256,19 +246,16 @@ export class Client implements AsyncDisposable {
     checkMaxHold(options.maxHoldMs);
     if (work) checkWork(work);
     const fields = { key, ...encodeValue(options.value ?? "") };
-    const granted = await pending(claim(this.#sessions, "/v1/elections/campaign", fields, options, this.#closed));
+    const granted = await pending(claim(this.#sessions, "/v1/elections/campaign", fields, options, this.#closing));
     const leader = new Leadership(new Grant(granted), this.#keys, options.signal);
     leader.grant.startMaxHold(options.maxHoldMs);
-    return work ? during(leader, () => this.#asHolder([leader], () => work(leader))) : leader;
+    return work ? this.#during(leader, [leader], () => this.#asHolder(leader, [leader], work)) : leader;
   }
 
   /**
    * Takes part in an election repeatedly. Each time the caller becomes the leader, `lead` calls `onElected`. When
    * `onElected` finishes, `lead` resigns and campaigns again. `lead` keeps retrying during an outage, and resolves only
    * when the client is closed.
-   *
-   * `onElected` runs in an `AsyncLocalStorage`, so that the work can call {@link Client.close} itself. Before Node 24,
-   * this slows down the process's promises while the process leads.
    *
    * @throws The reason of `signal` if the signal aborts, or the error that a callback throws. An error from
    *   `onElected` is only logged if the leadership was lost, or if Palisade was unavailable.
@@ -283,9 +270,9 @@ export class Client implements AsyncDisposable {
     }
     const campaign = (signal: AbortSignal): Promise<Leadership> => this.elect(key, { value, maxHoldMs, signal });
     const observe = (signal: AbortSignal): ReturnType<Client["observe"]> => this.observe(key, { signal });
-    const election = { key, campaign, observe, closed: this.#closed, log: this.#proxies.log };
-    const work = (leader: Leadership): Promise<unknown> =>
-      this.#terms.run(leader, () => this.#asHolder([leader], () => onElected(leader)));
+    const [{ blocks }, { log }] = [this.#sessions, this.#proxies];
+    const election = { key, campaign, observe, closing: this.#closing, blocks, log };
+    const work = (leader: Leadership): Promise<unknown> => this.#asHolder(leader, [leader], onElected);
     this.#proxies.routes.candidates++;
     await pending(lead(election, options, work)).finally(() => this.#proxies.routes.candidates--);
   }
@@ -380,15 +367,17 @@ export class Client implements AsyncDisposable {
     if (work) checkWork(work);
     // A wrong value must not open a session.
     encodeValue(value);
-    return holding(await pending(this.#registry.register(key, value, this.#closed, options.signal)), work);
+    const held = await pending(this.#registry.register(key, value, this.#closing, options.signal));
+    return work ? this.#during(held, [held], () => resultOf(work, work(held), key, this.#proxies.log)) : held;
   }
 
   /**
    * Runs a job once for each slot, no matter how many hosts start the job. `once` calls `work` unless the slot has
    * already succeeded. If another caller is running the job, `once` first waits, for up to an hour by default.
    *
-   * If `work` throws, `once` records a failed attempt and rethrows the error. If `signal` has aborted by then, the run
-   * counts as stopped and does not use an attempt, unless `tries` is 1.
+   * If `work` throws, `once` records a failed attempt and rethrows the error. If `signal` has aborted by then, or the
+   * client is closing, the run counts as stopped and does not use an attempt, unless `tries` is 1. A callback that
+   * returns counts as a success, so throw if you stop before the job is complete.
    *
    * @throws {@link BusyError} if another caller is still running the job after `timeoutMs`.
    * @throws {@link GivenUpError} if the slot has used all its attempts, or the retry delay would exceed the timeout.
@@ -400,21 +389,23 @@ export class Client implements AsyncDisposable {
     checkMaxHold(options.maxHoldMs);
     checkWork(work);
     const slot = await this.#slot(options);
-    const turn = await pending(claimTurn(this.#sessions, key, slot, options, this.#closed));
+    const turn = await pending(claimTurn(this.#sessions, key, slot, options, this.#closing));
     if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
     if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
     const run = new Run(new Grant(turn), this.#keys, slot, options.signal);
     run.grant.startMaxHold(options.maxHoldMs);
+    const endBlock = this.#sessions.blocks.open([run]);
     let value: Awaited<T>;
     try {
-      value = await this.#asHolder([run], () => work(run));
-      refuseIfGenerator(value);
+      this.#checkStart(run);
+      value = await this.#asHolder(run, [run], work);
     } catch (error) {
-      const stopped = options.signal?.aborted && options.tries !== 1;
-      await run.briefly(run.finish(1, stopped).catch(ignore));
+      const stopped = (this.#closing.aborted || run.wasAskedToStop || options.signal?.aborted) && options.tries !== 1;
+      // The block can outlast the call, so that a close or an exit still waits for the result to be recorded.
+      await run.briefly(run.finish(1, stopped).then(endBlock, endBlock));
       throw error;
     }
-    await pending(run.finish(0));
+    await pending(run.finish(0)).finally(endBlock);
     return { ran: true, value };
   }
 
@@ -467,7 +458,7 @@ export class Client implements AsyncDisposable {
    */
   async *watch(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
     checkOptions(options, "key", "prefix", "cursor", "signal");
-    for await (const batch of batches(this.#proxies, options, this.#closed)) {
+    for await (const batch of batches(this.#proxies, options, this.#closing)) {
       for (const event of batch) {
         options.signal?.throwIfAborted();
         yield event;
@@ -482,23 +473,27 @@ export class Client implements AsyncDisposable {
    */
   follow(prefix: string, options: types.CallOptions = {}): AsyncGenerator<Map<string, string>, void> {
     checkOptions(options, "signal");
-    return members(this.#proxies, { prefix, signal: options.signal }, this.#closed);
+    return members(this.#proxies, { prefix, signal: options.signal }, this.#closing);
   }
 
   /**
-   * Releases all locks and ephemeral keys, and ends all calls and watches. Locks that are still held count as lost, so
-   * stop your work first. If the cluster is unavailable, the keys stay held until the session expires.
+   * Stops all work, and then releases all locks and ephemeral keys.
    *
-   * The work of {@link Client.lead} is told to stop, and keeps its leadership until it has returned. If the work is
-   * still running after 10 s, the client leaves all its keys to expire. Called from that work, `close` resolves
-   * immediately, and finishes in the background.
+   * Waits, candidates and watches end immediately, and the `signal` of every held key aborts. The client then waits at
+   * most 10 s for all running callbacks. Meanwhile, the keys stay valid, and reads and writes still work. The client
+   * does not wait for a lock that has no callback, even in an `await using` block.
+   *
+   * If a callback is still running after 10 s, all keys count as lost, and stay held until the last callback ends or
+   * the session expires. A callback that awaits `close` always causes this. If the cluster is unavailable, the keys
+   * also stay held until the session expires.
    */
   close(): Promise<void> {
-    if (!this.#closed.aborted) {
-      this.#closed.abort(new PalisadeError("closed", "the client is closed"));
-      this.#closing = pending(this.#close());
-    }
-    return this.#closing && !this.#terms.includeCaller ? this.#closing : Promise.resolve();
+    if (this.#closeResult) return this.#closeResult;
+    // The listener of a lock's signal can call `close` before `#close` has returned.
+    let settle!: (result: Promise<void>) => void;
+    this.#closeResult = pending(new Promise((resolve) => (settle = resolve)));
+    settle(this.#close());
+    return this.#closeResult;
   }
 
   /** Closes the client at the end of an `await using` block. See {@link Client.close}. */
@@ -506,22 +501,11 @@ export class Client implements AsyncDisposable {
     return this.close();
   }
 
-  async #close(): Promise<void> {
-    const stopped = this.#terms.whenIdle();
-    if (!this.#terms.isIdle) {
-      // The work may hold other keys too. They stay held while it stops.
-      const reason = new LostError("closed");
-      for (const held of [...this.#sessions.held()]) held.stepDown(reason);
-      await atMost(STOP_MS, stopped);
-    }
-    if (this.#terms.isIdle) {
-      await this.#sessions.close();
-    } else {
-      this.#proxies.log.warn("a leader's work has not stopped, so all of the client's keys are left to expire");
-      this.#sessions.leaveToExpire();
-    }
-    // Closing the connection of a tie would release the leadership.
-    void stopped.then(() => this.#proxies.close());
+  #close(): Promise<void> {
+    const reason = new PalisadeError("closed", "the client is closed");
+    this.#closing.abort(reason);
+    // Closing the connection of a tie releases the keys, so the connections must outlast the blocks.
+    return this.#sessions.close(() => this.#closed.abort(reason), () => this.#proxies.close());
   }
 
   #checkCaller({ holder, reentrant }: types.LockAllOptions, work: unknown): void {
@@ -534,9 +518,34 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  #asHolder<T>(locks: Lock[], work: () => T, options?: types.LockAllOptions): Promise<Awaited<T>> {
+  /** Other tasks run between a grant and its callback. They can close the client, or block until the lease is over. */
+  #checkStart(held: Held | LockSet): void {
+    throwIfAborted([this.#closing]);
+    held.check();
+  }
+
+  /** Runs a block, and then releases its keys. An error of the work takes precedence over a loss. */
+  async #during<T>(held: Held | LockSet, parts: Held[], work: () => Promise<T>): Promise<T> {
+    const endBlock = this.#sessions.blocks.open(parts);
+    let result: T;
+    try {
+      this.#checkStart(held);
+      result = await work();
+    } catch (error) {
+      await held[Symbol.asyncDispose]().then(endBlock, endBlock);
+      throw error;
+    }
+    try {
+      await held[Symbol.asyncDispose]();
+      return result;
+    } finally {
+      endBlock();
+    }
+  }
+
+  #asHolder<H, T>(held: H, locks: Lock[], work: (held: H) => T, options?: types.LockAllOptions): Promise<Awaited<T>> {
     const holder = options?.holder;
-    const block = (): Promise<Awaited<T>> => runBlock(locks, work);
+    const block = (): Promise<Awaited<T>> => resultOf(work, work(held), locks[0]!.key, this.#proxies.log);
     const run = holder ? () => holder.run(locks, block) : block;
     return options?.reentrant || this.#callers.tracksAll ? this.#callers.track(locks, run) : run();
   }

@@ -79,7 +79,8 @@ export class BusyError extends PalisadeError {
     readonly holder?: Holder,
   ) {
     const session = holder ? `session ${holder.sessionId}` : "another session";
-    super("busy", `"${key}" is held by ${holder?.owner ?? session}`);
+    const state = holder?.standing === "quarantined" ? ", and is in quarantine until an operator frees it" : "";
+    super("busy", `"${key}" is held by ${holder?.owner ?? session}${state}`);
   }
 }
 

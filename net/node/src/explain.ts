@@ -1,14 +1,13 @@
 // Tells the cluster which grants the callers of long waits hold, so that it can find deadlocks.
 // All waits are reviewed once a second, while there are some. Each explanation that has changed is sent.
+//
+// JavaScript does not show which callback awaits a call. So only the keys of an unfinished set and the inherited fences
+// are certain, and any other lock of the client may be the caller's.
 
 import { ANSWER_MS, Attempt } from "./attempts.js";
-import { awaitingBlocks, nameOf } from "./blocks.js";
-import { callerNow } from "./callers.js";
 import { now } from "./clock.js";
 import { Miss } from "./errors.js";
-import type { Grant } from "./grant.js";
 import { Lock } from "./held.js";
-import type { LockHolder } from "./reentry.js";
 import type { Session } from "./session.js";
 import { afterSilence, ignore, onAbort, pause, type Trigger } from "./waiting.js";
 
@@ -16,26 +15,12 @@ import { afterSilence, ignore, onAbort, pause, type Trigger } from "./waiting.js
 const DELAY_MS = 1000;
 const FENCES_MAX = 8;
 const ATTEMPTS_MAX = 5;
-/** A trace blocks the event loop for some microseconds, so a review traces only so many waits that no block awaited. */
-const TRACES_MAX = 500;
+/** Fills a list, because the cluster takes a full list as incomplete. No grant has this fence. */
+const UNKNOWN = "unknown@9223372036854775807/1";
 
-/** What the arguments of a call show of its caller's grants. */
-export interface HeldByCall {
-  holder?: LockHolder;
-  /** The locks that the call's set has taken so far, oldest first. */
-  earlier?: readonly Lock[];
-}
-
-/** Make it in the async context of the caller. */
 export class Wait {
-  readonly caller = callerNow();
   told?: string;
   failures = 0;
-  /** The names of the blocks that awaited the call at its latest trace. */
-  blocks: string[] = [];
-  tracedAt = 0;
-  /** Updates `blocks` in the next microtask. */
-  trace = ignore;
 
   constructor(
     readonly session: Session,
@@ -43,23 +28,17 @@ export class Wait {
     /** Nothing while the caller is in the client's own queue. */
     readonly ticket: number | undefined,
     readonly since: number,
-    readonly held: HeldByCall = {},
+    /** The locks that the call's set has taken so far, oldest first. */
+    readonly earlier: readonly Lock[] = [],
   ) {}
+}
 
-  /** Awaits the work. A trace can begin only in a function that the caller awaits, so this one wakes up for each. */
-  async until<T>(work: Promise<T>): Promise<T> {
-    let isOver = false;
-    const end = (): void => {
-      isOver = true;
-      this.trace();
-    };
-    work.then(end, end);
-    for (;;) {
-      await new Promise<void>((resolve) => (this.trace = resolve));
-      if (isOver) return await work;
-      [this.blocks, this.tracedAt] = [awaitingBlocks(), now()];
-    }
-  }
+interface Change {
+  call: object;
+  wait: Wait;
+  holding: string[];
+  /** Whether the list names a grant of this client. */
+  namesOwn: boolean;
 }
 
 export class Explainer {
@@ -85,11 +64,9 @@ export class Explainer {
   /** A failure ends a review, so an outage or an old proxy gets one request a second. */
   async #run(closed: Trigger): Promise<void> {
     this.#isRunning = true;
-    // The wait that starts the reviews may be due already, and can be traced only once its caller is suspended.
-    await Promise.resolve();
     while (this.#waits.size > 0 && !closed.aborted) {
-      const [changes, end] = [await this.#changes(), now() + DELAY_MS];
-      for (const [call, wait, holding] of changes) {
+      const [changes, end] = [this.#changes(), now() + DELAY_MS];
+      for (const { call, wait, holding } of changes) {
         if (now() >= end || (this.#waits.get(call) === wait && !(await tell(wait, holding)))) break;
       }
       await pause(end - now(), [closed]).catch(ignore);
@@ -98,60 +75,33 @@ export class Explainer {
   }
 
   /** The explanations to send, the most useful first. */
-  async #changes(): Promise<[object, Wait, string[]][]> {
+  #changes(): Change[] {
     const due = now() - DELAY_MS;
     const waits = [...this.#waits].filter(([, { since }]) => since <= due).sort(([, a], [, b]) => a.since - b.since);
     const locks = waits.length > 0 ? [...this.held()].filter((it) => it instanceof Lock) : [];
-    const blocks = new Map<string, Lock[]>();
-    for (const lock of locks) if (lock.block) append(blocks, nameOf(lock.block), lock);
-    if (blocks.size > 0) await trace(waits.map(([, wait]) => wait));
-    const certainOf = ({ held, blocks: names }: Wait): Grant[] =>
-      [held.earlier ?? [], ...names.map((name) => blocks.get(name) ?? [])].flatMap((locks) =>
-        locks.map(({ grant }) => grant).reverse(),
-      );
-    const possibleOf = ({ held, caller }: Wait): Grant[] => [...(held.holder?.grants() ?? []), ...caller()];
-    const grants = new Set(locks.map(({ grant }) => grant));
-    // A lock with neither a callback nor a holder could be any caller's.
-    const knowsAll = locks.length > 0 && locks.every(({ block, grant }) => block ?? grant.siblings);
+    const held = new Set(locks.map((lock) => lock.grantedFence));
     // The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.
     const behind = new Map<string, Wait[]>();
     for (const [, wait] of waits) if (wait.ticket === undefined) append(behind, wait.key, wait);
-    const changes: [object, Wait, string[]][] = [];
+    const changes: Change[] = [];
     for (const [call, wait] of waits) {
       if (wait.ticket === undefined) continue;
       const callers = [wait, ...(behind.get(wait.key) ?? [])];
       behind.delete(wait.key);
-      const all = (of: (wait: Wait) => Grant[]): Grant[] => callers.flatMap(of).filter((grant) => grants.has(grant));
-      const possible = all(possibleOf);
-      const holding = fences(wait.key, all(certainOf), possible, this.inherited);
-      // An empty list would deny the possible grants.
-      const isKnown = holding.length > 0 || (knowsAll && possible.length === 0) || wait.told !== undefined;
-      if (isKnown && holding.join("\n") !== wait.told) changes.push([call, wait, holding]);
+      const ofSets = callers.flatMap(({ earlier }) => earlier.map((lock) => lock.grantedFence).reverse());
+      const certain = new Set(ofSets.filter((fence) => held.has(fence)));
+      const holding = [...new Set([...certain, ...this.inherited])].slice(0, FENCES_MAX);
+      // A wait without an explanation already counts as unknown.
+      if (holding.length === 0 && wait.told === undefined && wait.failures === 0) continue;
+      while (certain.size < held.size && holding.length < FENCES_MAX) holding.push(UNKNOWN);
+      if (holding.join("\n") !== wait.told) changes.push({ call, wait, holding, namesOwn: certain.size > 0 });
     }
-    return changes.sort(([, a, x], [, b, y]) => Math.sign(y.length) - Math.sign(x.length) || a.failures - b.failures);
+    return changes.sort((a, b) => Number(b.namesOwn) - Number(a.namesOwn) || a.wait.failures - b.wait.failures);
   }
 }
 
 function append<T>(lists: Map<string, T[]>, name: string, item: T): void {
   if (!lists.get(name)?.push(item)) lists.set(name, [item]);
-}
-
-/** A block can stop awaiting a call, or begin to, at any time. */
-async function trace(waits: Wait[]): Promise<void> {
-  let others = 0;
-  for (const wait of waits.sort((a, b) => a.tracedAt - b.tracedAt)) {
-    if (wait.blocks.length > 0 || others++ < TRACES_MAX) wait.trace();
-  }
-  await Promise.resolve();
-}
-
-/** The cluster takes a grant of the awaited key as certain only if the list begins with such a grant twice. */
-function fences(key: string, certain: Grant[], possible: Grant[], inherited: readonly string[]): string[] {
-  const fenceOf = ({ claim }: Grant): string => claim.answer.fence;
-  const ofKey = (grants: Grant[]): string[] => grants.filter((grant) => grant.key === key).map(fenceOf);
-  const own = ofKey(certain).slice(0, 1);
-  const named = new Set([...own, ...certain.map(fenceOf), ...inherited, ...(own.length > 0 ? [] : ofKey(possible))]);
-  return [...own, ...named].slice(0, FENCES_MAX);
 }
 
 /** Makes one attempt, and returns whether it has succeeded. Its failure does not count against the route. */

@@ -47,6 +47,7 @@ export interface Mode {
   resource?: string;
   shared?: boolean;
   of?: number;
+  quarantine?: boolean;
 }
 
 export class Grant extends Tenure {

@@ -1,8 +1,6 @@
 // What a session holds: locks, leaderships, runs of jobs and ephemeral keys.
 
-import { types } from "node:util";
-
-import type { Block } from "./blocks.js";
+import { asEnding } from "./callbacks.js";
 import { LostError, markUnknown, mayHaveBeenApplied, problemOf } from "./errors.js";
 import { Tenure, type Grant } from "./grant.js";
 import { encodeValue, serializable } from "./json.js";
@@ -37,6 +35,8 @@ export abstract class Held implements AsyncDisposable {
   /** The signal of the call that has asked for it. */
   readonly #caller?: AbortSignal;
   #lostBy?: LostError;
+  /** Why the work was first asked to stop. The key can still be valid. */
+  #stoppedBy?: LostError;
   /** The controller and the promise are made when the application first asks for them. */
   #lost?: AbortController;
   #ended?: Promise<void>;
@@ -74,14 +74,14 @@ export abstract class Held implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts with a {@link LostError} when the key is lost. Pass the signal to your work. Releasing the key
-   * does not abort the signal.
+   * A signal that aborts with a {@link LostError} when the key is lost, or when the client starts to close. Pass the
+   * signal to your work. Releasing the key does not abort the signal.
    */
   get signal(): AbortSignal {
     // Reading the clock may show a loss.
     void this.remainingMs;
     this.#lost ??= new AbortController();
-    if (this.#lostBy) this.#lost.abort(this.#lostBy);
+    if (this.#stoppedBy) this.#lost.abort(this.#stoppedBy);
     return this.#lost.signal;
   }
 
@@ -95,9 +95,9 @@ export abstract class Held implements AsyncDisposable {
     throw this.#loss() ?? new LostError("released");
   }
 
-  /** Resolves when the key is lost or released. Until then, this call keeps the process alive. */
+  /** Resolves when the key is released or `signal` aborts. Until then, this call keeps the process alive. */
   ended(): Promise<void> {
-    return pending(this.whenEnded());
+    return asEnding(pending(this.whenEnded()));
   }
 
   /**
@@ -133,7 +133,7 @@ export abstract class Held implements AsyncDisposable {
 
   /** @internal */
   whenEnded(): Promise<void> {
-    if (this.#lostBy ?? this.#release) return Promise.resolve();
+    if (this.#stoppedBy ?? this.#release) return Promise.resolve();
     return (this.#ended ??= new Promise((resolve) => (this.#resolveEnded = resolve)));
   }
 
@@ -148,7 +148,19 @@ export abstract class Held implements AsyncDisposable {
     return this.#isFirstLevel;
   }
 
-  /** @internal Tells the work to stop. The key stays held until the end of the block, or for the max hold. */
+  /** @internal */
+  get wasAskedToStop(): boolean {
+    return this.#stoppedBy !== undefined;
+  }
+
+  /** @internal Aborts `signal` and resolves `ended()`, but leaves the key valid. */
+  askToStop(reason: LostError): void {
+    this.#stoppedBy ??= reason;
+    this.#resolveEnded();
+    this.#lost?.abort(reason);
+  }
+
+  /** @internal Reports a loss to the work. The key stays held until the end of the block, or for the max hold. */
   stepDown(reason: LostError): void {
     if (!this.valid) return;
     this.#isSteppingDown = true;
@@ -193,7 +205,7 @@ export abstract class Held implements AsyncDisposable {
     this.#lostBy = reason;
     this.#end();
     if (!this.#isSteppingDown) this.#tenure.leave();
-    this.#lost?.abort(reason);
+    this.askToStop(reason);
   }
 
   #loss(): LostError | undefined {
@@ -220,7 +232,6 @@ export class Lock extends Held {
   readonly of?: number;
   readonly #grant: Grant;
   readonly #keys: Keys;
-  #block?: Block;
 
   /** @internal */
   constructor(grant: Grant, keys: Keys, caller?: AbortSignal) {
@@ -234,16 +245,6 @@ export class Lock extends Held {
   /** @internal */
   get grant(): Grant {
     return this.#grant;
-  }
-
-  /** @internal Set if this level ends when a callback does. */
-  get block(): Block | undefined {
-    return this.#block;
-  }
-
-  /** @internal */
-  set block(block: Block) {
-    this.#block = block;
   }
 
   /**
@@ -444,36 +445,4 @@ export class Registration extends Held {
       this.#onGone();
     }
   }
-}
-
-/** @internal The body of a generator runs only when it is iterated, which would be after the release. */
-export function refuseGenerator(): never {
-  throw new TypeError(
-    "the callback is a generator, which would run after the key is released; " +
-      "hint: take the lock inside the generator, or iterate over the generator inside an async callback",
-  );
-}
-
-/** @internal */
-export function refuseIfGenerator(result: unknown): void {
-  if (types.isGeneratorObject(result)) refuseGenerator();
-}
-
-/** @internal Runs the work if there is any, and then gives up what is held. An error of the work goes before a loss. */
-export function holding<H extends Held, T>(held: H, work?: (held: H) => T): H | Promise<Awaited<T>> {
-  return work ? during(held, work) : held;
-}
-
-/** @internal */
-export async function during<H extends AsyncDisposable, T>(held: H, work: (held: H) => T): Promise<Awaited<T>> {
-  let result: Awaited<T>;
-  try {
-    result = await work(held);
-    refuseIfGenerator(result);
-  } catch (error) {
-    await held[Symbol.asyncDispose]().then(undefined, ignore);
-    throw error;
-  }
-  await held[Symbol.asyncDispose]();
-  return result;
 }

@@ -50,16 +50,15 @@ export class Locks {
   }
 
   async #take(key: string, options: Options, stop: Trigger, earlier?: readonly Lock[]): Promise<Lock> {
-    const { resource, advisory, shared, of, holder, reentrant, maxHoldMs, signal } = options;
+    const { resource, advisory, shared, of, quarantine, holder, reentrant, maxHoldMs, signal } = options;
     const own = holder ? holder.grantOf(key) : reentrant && this.callers.grantOf(key);
     if (own) {
       throwIfAborted([signal, stop]);
       checkReentry(own, options);
       return new Lock(own, this.keys, signal);
     }
-    const fields = { key, resource, advisory: advisory || undefined, shared, of };
-    const held = { holder, earlier };
-    const grant = new Grant(await claim(this.sessions, "/v1/locks/acquire", fields, options, stop, held), fields);
+    const fields = { key, resource, advisory: advisory || undefined, shared, of, quarantine: quarantine || undefined };
+    const grant = new Grant(await claim(this.sessions, "/v1/locks/acquire", fields, options, stop, earlier), fields);
     const size = grant.claim.answer.of;
     if (size) this.log.warn(`pool "${key}" has size ${size}, not the requested ${of}`);
     holder?.adopt(grant);

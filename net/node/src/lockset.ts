@@ -1,5 +1,6 @@
 // Several locks that are taken in one order, and are then held as one.
 
+import { asEnding } from "./callbacks.js";
 import { GRACE_MS } from "./claim.js";
 import { now } from "./clock.js";
 import { UnavailableError } from "./errors.js";
@@ -49,7 +50,8 @@ export class LockSet implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts with a {@link LostError} when any lock is lost. Releasing the locks does not abort the signal.
+   * A signal that aborts with a {@link LostError} when any lock is lost, or when the client starts to close. Releasing
+   * the locks does not abort the signal.
    */
   get signal(): AbortSignal {
     const signals = this.#all.map((lock) => lock.signal);
@@ -71,9 +73,9 @@ export class LockSet implements AsyncDisposable {
     for (const lock of this.#all) lock.check();
   }
 
-  /** Resolves when any lock is lost or released. Until then, this call keeps the process alive. */
+  /** Resolves when any lock is released or `signal` aborts. Until then, this call keeps the process alive. */
   ended(): Promise<void> {
-    return pending(Promise.race(this.#all.map((lock) => lock.whenEnded())));
+    return asEnding(pending(Promise.race(this.#all.map((lock) => lock.whenEnded()))));
   }
 
   /**

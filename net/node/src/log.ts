@@ -4,6 +4,7 @@ import type { Logger } from "./types.js";
 import { ignore } from "./waiting.js";
 
 const LEVELS = ["debug", "info", "warn", "error"] as const;
+const KEYS_NAMED = 10;
 
 const ON_STDERR: Logger = {
   debug: ignore,
@@ -11,6 +12,13 @@ const ON_STDERR: Logger = {
   warn: (message) => process.emitWarning(message, "PalisadeWarning"),
   error: (message) => process.emitWarning(message, "PalisadeError"),
 };
+
+/** Lists the first few keys for a log line. */
+export function namesOf(held: Iterable<{ key: string }>): string {
+  const keys = [...new Set(Array.from(held, ({ key }) => key))];
+  const more = keys.length > KEYS_NAMED ? ` and ${keys.length - KEYS_NAMED} more keys` : "";
+  return keys.slice(0, KEYS_NAMED).join(", ") + more;
+}
 
 export class Log implements Logger {
   readonly #logger: Logger;

@@ -60,11 +60,6 @@ export class LockHolder {
     }
   }
 
-  /** @internal The oldest comes first. */
-  grants(): Iterable<Grant> {
-    return this.#grants.values();
-  }
-
   /** @internal The grant removes itself when its last level ends. */
   adopt(grant: Grant): void {
     grant.siblings = this.#grants.set(grant.key, grant);
@@ -78,7 +73,6 @@ export class LockHolder {
       return ignore;
     };
     const until = Math.max(deadline, now() + EARLIER_CALL_MS);
-    // A second consumer of the call's own promise would hide who awaits the call.
     let end = ignore;
     const all: Promise<unknown> = Promise.all([earlier, new Promise<void>((resolve) => (end = resolve))]).then(
       () => this.#calls.get(key) === all && this.#calls.delete(key),
@@ -97,6 +91,9 @@ export class LockHolder {
 export function checkReentry({ key, mode = {} }: Grant, asked: Mode): void {
   if (mode.shared && !asked.shared) {
     throw new TypeError(`cannot re-enter the shared lock "${key}" exclusively; hint: take the outer lock exclusively`);
+  }
+  if (asked.quarantine && !mode.quarantine) {
+    throw new TypeError(`cannot re-enter "${key}" with quarantine; hint: take the outer lock with \`quarantine\` too`);
   }
   if (mode.resource !== asked.resource || mode.of !== asked.of) {
     throw new TypeError(

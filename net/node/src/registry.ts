@@ -7,7 +7,7 @@ import { Registration } from "./held.js";
 import type { Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import type { Value } from "./types.js";
-import { abortable, backoff, ignore, pause, type Trigger } from "./waiting.js";
+import { abortable, backoff, ignore, pause, throwIfAborted, type Trigger } from "./waiting.js";
 
 export class Registry {
   readonly #sessions: Sessions;
@@ -46,10 +46,11 @@ export class Registry {
       this.#forget(earlier);
     }
     const registration: Registration = new Registration(key, session, signal, () => this.#forget(registration));
-    registration.signal.addEventListener("abort", () => this.#forget(registration));
+    registration.signal.addEventListener("abort", () => registration.valid || this.#forget(registration));
     this.#keys.set(key, registration);
     try {
-      await this.#put(session, registration, value, signal);
+      await this.#put(session, registration, value, closed, signal);
+      throwIfAborted([closed]);
       return registration;
     } catch (error) {
       registration.leave().catch(ignore);
@@ -57,15 +58,15 @@ export class Registry {
     }
   }
 
-  async #put(session: Session, registration: Registration, value: Value, signal?: AbortSignal): Promise<void> {
+  async #put(session: Session, held: Registration, value: Value, closed: Trigger, signal?: AbortSignal): Promise<void> {
     const start = now();
     for (let rounds = 0; ; rounds++) {
       try {
-        return await registration.set(value, { signal });
+        return await held.set(value, { signal });
       } catch (error) {
         if (!this.#sessions.isOwnedByLost(error, start)) throw error;
       }
-      await pause(backoff(rounds), [signal, session.lost]);
+      await pause(backoff(rounds), [signal, closed, session.lost]);
     }
   }
 

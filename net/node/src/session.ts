@@ -7,10 +7,11 @@ import { now } from "./clock.js";
 import { lossOf, LostError, problemOf } from "./errors.js";
 import type { Held } from "./held.js";
 import { LocalQueues } from "./local-queue.js";
+import { namesOf } from "./log.js";
 import type { Proxies } from "./proxies.js";
 import { Queue } from "./queue.js";
 import type { LostReason } from "./types.js";
-import { after, ignore, Trigger } from "./waiting.js";
+import { abortable, after, ignore, Trigger } from "./waiting.js";
 import { Waits } from "./waits.js";
 
 /** How often something is asked under a new ticket because the answer to the old one was missed. */
@@ -19,8 +20,6 @@ export const TICKETS_MAX = 16;
 const CLOSE_MS = 2000;
 /** Timers stand still while the machine sleeps, so none is trusted for longer than this. */
 const TICK_MS = 1000;
-/** So many of the keys that were lost with a session are named in the log. */
-const KEYS_LOGGED = 10;
 const WAIT_MS_MAX = 60_000;
 
 interface Opened {
@@ -62,6 +61,7 @@ export class Session {
   #renewing = false;
   #lastMiss?: () => Error;
   #cancelTick = ignore;
+  #onRenewed = ignore;
 
   constructor(
     readonly proxies: Proxies,
@@ -99,7 +99,16 @@ export class Session {
     [this.handle, this.id, this.#lastMiss] = [opened.session, opened.sessionId, undefined];
     this.ttlMs = Math.min(this.ttlMs, opened.ttlMs);
     this.#tick();
+    // After a very late response, a renewal is already in flight. Without it, the caller would get a dying session.
+    while (this.remainingMs() < this.ttlMs / 3) {
+      await abortable(new Promise<void>((resolve) => (this.#onRenewed = resolve)), [this.lost]);
+    }
     return opened.shard;
+  }
+
+  /** Renews ahead of time, to learn which keys an operator has taken. */
+  async renewNow(until: number): Promise<void> {
+    await this.proxies.run("/v1/sessions/renew", { ...this.#life(), until }, (attempt) => this.#renewBy(attempt));
   }
 
   /** The signals must include `lost`. A call that waits at the proxy is a request of its own. */
@@ -156,6 +165,11 @@ export class Session {
     // What the application gives up on purpose is not logged as lost.
     while (this.held.shift());
     this.lose("closed");
+    await this.sendClose();
+  }
+
+  /** Asks the cluster to free all keys of the session. Never fails. */
+  async sendClose(): Promise<void> {
     if (this.handle === undefined) return;
     const repeat: Repeat = { signals: [], lane: "life", until: now() + CLOSE_MS, leftMs: () => CLOSE_MS, hasty: true };
     await this.proxies
@@ -169,12 +183,10 @@ export class Session {
     if (this.lost.aborted) return;
     this.#cancelTick();
     const error = new LostError(reason, cause && { cause });
-    const keys = [...new Set(Array.from(this.held, ({ key }) => key))];
+    const named = namesOf(this.held);
     this.lost.abort(error);
     for (const renewal of this.#renewals.splice(0)) renewal.close();
-    const more = keys.length > KEYS_LOGGED ? ` and ${keys.length - KEYS_LOGGED} more keys` : "";
-    const named = keys.slice(0, KEYS_LOGGED).join(", ");
-    if (named) this.proxies.log.warn(lossOf(named + more, error));
+    if (named) this.proxies.log.warn(lossOf(named, error));
   }
 
   #life(): Repeat {
@@ -223,5 +235,6 @@ export class Session {
     }
     if (this.remainingMs() === 0) return;
     [this.#leasedAt, this.#lastMiss] = [Math.max(this.#leasedAt, attempt.sentAt), undefined];
+    this.#onRenewed();
   }
 }

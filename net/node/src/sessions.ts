@@ -4,10 +4,12 @@ import { randomBytes } from "node:crypto";
 
 import { AbandonedWrites } from "./abandoned-writes.js";
 import { OUTAGE_MS } from "./attempts.js";
+import { Blocks, STOP_MS } from "./blocks.js";
 import { now } from "./clock.js";
 import { LostError, problemOf, UnavailableError } from "./errors.js";
 import { Explainer } from "./explain.js";
 import type { Held } from "./held.js";
+import { namesOf } from "./log.js";
 import type { Proxies } from "./proxies.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -34,13 +36,19 @@ interface Family {
 }
 
 /** Of all clients, so that one listener serves them. */
-const live = new Set<Session>();
+const live = new Map<Session, Sessions>();
 
 function closeAtExit(): void {
-  for (const session of live) void pending(session.close());
+  for (const sessions of new Set(live.values())) void pending(sessions.close());
+}
+
+/** The sessions of all clients in this process. */
+export function liveSessions(): Session[] {
+  return [...live.keys()];
 }
 
 export class Sessions {
+  readonly blocks = new Blocks();
   readonly shards: Shards;
   readonly explainer: Explainer;
   readonly #proxies: Proxies;
@@ -114,13 +122,28 @@ export class Sessions {
     return owner !== undefined && this.#lostIds.includes(owner) && now() < start + this.#settings.ttlMs + OUTAGE_MS;
   }
 
-  async close(): Promise<void> {
-    await Promise.all([...this.#entries.values()].map(({ session }) => session.close()));
-  }
-
-  /** Stops renewing, and tells the cluster nothing. */
-  leaveToExpire(): void {
-    for (const { session } of [...this.#entries.values()]) session.lose("closed");
+  /**
+   * Asks the open blocks to stop, waits for them, and closes the sessions. If a block outlasts the wait, this stops the
+   * renewals and returns. The close and `onClosed` then follow when the last block ends.
+   */
+  async close(onWaited = ignore, onClosed = ignore): Promise<void> {
+    const { blocks } = this;
+    if (!blocks.isIdle) {
+      // A block may be waiting for the signal of a key that has no callback.
+      const reason = new LostError("closed");
+      for (const held of [...this.held()]) if (held.valid) held.askToStop(reason);
+      await blocks.whenIdle(STOP_MS);
+    }
+    onWaited();
+    const sessions = [...this.#entries.values()].map(({ session }) => session);
+    if (blocks.isIdle) return Promise.all(sessions.map((session) => session.close())).then(onClosed);
+    this.#proxies.log.warn(
+      `the work for ${namesOf(blocks.held)} has not ended ${STOP_MS / 1000} s after the close, so the client's keys ` +
+        "are left to expire; hint: end each callback when its `signal` aborts, and do not await close() in a callback",
+    );
+    for (const session of sessions) session.lose("closed");
+    const closeLate = (): Promise<unknown> => pending(Promise.all(sessions.map((session) => session.sendClose())));
+    void blocks.whenIdle().then(closeLate).then(onClosed);
   }
 
   /** The secret goes too, because it may have opened a session in a shard that is not on record. */
@@ -149,7 +172,7 @@ export class Sessions {
     family.shards.add(shard);
     family.living.add(session);
     if (live.size === 0) process.on("beforeExit", closeAtExit);
-    live.add(session);
+    live.set(session, this);
     onAbort([session.lost], () => {
       this.#entries.delete(shard);
       if (session.id !== undefined) this.#lostIds = [...this.#lostIds.slice(-LOST_KEPT), session.id];

@@ -1,6 +1,6 @@
 /**
- * Starts a real single-node Palisade cluster for your tests. Import {@link startCluster} from
- * `palisade-client/testing`.
+ * Starts a real single-node Palisade cluster for your tests, or attaches to a running cluster. Import
+ * {@link startCluster} or {@link attach} from `palisade-client/testing`.
  *
  * @packageDocumentation
  */
@@ -14,7 +14,9 @@ import type { Socket } from "node:net";
 import { Client } from "./client.js";
 import { misconfigured, type PalisadeError } from "./errors.js";
 import { parse } from "./json.js";
-import { IGNORES_ENVIRONMENT } from "./settings.js";
+import { Proxies } from "./proxies.js";
+import { revoke } from "./revoke.js";
+import { IGNORES_ENVIRONMENT, resolveSettings } from "./settings.js";
 import type { ClientOptions } from "./types.js";
 import { afterSilence, ignore, pending } from "./waiting.js";
 
@@ -22,13 +24,29 @@ import { afterSilence, ignore, pending } from "./waiting.js";
 const PATIENCE_MS = 30_000;
 const STDERR_CHARS_KEPT = 2000;
 
+/** A cluster that your tests use. Finish with {@link Fixture.stop} or `await using`. */
+export interface Fixture extends AsyncDisposable {
+  /** The address of the HTTP API, in the format of `PALISADE_URL`. */
+  readonly url: string;
+  /** Creates a client for this cluster. */
+  client(options?: Omit<ClientOptions, "url">): Client;
+  /**
+   * Takes a lock, a place, a leadership or a job away from its holders. When the call resolves, the holders in this
+   * process have lost the key, with the reason `forced`. A holder in another process or worker thread learns of the
+   * loss at its next renewal. The call needs the permission `operate`, and a server that is newer than release 0.1.2.
+   *
+   * @throws `RefusedError` with the code `not_held` if the key has no holder.
+   */
+  revoke(key: string): Promise<void>;
+  /** Closes every client that {@link Fixture.client} created. */
+  stop(): Promise<void>;
+}
+
 /**
  * A running single-node test cluster. The node listens on free loopback ports, and keeps its data in a temporary
  * directory. Stop the cluster with {@link TestCluster.stop} or `await using`.
  */
-export interface TestCluster extends AsyncDisposable {
-  /** The address of the HTTP API, in the format of `PALISADE_URL`. */
-  readonly url: string;
+export interface TestCluster extends Fixture {
   /** The address for the `palisade` command line, in the format of `PALISADE_ENDPOINTS`. */
   readonly endpoints: string;
   /**
@@ -68,13 +86,36 @@ export async function startCluster(): Promise<TestCluster> {
     await end();
     throw error;
   });
+  const fixture = attach(url, { [IGNORES_ENVIRONMENT]: true } as ClientOptions);
+  const stop = (): Promise<void> => fixture.stop().then(end);
+  return { ...fixture, endpoints, stop, [Symbol.asyncDispose]: stop };
+}
+
+/**
+ * Returns a fixture for a cluster that is already running. The fixture never stops the cluster or deletes its data.
+ *
+ * @param url - The address of the HTTP API, in the format of `PALISADE_URL`.
+ * @param defaults - Options for the fixture and its clients, such as a token. The environment supplies the others.
+ */
+export function attach(url: string, defaults: Omit<ClientOptions, "url"> = {}): Fixture {
+  // An unset variable must not make the tests revoke locks in whichever cluster the environment names.
+  if (typeof url !== "string") throw new TypeError("attach needs the URL of the cluster's HTTP API");
+  const settings = resolveSettings({ ...defaults, url });
   const clients: Client[] = [];
-  const stop = (): Promise<void> => Promise.all(clients.splice(0).map((client) => client.close())).then(end);
-  const client = (options = {}): Client => {
-    clients.push(new Client({ ...options, url, [IGNORES_ENVIRONMENT]: true } as ClientOptions));
-    return clients.at(-1)!;
+  const stop = (): Promise<void> => Promise.all(clients.map((client) => client.close())).then(ignore);
+  return {
+    url,
+    client(options) {
+      clients.push(new Client({ ...defaults, ...options, url }));
+      return clients.at(-1)!;
+    },
+    revoke(key) {
+      const proxies = new Proxies(settings);
+      return pending(revoke(proxies, key)).finally(() => proxies.close());
+    },
+    stop,
+    [Symbol.asyncDispose]: stop,
   };
-  return { url, endpoints, client, stop, [Symbol.asyncDispose]: stop };
 }
 
 /** The one line that the program prints. */

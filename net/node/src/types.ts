@@ -136,6 +136,12 @@ export type LockOptions<Resource = string, Who = LockHolder> = LockAllOptions<Wh
    * the place that was granted. An existing pool keeps its size, and the client logs a warning if that size differs.
    */
   of?: number | undefined;
+  /**
+   * Keeps the key locked if the session expires, until an operator frees the key. Use this for a resource that cannot
+   * check a fence. The option cannot be combined with `maxHoldMs`. A server of release 0.1.2 or older rejects the call
+   * with {@link RefusedError}.
+   */
+  quarantine?: boolean | undefined;
 } & (
     | {
         /** The name of what the lock protects, such as a database. That resource should check the lock's fence. */
@@ -179,6 +185,9 @@ export interface LeadOptions extends Omit<ElectOptions, "timeoutMs" | "signal"> 
   /**
    * Stops the candidate. If the candidate is the leader, the client aborts `leader.signal`, waits for the work to
    * finish, and resigns. `lead` then throws this signal's reason.
+   *
+   * If the work is still running after 10 s, `lead` throws without resigning, and the client stops renewing the
+   * leadership's session. The client's other keys in that session are lost too.
    */
   signal?: AbortSignal | undefined;
   /** Called when a leadership has been lost, after the work has finished. The next campaign waits for this callback. */

@@ -20,6 +20,7 @@ const held = new Map();
 const stops = new Map();
 const views = new Map();
 const loops = new Map();
+const candidates = new Set();
 const callers = new Map();
 /** Promises that the work or the loss callback of a name was told to stop. */
 const told = new Map();
@@ -82,20 +83,26 @@ async function until(name, isReached) {
 }
 
 /** Begins a call that runs work under a lock. */
-function begin(name, manner, call) {
+function begin(name, manner, future, call) {
   const [fences, listen] = [[], teller(name)];
-  const steered = async (key) => {
+  const steered = async ({ key, signal }) => {
     const how = await new Promise((resolve) => finishers.set(name, resolve));
     if (how === "fail") fail();
     if (how === "read") await client.get(key);
+    if (how === "write") await client.set(key, "written");
+    if (how === "close") await client.close();
+    if (how === "stop") throw signal.reason ?? FAILURE;
+    if (how === "cancel") stops.get(name).abort();
   };
-  const task = (signal, show) =>
-    call(signal, (lock) => {
+  const task = (signal, show) => {
+    const work = (lock) => {
       fences.push(granted(name, lock).fence);
       listen(lock);
       show(fences);
-      if (manner !== "return") return manner === "steered" ? steered(lock.key) : lock.ended();
-    });
+      if (manner !== "return") return manner === "steered" ? steered(lock) : lock.ended();
+    };
+    return call(signal, future ? work : async (lock) => work(lock));
+  };
   loops.set(name, background(name, task));
 }
 
@@ -103,8 +110,10 @@ const operations = {
   client({ ttl_ms, owner, tied, cluster_id }) {
     client = new Client({ ttlMs: ttl_ms, owner, tied, clusterId: cluster_id });
   },
-  async lock({ name, key, shared, of, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs, caller, reentrant, on_lost }) {
+  async lock({ name, key, shared, of, timeout_ms: timeoutMs, max_hold_ms: maxHoldMs, ...others }) {
+    const { caller, reentrant, on_lost, quarantine } = others;
     const options = { resource: `test://${key}`, shared, of, timeoutMs, maxHoldMs, signal: stoppable(name) };
+    if (quarantine) options.quarantine = true;
     const holder = reentrant === false ? undefined : callerOf(caller);
     if (holder instanceof NestingCaller) return granted(name, await holder.lock(key, options));
     const lock = await client.lock(key, holder ? { ...options, holder } : options);
@@ -132,15 +141,17 @@ const operations = {
     return enter(keys, detach ? beside : enter);
   },
   is_locked: async ({ key }) => ({ locked: await client.isLocked(key) }),
-  lead({ name, key, value, work: manner, max_hold_ms: maxHoldMs, on_leader }) {
+  lead({ name, key, value, work: manner, max_hold_ms: maxHoldMs, on_leader, future }) {
     const options = { value, maxHoldMs, onLeader: on_leader && fail };
-    begin(name, manner, (signal, work) => client.lead(key, { ...options, signal }, work));
+    candidates.add(name);
+    begin(name, manner, future, (signal, work) => client.lead(key, { ...options, signal }, work));
   },
-  wrap({ name, key }) {
-    begin(name, "steered", (signal, work) => client.locked(key, { resource: `test://${key}`, signal }, work)());
+  wrap({ name, key, future, quarantine }) {
+    const options = { resource: `test://${key}`, ...(quarantine && { quarantine }) };
+    begin(name, "steered", future, (signal, work) => client.locked(key, { ...options, signal }, work)());
   },
-  job({ name, key, slot, max_hold_ms: maxHoldMs }) {
-    begin(name, "steered", (signal, work) => client.once(key, { slot, maxHoldMs, signal }, work));
+  job({ name, key, slot, max_hold_ms: maxHoldMs, future }) {
+    begin(name, "steered", future, (signal, work) => client.once(key, { slot, maxHoldMs, signal }, work));
   },
   told: ({ name }) => told.get(name),
   finish: ({ name, how }) => finishers.get(name)?.(how),
@@ -197,7 +208,7 @@ const operations = {
   },
   async cancel({ name }) {
     stops.get(name).abort();
-    await loops.get(name);
+    if (candidates.has(name)) await loops.get(name);
   },
   valid({ name }) {
     const remaining = held.get(name).remainingMs;

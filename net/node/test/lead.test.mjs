@@ -80,7 +80,7 @@ test("a waiting candidate outlasts an eviction, and a closed client ends the loo
     wait: () => ({ status: 410, code: "session_ended", cause: "evicted" }),
   });
   const lost = gate();
-  await client.lead("k", { onLost: lost.open }, (leader) => Promise.all([leader.ended(), client.close()]));
+  await client.lead("k", { onLost: lost.open }, (leader) => (void client.close(), leader.ended()));
   assert.equal((await lost).reason, "closed");
   await assert.rejects(client.lead("k", {}, assert.fail), { code: "closed" });
 });
@@ -95,20 +95,6 @@ test("an error is no end if the release shows a loss, or if an outage has caused
   }
 });
 
-test("work that closes its own client does not wait for itself, and keeps its keys until it returns", async (t) => {
-  const { client, proxy } = await candidate(t);
-  const sent = () => ["release", "sessions/close"].map((path) => proxy.bodies(path).length);
-  await client.lead("k", {}, async (leader) => {
-    const lock = await client.lock("other", ADVISORY);
-    await client.close();
-    await clientOf(t, proxy.url).get("k");
-    assert.deepEqual([leader.signal.aborted, lock.signal.aborted, sent()], [true, true, [0, 0]]);
-  });
-  await client.close();
-  // A close that had waited for itself would have left the session to expire.
-  assert.equal(sent()[1], 1);
-});
-
 test("another lease that runs out is an outage only for the term at that time", async (t) => {
   const { client } = await candidate(t);
   let [terms, loss] = [0, undefined];
@@ -118,25 +104,6 @@ test("another lease that runs out is an outage only for the term at that time", 
   };
   await assert.rejects(client.lead("k", {}, work), LostError);
   assert.equal(terms, 2);
-});
-
-test("closing frees no key in any shard while a leader's work hangs", async (t) => {
-  const shardOf = (key) => Number(key === "other");
-  const { client, proxy } = await candidate(t, {
-    "keys/shard": ({ key }) => ({ shard: shardOf(key), shards: 2 }),
-    "sessions/open": ({ key, secret, ttl_ms }) => {
-      const shard = shardOf(key);
-      return { session: `${shard}-1.${secret}`, session_id: `${shard}-1`, ttl_ms, shard };
-    },
-  });
-  const [begun, hang] = [gate(), gate()];
-  const leading = client.lead("k", {}, () => client.lock("other", ADVISORY, () => (begun.open(), hang)));
-  await begun;
-  await client.close();
-  const sent = ["sessions/open", "release", "sessions/close"].map((path) => proxy.bodies(path).length);
-  hang.open();
-  await leading;
-  assert.deepEqual(sent, [2, 0, 0]);
 });
 
 test("an observer sees the present leader and each change, without repeats or gaps", CLUSTER, async (t) => {

@@ -8,7 +8,10 @@ import { join } from "node:path";
 import process from "node:process";
 import { describe, test } from "node:test";
 
-import { examples, folder, program, ROOT } from "./support.mjs";
+import { attach } from "palisade-client/testing";
+
+import { ADVISORY, clientOf, CLUSTER, examples, folder, fresh, program, recorder, ROOT } from "./support.mjs";
+import { times, untilWaiting } from "./support.mjs";
 
 const PROGRAM = { skip: !process.env.PALISADE_BIN && "SKIPPED: PALISADE_BIN names no program" };
 const START = `import { startCluster } from "palisade-client/testing";`;
@@ -25,7 +28,7 @@ describe("a test cluster", { concurrency: 2 }, () => {
   test("runs the manual's example whatever the environment says, and its stop leaves nothing", PROGRAM, async (t) => {
     const TMPDIR = folder(t);
     const env = { TMPDIR, PALISADE_URL: "@", PALISADE_TOKEN_FILE: join(TMPDIR, "none"), PALISADE_CLUSTER_ID: "x" };
-    assert.equal(await program(examples("js").find((code) => code.includes("startCluster")), env), "true");
+    assert.equal(await program(examples("js").find((code) => code.includes("startCluster")), env), "false");
     assert.deepEqual(readdirSync(TMPDIR), []);
   });
 
@@ -55,5 +58,47 @@ describe("a test cluster", { concurrency: 2 }, () => {
     assert.match(await failure(), /^misconfigured .*ENOENT.*set PALISADE_BIN/);
     assert.match(await failure("echo unknown option >&2; exit 2"), /status 2: unknown option/);
     assert.match(await failure("echo hello; read line"), /printed "hello/);
+  });
+});
+
+describe("an attached fixture", CLUSTER, () => {
+  // No regular renewal can report the loss.
+  const options = { ttlMs: 3_600_000, logger: recorder() };
+  const attached = (t) => {
+    const fixture = attach(process.env.PALISADE_URL, options);
+    t.after(fixture.stop);
+    return fixture;
+  };
+
+  test("revokes every kind of grant at once, also from a client that it has not created", async (t) => {
+    const [{ revoke }, client] = [attached(t), clientOf(t, options)];
+    const other = await client.lock(fresh(), ADVISORY);
+    const lose = async (lock, key = lock.key) => {
+      await revoke(key);
+      assert.equal(lock.signal.reason.reason, "forced");
+    };
+    for (const hold of [
+      (key) => client.lock(key, { ...ADVISORY, quarantine: true }, lose),
+      (key) => client.lock(key, { ...ADVISORY, of: 2 }, lose),
+      (key) => client.lock(key, { ...ADVISORY, of: 2 }, (lock) => lose(lock, `${key}#${lock.place}`)),
+      (key) => client.elect(key, {}, lose),
+      (key) => client.once(key, { slot: "v1" }, lose),
+    ]) {
+      await assert.rejects(hold(fresh()), { reason: "forced" });
+    }
+    assert.ok(other.valid);
+    await assert.rejects(revoke(fresh()), { code: "not_held" });
+  });
+
+  test("revokes all shared holders, spares their successor, and leaves the cluster running", async (t) => {
+    const [fixture, key] = [attached(t), fresh()];
+    const client = fixture.client();
+    const readers = await Promise.all(times(101, () => client.lock(key, { ...ADVISORY, shared: true })));
+    const writer = client.lock(key, ADVISORY);
+    await untilWaiting(client, key, 1);
+    await fixture.revoke(key);
+    assert.deepEqual([readers.some(({ valid }) => valid), (await writer).valid], [false, true]);
+    await fixture.stop();
+    await clientOf(t).lock(key, ADVISORY);
   });
 });

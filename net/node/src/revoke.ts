@@ -1,0 +1,33 @@
+// Takes a key away from its holders, for the tests of applications.
+
+import { OUTAGE_MS } from "./attempts.js";
+import { now } from "./clock.js";
+import { problemOf, RefusedError } from "./errors.js";
+import type { Proxies } from "./proxies.js";
+import { liveSessions } from "./sessions.js";
+import type { Description } from "./types.js";
+
+/** Resolves when the holders in this process know of the loss. */
+export async function revoke(proxies: Proxies, key: string): Promise<void> {
+  const call = <T>(path: string, fields?: object): Promise<T> =>
+    proxies.call(path, () => ({ key, ...fields }), { signals: [], until: now() + OUTAGE_MS });
+  const first = await call<Description>("/v1/locks/describe");
+  if (first.holders.length === 0) {
+    throw new RefusedError({ status: 409, code: "not_held", detail: `cannot revoke "${key}" because it is not held` });
+  }
+  const sessionIds = new Set<string | undefined>();
+  for (let page = first; ; page = await call<Description>("/v1/locks/describe")) {
+    // Waiters that have got the key in the meantime keep it.
+    const holders = page.holders.filter(({ epoch }) => page === first || epoch <= first.epoch);
+    for (const { epoch, sessionId } of holders) {
+      sessionIds.add(sessionId);
+      await call("/v1/locks/force-release", { epoch: String(epoch), reason: "revoked by a test" }).catch((error) => {
+        if (problemOf(error)?.code !== "not_held") throw error;
+      });
+    }
+    if (holders.length === 0 || page.holding === page.holders.length) break;
+  }
+  // Over HTTP, only a renewal reports the loss.
+  const affected = liveSessions().filter((it) => sessionIds.has(it.id) && it.proxies.cluster.id === proxies.cluster.id);
+  await Promise.allSettled(affected.map((session) => session.renewNow(now() + OUTAGE_MS)));
+}

@@ -1,0 +1,150 @@
+// Closing a client or a candidate, and the other limits of 10 s. The tests run concurrently, so they share that wait.
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+
+import { ADVISORY, clientOf, gate, granted, mock, program, recorder, silent } from "./support.mjs";
+
+const BLOCKS = {
+  lock: (client, work) => client.lock("mine", { ...ADVISORY, quarantine: true }, work),
+  lockAll: (client, work) => client.lockAll(["mine"], ADVISORY, work),
+  locked: (client, work) => client.locked("mine", ADVISORY, work)(),
+  elect: (client, work) => client.elect("mine", {}, work),
+  lead: (client, work) => client.lead("mine", {}, work),
+  once: (client, work) => client.once("mine", { slot: "v1" }, work),
+  register: (client, work) => client.register("mine", "v", {}, work),
+};
+const FREEING = ["release", "jobs/finish", "keys/delete", "sessions/close"];
+const START = `import { Client } from "palisade-client"; const client = new Client();`;
+
+/** The key `other` is in a second shard. */
+async function scene(t, routes) {
+  const shardOf = (key) => Number(key === "other");
+  const proxy = await mock(t, {
+    "elections/campaign": granted,
+    "jobs/once": granted,
+    "keys/shard": ({ key }) => ({ shard: shardOf(key), shards: 2 }),
+    "sessions/open": ({ key, secret, ttl_ms }) => {
+      const shard = shardOf(key);
+      return { session: `${shard}-1.${secret}`, session_id: `${shard}-1`, ttl_ms, shard };
+    },
+    ...routes,
+  });
+  const [warnings, warned] = [[], gate()];
+  const logger = { ...recorder(), warn: (line) => warned.open(warnings.push(line)) };
+  const freed = () => proxy.seen.map(({ path }) => path).filter((path) => FREEING.includes(path));
+  return { proxy, client: clientOf(t, { url: proxy.url, ttlMs: 3_600_000, logger }), freed, warnings, warned };
+}
+
+describe("with open blocks", { concurrency: true }, () => {
+  for (const [name, block] of Object.entries(BLOCKS)) {
+    test(`a close from an inherited context lets the work finish, and then frees all: ${name}`, async (t) => {
+      const [{ client, freed, warnings }, closes] = [await scene(t), []];
+      const plain = await client.lock("other", ADVISORY);
+      const close = () => closes.push(client.close().then(() => freed().slice(1)));
+      await block(client, async (held) => {
+        held.signal.addEventListener("abort", close);
+        close();
+        await Promise.all([held.ended(), plain.ended()]);
+        await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
+        await client.update("other", () => "saved", { ifHeld: plain });
+        assert.deepEqual([held.valid, freed()], [true, []]);
+      });
+      assert.deepEqual((await Promise.all(closes)).flat(), Array(4).fill("sessions/close"));
+      assert.deepEqual([plain.valid, warnings], [false, []]);
+      await assert.rejects(client.get("other"), { code: "closed" });
+    });
+
+    test(`closing frees no key in any shard until work that outlasts the limit has ended: ${name}`, async (t) => {
+      const [{ client, proxy, freed, warnings }, closed, end] = [await scene(t), gate(), gate()];
+      const plain = await client.lock("other", ADVISORY);
+      const call = block(client, async (held) => (await client.close(), closed.open(held), end));
+      assert.deepEqual([(await closed).valid, plain.valid], [false, false]);
+      await clientOf(t, proxy.url).get("k");
+      assert.deepEqual(freed(), []);
+      assert.match(warnings[0], /the work for mine has not ended/);
+      if (name === "lead") await call;
+      end.open();
+      if (name !== "lead") await assert.rejects(call, { reason: "closed" });
+      await proxy.until("sessions/close", 2);
+    });
+
+    test(`only a plain function's pending promise causes a warning: ${name}`, async (t) => {
+      const [deliberate, begun] = [[await scene(t), await scene(t)], [gate(), gate()]];
+      void block(deliberate[0].client, (async (held) => (begun[0].open(), held.ended())).bind(null));
+      void block(deliberate[1].client, (held) => (begun[1].open(), held.ended()));
+      await Promise.all(begun);
+      const { client, freed, warnings, warned } = await scene(t);
+      await Promise.race([warned, block(client, (held) => held.ended().then(silent))]);
+      assert.match(warnings.join(), /^the callback for "mine" returned a promise .* hint/);
+      assert.deepEqual([freed(), ...deliberate.map((it) => it.warnings)], [[], [], []]);
+      await Promise.all([client.close(), ...deliberate.map((it) => it.client.close())]);
+    });
+  }
+
+  test("a cancel or a close keeps the success of a job, and a stopped run uses no attempt", async (t) => {
+    for (const how of ["cancel", "close"]) {
+      for (const [fails, tries, stopped] of [[false, 2, false], [true, 2, true], [true, 1, false]]) {
+        const [{ client, proxy }, stop] = [await scene(t), new AbortController()];
+        const work = () => {
+          void (how === "cancel" ? stop.abort() : client.close());
+          if (fails) throw new RangeError();
+        };
+        const call = client.once("job", { slot: "v1", tries, signal: stop.signal }, work);
+        await (fails ? assert.rejects(call, RangeError) : call);
+        await client.close();
+        const [result] = proxy.bodies("jobs/finish");
+        assert.deepEqual([result.status, Boolean(result.stopped)], [Number(fails), stopped]);
+      }
+    }
+  });
+
+  test("a close waits for the result of a cancelled run whose call has returned", async (t) => {
+    const [recorded, stop] = [gate(), new AbortController()];
+    const { client, proxy } = await scene(t, { "jobs/finish": () => recorded });
+    const work = () => (stop.abort(), stop.signal.throwIfAborted());
+    await assert.rejects(client.once("job", { slot: "v1", signal: stop.signal }, work), { name: "AbortError" });
+    const closed = client.close();
+    await client.get("k");
+    assert.deepEqual(proxy.bodies("sessions/close"), []);
+    recorded.open({});
+    await closed;
+  });
+
+  test("a close ends in an outage, and the unrecorded job is not a success", async (t) => {
+    const { client } = await scene(t, { "jobs/finish": silent, "sessions/close": silent });
+    await assert.rejects(BLOCKS.once(client, () => void client.close()), { code: "lost" });
+    await client.close();
+  });
+
+  test("a stopped candidate whose work hangs ends, and neither resigns nor renews", async (t) => {
+    const [{ client, freed, warnings }, stop, end] = [await scene(t), new AbortController(), gate()];
+    const [near, far] = [await client.lock("near", ADVISORY), await client.lock("other", ADVISORY)];
+    const leading = client.lead("mine", { signal: stop.signal }, async () => (stop.abort(), end));
+    await assert.rejects(leading, { name: "AbortError" });
+    assert.deepEqual([near.valid, far.valid, freed()], [false, true, []]);
+    assert.match(warnings[0], /"mine" has not ended/);
+    end.open();
+  });
+
+  test("an exit asks the work to stop, and lifts no quarantine under work that goes on", async (t) => {
+    for (const [listener, expected] of [["resolve", ["release", "sessions/close"]], ["null", []]]) {
+      const { proxy, freed } = await scene(t);
+      const source = `${START} client.lock("k", { advisory: true, quarantine: true },
+        ({ signal }) => new Promise((resolve) => (signal.onabort = ${listener})));`;
+      await program(source, { PALISADE_URL: proxy.url });
+      assert.deepEqual(freed(), expected);
+    }
+  });
+
+  test("a signal handler that the leader has installed can exit after the close", async (t) => {
+    const { proxy, freed } = await scene(t);
+    const source = `${START} await client.lead("k", {}, async (leader) => {
+      process.once("SIGTERM", () => client.close().then(() => process.exit()));
+      process.kill(process.pid);
+      await leader.ended();
+    });`;
+    await program(source, { PALISADE_URL: proxy.url });
+    assert.deepEqual(freed(), ["release", "sessions/close"]);
+  });
+});

@@ -50,8 +50,8 @@ export async function lead(election: Election, { signal, onLost, onLeader }: Lea
   await new Promise<unknown>((resolve) => {
     const giveUp = (): void => resolve(leader && leaveToExpire(election, leader));
     cancels.push(onAbort([stop.signal, closing], () => cancels.push(after(STOP_MS, giveUp))));
-    const loops = [campaign().catch(fail), onLeader && report(election, stop.signal, onLeader).catch(fail)] as const;
-    void Promise.all(loops).then(resolve);
+    const campaigning = campaign().catch(fail);
+    void Promise.all([campaigning, onLeader && report(election, stop.signal, onLeader).catch(fail)]).then(resolve);
   });
   for (const cancel of cancels) cancel();
   onError = (error) => election.log.warn(`the stopped candidate for "${election.key}" failed: ${messageOf(error)}`);

@@ -485,8 +485,13 @@ fn pure_crates_are_no_std_and_name_no_clock_file_thread_or_foreign_runtime() {
 #[test]
 fn only_the_clock_modules_ask_the_system_for_the_time() {
     const ASKS: &[&str] = &["Instant::now", "SystemTime::now", "clock_gettime"];
-    const MAY: &[&str] =
-        &["src/os/src/clock.rs", "src/server/src/sys.rs", "net/client/src/clock.rs", "net/client/src/clock/linux.rs", "net/client/src/clock/portable/sys.rs"];
+    const MAY: &[&str] = &[
+        "src/os/src/clock.rs",
+        "src/server/src/sys.rs",
+        "net/client/src/clock.rs",
+        "net/client/src/clock/linux.rs",
+        "net/client/src/clock/portable/sys.rs",
+    ];
     let mut wrong = Vec::new();
     for layer in LAYERS.iter().filter(|l| l.dir.starts_with("src/") || [".", "net/client"].contains(&l.dir)) {
         for path in sources_of(layer) {

@@ -12,7 +12,7 @@ mod types;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use palisade_types::{Cursor, Mutants, Selector, ShardId, Time};
+use palisade_types::{Cursor, Mutants, Refusal, Selector, ShardId, Time};
 
 use crate::channel::{
     ClusterEvent, ConnectionEvent, ConnectionId, Demand, Need, Owner, Peer, Scope, drive, driven,
@@ -78,17 +78,36 @@ impl Watches {
 
     /// Begins a watch.
     pub fn add(&mut self, now: Time, id: WatchId, selector: Selector, from: WatchFrom) {
-        self.channel.now = now;
-        self.begin(id, Entry { selector, from, floor: None, only: None, merge: None });
+        self.add_in(now, id, None, selector, from, None);
     }
 
     /// Begins a watch with a present state that is not older than `floor`. A node that is behind catches up first.
     pub fn add_listing(&mut self, now: Time, id: WatchId, selector: Selector, floor: Cursor) {
+        self.add_in(now, id, None, selector, WatchFrom::Present, Some(floor));
+    }
+
+    /// Begins a watch that is confined to the shard `only`, if that is given. See [`Watches::add_listing`] for `floor`.
+    pub fn add_in(
+        &mut self,
+        now: Time,
+        id: WatchId,
+        only: Option<ShardId>,
+        selector: Selector,
+        from: WatchFrom,
+        floor: Option<Cursor>,
+    ) {
         self.channel.now = now;
-        self.begin(
-            id,
-            Entry { selector, from: WatchFrom::Present, floor: Some(floor), only: None, merge: None },
-        );
+        self.begin(id, Entry { selector, from, floor, only, merge: None });
+    }
+
+    /// Makes watches wait, instead of failing, while the nodes are at capacity.
+    pub fn wait_for_capacity(&mut self) {
+        self.subscriptions.waits_for_capacity = true;
+    }
+
+    /// Returns why a watch has had to wait for capacity since the last call.
+    pub fn take_delay(&mut self) -> Option<(ShardId, Refusal)> {
+        self.subscriptions.delay.take()
     }
 
     /// Ends a watch, unless it is over. Its events that have not been polled yet still come.

@@ -94,6 +94,7 @@ mod command;
 mod driver;
 mod link;
 mod links;
+mod watch_task;
 
 // The handles: sessions, guards, watches, and the requests that create them.
 mod election;

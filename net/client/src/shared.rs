@@ -19,6 +19,7 @@ use crate::error::{CallError, ConnectError};
 use crate::link::Dialer;
 use crate::links::Links;
 use crate::random::random;
+use crate::watch_task::CommonTask;
 
 pub(crate) struct Shared {
     commands: mpsc::UnboundedSender<Command>,
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     /// For connections of their own.
     pub(crate) side_links: SideLinks,
     pub(crate) dialer: Dialer,
+    pub(crate) watches: CommonTask,
     /// The names that the last `use_credentials` proved, which the link may not show yet. Locked during that call.
     pub(crate) promised: AssertUnwindSafe<tokio::sync::Mutex<Vec<Name>>>,
     /// The task is in another process: see [`crate::blocking`].
@@ -46,7 +48,18 @@ impl Shared {
         let links = Links::new(&given, dialer.clone(), diagnosis.clone())?;
         let driver = Driver::new(&given, side_links, orders, links)?;
         let (tags, (cutoffs, promised, gone)) = (AtomicU64::new(1), Default::default());
-        let shared = Shared { commands, tags, given, diagnosis, cutoffs, side_links, dialer, promised, gone };
+        let shared = Shared {
+            commands,
+            tags,
+            given,
+            diagnosis,
+            cutoffs,
+            side_links,
+            dialer,
+            promised,
+            gone,
+            watches: CommonTask::default(),
+        };
         Ok((Arc::new(shared), driver))
     }
 

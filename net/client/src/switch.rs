@@ -60,6 +60,7 @@ impl Client {
         try_each_node(&trial, &names).await?;
         *promised = names;
         self.shared.dialer.replace(credentials);
+        self.shared.watches.retire();
         // Each link notices that by itself, but the caller's next request must not overtake it.
         self.shared.send(Command::Reconnect)
     }

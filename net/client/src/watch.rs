@@ -1,64 +1,25 @@
-//! Watches, which stream changes.
-//!
-//! Each watch has its own task, and a connection to some node of each shard that it covers. A short queue separates
-//! these connections from the application. While the queue is full, the watch stops reading. The rest of the client is
-//! not affected, because sessions are renewed over other connections.
-//!
-//! The server keeps a slow watch's position in the history. If the watch falls far behind, the server sends only the
-//! newest change of each key, and eventually starts again with a new listing. The stream reports when this happens.
+//! Watches, which stream changes. This is the application's side, and `watch_task.rs` has the connections.
 
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use palisade_client_core::{self as core, WatchEvent, WatchFrom, WatchNews};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FusedStream, Stream};
 pub use palisade_client_core::{Listing, NoteItem, WatchItem};
-use palisade_types::{Actor, Cursor, Refusal, Selector, ShardId, Time};
+use palisade_client_core::{WatchFrom, WatchId};
+use palisade_types::{Actor, Cursor, Selector, ShardId};
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
 
-use crate::clock;
-use crate::links::{Links, Notice};
-use crate::random::random;
-use crate::rejections::AuthenticationError;
+use crate::error::CallError;
 use crate::shared::Shared;
-
-/// Items that may wait for the application.
-const QUEUE: usize = 256;
-
-/// The reason why a watch has ended. Match on it to decide whether to watch again.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum WatchError {
-    /// The cursor belongs to another cluster, or to this cluster before a restore. Your view of the state may no longer
-    /// be valid, so start a new watch from the current state.
-    #[error("the cluster was restored or replaced; hint: start a new watch without a cursor")]
-    ClusterReset,
-    /// The cluster has permanently rejected the watch.
-    #[error(transparent)]
-    Refused(Refusal),
-    /// The watch's task has stopped, because its runtime has shut down or the operating system could not provide a
-    /// timer.
-    #[error("the watch has stopped")]
-    Stopped,
-    /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates.
-    #[error("authentication failed: {0}")]
-    Authentication(AuthenticationError),
-}
-
-impl WatchError {
-    /// Returns `true` if the client lacks a permission. See [`crate::CallError::is_not_allowed`].
-    pub fn is_not_allowed(&self) -> bool {
-        matches!(self, WatchError::Refused(refusal) if refusal.is_not_allowed())
-    }
-
-    /// Returns `true` if restarting the same watch cannot succeed. After a cluster reset, start a watch without a
-    /// cursor.
-    pub fn is_final(&self) -> bool {
-        match self {
-            WatchError::Refused(refusal) => refusal.is_final(),
-            WatchError::ClusterReset | WatchError::Stopped | WatchError::Authentication(_) => true,
-        }
-    }
-}
+use crate::watch_task::queue::{self, End};
+use crate::watch_task::{NewWatch, Order, Purpose, Task};
+pub use crate::watch_task::{WatchError, Watched};
 
 /// A builder that chooses where a watch starts. Created by [`crate::Client::watch`].
 #[must_use = "this does nothing until `start` is called"]
@@ -67,17 +28,17 @@ pub struct WatchRequest {
     shard: Option<ShardId>,
     selector: Selector,
     from: WatchFrom,
-    waits_for_capacity: bool,
+    purpose: Purpose,
 }
 
 impl WatchRequest {
     pub(crate) fn new(shared: Arc<Shared>, shard: Option<ShardId>, selector: Selector) -> WatchRequest {
-        WatchRequest { shared, shard, selector, from: WatchFrom::Present, waits_for_capacity: true }
+        WatchRequest { shared, shard, selector, from: WatchFrom::Present, purpose: Purpose::Common }
     }
 
     /// Makes the watch stop, instead of waiting, if the nodes are at capacity.
     pub(crate) fn unless_full(self) -> WatchRequest {
-        WatchRequest { waits_for_capacity: false, ..self }
+        WatchRequest { purpose: Purpose::List, ..self }
     }
 
     /// Skips the listing of the current state. Use it when only future changes matter.
@@ -91,15 +52,60 @@ impl WatchRequest {
         WatchRequest { from: WatchFrom::Cursor(cursor), ..self }
     }
 
-    /// Starts the watch on the current tokio runtime. This returns without waiting for the cluster.
-    ///
-    /// # Panics
-    /// Panics if called outside a tokio runtime.
+    /// Starts the watch, and returns without waiting for the cluster. Write `start().await?` to also wait until the
+    /// watch has [started](Watch::started).
     pub fn start(self) -> Watch {
-        let (items, queue) = mpsc::channel(QUEUE);
-        let shared = Arc::clone(&self.shared);
-        let task = tokio::spawn(run(self, items)).abort_handle();
-        Watch { queue, task, over: None, actor: None, _shared: shared }
+        let subscription = self.subscribe(self.purpose, self.from.clone(), None);
+        let cursor = match &self.from {
+            WatchFrom::Cursor(cursor) if !cursor.revisions.is_empty() => Some(cursor.clone()),
+            _ => None,
+        };
+        Watch { request: self, subscription, cursor, relisting: None, actor: None, is_terminated: false }
+    }
+
+    fn subscribe(&self, purpose: Purpose, from: WatchFrom, floor: Option<Cursor>) -> Subscription {
+        static IDS: AtomicU64 = AtomicU64::new(1);
+        let shared = &self.shared;
+        let spawn = || {
+            let (orders, inbox) = mpsc::unbounded_channel();
+            let task = Task {
+                purpose,
+                config: shared.given.clone(),
+                side_links: shared.side_links,
+                dialer: shared.dialer.clone(),
+                diagnosis: shared.diagnosis.clone(),
+            };
+            tokio::spawn(task.run(inbox));
+            orders
+        };
+        let task = if purpose == Purpose::Common { shared.watches.get_or(spawn) } else { spawn() };
+        let (id, (queue, reader)) = (WatchId(IDS.fetch_add(1, Ordering::Relaxed)), queue::new());
+        let watch = NewWatch { id, shard: self.shard, selector: self.selector.clone(), from, floor, queue };
+        // If the task is gone, the dropped queue tells the reader.
+        let _ = task.send(Order::Add(watch));
+        Subscription { id, task, queue: reader }
+    }
+}
+
+impl fmt::Debug for WatchRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WatchRequest")
+            .field("selector", &self.selector)
+            .field("from", &self.from)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A watch's membership in a task.
+struct Subscription {
+    id: WatchId,
+    task: mpsc::UnboundedSender<Order>,
+    queue: queue::Reader,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let _ = self.task.send(Order::Remove(self.id));
     }
 }
 
@@ -107,6 +113,9 @@ impl WatchRequest {
 ///
 /// If a connection breaks, the watch resumes on another node without gaps or duplicates. If that is not possible, the
 /// watch lists the current state again and gives the reason. Dropping the watch stops it.
+///
+/// The watches of a client share connections. A watch that you read slowly buffers about 1 MiB, and delays no other
+/// watch. As a [`Stream`], a watch ends after its first error.
 ///
 /// A watch over several shards is one stream with one cursor, but order and revisions are meaningful only within a
 /// shard.
@@ -130,43 +139,40 @@ impl WatchRequest {
 /// # }
 /// ```
 pub struct Watch {
-    queue: mpsc::Receiver<Result<(Watched, Option<Actor>), WatchError>>,
-    task: AbortHandle,
-    over: Option<WatchError>,
+    request: WatchRequest,
+    subscription: Subscription,
+    /// The newest cursor that the application knows.
+    cursor: Option<Cursor>,
+    /// The reason for the next listing, if the application has not asked for that listing.
+    relisting: Option<Listing>,
     actor: Option<Actor>,
-    /// The client's task must live as long: the blocking front runs both on one thread.
-    _shared: Arc<Shared>,
-}
-
-/// An item from [`Watch::next_with_notes`]. Match on it to maintain a view of keys and their notes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Watched {
-    /// An item that [`Watch::next`] also yields. On a [`WatchItem::Listing`], discard the notes that you have stored
-    /// too.
-    Item(WatchItem),
-    /// A note that exists, was written, or was removed.
-    Note(NoteItem),
+    /// The `Stream` has yielded an error.
+    is_terminated: bool,
 }
 
 impl Watch {
+    /// Waits until the watch is certain to reflect every later change. Call it before a write that the watch must not
+    /// miss. This method consumes no items, and is cancel safe.
+    ///
+    /// # Errors
+    /// Returns [`WatchError::Unavailable`] with the cause after [`crate::ClientConfig::call_timeout`]. The watch then
+    /// keeps trying. Also fails for the same reasons as [`Watch::next`].
+    pub async fn started(&mut self) -> Result<(), WatchError> {
+        let started = poll_fn(|context| self.subscription.queue.poll_started(context).map(Ok));
+        self.request.shared.limit(Duration::MAX, started).await.map_err(|error| match error {
+            CallError::Unavailable { waited, last } => WatchError::Unavailable { waited, last },
+            CallError::Authentication(error) => WatchError::Authentication(error),
+            _ => WatchError::Stopped,
+        })?
+    }
+
     /// Waits for the next item. An idle watch yields a progress item about every five seconds. This method is cancel
     /// safe: dropping the future loses no items.
     ///
     /// # Errors
     /// Returns a [`WatchError`] when the watch has ended. Every later call returns the same error.
     pub async fn next(&mut self) -> Result<WatchItem, WatchError> {
-        loop {
-            match self.next_with_notes().await? {
-                Watched::Item(item) => return Ok(item),
-                // The server sends no marks while it sends notes, and a saved cursor must keep up.
-                Watched::Note(NoteItem { cursor: Some(cursor), .. }) => {
-                    self.actor = None;
-                    return Ok(WatchItem::Progress { cursor });
-                }
-                Watched::Note(_) => {}
-            }
-        }
+        poll_fn(|context| self.poll_item(context)).await
     }
 
     /// Waits for the next item, or for the next note of a selected key. Use it instead of [`Watch::next`] to follow a
@@ -175,16 +181,7 @@ impl Watch {
     /// # Errors
     /// Fails for the same reasons as [`Watch::next`].
     pub async fn next_with_notes(&mut self) -> Result<Watched, WatchError> {
-        if let Some(error) = &self.over {
-            return Err(error.clone());
-        }
-        let next = self.queue.recv().await.unwrap_or(Err(WatchError::Stopped));
-        if let Err(error) = &next {
-            self.over = Some(error.clone());
-        }
-        let (watched, actor) = next?;
-        self.actor = actor;
-        Ok(watched)
+        poll_fn(|context| self.poll_watched(context)).await
     }
 
     /// Returns the authenticated name of the session in the most recent row, change or note. Returns `None` if the
@@ -192,51 +189,89 @@ impl Watch {
     pub fn actor(&self) -> Option<&Actor> {
         self.actor.as_ref()
     }
-}
 
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.task.abort();
+    pub(crate) fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchItem, WatchError>> {
+        loop {
+            match ready!(self.poll_watched(context))? {
+                Watched::Item(item) => return Poll::Ready(Ok(item)),
+                // The server sends no progress while it sends notes, and a saved cursor must keep up.
+                Watched::Note(NoteItem { cursor: Some(cursor), .. }) => {
+                    self.actor = None;
+                    return Poll::Ready(Ok(WatchItem::Progress { cursor }));
+                }
+                Watched::Note(_) => {}
+            }
+        }
+    }
+
+    fn poll_watched(&mut self, context: &mut Context<'_>) -> Poll<Result<Watched, WatchError>> {
+        // A watch that always has an item must not starve the caller's other tasks.
+        let budget = ready!(tokio::task::coop::poll_proceed(context));
+        let (mut watched, actor) = loop {
+            match ready!(self.subscription.queue.poll_next(context)) {
+                Ok(entry) => break entry,
+                Err(End::Resume) => self.resume(),
+                Err(End::Relist(why)) => self.relist(why),
+                Err(End::Fail(error)) => return Poll::Ready(Err(error)),
+            }
+        };
+        budget.made_progress();
+        self.actor = actor;
+        if let Watched::Item(WatchItem::Listing(why)) = &mut watched {
+            *why = self.relisting.take().unwrap_or(*why);
+        } else if let Some(cursor) = queue::cursor_of(&watched) {
+            self.cursor = Some(cursor.clone());
+        }
+        Poll::Ready(Ok(watched))
+    }
+
+    fn resume(&mut self) {
+        // A watch from now has no cursor until every shard has answered.
+        let Some(cursor) = self.cursor.clone() else { return self.relist(Listing::Lagged) };
+        self.subscription = self.request.subscribe(Purpose::Common, WatchFrom::Cursor(cursor), None);
+    }
+
+    fn relist(&mut self, why: Listing) {
+        self.relisting = Some(why);
+        self.subscription =
+            self.request.subscribe(Purpose::LongListing, WatchFrom::Present, self.cursor.clone());
     }
 }
 
-/// The task of a watch. When it ends without a word, the watch has stopped.
-async fn run(
-    WatchRequest { shared, shard, selector, from, waits_for_capacity }: WatchRequest,
-    items: mpsc::Sender<Result<(Watched, Option<Actor>), WatchError>>,
-) -> Option<()> {
-    let seed = u64::from_le_bytes(random().ok()?);
-    let mut watch = core::Watch::new(shared.given.for_core(), selector, from, seed, clock::now()).ok()?;
-    watch.allow_side_links(shared.side_links);
-    shard.into_iter().for_each(|shard| watch.confine_to(shard));
-    let mut links = Links::new(&shared.given, shared.dialer.clone(), shared.diagnosis.clone()).ok()?;
-    let error = 'watching: loop {
-        let now = clock::now();
-        while let Some(notice) = links.poll(&mut watch, now) {
-            let WatchEvent { news, actor, .. } = match notice {
-                Notice::Event(event) => event,
-                Notice::Rejected(_, error) => break 'watching WatchError::Authentication(error),
-                Notice::Up(..) => continue,
-            };
-            let watched = match news {
-                WatchNews::Item(item) => Watched::Item(item),
-                WatchNews::Note(note) => Watched::Note(note),
-                WatchNews::Broken => continue,
-                WatchNews::Failed(core::WatchError::ClusterReset) => {
-                    break 'watching WatchError::ClusterReset;
-                }
-                WatchNews::Failed(core::WatchError::Refused(why)) => {
-                    break 'watching WatchError::Refused(why);
-                }
-            };
-            // Nothing is read while the application does not read either.
-            items.send(Ok((watched, actor))).await.ok()?;
+impl Stream for Watch {
+    type Item = Result<WatchItem, WatchError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.is_terminated {
+            return Poll::Ready(None);
         }
-        if !waits_for_capacity && links.limits_met > shared.given.endpoints.len() {
-            break WatchError::Stopped;
-        }
-        links.wait(&mut watch, Time::FAR, Time::FAR).await.ok()?;
-    };
-    drop(links);
-    items.send(Err(error)).await.ok()
+        let next = ready!(self.poll_item(context));
+        self.is_terminated = next.is_err();
+        Poll::Ready(Some(next))
+    }
+}
+
+impl FusedStream for Watch {
+    fn is_terminated(&self) -> bool {
+        self.is_terminated
+    }
+}
+
+/// Waits for [`Watch::started`], and returns the watch.
+impl IntoFuture for Watch {
+    type Output = Result<Watch, WatchError>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(mut self) -> Self::IntoFuture {
+        Box::pin(async move { self.started().await.map(|()| self) })
+    }
+}
+
+impl fmt::Debug for Watch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch")
+            .field("selector", &self.request.selector)
+            .field("cursor", &self.cursor)
+            .finish_non_exhaustive()
+    }
 }

@@ -10,3 +10,4 @@ mod sets;
 mod shell;
 mod shutdown;
 mod values;
+mod watches;

@@ -60,6 +60,9 @@ pub(super) struct Subscriptions {
     per_connection: usize,
     /// There is only one watch. It never fails for lack of room, and takes its connection along to another node.
     pub(super) is_single: bool,
+    pub(super) waits_for_capacity: bool,
+    /// Why a subscription last had to wait for capacity.
+    pub(super) delay: Option<(ShardId, Refusal)>,
     /// Those that were told to ask again later.
     paused: BTreeSet<(Time, WatchId, ShardId)>,
     /// What the streams have told, with their shards. It has yet to be merged.
@@ -76,6 +79,8 @@ impl Subscriptions {
             last_connection: 0,
             per_connection: PER_CONNECTION,
             is_single: false,
+            waits_for_capacity: false,
+            delay: None,
             paused,
             news,
         }
@@ -295,6 +300,13 @@ impl Subscriptions {
                 let pause =
                     Duration::from_millis(retry_after_ms.into()).max(channel.cluster.config.backoff_min);
                 self.paused.insert((channel.now + pause, id, shard));
+                return Ok(Ok(()));
+            }
+            (_, refusal @ (Refusal::Busy { .. } | Refusal::QuotaExceeded { .. }))
+                if self.waits_for_capacity =>
+            {
+                self.paused.insert((channel.now + channel.cluster.config.backoff_max, id, shard));
+                self.delay = Some((shard, refusal));
                 return Ok(Ok(()));
             }
             (_, refusal)

@@ -36,7 +36,7 @@ pub enum Listing {
     Compacted,
     /// The watch was read so slowly that changes were missed, or the set of keys that it may read has changed.
     Lagged,
-    /// The connection broke before the previous listing was complete.
+    /// The previous listing is incomplete, because the connection broke or the listing was read too slowly.
     Interrupted,
 }
 

@@ -1,5 +1,6 @@
 //! Watches and election observers as blocking iterators.
 
+use std::fmt;
 use std::time::Duration;
 
 use palisade_types::{Actor, Cursor, NameError};
@@ -25,10 +26,8 @@ macro_rules! stream {
 
             /// Starts the stream on the client's background thread. This returns without waiting for the cluster.
             pub fn start(self) -> $stream {
-                let inside = self.thread.enter();
-                let inner = self.inner.start();
-                drop(inside);
-                $stream { inner, thread: self.thread, is_over: false }
+                let _inside = self.thread.enter();
+                $stream { inner: self.inner.start(), thread: self.thread.clone(), is_over: false }
             }
         }
 
@@ -39,7 +38,30 @@ macro_rules! stream {
             is_over: bool,
         }
 
+        impl fmt::Debug for $request {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                self.inner.fmt(f)
+            }
+        }
+
+        impl fmt::Debug for $stream {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                self.inner.fmt(f)
+            }
+        }
+
         impl $stream {
+            /// Waits until the stream is certain to reflect every later change.
+            ///
+            /// # Errors
+            /// Fails for the same reasons as [`crate::Watch::started`].
+            pub fn started(&mut self) -> Result<(), $error> {
+                if self.thread.is_missing() {
+                    return Err(WatchError::Stopped.into());
+                }
+                self.thread.block_on(self.inner.started())
+            }
+
             /// Waits up to `time` for the next item, and returns `None` on timeout. Use it instead of iterating when
             /// the thread has other work.
             ///

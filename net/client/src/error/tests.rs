@@ -200,12 +200,17 @@ fn every_other_error_says_whether_it_is_final() {
         check(&error, error.is_final(), side);
     }
     let refused = refusals().into_iter().map(WatchError::Refused);
-    for error in
-        refused.chain([WatchError::ClusterReset, WatchError::Stopped, WatchError::Authentication(rejected())])
-    {
+    for error in refused.chain([
+        WatchError::ClusterReset,
+        WatchError::Stopped,
+        WatchError::Authentication(rejected()),
+        WatchError::System("no timer".to_owned()),
+        WatchError::Unavailable { waited: Default::default(), last: "no answer".to_owned() },
+    ]) {
         let side = match &error {
             WatchError::Refused(refusal) => side_of_refusal(refusal),
             WatchError::ClusterReset | WatchError::Authentication(_) | WatchError::Stopped => FINAL,
+            WatchError::System(_) | WatchError::Unavailable { .. } => MAYBE_LATER,
         };
         check(&error, error.is_final(), side);
     }

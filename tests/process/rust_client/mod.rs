@@ -2,4 +2,6 @@
 
 mod examples;
 mod features;
+mod fixture;
 mod forked;
+mod watches;

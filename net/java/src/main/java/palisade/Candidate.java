@@ -4,12 +4,17 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
 /** A candidate that campaigns repeatedly in an election until it is closed. {@link Client#lead} creates a candidate. */
 public final class Candidate implements AutoCloseable {
+    /** After this many terms in a row whose work has returned immediately, the candidate warns once. */
+    private static final int BRIEF_TERMS_MAX = 3;
+
     private final Client client;
     private final Hub hub;
     private final String key;
@@ -17,19 +22,27 @@ public final class Candidate implements AutoCloseable {
     private final Duration maxHold;
     private final Signal stopped;
     private final List<Thread> threads = new ArrayList<>();
+    private final boolean isAsync;
     private Throwable failure;
+    /** The latest term, or null. */
+    private Term term;
+    private int briefTerms;
+    /** Until when every call of close waits. */
+    private long closeBy = Clock.NEVER;
 
     private interface Round {
         void run() throws Throwable;
     }
 
-    Candidate(Client client, String key, String value, Duration maxHold, Work<Leadership, ?> onElected,
+    Candidate(Client client, String key, String value, Duration maxHold, boolean isAsync, Term.Body onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
         this.client = client;
-        this.key = key;
-        this.maxHold = maxHold;
+        this.key = Objects.requireNonNull(key);
+        this.maxHold = MaxHold.checked(maxHold);
+        this.isAsync = isAsync;
+        Objects.requireNonNull(value);
         hub = client.hub;
-        stopped = hub.get(client.closing.begun::child);
+        stopped = hub.get(hub.closing::child);
         threads.add(hub.threads.create("candidate", () -> repeat(() -> serve(value, onElected, onLost))));
         if (onLeader != null) {
             threads.add(hub.threads.create("observer", () -> repeat(() -> observe(onLeader))));
@@ -49,7 +62,7 @@ public final class Candidate implements AutoCloseable {
                 if (!stopped.isSet()) {
                     failure = e;
                     hub.log(Level.ERROR, "the candidate for `" + key + "` stopped: " + e);
-                    stopped.set(Failure.CANCELLED);
+                    stop(Closing.WORK_TIME);
                 }
             });
         }
@@ -79,23 +92,19 @@ public final class Candidate implements AutoCloseable {
     }
 
     /** Serves one term. */
-    private void serve(String value, Work<Leadership, ?> onElected, Consumer<? super LostException> onLost)
+    private void serve(String value, Term.Body onElected, Consumer<? super LostException> onLost)
             throws Throwable {
         long began = Clock.now();
-        Leadership leadership;
         try {
-            leadership = hub.call(() -> campaign(value));
+            hub.perform(() -> term = new Term(campaign(value), stopped, isAsync));
         } catch (UnavailableException outage) {
             waitOut(outage);
             return;
         }
-        Throwable thrown = null;
-        try {
-            work(leadership, onElected);
-        } catch (Throwable e) {
-            thrown = e;
-        }
-        var loss = resign(leadership);
+        term.serve(onElected);
+        var thrown = term.thrown;
+        var loss = term.loss;
+        warnOfBriefTerms();
         if (hub.get(stopped::isSet)) {
             return;
         } else if (thrown != null && loss == null && !isOutageSince(began, thrown)) {
@@ -118,37 +127,29 @@ public final class Candidate implements AutoCloseable {
                 || (cause instanceof LostException loss && loss.lapsedAt > began));
     }
 
-    /** Interrupts only the work, so that no interrupt is left for the resignation or the next campaign. */
-    private void work(Leadership leadership, Work<Leadership, ?> onElected) throws Exception {
-        var thread = Thread.currentThread();
-        var returned = new Signal();
-        var over = leadership.claim.over;
-        hub.run(() -> {
-            client.closing.protect(leadership.claim, returned);
-            stopped.listenUntil(returned, thread::interrupt);
-            over.listenUntil(returned, () -> {
-                if (over.cause() != Failure.RELEASED) {
-                    thread.interrupt();
-                }
-            });
-        });
-        try {
-            if (!thread.isInterrupted()) {
-                onElected.run(leadership);
+    /** The client cannot see a future that a lambda without a result has returned, but only this effect. */
+    private void warnOfBriefTerms() {
+        if (briefTerms < BRIEF_TERMS_MAX) {
+            briefTerms = term.wasBrief ? briefTerms + 1 : 0;
+            if (briefTerms == BRIEF_TERMS_MAX) {
+                hub.log(Level.WARNING, "the leader's work for `" + key + "` returns immediately, which ends each term; "
+                        + "hint: if the work continues in a future, use leadAsync");
             }
-        } finally {
-            hub.run(returned::set);
-            Thread.interrupted();
         }
     }
 
-    private static LostException resign(Leadership leadership) {
-        try {
-            leadership.close();
-            return null;
-        } catch (LostException loss) {
-            return loss;
+    /** Returns when the work's time to end is over. */
+    private long stop(long workTime) {
+        if (closeBy == Clock.NEVER) {
+            closeBy = Clock.now() + workTime;
+            stopped.set(Failure.CANCELLED);
+            hub.after(workTime, this::giveUp);
         }
+        return closeBy;
+    }
+
+    private Signal giveUp() {
+        return term == null ? Signal.past() : term.giveUp();
     }
 
     private void observe(Consumer<Optional<Leader>> onLeader) throws InterruptedException {
@@ -186,16 +187,31 @@ public final class Candidate implements AutoCloseable {
     }
 
     /**
-     * Stops the candidate. If the candidate is leading, this method interrupts the work, and waits until the work has
-     * returned and the client has resigned. The method does not wait if you call it from a callback, or if the calling
-     * thread is interrupted.
+     * Stops the candidate. If the candidate is leading, this method interrupts the work, and waits at most 10 s until
+     * the work has returned and the client has resigned. The method does not wait if the work itself calls it, or if
+     * the calling thread is interrupted.
+     *
+     * <p>If the work is still running after 10 s, the client logs a warning and treats the leadership as lost. The key
+     * stays held until the work returns or one more TTL has passed. The client's other keys are not affected.
      */
     @Override
     public void close() {
-        hub.run(() -> stopped.set(Failure.CANCELLED));
+        close(Closing.WORK_TIME);
+    }
+
+    void close(long workTime) {
+        long end = hub.get(() -> stop(workTime));
+        if (Thread.currentThread() == threads.get(0)) {
+            return;
+        }
         try {
-            for (var thread : threads.contains(Thread.currentThread()) ? List.<Thread>of() : threads) {
-                thread.join();
+            for (var thread : threads) {
+                if (thread != Thread.currentThread()) {
+                    TimeUnit.NANOSECONDS.timedJoin(thread, end - Clock.now());
+                }
+            }
+            if (threads.get(0).isAlive()) {
+                hub.perform(() -> client.proxies.limit().awaitUntil(Clock.NEVER, giveUp()));
             }
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();

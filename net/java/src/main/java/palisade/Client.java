@@ -38,11 +38,12 @@ import javax.net.ssl.SSLSocketFactory;
 public final class Client extends Reads implements AutoCloseable {
     final Holdings holdings = new Holdings(this);
 
-    final Reentry reentry = new Reentry(hub);
     final Closing closing = new Closing(sessions);
+    final Reentry reentry = new Reentry(hub, closing.blocks);
 
     private Client(Sessions sessions) {
         super(sessions, Consistency.LINEARIZABLE);
+        Revocation.register(sessions);
     }
 
     /**
@@ -153,7 +154,7 @@ public final class Client extends Reads implements AutoCloseable {
      * {@link #leader} or {@link #observe}. To resign, close the leadership.
      */
     public Leadership campaign(String key, String value) throws InterruptedException {
-        return hub.call(() -> campaign(key, value, true, proxies.limit(), null));
+        return hub.call(() -> campaign(key, value, true, proxies.claimLimit(), null));
     }
 
     /**
@@ -178,7 +179,7 @@ public final class Client extends Reads implements AutoCloseable {
             throws InterruptedException {
         MaxHold.checked(maxHold);
         boolean waits = timeout == null || !Clock.notNegative(timeout, "the timeout").isZero();
-        var limit = proxies.limit().until(waits ? Clock.after(timeout) : Clock.NEVER);
+        var limit = proxies.claimLimit().until(waits ? Clock.after(timeout) : Clock.NEVER);
         return hub.call(() -> campaign(key, value, waits, limit, maxHold));
     }
 
@@ -195,6 +196,8 @@ public final class Client extends Reads implements AutoCloseable {
      * Starts a daemon thread that campaigns repeatedly, and runs {@code onElected} whenever this client is the leader.
      * When {@code onElected} returns, the client resigns and campaigns again. If the leadership is lost, the thread
      * that runs {@code onElected} is interrupted.
+     *
+     * <p>Java discards a future that {@code onElected} returns, so use {@link #leadAsync} for such work.
      *
      * <p>The candidate continues through outages. It stops when you close it, when the cluster rejects a request, or
      * when {@code onElected} throws an exception while the leadership is valid, unless an {@link UnavailableException}
@@ -234,9 +237,36 @@ public final class Client extends Reads implements AutoCloseable {
      */
     public Candidate lead(String key, String value, Duration maxHold, Work<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
-        MaxHold.checked(maxHold);
-        return new Candidate(this, Objects.requireNonNull(key), Objects.requireNonNull(value), maxHold,
-                Objects.requireNonNull(onElected), onLost, onLeader);
+        Objects.requireNonNull(onElected);
+        return new Candidate(this, key, value, maxHold, false, leadership -> {
+            onElected.run(leadership);
+            return null;
+        }, onLost, onLeader);
+    }
+
+    /**
+     * Starts a candidate as {@link #lead(String, String, Work)} does, for work that returns a future. Each term lasts
+     * until that future completes or the leadership is lost.
+     *
+     * <p>The client cannot interrupt a future's work. Use {@link Hold#shouldStop} or {@link Hold#onLost}, which also
+     * report that the candidate was closed.
+     */
+    public Candidate leadAsync(String key, String value, Function<Leadership, ? extends CompletionStage<?>> onElected) {
+        return leadAsync(key, value, null, onElected, null, null);
+    }
+
+    /**
+     * Starts a candidate as {@link #leadAsync(String, String, Function)} does, with the further parameters of
+     * {@link #lead(String, String, Duration, Work, Consumer, Consumer)}. After a loss, {@code onLost} is called without
+     * waiting for the future.
+     */
+    public Candidate leadAsync(String key, String value, Duration maxHold,
+            Function<Leadership, ? extends CompletionStage<?>> onElected, Consumer<? super LostException> onLost,
+            Consumer<Optional<Leader>> onLeader) {
+        Objects.requireNonNull(onElected);
+        return new Candidate(this, key, value, maxHold, true,
+                leadership -> Objects.requireNonNull(onElected.apply(leadership), "the work's future"),
+                onLost, onLeader);
     }
 
     /**
@@ -252,8 +282,9 @@ public final class Client extends Reads implements AutoCloseable {
      * the call first waits for that run.
      *
      * <p>If {@code work} throws an exception, the run is recorded as a failed attempt and the exception is rethrown. If
-     * the thread has been interrupted by then, the run counts as stopped and does not use an attempt, unless the job
-     * allows only one attempt. An interrupted thread waits at most 2 s for the result to be recorded.
+     * the thread has been interrupted by then, or the client is closing, the run counts as stopped and does not use an
+     * attempt, unless the job allows only one attempt. Work that stops early must therefore throw. An interrupted
+     * thread waits at most 2 s for the result to be recorded, and the recording then continues in the background.
      *
      * <p>The run ends when {@code work} returns. Java discards a future that the lambda returns, so use
      * {@link #onceAsync} for such work.
@@ -427,12 +458,16 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Closes the client, which ends all calls in progress and releases everything that the client holds. Stop the work
-     * that your locks protect before you call this method.
+     * Closes the client, and releases everything that the client holds. This ends all feeds and all waits for keys.
      *
-     * <p>The client first interrupts the work of its candidates, and waits at most 10 s for that work to return. If the
-     * work is still running then, or has itself called this method, the client stops renewing. All its keys then
-     * stay held until the work returns or their sessions expire.
+     * <p>The client first waits at most 10 s for its <em>blocks</em>: wrapped functions, jobs, the work of candidates,
+     * locked views, and locks that are {@linkplain LockOptions#confined confined} or have quarantine. It interrupts the
+     * work of candidates, and tells the others through {@link Hold#onLost} and {@link Hold#shouldStop}. Meanwhile, all
+     * locks stay valid, and reads and writes work. The client does not wait for any other handle.
+     *
+     * <p>If a block is still running then, the client logs a warning, stops renewing, and treats all its keys as lost.
+     * The keys stay held until the last block ends or their sessions expire. A call from a block's own thread waits
+     * only for the other blocks, and the closing continues in the background.
      *
      * <p>An interrupt does not end this call. Afterward, the client's other methods throw
      * {@link IllegalStateException}.
@@ -442,7 +477,7 @@ public final class Client extends Reads implements AutoCloseable {
      */
     @Override
     public void close() {
-        closing.close();
+        closing.close(Closing.WORK_TIME);
     }
 
     /** A builder for the settings of a {@link Client}, returned by {@link Client#builder}. */

@@ -1,25 +1,28 @@
 package palisade;
 
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 
-/** Closes a client, without handing over any key while a leader's work is still running. */
+/**
+ * Closes a client, without handing over any key while a block is still running. The ends of blocks and a timer drive
+ * the steps, so the outcome does not depend on who waits for it.
+ */
 final class Closing {
-    /** How long the work of candidates has to return. */
-    private static final long WORK_TIME = 10 * Clock.SECOND;
+    /** How long the blocks have to end. */
+    static final long WORK_TIME = 10 * Clock.SECOND;
 
-    /** Stops the candidates. Their work can still use the client. */
-    final Signal begun = new Signal();
+    private static final int KEYS_SHOWN = 20;
+
+    final Blocks blocks = new Blocks(this::advance);
     private final Sessions sessions;
     private final Proxies proxies;
     private final Hub hub;
-    /** The terms whose work is running. */
-    private final Map<Claim, Term> terms = new HashMap<>();
-    /** The calls that tell the cluster. Null until they are sent. */
-    private List<Signal> calls;
-
-    private record Term(Thread thread, Signal returned) { }
+    /** Set when the sessions are closed, or are left to expire. */
+    private final Signal outcome = new Signal();
+    /** Set and replaced when a block ends. */
+    private Signal progress = new Signal();
+    /** The sessions that are no longer renewed, and not yet closed. Null before and after. */
+    private List<Session> unclosed;
+    private long began;
 
     Closing(Sessions sessions) {
         this.sessions = sessions;
@@ -27,83 +30,86 @@ final class Closing {
         hub = proxies.hub;
     }
 
-    /** Records that this thread works under a leadership until the signal is set. */
-    void protect(Claim leadership, Signal returned) {
-        terms.put(leadership, new Term(Thread.currentThread(), returned));
-        returned.listen(() -> terms.remove(leadership));
-    }
-
-    void close() {
-        long start = Clock.now();
+    void close(long workTime) {
+        boolean isRepeated = hub.get(outcome::isSet);
+        hub.run(() -> begin(workTime));
         try {
-            hub.insist(() -> {
-                awaitWork(start);
-                if (calls == null) {
-                    endSessions();
-                }
-                awaitCalls();
-            });
+            if (!isRepeated) {
+                hub.insist(this::awaitOutcome);
+            }
         } finally {
             hub.threads.join();
         }
     }
 
-    private void awaitWork(long start) throws InterruptedException {
-        begun.set(Failure.CLOSED);
-        for (var term : List.copyOf(terms.values())) {
-            if (term.thread != Thread.currentThread()) {
-                proxies.limit().awaitUntil(start + WORK_TIME, term.returned);
-            }
-        }
-        // A job whose result is not on record may run again.
-        for (var result : List.copyOf(sessions.results)) {
-            proxies.limit().awaitUntil(start + proxies.patience(), result);
+    private void begin(long workTime) {
+        if (!hub.closing.isSet()) {
+            began = Clock.now();
+            hub.after(workTime, () -> {
+                stopRenewing();
+                advance();
+            });
+            hub.closing.set(Failure.CLOSED);
+            advance();
         }
     }
 
-    /** Ends all calls, holds and renewals, and only then tells the cluster. */
-    private void endSessions() {
-        var valid = sessions.valid();
+    /** A caller inside a block waits only for the other blocks. Closing then continues in the background. */
+    private void awaitOutcome() throws InterruptedException {
+        long own = blocks.countOwn();
+        while (!outcome.isSet() && (own == 0 || blocks.countAwaited() > own)) {
+            hub.park(Clock.NEVER, own == 0 ? List.of(outcome) : List.of(outcome, progress));
+        }
+        outcome.throwCause();
+    }
+
+    private void advance() {
+        if (!hub.closing.isSet()) {
+            return;
+        }
+        progress.set();
+        progress = new Signal();
+        if (blocks.countAwaited() == 0) {
+            stopRenewing();
+        }
+        if (unclosed != null && !blocks.isAnyRunning()) {
+            closeSessions();
+        }
+    }
+
+    /** Ends all calls, holds and renewals, and tells the cluster nothing. */
+    private void stopRenewing() {
+        if (hub.closed.isSet()) {
+            return;
+        }
+        unclosed = sessions.valid();
         hub.closed.set(Failure.CLOSED);
-        if (terms.isEmpty()) {
-            calls = closeAll(valid);
-            Signal.all(calls).listen(proxies::close);
-        } else {
-            calls = List.of();
-            closeAfterWork(valid).listen(proxies::close);
+        var keys = blocks.runningKeys();
+        if (!keys.isEmpty()) {
+            hub.warnBeforeExit("the work under `" + String.join("`, `", keys.stream().limit(KEYS_SHOWN).toList())
+                    + (keys.size() > KEYS_SHOWN ? "` and other keys" : "`") + " is still running, so the closed "
+                    + "client's keys are left to expire; hint: end the work when shouldStop() is true")
+                    .listen(() -> {
+                        if (unclosed != null) {
+                            outcome.set();
+                        }
+                    });
+            // Dropping a tie before the sessions have expired would release their keys.
+            hub.after(2 * sessions.ttl, () -> finish(null));
         }
     }
 
-    private static List<Signal> closeAll(List<Session> valid) {
-        return valid.stream().map(Session::close).toList();
+    private void closeSessions() {
+        var valid = unclosed;
+        unclosed = null;
+        long patience = Math.max(began + proxies.patience() - Clock.now(), Request.ANSWER_TIME);
+        var calls = valid.stream().map(session -> session.close(patience)).toList();
+        Signal.all(calls).listen(() -> finish(
+                calls.stream().map(Signal::cause).filter(why -> why != null && !why.isLoss()).findAny().orElse(null)));
     }
 
-    /** The work may hold any key of any session. The result is set when the sessions have ended. */
-    private Signal closeAfterWork(List<Session> valid) {
-        terms.forEach((claim, term) -> {
-            if (term.thread != Thread.currentThread()) {
-                hub.log(System.Logger.Level.WARNING, "the leader's work for `" + claim.key + "` is still running, so "
-                        + "the client's keys are left to expire; hint: return from the work when it is interrupted");
-            }
-        });
-        var ended = new Signal();
-        Signal.all(terms.values().stream().map(Term::returned).toList())
-                .listenUntil(ended, () -> Signal.all(closeAll(valid)).listen(ended::set));
-        // Dropping a tie before the sessions have expired would release their keys.
-        hub.after(2 * sessions.ttl, ended::set);
-        return ended;
-    }
-
-    private void awaitCalls() throws InterruptedException {
-        var sent = calls;
-        for (var call : sent) {
-            new Limit(proxies, proxies.stopped).await(call);
-        }
-        calls = List.of();
-        for (var call : sent) {
-            if (call.cause() != null && !call.cause().isLoss()) {
-                throw call.cause();
-            }
-        }
+    private void finish(Failure failure) {
+        outcome.set(failure);
+        proxies.close();
     }
 }

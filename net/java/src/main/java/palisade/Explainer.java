@@ -4,6 +4,7 @@ import java.math.BigInteger;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -19,6 +20,8 @@ final class Explainer {
     /** How old a wait must be, and the pause between two reviews. */
     private static final long DELAY = Clock.SECOND;
     private static final int FENCES_MAX = 8;
+    /** Fills a list, because only a full list means that the caller may hold more. */
+    private static final String FILLER = "unknown@9223372036854775807/1";
     private static final int ATTEMPTS_MAX = 5;
     private static final Pattern FENCE = Pattern.compile("\\P{C}+(?:@|%40)([0-9]+)/([0-9]+)");
 
@@ -106,9 +109,13 @@ final class Explainer {
         var due = waiters.values().stream().filter(waiter -> waiter.since <= latest)
                 .sorted(Comparator.comparingLong(waiter -> waiter.since)).toList();
         var held = new HashMap<Thread, List<Claim>>();
-        if (!due.isEmpty()) {
-            sessions.grants().sorted(Comparator.comparingLong(grant -> -grant.began)).forEach(
-                    grant -> held.computeIfAbsent(grant.thread, unused -> new ArrayList<>()).add(grant));
+        var heldKeys = new HashSet<String>();
+        boolean hasHandles = false;
+        var grants = due.isEmpty() ? Stream.<Claim>empty() : sessions.grants();
+        for (var grant : grants.sorted(Comparator.comparingLong(claim -> -claim.began)).toList()) {
+            held.computeIfAbsent(grant.thread, unused -> new ArrayList<>()).add(grant);
+            heldKeys.add(grant.key);
+            hasHandles |= grant.confinedLevels == 0;
         }
         if (held.isEmpty() && inherited.isEmpty()) {
             return List.of();
@@ -129,10 +136,14 @@ final class Explainer {
                 held.getOrDefault(caller.thread, List.of())
                         .forEach(grant -> (caller.blocks(grant) ? certain : possible).add(grant));
             }
-            waiter.holding = fences(waiter.turn.key, certain, possible);
-            // An empty list would deny the possible grants.
-            boolean isKnown = !waiter.holding.isEmpty() || possible.isEmpty() || waiter.told != null;
-            if (isKnown && !waiter.holding.equals(waiter.told)) {
+            // Any thread may have been given a handle or a future's work, and the key's holder may wait for any thread.
+            boolean isComplete = !hasHandles && !heldKeys.contains(waiter.turn.key) && callers.size() == 1;
+            var named = fences(waiter.turn.key, certain, possible);
+            waiter.holding = isComplete ? named
+                    : Stream.concat(named.stream(), Stream.generate(() -> FILLER)).limit(FENCES_MAX).toList();
+            // A wait without an explanation is already unknown.
+            boolean isNews = isComplete || !named.isEmpty() || waiter.told != null;
+            if (isNews && !waiter.holding.equals(waiter.told)) {
                 changes.add(waiter);
             }
         }

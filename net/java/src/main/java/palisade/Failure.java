@@ -132,6 +132,11 @@ final class Failure extends RuntimeException {
         return (status != 0 && !isPassing(status)) || status == 429 || status == 501 || is("not_yet");
     }
 
+    /** Whether a claim with quarantine has met a proxy or a node that is too old for it. */
+    boolean rejectsQuarantine() {
+        return is("not_yet") || (is("bad_request") && getMessage().contains("unknown field `quarantine`"));
+    }
+
     /** Whether the refusal may be the fault of one proxy. */
     boolean isDoubtful() {
         return kind == Kind.REFUSED && (status == 401 || is("no_route") || is("foreign_origin")

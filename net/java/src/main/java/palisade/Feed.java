@@ -26,6 +26,9 @@ public final class Feed<T> implements AutoCloseable {
         this.watcher = watcher;
         this.takesAll = takesAll;
         this.fold = fold;
+        // A block that waits for an update would delay the closing of the client.
+        var hub = watcher.proxies.hub;
+        hub.run(() -> hub.closing.listenUntil(watcher.over, () -> watcher.over.set(Failure.CLOSED)));
     }
 
     static Feed<Event> events(Proxies proxies, String field, String key, String cursor) {

@@ -50,9 +50,21 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
     }
 
     /**
+     * Returns whether the work under this hold should end, because the hold has ended or the client is closing. While
+     * the client {@linkplain Client#close waits for the work}, the hold is still valid.
+     */
+    public final boolean shouldStop() {
+        return hub.get(() -> hub.closing.isSet() || tenures.stream().anyMatch(
+                tenure -> tenure.cause() != null || (tenure.stopRequest != null && tenure.stopRequest.isSet())));
+    }
+
+    /**
      * Adds a listener that is called once, in one of the client's threads, when the hold is lost or the client is
      * closed. The listener is also called if that has already happened. The listener is not called if you release the
      * hold first.
+     *
+     * <p>If {@link Client#close} waits for the work under this hold, and does not interrupt that work, the listener is
+     * called at the start of that wait.
      */
     public final void onLost(Consumer<? super LostException> listener) {
         Objects.requireNonNull(listener);
@@ -60,13 +72,18 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
             var told = new Signal();
             for (var tenure : tenures) {
                 tenure.remaining();
-                tenure.over.listenUntil(told, () -> {
+                Runnable tell = () -> {
                     if (!told.isSet() && tenure.over.cause() != Failure.RELEASED) {
-                        var loss = tenure.loss();
+                        var loss = tenure.over.isSet() ? tenure.loss() : new LostException(
+                                "the work under `" + tenure.key + "` must stop: its client or candidate is closing");
                         hub.tell(() -> listener.accept(loss));
                         told.set();
                     }
-                });
+                };
+                tenure.over.listenUntil(told, tell);
+                if (tenure.stopRequest != null && !tenure.stopsByInterrupt) {
+                    tenure.stopRequest.listenUntil(tenure.over, tell);
+                }
             }
         });
     }

@@ -29,7 +29,7 @@ final class Holdings {
     Lock lock(String key, LockOptions options) throws InterruptedException {
         String resource = options.resourceFor(key);
         return client.hub.call(() -> {
-            var lock = take(key, resource, options, client.proxies.limit().until(options.deadline()), List.of());
+            var lock = take(key, resource, options, client.proxies.claimLimit().until(options.deadline()), List.of());
             startMaxHold(lock, options);
             return lock;
         });
@@ -38,7 +38,7 @@ final class Holdings {
     private Lock take(String key, String resource, LockOptions options, Limit limit, List<Lock> earlier)
             throws InterruptedException {
         var settings = options.settings;
-        var mode = new Reentry.Mode(resource, settings.isShared, settings.poolSize != null);
+        var mode = new Reentry.Mode(resource, settings.isShared, settings.poolSize != null, settings.hasQuarantine);
         var inner = settings.isReentrant ? client.reentry.enter(key, mode, settings.isConfined) : null;
         if (inner != null) {
             return new Lock(client, inner);
@@ -47,9 +47,10 @@ final class Holdings {
         }
         var wish = new Wish("/v1/locks/acquire", key, Json.members("resource", resource,
                 "advisory", resource == null ? true : null, "shared", mode.isShared() ? true : null,
-                "of", settings.poolSize), options.waits(), limit);
+                "of", settings.poolSize, "quarantine", mode.hasQuarantine() ? true : null), options.waits(), limit);
         wish.isShared = mode.isShared();
         wish.isPool = mode.isPool();
+        wish.hasQuarantine = mode.hasQuarantine();
         wish.earlier = earlier;
         var claim = wish.obtain(client.sessions);
         if (claim.answer.poolSize != 0) {
@@ -80,7 +81,7 @@ final class Holdings {
                     + "hint: give each key its own resource with LockOptions.resourceOf");
         }
         return client.hub.call(() -> {
-            var limit = client.proxies.limit().until(options.deadline());
+            var limit = client.proxies.claimLimit().until(options.deadline());
             for (int round = 0;; round++) {
                 var locks = takeAll(resources, options, limit);
                 if (locks != null) {

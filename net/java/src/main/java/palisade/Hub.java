@@ -13,7 +13,9 @@ final class Hub {
     /** How many records may wait for the logger. */
     private static final int RECORDS_MAX = 64;
 
-    /** Set when the application closes the client. */
+    /** Set when the application closes the client. It ends waits, but open blocks can still use the client. */
+    final Signal closing = new Signal();
+    /** Set when the open blocks have ended too, or have had their time. It ends all calls and holds. */
     final Signal closed = new Signal();
 
     final Threads threads = new Threads();
@@ -177,6 +179,17 @@ final class Hub {
         if (records.get() < RECORDS_MAX && threads.spawn(() -> report(level, message))) {
             records.incrementAndGet();
         }
+    }
+
+    /** Logs a warning after which the process may exit. The result is set when it is written, or after a second. */
+    Signal warnBeforeExit(String message) {
+        var written = new Signal();
+        after(Clock.SECOND, written::set);
+        tell(() -> {
+            logger().log(Logger.Level.WARNING, message);
+            run(written::set);
+        });
+        return written;
     }
 
     private void report(Logger.Level level, String message) {

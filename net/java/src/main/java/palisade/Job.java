@@ -95,7 +95,7 @@ public final class Job {
     Run awaitRun(Client client) throws InterruptedException {
         boolean waits = !timeout.isZero();
         // The wait is for the job. A cluster that has never answered is an error much sooner.
-        var limit = client.proxies.limit().patient(waits).until(waits ? Clock.after(timeout) : Clock.NEVER);
+        var limit = client.proxies.claimLimit().patient(waits).until(waits ? Clock.after(timeout) : Clock.NEVER);
         String slot = zone == null ? Slots.resolve(when, ZonedDateTime.now()) : askForSlot(client, limit);
         // The cluster knows no pauses. A caller that wants one asks for one try at a time, and is told when that fails.
         for (long allowed = retryAfter.isZero() ? tries : 1;;) {

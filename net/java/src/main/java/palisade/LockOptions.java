@@ -20,6 +20,7 @@ public final class LockOptions {
         boolean isShared;
         boolean isReentrant;
         boolean isConfined;
+        boolean hasQuarantine;
         Integer poolSize;
         Duration timeout;
         Duration maxHold;
@@ -60,10 +61,15 @@ public final class LockOptions {
         copy.isShared = settings.isShared;
         copy.isReentrant = settings.isReentrant;
         copy.isConfined = settings.isConfined;
+        copy.hasQuarantine = settings.hasQuarantine;
         copy.poolSize = settings.poolSize;
         copy.timeout = settings.timeout;
         copy.maxHold = settings.maxHold;
         change.accept(copy);
+        if (copy.hasQuarantine && copy.maxHold != null) {
+            throw new IllegalArgumentException(
+                    "cannot combine quarantine with maxHold, which would release the key while the work is running");
+        }
         return new LockOptions(resourceOf, copy);
     }
 
@@ -105,6 +111,19 @@ public final class LockOptions {
         return with(copy -> copy.isReentrant = true);
     }
 
+    /**
+     * Returns a copy that keeps the key locked if the session expires, until an operator releases the key. Use it for
+     * work that must never overlap, on a resource that cannot check fences.
+     *
+     * <p>{@link Client#close} waits for you to close such a lock, and never releases it for you. A server that is too
+     * old rejects the lock with {@link RefusedException}.
+     *
+     * @throws IllegalArgumentException if the options have a {@linkplain #maxHold maximum hold time}
+     */
+    public LockOptions quarantine() {
+        return with(copy -> copy.hasQuarantine = true);
+    }
+
     /** The options of a call that by default does not wait. */
     LockOptions hasty() {
         return settings.timeout != null ? this : timeout(Duration.ZERO);
@@ -112,8 +131,9 @@ public final class LockOptions {
 
     /**
      * Returns a copy with your promise that only the acquiring thread closes the lock, as in a try-with-resources
-     * statement. The cluster can then report a deadlock as certain, and a wait without a timeout for the thread's own
-     * lock throws {@link IllegalStateException}. {@link Client#withLock} needs no such promise.
+     * statement. {@link Client#close} then waits for the lock, and the cluster can report a deadlock as certain. A wait
+     * without a timeout for the thread's own lock throws {@link IllegalStateException}. {@link Client#withLock} needs
+     * no such promise.
      */
     public LockOptions confined() {
         return with(copy -> copy.isConfined = true);

@@ -12,8 +12,9 @@ import java.util.function.Function;
  *
  * <p>If the function returns a future, the lock is held until that future has completed. For a plain
  * {@link CompletableFuture}, the call returns a new future that completes after the release, or fails with
- * {@link LostException}. For any other {@link Future} or {@link CompletionStage}, the call itself waits, even if the
- * thread is interrupted.
+ * {@link LostException}. For any other {@link Future} or {@link CompletionStage}, the call itself waits. A loss or an
+ * interrupt ends that wait, but does not cancel the future or release the lock. The client logs a warning if the future
+ * is still pending after 10 s.
  *
  * @param <A> the type of the argument
  * @param <R> the type of the result
@@ -94,11 +95,9 @@ public final class Locked<A, R, E extends Exception> {
         }
         // Only for this exact class is a new future certain to be an R.
         if (result != null && result.getClass() == CompletableFuture.class) {
-            return (R) Futures.holdUntil(lock, (CompletableFuture<?>) result, failure -> lock.close());
+            return (R) Futures.closeAfter(lock, (CompletableFuture<?>) result);
         }
-        try (lock) {
-            Futures.await(result);
-            return result;
-        }
+        Futures.awaitAndClose(lock, result);
+        return result;
     }
 }

@@ -71,6 +71,11 @@ final class Proxies {
         return new Limit(this, hub.closed);
     }
 
+    /** The limit of a call that acquires a key. */
+    Limit claimLimit() {
+        return new Limit(this, hub.closing);
+    }
+
     /** Runs a call until it is answered or its life ends. Without a lane it has a request of its own. */
     Call start(Call call, Lane lane, Signal life) {
         life.listenUntil(call.done, () -> call.abandon(life.cause()));

@@ -11,6 +11,7 @@ import java.util.WeakHashMap;
 /** Knows which thread has which grant, and counts the levels of each grant. */
 final class Reentry {
     private final Hub hub;
+    private final Blocks blocks;
     /** The grants that have not ended, the newest last. Only a pool or a shared lock gives a thread several. */
     private final Map<Owner, List<Held>> held = new HashMap<>();
     /**
@@ -20,7 +21,7 @@ final class Reentry {
     private final Map<Owner, WeakReference<Held>> lost = new WeakHashMap<>();
     private boolean hasWarned;
 
-    record Mode(String resource, boolean isShared, boolean isPool) { }
+    record Mode(String resource, boolean isShared, boolean isPool, boolean hasQuarantine) { }
 
     /** The generated methods would take a new JVM tens of milliseconds at its first lock. */
     private record Owner(Thread thread, String key) {
@@ -82,10 +83,12 @@ final class Reentry {
     }
 
     /** One hold of a grant. The last level that ends releases the key. */
-    static final class Level extends Tenure {
+    final class Level extends Tenure {
         final Claim claim;
         /** Its call has acquired the key. */
         final boolean isFirst;
+        /** Null for a plain handle, which closing does not wait for. */
+        final Blocks.Open block;
         private final Held grant;
         private final boolean isConfined;
         private boolean isOfThread = true;
@@ -99,10 +102,17 @@ final class Reentry {
             isFirst = grant.levels++ == 0;
             grant.levelsOfThread++;
             claim.confinedLevels += isConfined ? 1 : 0;
+            // Any handle may be in a try-with-resources statement, and quarantine allows no guess.
+            boolean isBlock = isConfined || (grant.mode != null && grant.mode.hasQuarantine);
+            block = isBlock ? blocks.open(key, isConfined ? Thread.currentThread() : null) : null;
+            stopRequest = isBlock ? hub.closing : null;
         }
 
         /** Takes the level from its thread, whose next task must not re-enter. */
         void handOff() {
+            if (block != null) {
+                block.thread = null;
+            }
             if (isOfThread) {
                 isOfThread = false;
                 claim.confinedLevels -= isConfined ? 1 : 0;
@@ -123,12 +133,17 @@ final class Reentry {
             handOff();
             grant.levels -= isCounted ? 1 : 0;
             isCounted = false;
-            return grant.levels == 0 ? claim.stop(Failure.RELEASED) : Signal.past();
+            var released = grant.levels == 0 ? claim.stop(Failure.RELEASED) : Signal.past();
+            if (block != null) {
+                block.end(released);
+            }
+            return released;
         }
     }
 
-    Reentry(Hub hub) {
+    Reentry(Hub hub, Blocks blocks) {
         this.hub = hub;
+        this.blocks = blocks;
     }
 
     private Held lostBy(Owner owner) {
@@ -176,9 +191,9 @@ final class Reentry {
         }
         var had = grant.mode;
         if (had == null || !Objects.equals(had.resource, wanted.resource) || had.isPool != wanted.isPool
-                || (had.isShared && !wanted.isShared)) {
+                || (had.isShared && !wanted.isShared) || (wanted.hasQuarantine && !had.hasQuarantine)) {
             throw new IllegalStateException("cannot re-enter `" + key + "`: the outer lock has different "
-                    + "options; hint: use the same resource and mode as for the outer lock");
+                    + "options; hint: use the same resource, mode and quarantine as for the outer lock");
         }
         grant.claim.check();
         return new Level(grant, isConfined);

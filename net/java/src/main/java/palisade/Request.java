@@ -39,6 +39,7 @@ class Request {
     String key;
     boolean isClaim;
     boolean isPool;
+    boolean hasQuarantine;
     /** The next attempt of this release says `overheld`. Only one does, because an older proxy rejects the field. */
     boolean isOverheld;
     /** It fails as soon as all URLs lead to other clusters than the pin. */
@@ -131,6 +132,6 @@ class Request {
     /** Whether the outcome of an attempt is the answer to the request, and not a failure of the route. */
     boolean isSettledBy(Failure failure) {
         return failure == null || (failure.isFinal() && (!insists() || failure.isLoss()))
-                || (isOptional && failure.isRejection());
+                || (isOptional && failure.isRejection()) || (hasQuarantine && failure.rejectsQuarantine());
     }
 }

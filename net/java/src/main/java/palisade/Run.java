@@ -1,5 +1,6 @@
 package palisade;
 
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.function.Function;
@@ -28,7 +29,7 @@ public final class Run extends Grant {
             work.run(this);
         } catch (Throwable failure) {
             try {
-                record(1, failure instanceof InterruptedException || Thread.currentThread().isInterrupted());
+                record(1, isInterrupt(failure) || Thread.currentThread().isInterrupted());
             } catch (RuntimeException unrecorded) {
                 failure.addSuppressed(unrecorded);
             }
@@ -39,16 +40,25 @@ public final class Run extends Grant {
 
     CompletableFuture<Boolean> performAsync(Function<Run, ? extends CompletionStage<?>> work) {
         var done = CompletableFuture.completedFuture(this).thenCompose(run -> work.apply(run).thenApply(any -> true));
-        return Futures.holdUntil(this, done, failure -> record(failure == null ? 0 : 1, false));
+        return Futures.holdUntil(this, done, failure -> record(failure == null ? 0 : 1,
+                isInterrupt(failure) || (failure != null && failure.getCause() instanceof CancellationException)));
+    }
+
+    private static boolean isInterrupt(Throwable failure) {
+        return Failure.chainOf(failure).anyMatch(InterruptedException.class::isInstance);
     }
 
     private void record(int status, boolean isStopped) {
         var recorded = hub.get(() -> {
-            claim.check();
+            if (claim.cause() != null) {
+                level.block.end(Signal.past());
+                throw claim.loss();
+            }
             claim.over.set(Failure.RELEASED);
-            var task = hub.task(() -> finish(status, isStopped && mayStop));
-            client.sessions.results.add(task);
-            task.listen(() -> client.sessions.results.remove(task));
+            // Work that is asked to stop can fail in any way, and a deployment must not use up the attempts.
+            boolean keepsAttempt = mayStop && (isStopped || (status != 0 && hub.closing.isSet()));
+            var task = hub.task(() -> finish(status, keepsAttempt));
+            level.block.end(task);
             return task;
         });
         try {

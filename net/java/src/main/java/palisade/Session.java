@@ -32,6 +32,7 @@ final class Session {
     /** When the latest renewal was sent that has succeeded, or the first attempt of the open. */
     private long renewed = Clock.now();
     private long tickets;
+    private boolean isTieSettled;
 
     private record Opened(String handle, String id, long ttlMs, long shard) { }
 
@@ -143,8 +144,16 @@ final class Session {
             if (tied.cause() != null) {
                 end(tied.cause());
             }
-            ready.set();
+            isTieSettled = true;
+            becomeReady();
         });
+    }
+
+    /** After a very late answer, the lease could end under the first grant. A renewal must then succeed first. */
+    private void becomeReady() {
+        if (isTieSettled && leaseLeft() > ttl / 3) {
+            ready.set();
+        }
     }
 
     private void renew() {
@@ -152,38 +161,49 @@ final class Session {
         renewal.lease = this::leaseLeft;
         renewal.due = () -> renewed + ttl / 3;
         renewal.failing = () -> warn("cannot renew the session for", ", retrying: " + proxies.unavailable());
-        renewal.decode = body -> {
-            var lost = new ArrayList<Long>();
-            body.get("lost_tickets").list().forEach(ticket -> lost.add(ticket.number()));
-            Json.require(!lost.contains(0L));
-            return lost;
-        };
+        renewal.decode = Session::lostTickets;
         renewal.repeat = (reply, sent) -> {
-            for (long ticket : reply.<List<Long>>result()) {
-                // The client may have finished the ticket before.
-                (claims.containsKey(ticket) ? claims.get(ticket) : new Claim(this, "", ticket, null))
-                        .force(Failure.FORCED);
-            }
+            lose(reply.result());
             if (leaseLeft() > 0) {
                 renewed = sent;
+                becomeReady();
             }
         };
         proxies.start(renewal, null, over);
     }
 
-    /** Tells the cluster that the session is over. */
-    Signal close() {
-        var close = call(Request.CLOSE, "");
-        close.lease = this::leaseLeft;
-        return whileClosing(proxies.start(close, null, proxies.stopped));
+    private static List<Long> lostTickets(Json renewal) {
+        var lost = new ArrayList<Long>();
+        renewal.get("lost_tickets").list().forEach(ticket -> lost.add(ticket.number()));
+        Json.require(!lost.contains(0L));
+        return lost;
     }
 
-    /** Limits the time of a call that the closing client waits for. */
-    private Signal whileClosing(Call call) {
+    private void lose(List<Long> lostTickets) {
+        for (long ticket : lostTickets) {
+            // The client may have finished the ticket before.
+            (claims.containsKey(ticket) ? claims.get(ticket) : new Claim(this, "", ticket, null)).force(Failure.FORCED);
+        }
+    }
+
+    /** Sends an extra renewal to learn which keys were taken away. If it fails, a regular renewal will tell. */
+    void askForLosses() throws InterruptedException {
+        var renewal = call(Request.RENEW, "");
+        renewal.decode = Session::lostTickets;
+        var done = proxies.start(renewal, null, over).done;
+        if (proxies.limit().awaitUntil(Clock.now() + proxies.patience(), done) && done.cause() == null) {
+            lose(renewal.reply.result());
+        }
+    }
+
+    /** Tells the cluster that the session is over, and tries for at most this long. */
+    Signal close(long patience) {
+        var call = call(Request.CLOSE, "");
+        call.lease = this::leaseLeft;
         call.failing = () -> true; // The caller gets the error.
-        proxies.hub.after(Math.min(leaseLeft(), proxies.patience()), () -> call.abandon(new Failure(
+        proxies.hub.after(Math.min(leaseLeft(), patience), () -> call.abandon(new Failure(
                 Failure.Kind.UNAVAILABLE, "cannot close the session, so it will expire" + proxies.failures())));
-        return call.done;
+        return proxies.start(call, null, proxies.stopped).done;
     }
 
     /** Makes a call in the name of the session. */

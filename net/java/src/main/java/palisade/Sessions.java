@@ -23,8 +23,6 @@ final class Sessions {
     final Lane lists;
     /** Of all sessions that this client has opened. */
     final Set<String> ids = new HashSet<>();
-    /** Results of jobs that are being recorded. */
-    final Set<Signal> results = new HashSet<>();
     /** The family that new sessions join, or null. */
     Family family;
 

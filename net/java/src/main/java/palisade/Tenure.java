@@ -10,6 +10,10 @@ abstract class Tenure {
     boolean isGiven;
     /** Set while no write can take effect. */
     Signal idle = Signal.past();
+    /** If a block runs under the tenure: asks that block to stop while the tenure is still valid. */
+    Signal stopRequest;
+    /** That request reaches the block as an interrupt, and not through its loss listeners. */
+    boolean stopsByInterrupt;
 
     private Signal givenUp;
 

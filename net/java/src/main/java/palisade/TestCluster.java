@@ -11,11 +11,13 @@ import java.util.concurrent.TimeoutException;
 
 /**
  * A real cluster with one node, for testing your own code. The node uses free ports and a temporary directory. The node
- * stops and deletes its data when you close the cluster, or when the JVM ends for any reason.
+ * stops and deletes its data when you close the cluster, or when the JVM ends for any reason. To use a cluster
+ * that is already running, call {@link #attach}.
  */
 public final class TestCluster implements AutoCloseable {
     private static final int PATIENCE_SECONDS = 60;
 
+    /** Null for a cluster that was already running. */
     private final Process process;
     private final String url;
 
@@ -63,17 +65,44 @@ public final class TestCluster implements AutoCloseable {
         }
     }
 
+    /**
+     * Returns a fixture for a running cluster, which the fixture never stops or wipes.
+     *
+     * @param url the URLs of the cluster's HTTP API, as for {@link Client.Builder#url}
+     * @throws IllegalArgumentException if the URL is empty or invalid
+     */
+    public static TestCluster attach(String url) {
+        if (Credential.trim(url).isEmpty()) {
+            throw new IllegalArgumentException("cannot attach to a cluster: the URL is empty");
+        }
+        Address.parseAll(url);
+        return new TestCluster(null, url);
+    }
+
+    /**
+     * Takes a lock, the places of a pool, a leadership or a job away from all its holders. Holders in this process have
+     * lost the key when this method returns. Holders in other processes learn of the loss at their next renewal.
+     *
+     * @throws IllegalStateException if nobody holds the key
+     * @throws RefusedException if the server is too old, or the token lacks the permission {@code operate}
+     */
+    public void revoke(String key) throws InterruptedException {
+        try (var operator = client()) {
+            Revocation.revoke(operator, key);
+        }
+    }
+
     /** {@return the URL of the cluster's HTTP API} */
     public String url() {
         return url;
     }
 
     /**
-     * Returns a builder for a client of this cluster. The builder ignores the URL, credentials and cluster ID in the
-     * environment.
+     * Returns a builder for a client of this cluster. The builder uses the credentials and the cluster ID in the
+     * environment only for an attached cluster.
      */
     public Client.Builder builder() {
-        return new Client.Builder(Map.of()).url(url);
+        return new Client.Builder(process == null ? System.getenv() : Map.of()).url(url);
     }
 
     /** Creates a new client for this cluster. Close the client before you close the cluster. */
@@ -81,9 +110,12 @@ public final class TestCluster implements AutoCloseable {
         return builder().build();
     }
 
-    /** Stops the cluster, and waits until its data is deleted. */
+    /** Stops the cluster, and waits until its data is deleted. An attached cluster keeps running. */
     @Override
     public void close() {
+        if (process == null) {
+            return;
+        }
         try {
             process.getOutputStream().close();
             if (!process.waitFor(PATIENCE_SECONDS, TimeUnit.SECONDS)) {

@@ -15,6 +15,7 @@ final class Wish {
 
     boolean isShared;
     boolean isPool;
+    boolean hasQuarantine;
     /** What the same call of lockAll has acquired. */
     List<Lock> earlier = List.of();
 
@@ -40,6 +41,7 @@ final class Wish {
 
     /** Asks until the key is granted, or the answer says that the slot of a job is over. */
     Claim obtain(Sessions sessions) throws InterruptedException {
+        sessions.proxies.hub.closing.throwCause();
         try {
             return sessions.run(key, waits, limit.notBefore(respondBy),
                     session -> claim(session, waits && !limit.hasTimedOut()));
@@ -48,6 +50,9 @@ final class Wish {
                 throw new BusyException(key, Holder.of(failure.problem.get("holder")));
             } else if (failure.kind == Failure.Kind.UNAVAILABLE && limit.hasTimedOut() && holder != null) {
                 throw new BusyException(key, holder);
+            } else if (hasQuarantine && failure.rejectsQuarantine()) {
+                throw new RefusedException(failure.problem.get("code").text(), "cannot lock `" + key
+                        + "` with quarantine: the server is too old; hint: upgrade the proxies and the cluster");
             }
             throw failure;
         }
@@ -153,6 +158,7 @@ final class Wish {
             call.key = key;
             call.isClaim = true;
             call.isPool = isPool;
+            call.hasQuarantine = hasQuarantine;
             call.isHasty = !waits;
             var answer = ask(claim, call, queues, isFirst);
             if (answer.state != ClaimAnswer.State.QUEUED) {

@@ -21,6 +21,9 @@ final class FakeProxy implements AutoCloseable {
     private final Map<String, Queue<String>> scripts = new ConcurrentHashMap<>();
     private final Queue<Map.Entry<String, Json>> requests = new ConcurrentLinkedQueue<>();
 
+    /** Runs before an open is answered. */
+    volatile Runnable onOpen = () -> { };
+
     FakeProxy() throws IOException {
         server.createContext("/", this::serve);
         server.start();
@@ -54,6 +57,9 @@ final class FakeProxy implements AutoCloseable {
         String path = exchange.getRequestURI().getPath();
         var body = Json.parse(exchange.getRequestBody().readAllBytes());
         requests.add(Map.entry(path, body));
+        if (path.equals(Request.OPEN)) {
+            onOpen.run();
+        }
         var script = scripts.get(path);
         String answer = script != null ? script.size() > 1 ? script.remove() : script.element()
                 : path.equals(Request.OPEN)

@@ -12,6 +12,8 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 
 /** Answers that a sound cluster does not give on demand. */
 final class FaultTests {
@@ -101,6 +103,34 @@ final class FaultTests {
             try (var proxy = new FakeProxy().script(Request.WRITE, refusal); var client = proxy.builder().build()) {
                 has(fails(RefusedException.class, () -> client.set("k", "v")), "upgrade");
             }
+        }
+    }
+
+    void aServerWithoutQuarantineIsReportedAsSuch() throws Exception {
+        String acquire = "/v1/locks/acquire";
+        for (String refusal : List.of(problem(503, "not_yet", ""),
+                problem(400, "bad_request", ",'detail':'unknown field `quarantine`'"))) {
+            try (var proxy = new FakeProxy().script(acquire, refusal); var client = proxy.builder().build()) {
+                var options = LockOptions.advisory().quarantine();
+                has(fails(RefusedException.class, () -> client.lockAll(List.of("k"), options)), "too old");
+                check(proxy.sent(acquire, "quarantine").stream().allMatch(Boolean.TRUE::equals), "it was dropped");
+            }
+        }
+    }
+
+    void aSessionThatOpensVeryLateIsRenewedBeforeItIsUsed() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().ttl(Duration.ofSeconds(3)).build()) {
+            proxy.script("/v1/locks/acquire", FakeProxy.GRANTED).script(Request.RENEW, "502 <html>");
+            // The answer takes 60 % of the TTL.
+            var late = new CompletableFuture<Void>();
+            proxy.onOpen = () -> late.completeOnTimeout(null, 1800, TimeUnit.MILLISECONDS).join();
+            var lock = new Suite.Aside<>(() -> client.lock("k", LockOptions.advisory()));
+            until(() -> proxy.sent(Request.RENEW, "session").size() >= 2);
+            // On a slow machine, the client may have opened a second session by now.
+            String first = "0-1." + proxy.sent(Request.OPEN, "secret").get(0);
+            check(!proxy.sent("/v1/locks/acquire", "session").contains(first), "a dying session was used");
+            proxy.script(Request.RENEW, "200 {'lost_tickets':[]}");
+            lock.get();
         }
     }
 

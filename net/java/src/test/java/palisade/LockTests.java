@@ -49,6 +49,15 @@ final class LockTests {
         }
     }
 
+    void quarantineIsRejectedWhereItWouldHaveNoEffect() throws Exception {
+        fails(IllegalArgumentException.class, () -> ADVISORY.quarantine().maxHold(Duration.ofHours(1)));
+        fails(IllegalArgumentException.class, () -> ADVISORY.maxHold(Duration.ofHours(1)).quarantine());
+        try (var client = client(); var outer = client.lock(key, ADVISORY)) {
+            has(fails(IllegalStateException.class, () -> client.lock(outer.key(), ADVISORY.reentrant().quarantine())),
+                    "quarantine");
+        }
+    }
+
     void aLossReachesAllLevelsAndIsNotHiddenByANewGrant() throws Exception {
         try (var client = client()) {
             var outer = client.lock(key, ADVISORY.reentrant());

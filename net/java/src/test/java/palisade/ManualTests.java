@@ -51,7 +51,7 @@ final class ManualTests {
                     + "java -cp palisade-client.jar Main.java; java -cp palisade-client.jar Rest.java");
             for (String line : List.of("write with fence report@1/1", "work account/3@", "prices is fresh",
                     "work invoices@", "work export@",
-                    "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "excluded: true")) {
+                    "the leader is 10.0.0.7:9000", "{api/host-1=10.0.0.7:80}", "ran here: true", "valid: false")) {
                 has(output, line);
             }
             equal(client.list("").stream().map(Item::value).toList(), List.of("1", "3"));

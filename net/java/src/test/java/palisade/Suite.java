@@ -56,7 +56,7 @@ public final class Suite {
         int failed = 0;
         for (var tests : List.of(ParserTests.class, SettingsTests.class, FaultTests.class, LockTests.class,
                 ReentryTests.class, WorkTests.class, RuntimeTests.class, KeyTests.class, TlsTests.class,
-                RecordTests.class, ManualTests.class)) {
+                RecordTests.class, ClosingTests.class, FixtureTests.class, ManualTests.class)) {
             var methods = tests.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
             for (var method : methods) {
@@ -117,7 +117,7 @@ public final class Suite {
     static void lose(Grant grant) {
         grant.hub.run(() -> {
             grant.claim.session.end(Failure.lost("the test has ended the session"));
-            grant.claim.session.close();
+            grant.claim.session.close(Clock.MINUTE);
         });
     }
 

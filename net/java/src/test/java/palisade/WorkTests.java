@@ -13,6 +13,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
@@ -49,7 +50,6 @@ final class WorkTests {
                 var begun = new CompletableFuture<Grant>();
                 var call = new Aside<>(() -> wrapped(client, lock -> {
                     begun.complete(lock);
-                    Thread.currentThread().interrupt();
                     return work.getKey();
                 }));
                 var lock = begun.get();
@@ -57,6 +57,66 @@ final class WorkTests {
                 work.getValue().run();
                 check(call.get() == work.getKey() && !lock.isValid(), "the caller gets its own future");
             }
+        }
+    }
+
+    void anInterruptOrALossEndsTheWaitForAFutureButNotItsWork() throws Exception {
+        try (var client = client()) {
+            var task = new FutureTask<>(() -> "done");
+            fails(InterruptedException.class, () -> wrapped(client, lock -> {
+                Thread.currentThread().interrupt();
+                return task;
+            }));
+            check(client.tryLock(key, REENTRANT).isEmpty(), "the work has the lock");
+            task.run();
+            var next = new FutureTask<>(() -> "done");
+            fails(LostException.class, () -> wrapped(client, lock -> {
+                lose(lock);
+                return next;
+            }));
+            next.run();
+        }
+    }
+
+    void aTermLastsUntilItsFutureEndsOrTheLeadershipIsLost() throws Exception {
+        try (var client = client()) {
+            var terms = new LinkedBlockingQueue<Leadership>();
+            var work = new CompletableFuture<Void>();
+            var candidate = client.leadAsync(key, "me", leadership -> {
+                terms.add(leadership);
+                return work.copy();
+            });
+            lose(terms.take());
+            terms.take().proclaim("still me");
+            var failure = new Exception("of the work");
+            work.completeExceptionally(failure);
+            equal(fails(ExecutionException.class, candidate::await).getCause(), failure);
+            check(terms.isEmpty() && !client.isLocked(key), "it has resigned and stopped");
+        }
+    }
+
+    void aLeaderWhoseFutureIsDiscardedGetsAWarning() throws Exception {
+        Suite.need("PALISADE_URL");
+        var log = new Log();
+        try (var client = Client.builder().logger(log).build()) {
+            client.lead(key, "me", leadership -> new CompletableFuture<>());
+            has(log.await("leadAsync"), key);
+        }
+    }
+
+    void aRunThatIsInterruptedOrCanceledIndirectlyUsesNoAttempt() throws Exception {
+        try (var client = client()) {
+            var job = Job.of(key, "v1").tries(2);
+            for (int round = 0; round < 2; round++) {
+                fails(IllegalStateException.class, () -> client.once(job, run -> {
+                    throw new IllegalStateException(new InterruptedException());
+                }));
+                var work = new CompletableFuture<Void>();
+                var ran = client.onceAsync(job, run -> work);
+                work.cancel(true);
+                fails(ExecutionException.class, ran::get);
+            }
+            check(client.once(job, run -> { }), "the slot can still run");
         }
     }
 

@@ -213,6 +213,10 @@ public final class Driver {
                 lost.await();
             }
             case "cancel" -> {
+                if (thing.caller != null) {
+                    thing.caller.interrupt();
+                    return;
+                }
                 thing.task.cancel(true);
                 if (thing.made.exceptionally(e -> null).get() instanceof Candidate candidate) {
                     candidate.close();
@@ -256,6 +260,7 @@ public final class Driver {
         boolean isReentrant = command.has("reentrant") ? command.flag("reentrant") : command.has("caller");
         options = isReentrant ? options.reentrant() : options;
         options = command.flag("shared") ? options.shared() : options;
+        options = command.flag("quarantine") ? options.quarantine() : options;
         options = command.has("of") ? options.poolOf(command.number("of")) : options;
         options = command.has("max_hold_ms") ? options.maxHold(command.millis("max_hold_ms")) : options;
         return command.has("timeout_ms") ? options.timeout(command.millis("timeout_ms")) : options;

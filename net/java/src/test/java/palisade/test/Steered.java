@@ -2,7 +2,9 @@ package palisade.test;
 
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.Future;
+import palisade.Candidate;
 import palisade.Client;
 import palisade.Grant;
 import palisade.Job;
@@ -11,20 +13,27 @@ import palisade.LockOptions;
 /** The driver's commands that run work under a grant. */
 record Steered(Client client, Command command, Thing thing) {
     /** Runs until the test ends it, also after it was told to stop. */
-    private Void work(Grant grant) {
-        if (!command.text("op").equals("lead")) {
+    private Void work(Grant grant) throws InterruptedException {
+        if (!command.text("op").equals("lead") || command.flag("future")) {
             grant.onLost(loss -> thing.told.complete(null));
         }
         thing.show(grant.fence());
+        switch (awaitOrder()) {
+            case "fail" -> throw new IllegalStateException("the work fails");
+            case "stop" -> throw new InterruptedException();
+            case "read" -> client.get(grant.key());
+            case "write" -> client.set(grant.key(), "written");
+            case "close" -> client.close();
+            case "cancel" -> thing.caller.interrupt();
+            default -> { }
+        }
+        return null;
+    }
+
+    private String awaitOrder() {
         while (true) {
             try {
-                String how = thing.orders.take();
-                if (how.equals("fail")) {
-                    throw new IllegalStateException("the work fails");
-                } else if (how.equals("read")) {
-                    client.get(grant.key());
-                }
-                return null;
+                return thing.orders.take();
             } catch (InterruptedException e) {
                 thing.told.complete(null);
             }
@@ -32,11 +41,17 @@ record Steered(Client client, Command command, Thing thing) {
     }
 
     private CompletableFuture<Void> future(Grant grant) {
-        return CompletableFuture.runAsync(() -> work(grant), task -> Driver.daemon(task).start());
+        return CompletableFuture.runAsync(() -> {
+            try {
+                work(grant);
+            } catch (InterruptedException e) {
+                throw new CompletionException(e);
+            }
+        }, task -> Driver.daemon(task).start());
     }
 
     private void begin(Callable<?> call) {
-        Driver.daemon(() -> {
+        var thread = Driver.daemon(() -> {
             try {
                 if (call.call() instanceof Future<?> future) {
                     future.get();
@@ -45,7 +60,9 @@ record Steered(Client client, Command command, Thing thing) {
             } catch (Exception e) {
                 thing.fail(e);
             }
-        }).start();
+        });
+        thing.caller = command.text("op").equals("lead") ? null : thread;
+        thread.start();
     }
 
     void wrap(LockOptions options) {
@@ -60,7 +77,17 @@ record Steered(Client client, Command command, Thing thing) {
     }
 
     void lead() {
-        var candidate = client.lead(command.text("key"), command.text("value"), command.maxHold(), leadership -> {
+        var candidate = command.flag("future") ? client.leadAsync(command.text("key"), command.text("value"),
+                command.maxHold(), this::future, null, null) : leadInThread();
+        thing.made.complete(candidate);
+        begin(() -> {
+            candidate.await();
+            return null;
+        });
+    }
+
+    private Candidate leadInThread() {
+        return client.lead(command.text("key"), command.text("value"), command.maxHold(), leadership -> {
             if ("steered".equals(command.text("work"))) {
                 work(leadership);
                 return;
@@ -71,11 +98,6 @@ record Steered(Client client, Command command, Thing thing) {
             }
         }, null, !command.has("on_leader") ? null : leader -> {
             throw new IllegalStateException("the callback fails");
-        });
-        thing.made.complete(candidate);
-        begin(() -> {
-            candidate.await();
-            return null;
         });
     }
 }

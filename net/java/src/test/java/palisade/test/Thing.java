@@ -17,6 +17,8 @@ final class Thing {
     final LinkedBlockingQueue<String> orders = new LinkedBlockingQueue<>();
     /** The command that has given the name. */
     Future<?> task;
+    /** The thread that has called a wrapper or a job, or null. */
+    volatile Thread caller;
     /** What a stream or some work has shown. */
     private final List<Object> shown = new ArrayList<>();
     private Exception failure;

@@ -1,0 +1,196 @@
+package palisade;
+
+import static palisade.Suite.check;
+import static palisade.Suite.client;
+import static palisade.Suite.equal;
+import static palisade.Suite.fails;
+import static palisade.Suite.has;
+import static palisade.Suite.lossOf;
+import static palisade.Suite.until;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
+import java.util.function.Function;
+import palisade.Suite.Aside;
+
+/** Closing waits for every form of block, and frees nothing under a block that continues. */
+final class ClosingTests {
+    private static final LockOptions ADVISORY = LockOptions.advisory();
+    private static final long HOUR = 60 * Clock.MINUTE;
+
+    private final Log log = new Log();
+
+    private enum Form { CALLBACK, STAGE, FUTURE, CONFINED, SET, QUARANTINE, VIEW, JOB, ASYNC_JOB, LEADER, ASYNC_LEADER }
+
+    /** A block that ignores all requests to stop. */
+    private static final class Stubborn {
+        final String key = Suite.prefix();
+        final CompletableFuture<Void> end = new CompletableFuture<>();
+        final CompletableFuture<Candidate> candidate = new CompletableFuture<>();
+        final Aside<?> call;
+        final Hold hold;
+
+        Stubborn(Client client, Form form) throws Exception {
+            var begun = new CompletableFuture<Hold>();
+            call = new Aside<>(() -> {
+                run(client, form, held -> {
+                    begun.complete(held);
+                    return end;
+                });
+                return null;
+            });
+            until(() -> begun.isDone() || call.isDone());
+            if (!begun.isDone()) {
+                call.get();
+            }
+            hold = begun.get();
+        }
+
+        private void run(Client client, Form form, Function<Hold, CompletableFuture<Void>> work) throws Exception {
+            switch (form) {
+                case CALLBACK -> client.withLock(key, ADVISORY, lock -> work.apply(lock).join());
+                case STAGE -> client.withLock(key, ADVISORY, work::apply).get();
+                case FUTURE -> client.withLock(key, ADVISORY, lock -> {
+                    var task = new FutureTask<>(() -> null);
+                    work.apply(lock).thenRun(task);
+                    return task;
+                });
+                case CONFINED, QUARANTINE -> {
+                    var options = form == Form.CONFINED ? ADVISORY.confined() : ADVISORY.quarantine();
+                    try (var lock = client.lock(key, options)) {
+                        work.apply(lock).join();
+                    }
+                }
+                case SET -> {
+                    try (var locks = client.lockAll(List.of(key, key + 2), ADVISORY.confined())) {
+                        work.apply(locks).join();
+                    }
+                }
+                case VIEW -> {
+                    var view = client.lockView(key, ADVISORY);
+                    view.lock();
+                    work.apply(view.grant()).join();
+                    view.unlock();
+                }
+                case JOB -> client.once(Job.of(key, "v1"), run -> work.apply(run).join());
+                case ASYNC_JOB -> client.onceAsync(Job.of(key, "v1"), work::apply).get();
+                default -> {
+                    candidate.complete(form == Form.LEADER ? client.lead(key, "me", term -> work.apply(term).join())
+                            : client.leadAsync(key, "me", work::apply));
+                    candidate.get().await();
+                }
+            }
+        }
+    }
+
+    /** The leader's work exits, and so waits for the hook that waits for the work. */
+    static final class ExitingLeader {
+        public static void main(String[] arguments) throws Exception {
+            var client = client();
+            var isHooked = new CompletableFuture<Integer>();
+            var candidate = client.lead(Suite.prefix(), "me", leadership -> System.exit(isHooked.get()));
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+                candidate.close(Clock.MILLISECOND);
+                client.closing.close(HOUR); // This work has had its time.
+            }));
+            isHooked.complete(0);
+            candidate.await();
+        }
+    }
+
+    private Client lasting() {
+        return Client.builder().ttl(Duration.ofHours(1)).logger(log).build();
+    }
+
+    private static Aside<?> closeAside(Client client) {
+        return new Aside<>(Executors.callable(() -> client.closing.close(HOUR)));
+    }
+
+    void everyFormOfBlockCanFinishWhileItsClientCloses() throws Exception {
+        try (var other = client()) {
+            for (var form : Form.values()) {
+                var client = lasting();
+                var plain = client.lock(Suite.prefix(), ADVISORY);
+                var feed = client.watch(plain.key());
+                var block = new Stubborn(client, form);
+                var waiter = new Aside<>(() -> client.lock(plain.key(), ADVISORY));
+                check(!block.hold.shouldStop(), form + " is told too early");
+                var closes = List.of(closeAside(client), closeAside(client));
+                waiter.fails(IllegalStateException.class);
+                fails(IllegalStateException.class, () -> until(() -> feed.next() == null));
+                if (form != Form.LEADER) {
+                    has(lossOf(block.hold), "closing");
+                }
+                plain.set(plain.key(), "written");
+                check(block.hold.shouldStop() && block.hold.isValid(), form + " is not valid and told");
+                check(closes.stream().noneMatch(Aside::isDone), form + " was not awaited");
+                block.end.complete(null);
+                block.call.get();
+                for (var close : closes) {
+                    close.get();
+                }
+                check(!other.isLocked(block.key) && !other.isLocked(plain.key()), form + " has left a key held");
+            }
+        }
+    }
+
+    void nothingIsFreedUntilABlockThatOutlastsClosingEnds() throws Exception {
+        try (var other = client()) {
+            for (var form : Form.values()) {
+                var client = lasting();
+                var plain = client.lock(Suite.prefix(), ADVISORY);
+                var block = new Stubborn(client, form);
+                client.closing.close(0);
+                has(log.await("still running"), block.key);
+                if (List.of(Form.STAGE, Form.FUTURE, Form.ASYNC_JOB, Form.ASYNC_LEADER).contains(form)) {
+                    until(block.call::isDone);
+                }
+                fails(LostException.class, plain::close);
+                check(!block.hold.isValid() && other.isLocked(block.key) && other.isLocked(plain.key()), form.name());
+                block.end.complete(null);
+                until(() -> !other.isLocked(block.key) && !other.isLocked(plain.key()));
+            }
+        }
+    }
+
+    void closingACandidateGivesUpOnItsWorkAndSparesOtherKeys() throws Exception {
+        try (var other = client(); var client = lasting(); var plain = client.lock(Suite.prefix(), ADVISORY)) {
+            for (var form : List.of(Form.LEADER, Form.ASYNC_LEADER)) {
+                var block = new Stubborn(client, form);
+                block.candidate.get().close(0);
+                has(log.await("still running"), block.key);
+                check(!block.hold.isValid() && other.isLocked(block.key) && plain.isValid(), form.name());
+                block.end.complete(null);
+                until(() -> !other.isLocked(block.key));
+            }
+        }
+    }
+
+    void aClosedCandidateDoesNotLeadPermanently() throws Exception {
+        try (var other = client(); var client = Client.builder().ttl(Duration.ofSeconds(3)).logger(log).build()) {
+            var block = new Stubborn(client, Form.LEADER);
+            block.candidate.get().close(0);
+            other.campaign(block.key, "successor");
+        }
+    }
+
+    void aLeaderCanExitAlthoughAHookClosesIt() throws Exception {
+        Suite.need("PALISADE_URL");
+        Suite.launch("java", ExitingLeader.class);
+    }
+
+    void aRunThatClosingStopsUsesNoAttempt() throws Exception {
+        var job = Job.of(Suite.prefix(), "v1").tries(2);
+        for (int replica = 0; replica < 3; replica++) {
+            try (var client = client()) {
+                equal(fails(LostException.class, () -> client.once(job, run -> {
+                    client.closing.close(HOUR);
+                    throw lossOf(run);
+                })).getSuppressed().length, 0);
+            }
+        }
+    }
+}

@@ -2,6 +2,7 @@ package palisade
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -38,7 +39,7 @@ func (c *Client) dropAbandonedLocked() {
 
 // add releases the ticket, until the cluster confirms that or says that the session has ended.
 func (a *abandonedWrites) add(s *session, ticket uint64) {
-	if cause := context.Cause(s.ctx); cause == errRestored || cause == ErrClosed {
+	if cause := context.Cause(s.ctx); cause == errRestored || errors.Is(cause, ErrClosed) {
 		return
 	}
 	release := s.newRelease(ticket)

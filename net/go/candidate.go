@@ -38,7 +38,8 @@ type Candidate struct {
 //     [ErrUnavailable], or the [ErrLost] of another key whose lease has just run out.
 //
 // No callback is running when Lead returns. After ctx has ended, Lead waits for OnElected to return, and then waits at
-// most 2 s for the cluster to confirm the resignation.
+// most 2 s for the cluster to confirm the resignation. To limit how long work that hangs keeps the leadership, call
+// [Client.Close].
 func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	if candidate.OnElected == nil {
 		return errors.New("palisade: OnElected is nil; hint: set it to the function that does the leader's work")
@@ -70,7 +71,7 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 		if err != nil {
 			return err
 		}
-		switch err := c.serve(ctx, candidate, newTerm(leadership)); {
+		switch err := c.serve(ctx, candidate, leadership); {
 		case err == nil:
 			outages = 0
 		case isOutageSince(began, err):
@@ -119,17 +120,17 @@ func (c *Client) report(ctx context.Context, candidate Candidate) error {
 }
 
 // serve does the work of one term, and resigns. It returns nil after a loss, whatever the work has returned.
-func (c *Client) serve(ctx context.Context, candidate Candidate, t *term) error {
+func (c *Client) serve(ctx context.Context, candidate Candidate, leadership *Leadership) error {
 	var ended error // Sometimes only the resignation shows that an operator has taken the key away.
 	err := func() error {
-		defer func() { ended = resign(ctx, t.Leadership) }()
-		return t.run(ctx, candidate.OnElected)
+		c.blocks.addPending(1)
+		defer c.blocks.addPending(-1)
+		defer func() { ended = resign(ctx, leadership) }()
+		defer context.AfterFunc(ctx, func() { c.warnIfStillLeading(leadership) })()
+		return leadership.run(ctx, func(ctx context.Context) error { return candidate.OnElected(ctx, leadership) })
 	}()
-	if t.hasClosed {
-		_ = c.closing() // The program may exit as soon as Lead returns.
-	}
 	switch {
-	case errors.Is(ended, ErrLost):
+	case errors.Is(ended, ErrLost) && !errors.Is(ended, ErrClosed):
 		if !errors.Is(err, ended) {
 			err = errors.Join(ended, err)
 		}
@@ -146,6 +147,14 @@ func (c *Client) serve(ctx context.Context, candidate Candidate, t *term) error 
 		return nil
 	}
 	return err
+}
+
+// warnIfStillLeading is for a canceled candidate. Only Close stops the renewals, because other locks share the session.
+func (c *Client) warnIfStillLeading(leadership *Leadership) {
+	if sleep(leadership.ctx, c.stopTime) && c.stopping.Err() == nil {
+		c.proxies.log(slog.LevelWarn, "a canceled candidate is still leading; "+
+			"hint: return from OnElected when its context ends, or close the client", "key", leadership.Key)
+	}
 }
 
 // resign waits for the release, but not for much longer than ctx lasts.

@@ -168,43 +168,17 @@ func TestAnotherLeaseThatRunsOutIsAnOutageOnlyForTheTermAtThatTime(t *testing.T)
 	equal(t, terms, 2)
 }
 
-func TestWorkThatClosesItsClientLeadsUntilItReturns(t *testing.T) {
-	client, key := tagged(t)
-	client.stopTime = time.Hour
-	other, failure := connect(t, Config{}), errors.New("failure")
-	lock(t, client, key+"lock")
-	is(t, client.Lead(background, Candidate{Key: key, OnElected: func(ctx context.Context, l *Leadership) error {
-		check(t, client.Close())
-		for _, told := range []context.Context{ctx, l.Context()} {
-			<-told.Done()
-			is(t, context.Cause(told), ErrClosed)
-		}
-		_, err := l.Set(background, key+"checkpoint", "last")
-		check(t, errors.Join(err, l.Proclaim(background, "stopping")))
-		return failure
-	}}), ErrClosed, failure)
-	equal(t, isLocked(t, other, key) || isLocked(t, other, key+"lock"), false)
-}
-
-func TestCloseKeepsTheTieOfWorkThatGoesOn(t *testing.T) {
-	m, url := socketMock(t)
-	m.will(tiePath, func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintln(w, "{}")
-		w.(http.Flusher).Flush()
-		silence(w, r)
-	})
-	client := connect(t, Config{URL: url, Tied: true, TTL: time.Hour})
-	defer client.proxies.close()
+func TestACanceledCandidateWarnsAndLeadsUntilItsWorkReturns(t *testing.T) {
+	records, logger := newJournal()
+	client := connect(t, Config{URL: newMock(t).URL, Logger: logger})
 	client.stopTime = 0
-	is(t, client.Lead(background, Candidate{Key: "k", OnElected: func(_ context.Context, l *Leadership) error {
-		closed := make(chan error)
-		go func() { closed <- client.Close() }()
-		says(t, <-closed, "still running")
-		is(t, l.Err(), ErrClosed)
+	ctx, cancel := context.WithCancel(background)
+	is(t, client.Lead(ctx, Candidate{Key: "k", OnElected: func(_ context.Context, l *Leadership) error {
+		cancel()
+		has(t, records.await("still leading"), "key=k")
+		check(t, l.Err())
 		return nil
-	}}), ErrClosed)
-	check(t, client.proxies.routines.ctx.Err())
-	equal(t, len(m.got("/v1/sessions/close"))+len(m.got(releasePath)), 0)
+	}}), context.Canceled)
 }
 
 func TestCloseFreesNoKeyWhileWorkGoesOn(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 )
 
@@ -50,17 +49,15 @@ type wish struct {
 	queues           bool
 	until            time.Time // If set: when the wait for another holder ends. Requests can go on.
 	isShared, isPool bool
+	hasQuarantine    bool
 	holder           *Holder  // Who was last heard to hold the key.
 	earlier          []*Grant // What LockAll has acquired before this key.
 }
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
 func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
-	if !w.queues || !w.until.IsZero() {
-		var cancel func()
-		ctx, cancel = c.patient(ctx, w.queues)
-		defer cancel()
-	}
+	ctx, cancel := c.patientWithin(ctx, c.stopping, w.queues)
+	defer cancel()
 	if w.queues && !w.until.IsZero() {
 		var cancel func()
 		ctx, cancel = untilGraceAfter(ctx, w.until)
@@ -127,10 +124,9 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 // explain tells the explainer that the caller waits: in the local queue, or under the ticket of the claim.
 func (w *wish) explain(ctx context.Context, s *session, c *claim, since time.Time) {
 	if w.path != campaignPath {
-		e := &s.client.explainer
-		e.add(&waiter{
+		s.client.explainer.add(&waiter{
 			claim: c, session: s, key: w.key, ticket: c.ticket, since: since,
-			certain: slices.Concat(e.entered(), w.earlier), possible: grantsOf(ctx),
+			certain: w.earlier, possible: grantsOf(ctx),
 		})
 	}
 }
@@ -181,7 +177,7 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 	s, ps := c.session, c.session.client.proxies
 	r := request{
 		path: w.path, fields: w.fields, session: s, ticket: c.ticket, key: w.key,
-		isClaim: true, isPool: w.isPool, isHasty: !w.queues,
+		isClaim: true, isPool: w.isPool, isHasty: !w.queues, hasQuarantine: w.hasQuarantine,
 	}
 	var alarm <-chan time.Time
 	sent, isQueued := time.Now(), false

@@ -102,10 +102,11 @@ type Client struct {
 	lists    *lane // For reads that need every shard, and for stale reads.
 
 	releaseTime time.Duration   // How long a call waits for its release.
-	stopTime    time.Duration   // How long Close waits for the work of candidates.
+	stopTime    time.Duration   // How long Close waits for blocks.
 	stopping    context.Context // Ends when Close is called, while the sessions are still renewed.
 	beginStop   context.CancelCauseFunc
 
+	blocks          openBlocks
 	explainer       explainer
 	resourceWarning sync.Once
 
@@ -116,8 +117,6 @@ type Client struct {
 	shards      map[string]shard // Of keys.
 	hasOneShard bool
 	ids         map[string]bool          // Of all sessions that this client has opened.
-	results     map[*task]bool           // Results of jobs that are being recorded.
-	terms       map[*term]bool           // Those whose work is running.
 	abandoned   map[int]*abandonedWrites // Of shards.
 }
 
@@ -150,15 +149,14 @@ func New(config Config) (*Client, error) {
 		sessions: map[int]*session{},
 		shards:   map[string]shard{},
 		ids:      map[string]bool{},
-		results:  map[*task]bool{},
 
-		terms:       map[*term]bool{},
 		abandoned:   map[int]*abandonedWrites{},
 		releaseTime: 10 * time.Second,
 		stopTime:    10 * time.Second,
 	}
 	c.stopping, c.beginStop = context.WithCancelCause(context.Background())
-	c.explainer.client, c.explainer.waiters, c.explainer.callbacks = c, map[*claim]*waiter{}, map[string][]*Grant{}
+	c.blocks.running = map[*block]bool{}
+	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}
 	c.explainer.inherited = inheritedFences(config.getenv("PALISADE_HOLDING"))
 	c.Reader = c.Read(Linearizable)
 	proxies.cluster.moved = c.startOver
@@ -169,7 +167,12 @@ func New(config Config) (*Client, error) {
 // patient returns a context that also ends with the client. If ctx has no deadline, it ends after a while, so that a
 // wrong URL is an error and no silence. For a call that waits, it does so only if the cluster has never answered.
 func (c *Client) patient(ctx context.Context, waits bool) (context.Context, func()) {
-	ctx, giveUp, cancel := within(ctx, c.routines.ctx)
+	return c.patientWithin(ctx, c.routines.ctx, waits)
+}
+
+// patientWithin is patient for a call that ends with life.
+func (c *Client) patientWithin(ctx, life context.Context, waits bool) (context.Context, func()) {
+	ctx, giveUp, cancel := within(ctx, life)
 	if _, has := ctx.Deadline(); has || (waits && c.proxies.reached.Load()) {
 		return ctx, cancel
 	}

@@ -4,47 +4,62 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"time"
 )
 
-// Close stops the client's candidates, and then releases all of the client's locks and ephemeral keys. Calls in
-// progress and the contexts of all locks end with [ErrClosed], so stop your other work before you call Close.
+// errLeftToExpire ends the sessions of a client whose blocks have outlasted Close.
+var errLeftToExpire = fmt.Errorf("%w (%w)", ErrLost, ErrClosed)
+
+// Close stops the client's work, and then releases all of the client's locks and ephemeral keys.
 //
-// Close waits at most 10 s for [Candidate.OnElected] to return. If that work is still running then, Close stops
-// renewing, but releases no key, because the work may hold any. If OnElected itself calls Close, the call returns
-// nil immediately, and [Client.Lead] returns when the client is closed.
+// Candidates, waits for keys and new acquisitions end with [ErrClosed] immediately. So do the contexts of the callbacks
+// of [Client.WithLock], [Locked], [Client.Once] and [Client.Lead]. Close waits at most 10 s for these callbacks to
+// return. Meanwhile, all locks stay valid, and a callback can still write under [context.WithoutCancel]. Close does not
+// wait for other work, such as the work under a lock from [Client.Lock], so stop that work first.
 //
-// If Close returns an error, some keys may not have been released. The cluster then frees the keys when the session
-// expires. Calling Close again returns the same result.
+// If a callback is still running after 10 s, Close stops renewing and returns an error. All keys then count as lost,
+// but none is released until the last callback returns or the session expires. A callback that calls Close always runs
+// into this limit, so close the client after the callback has returned.
+//
+// If Close returns an error, some keys may not have been released. Concurrent and later calls return the same result.
 func (c *Client) Close() error {
-	c.beginStop(ErrClosed)
-	caller := goroutineID()
-	for _, t := range c.runningTerms() {
-		if t.goroutine == caller {
-			t.hasClosed = true
-			go func() { _ = c.closing() }()
-			return nil
-		}
-	}
 	return c.closing()
 }
 
-func (c *Client) close() (err error) {
-	c.awaitTerms()
-	c.awaitResults()
+func (c *Client) close() error {
+	c.beginStop(ErrClosed)
+	ctx, cancel := context.WithTimeout(context.Background(), c.stopTime)
+	defer cancel()
+	c.blocks.stop(ctx)
+
+	ended := make(chan []*session, 1)
+	keys := c.blocks.seal(func() { _ = c.disconnect(<-ended) })
+	if len(keys) == 0 {
+		return c.disconnect(c.stopRenewing(ErrClosed))
+	}
+	// A running block may rely on any key in any shard, so the sessions and their tie stay open.
+	ended <- c.stopRenewing(errLeftToExpire)
+	const hint = hintMark + "return from the callback when its context ends, and call Close outside the callback"
+	keys = keys[:min(len(keys), keysShown)]
+	// Not in the background, because the program may exit next.
+	c.proxies.output().Warn("palisade: closed while work is still running, so no key was released"+hint, "keys", keys)
+	return fmt.Errorf("palisade: the work for %q is still running after %v, so no key was released"+hint, keys, c.stopTime)
+}
+
+// stopRenewing ends all calls and holds without telling the cluster, and returns the sessions that were valid.
+func (c *Client) stopRenewing(cause error) []*session {
 	c.mu.Lock()
-	sessions, isLeading := c.validSessionsLocked(), len(c.terms) > 0
-	for t := range c.terms {
-		sessions = nil // The work may hold keys in any shard, even if its leadership has ended.
-		err = fmt.Errorf("palisade: the leader's work for %q is still running after %v, so the client's keys are "+
-			"left to expire; hint: return from OnElected when its context ends", t.key, c.stopTime)
+	defer c.mu.Unlock()
+	sessions := c.validSessionsLocked()
+	for _, s := range sessions {
+		s.cancel(cause)
 	}
 	c.routines.cancel(ErrClosed)
 	c.dropAbandonedLocked()
-	c.mu.Unlock()
+	return sessions
+}
 
+// disconnect closes the sessions, which frees their keys, and then ends all goroutines and connections.
+func (c *Client) disconnect(sessions []*session) (err error) {
 	// A shard that is down must not keep the others from hearing of it.
 	failures := make(chan error)
 	for _, s := range sessions {
@@ -54,33 +69,6 @@ func (c *Client) close() (err error) {
 		err = cmp.Or(err, <-failures)
 	}
 	c.routines.stop()
-	if c.tied && isLeading {
-		time.AfterFunc(c.ttl, c.proxies.close) // The end of the tie would release the leadership.
-	} else {
-		c.proxies.close()
-	}
+	c.proxies.close()
 	return err
-}
-
-func (c *Client) awaitTerms() {
-	enough := time.After(c.stopTime)
-	for _, t := range c.runningTerms() {
-		select {
-		case <-t.returned:
-		case <-enough:
-			return
-		}
-	}
-}
-
-// awaitResults gives the results of jobs time to be recorded, because a job without one may run again.
-func (c *Client) awaitResults() {
-	c.mu.Lock()
-	results := slices.Collect(maps.Keys(c.results))
-	c.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), c.proxies.patience())
-	defer cancel()
-	for _, t := range results {
-		_ = c.proxies.await(ctx, t)
-	}
 }

@@ -72,7 +72,12 @@ type BusyError struct {
 
 // Error returns a message that names the key and its holder.
 func (e *BusyError) Error() string {
-	return fmt.Sprintf("palisade: %q is held by %s", e.Key, cmp.Or(e.Holder.Owner, "session "+e.Holder.SessionID))
+	text := fmt.Sprintf("palisade: %q is held by %s", e.Key, cmp.Or(e.Holder.Owner, "session "+e.Holder.SessionID))
+	if e.Holder.Standing == "quarantined" {
+		return withHint(text+", and is in quarantine", "make sure that the holder has stopped, and then run "+
+			"`palisade report-dead` or `palisade force-release`")
+	}
+	return text
 }
 
 // Is reports whether target is [ErrBusy].
@@ -125,6 +130,8 @@ func (p *Problem) Error() string {
 		return withHint(text, "release some keys, or use an additional client")
 	case p.Code == "not_yet":
 		return withHint(text, "finish the upgrade of the cluster")
+	case p.Code == "bad_request" && strings.Contains(p.Detail, "unknown field `quarantine`"):
+		return withHint(text, "upgrade the server, which is too old for quarantine over HTTP")
 	case p.Code == "no_route":
 		return withHint(text, "check the URL, and upgrade the proxy if it runs an older release")
 	case p.Code == "unauthenticated":

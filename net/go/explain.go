@@ -18,17 +18,20 @@ const (
 	explainDelay       = time.Second // How old a wait must be, and the pause between two reviews.
 	explainFencesMax   = 8
 	explainAttemptsMax = 5
+	fillerFence        = "unknown@9223372036854775807/1" // Names no grant.
 )
 
 // An explainer tells the cluster which grants the callers of long waits hold, so that it can find deadlocks. One
 // goroutine reviews all waits once a second, while there are some. It sends each explanation that has changed.
+//
+// Go does not say which goroutine is calling, so a caller may always hold more than its explanation names. The cluster
+// assumes that of a wait with no explanation, or with one of the maximum length.
 type explainer struct {
 	client    *Client
 	inherited []string // The fences of the commands around this process, the innermost first.
 
 	mu        sync.Mutex
 	waiters   map[*claim]*waiter
-	callbacks map[string][]*Grant // For each goroutine: the grants whose callbacks it is in, the outermost first.
 	isRunning bool
 }
 
@@ -41,11 +44,10 @@ type waiter struct {
 	since   time.Time
 
 	// The caller's grants, the oldest first.
-	certain  []*Grant // These stay held until the wait ends.
+	certain  []*Grant // The keys of an unfinished set, which stay held until the wait ends.
 	possible []*Grant // The context names these, but another goroutine may release them.
 
 	holding, told []string
-	isTold        bool
 	failures      int
 }
 
@@ -62,37 +64,6 @@ func inheritedFences(lines string) (fences []string) {
 		}
 	}
 	return fences
-}
-
-// enter records that this goroutine is in the callback of a grant. A context cannot show that, because the callback
-// may pass its context to a goroutine that it does not wait for.
-func (e *explainer) enter(g *Grant) (leave func()) {
-	id := goroutineID()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	outer := e.callbacks[id]
-	e.callbacks[id] = append(slices.Clip(outer), g)
-	return func() {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		if e.callbacks[id] = outer; outer == nil {
-			delete(e.callbacks, id)
-		}
-	}
-}
-
-// entered returns the grants whose callbacks this goroutine is in.
-func (e *explainer) entered() []*Grant {
-	e.mu.Lock()
-	isIdle := len(e.callbacks) == 0
-	e.mu.Unlock()
-	if isIdle {
-		return nil
-	}
-	id := goroutineID()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.callbacks[id]
 }
 
 func (e *explainer) add(w *waiter) {
@@ -142,7 +113,6 @@ func (e *explainer) run() {
 func (e *explainer) changes(waiters []*waiter) (changes []*waiter) {
 	waiters = slices.DeleteFunc(waiters, func(w *waiter) bool { return time.Since(w.since) < explainDelay })
 	slices.SortFunc(waiters, func(a, b *waiter) int { return a.since.Compare(b.since) })
-	knowsAll := len(waiters) > 0 && e.client.knowsAllHolders()
 	// The cluster does not see the callers in the local queue, so the oldest claim of their key speaks for them.
 	behind := map[string][]*waiter{}
 	for _, w := range waiters {
@@ -158,9 +128,7 @@ func (e *explainer) changes(waiters []*waiter) (changes []*waiter) {
 			}
 			delete(behind, w.key)
 			w.holding = e.fences(w.key, certain, possible)
-			// An empty list would deny the possible grants.
-			isKnown := len(w.holding) > 0 || (knowsAll && len(possible) == 0)
-			if (w.isTold && !slices.Equal(w.holding, w.told)) || (!w.isTold && isKnown) {
+			if !slices.Equal(w.holding, w.told) {
 				changes = append(changes, w)
 			}
 		}
@@ -169,22 +137,6 @@ func (e *explainer) changes(waiters []*waiter) (changes []*waiter) {
 		return cmp.Or(min(len(b.holding), 1)-min(len(a.holding), 1), a.failures-b.failures)
 	})
 	return changes
-}
-
-// knowsAllHolders tells whether the client has grants, and all of them are held by callbacks. The context of a call
-// cannot show that its goroutine has not taken any of the other grants.
-func (c *Client) knowsAllHolders() bool {
-	c.mu.Lock()
-	sessions := slices.Collect(maps.Values(c.sessions))
-	c.mu.Unlock()
-	var claims []*claim
-	for _, s := range sessions {
-		s.mu.Lock()
-		claims = slices.AppendSeq(claims, maps.Values(s.claims))
-		s.mu.Unlock()
-	}
-	claims = slices.DeleteFunc(claims, func(c *claim) bool { return !c.isGiven.Load() || c.ended() != nil })
-	return len(claims) > 0 && !slices.ContainsFunc(claims, func(c *claim) bool { return !c.hasCallback.Load() })
 }
 
 // addHeld appends the grants that this client still holds, the newest first.
@@ -197,12 +149,8 @@ func (e *explainer) addHeld(to, grants []*Grant) []*Grant {
 	return to
 }
 
-// fences builds an explanation. The cluster takes a grant of the awaited key as certain only if the list begins with
-// such a grant twice.
+// fences builds an explanation. The cluster takes every named grant as certain, except a grant of the awaited key.
 func (e *explainer) fences(key string, certain, possible []*Grant) (fences []string) {
-	if own := slices.IndexFunc(certain, func(g *Grant) bool { return g.key == key }); own >= 0 {
-		fences, possible = []string{certain[own].Fence, certain[own].Fence}, nil
-	}
 	add := func(fence string) {
 		if len(fences) < explainFencesMax && !slices.Contains(fences, fence) {
 			fences = append(fences, fence)
@@ -225,7 +173,8 @@ func (e *explainer) fences(key string, certain, possible []*Grant) (fences []str
 // tell makes one attempt, and tells whether it has succeeded. Its failure does not count against the route.
 func (w *waiter) tell() bool {
 	s, ps := w.session, w.session.client.proxies
-	content := fields{}.with("key", w.key).with("holding", w.holding)
+	filler := slices.Repeat([]string{fillerFence}, explainFencesMax-len(w.holding))
+	content := fields{}.with("key", w.key).with("holding", slices.Concat(w.holding, filler))
 	c := s.newCall(request{path: "/v1/waits/explain", ticket: w.ticket, fields: content})
 	route, _, _ := newFlight(ps, nil, []*call{c}).next()
 	if route == nil {
@@ -239,7 +188,7 @@ func (w *waiter) tell() bool {
 	}
 	isRefused := isFinal(err) || isDoubtful(err) || errors.As(err, new(misfit)) || refused(err, "not_yet") != nil
 	if err == nil || isRefused || w.failures >= explainAttemptsMax {
-		w.told, w.isTold = w.holding, true
+		w.told = w.holding
 	}
 	return err == nil
 }

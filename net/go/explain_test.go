@@ -2,32 +2,37 @@ package palisade
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 )
 
-func TestOnlyTheGoroutineOfACallbackNamesItsGrantWhateverTheContext(t *testing.T) {
+func TestAnExplanationNamesOnlyWhatIsKnownAndNeverDeniesTheRest(t *testing.T) {
 	m := newMock(t)
 	client, options := connect(t, Config{URL: m.URL, TTL: time.Hour}), LockOptions{Advisory: true}
-	handle := lock(t, client, "handle")
-	check(t, client.WithLock(context.Background(), "outer", options, func(ctx context.Context, outer *Lock) error {
-		m.will(acquirePath, isQueued, isQueued, isQueued, isQueued)
-		m.will(campaignPath, isQueued)
-		m.will(waitPath, silence, silence, silence, silence, silence, silence, silence, silence)
-		waitFor(handle.Context(), client, "under a handle", options)
-		waitFor(ctx, client, "in another goroutine", options)
-		go func() { _, _ = client.Campaign(ctx, "election", "") }()
-		for key, parent := range map[string]context.Context{"related": ctx, "unrelated": context.Background()} {
-			wait, cancel := context.WithCancel(parent)
-			explained := make(chan string, 1)
-			go func() {
-				defer cancel()
-				explained <- <-m.got("/v1/waits/explain")
-			}()
-			_, _ = client.Lock(wait, key, options)
-			has(t, <-explained, `"key":"`+key+`","holding":["`+outer.Fence+`"]`)
+	explains := func(key string, fences ...string) {
+		t.Helper()
+		for len(fences) < explainFencesMax {
+			fences = append(fences, fillerFence)
 		}
+		has(t, <-m.got("/v1/waits/explain"), `"key":"`+key+`","holding":["`+strings.Join(fences, `","`)+`"]`)
+	}
+	check(t, client.WithLock(background, "outer", options, func(ctx context.Context, outer *Lock) error {
+		m.will(acquirePath, isQueued, isQueued, isQueued, usual)
+		m.will(waitPath, silence, silence, silence, silence, silence, silence, silence, silence)
+		// The callback may or may not wait for these callers.
+		waitFor(ctx, client, "busy", options)
+		waitFor(background, client, "busy", options)
+		waitFor(ctx, client, "outer", options)
+		explains("outer", outer.Fence)
+
+		// This set waits in the local queue.
+		wait, cancel := context.WithCancel(ctx)
+		until(func() bool { return len(m.got(acquirePath)) == 4 })
+		go func() { _, _ = client.LockAll(wait, LockSet{Advisory: []string{"a", "busy"}}) }()
+		explains("busy", "k@1/1")
+		cancel()
+		explains("busy")
 		return nil
 	}))
-	equal(t, len(client.explainer.callbacks), 0)
 }

@@ -392,3 +392,15 @@ func TestTheSuccessOfAJobIsRecordedAfterAMomentWithAWrongToken(t *testing.T) {
 	_, err := connect(t, Config{URL: m.URL}).Once(background, Job{Key: "k", Slot: "s"}, work)
 	check(t, err)
 }
+
+func TestASessionThatOpenedVeryLateIsRenewedBeforeItIsUsed(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+	suspend := suspender(client)
+	m.will(openPath, func(w http.ResponseWriter, r *http.Request) {
+		suspend(55 * time.Minute)
+		usual(w, r)
+	})
+	m.will(renewPath, hangUp, hangUp)
+	equal(t, lock(t, client, "k").Remaining() > 20*time.Minute, true)
+}

@@ -1,10 +1,10 @@
 package palisade
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,8 +15,10 @@ type Hold struct {
 
 	ctx    context.Context
 	end    context.CancelCauseFunc
-	grants []*Grant        // What the caller holds, including this hold's key.
-	notice context.Context // If set: a child of ctx that can tell the work to stop while the hold stays valid.
+	grants []*Grant // What the caller holds, including this hold's key.
+
+	hasBlock atomic.Bool // The work under this level is a callback.
+	signal   stopSignal
 }
 
 // init makes h the first level of a key.
@@ -29,28 +31,14 @@ func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
 // Context returns a context that ends when the hold is lost or released. Do your work under this context. After the
 // context has ended, [context.Cause] returns the same error as [Hold.Err].
 //
-// Within [Client.Lead], the context also ends with [ErrClosed] when [Client.Close] is called. The leadership stays
-// valid while Close waits for the work.
+// If the hold was passed to a callback, or acquired under a callback's context, this context also ends with [ErrClosed]
+// as soon as [Client.Close] is called. The hold stays valid while Close waits for the callback.
 func (h *Hold) Context() context.Context {
-	return leaseContext{cmp.Or(h.notice, h.ctx), func() { h.check() }, h.grants}
-}
-
-// under returns the context of a callback that this goroutine runs. The context ends with ctx and with the hold.
-func (g *Grant) under(ctx context.Context) (_ context.Context, release func()) {
-	h, leave := g.Hold, g.session.client.explainer.enter(g)
-	h.hasCallback.Store(true)
-	ctx, cancel := context.WithCancelCause(ctx)
-	check := func() {
-		if err := h.Err(); err != nil {
-			cancel(err)
-		}
+	ctx := h.ctx
+	if h.hasBlock.Load() || anyHasBlock(h.grants) {
+		ctx = h.signal.get(ctx, h.session.client)
 	}
-	stop := context.AfterFunc(h.ctx, check)
-	return leaseContext{ctx, check, h.grants}, func() {
-		leave()
-		stop()
-		cancel(ErrReleased)
-	}
+	return leaseContext{ctx, func() { h.check() }, h.grants}
 }
 
 // Err returns nil while the hold is valid. Afterwards, the error matches [ErrLost], [ErrReleased] or [ErrClosed].
@@ -97,7 +85,7 @@ func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) error {
 	}
 	if isClosed(told.done) {
 		switch err := told.err; {
-		case err == nil || errors.Is(err, ErrClosed):
+		case err == nil || (err != errForced && errors.Is(context.Cause(s.ctx), ErrClosed)):
 			return nil
 		// A session that ends before its lease was ended by an operator, possibly during the work.
 		case err == errForced || !errors.Is(err, ErrLost) || !s.hasRunOut.Load():

@@ -12,14 +12,13 @@ import (
 // levels are the holds of one grant or registration, and what these holds share. The key is released when the last
 // level ends. Only a lock that was re-entered has more than one level.
 type levels struct {
-	session     *session
-	key         string
-	giveUp      func() *task            // Tells the cluster, once.
-	isGiven     atomic.Bool             // The application has the key, and no longer waits for it.
-	hasCallback atomic.Bool             // The work is a callback, which was given a context that names the grant.
-	overheld    atomic.Bool             // The longest hold is over, and the cluster has not been told so.
-	limit       atomic.Pointer[maxHold] // Nil without a longest hold.
-	first       *Hold
+	session  *session
+	key      string
+	giveUp   func() *task            // Tells the cluster, once.
+	isGiven  atomic.Bool             // The application has the key, and no longer waits for it.
+	overheld atomic.Bool             // The longest hold is over, and the cluster has not been told so.
+	limit    atomic.Pointer[maxHold] // Nil without a longest hold.
+	first    *Hold
 
 	mu      sync.Mutex
 	inner   map[*Hold]bool // The other levels that have not been released.

@@ -3,6 +3,7 @@ package palisade
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
@@ -33,6 +34,11 @@ type LockOptions struct {
 	// key is granted however short Wait is. If the key stays held, the error is a [*BusyError]. If the cluster does not
 	// respond, the call ends 2 s later than Wait. Zero means no limit, and a negative Wait has already passed.
 	Wait time.Duration
+	// Quarantine keeps the key locked if the session expires, until an operator frees the key. Use it for work that must
+	// never run twice on a resource that cannot check a fence. Unlock and [Client.Close] release the key as usual.
+	//
+	// The call fails if MaxHold is set too, if it would re-enter a lock without Quarantine, or if the server is too old.
+	Quarantine bool
 }
 
 // A Lock is one grant of a lock. The lock is held until you call [Lock.Unlock], or until it is lost.
@@ -70,6 +76,10 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 	if err := checkMaxHold(options.MaxHold); err != nil {
 		return nil, err
 	}
+	if options.Quarantine && options.MaxHold != 0 {
+		return nil, errors.New("palisade: a lock with quarantine cannot have a MaxHold, which would free the key " +
+			"under running work; hint: limit the work with a context's deadline")
+	}
 	if options.Reentrant {
 		if inner, err := c.reenter(ctx, key, options); inner != nil || err != nil {
 			return inner, err
@@ -92,8 +102,13 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 	if w.isPool {
 		w.fields = w.fields.with("of", options.Of)
 	}
+	if w.hasQuarantine = options.Quarantine; w.hasQuarantine {
+		w.fields = w.fields.with("quarantine", true)
+	}
 	grant, err := c.obtain(ctx, w)
-	if err != nil {
+	if options.Quarantine && refused(err, "not_yet") != nil {
+		return nil, fmt.Errorf("palisade: cannot lock %q with quarantine: %w", w.key, err)
+	} else if err != nil {
 		return nil, err
 	}
 	if grant.PoolSize != 0 {

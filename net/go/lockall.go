@@ -40,11 +40,12 @@ type Locks struct {
 	// ByKey maps each key to its lock, which has the key's fence.
 	ByKey map[string]*Lock
 
-	holds       []*Hold
-	grants      []*Grant // What the caller holds, including these locks.
-	ctx         context.Context
-	end         context.CancelCauseFunc
-	releaseTime time.Duration
+	holds  []*Hold
+	grants []*Grant // What the caller holds, including these locks.
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	signal stopSignal
+	client *Client
 }
 
 // LockAll acquires all keys in the set, or none of them. The clients in all languages acquire the keys one at a time in
@@ -87,7 +88,7 @@ func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (*Locks,
 	c.warnOfSharedResource(set)
 	w := wish{queues: queues, until: endOfWait(set.Wait)}
 	for round := 0; ; round++ {
-		ls := &Locks{ByKey: map[string]*Lock{}, grants: validGrants(ctx), releaseTime: c.releaseTime}
+		ls := &Locks{ByKey: map[string]*Lock{}, grants: validGrants(ctx), client: c}
 		ls.ctx, ls.end = context.WithCancelCause(context.Background())
 		// Starting again cannot bring back a key that the caller held before.
 		if err := ls.reenter(ctx, c, set, keys); err != nil {
@@ -170,9 +171,14 @@ func (ls *Locks) add(lock *Lock) {
 }
 
 // Context returns a context that ends as soon as one of the locks is lost or released. After the context has ended,
-// [context.Cause] returns the same error as [Locks.Err].
+// [context.Cause] returns the same error as [Locks.Err]. [Client.Close] can end the context earlier, as described at
+// [Hold.Context].
 func (ls *Locks) Context() context.Context {
-	return leaseContext{ls.ctx, func() { _ = ls.Err() }, ls.grants}
+	ctx := ls.ctx
+	if anyHasBlock(ls.grants) {
+		ctx = ls.signal.get(ctx, ls.client)
+	}
+	return leaseContext{ctx, func() { _ = ls.Err() }, ls.grants}
 }
 
 // Err returns nil while all locks are valid. Afterwards, Err returns the error of the first lock that ended, which
@@ -199,7 +205,7 @@ func (ls *Locks) Remaining() time.Duration {
 //
 // The error matches [ErrLost] if a lock was lost before the release. It is safe to call Unlock more than once.
 func (ls *Locks) Unlock(ctx context.Context) error {
-	return ls.unlockWithin(ctx, ls.releaseTime)
+	return ls.unlockWithin(ctx, ls.client.releaseTime)
 }
 
 func (ls *Locks) unlockWithin(ctx context.Context, limit time.Duration) error {

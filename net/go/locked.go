@@ -5,11 +5,10 @@ import (
 	"errors"
 )
 
-// WithLock acquires the lock on key as [Client.Lock] does, calls work, and releases the lock, even if work panics. If
-// work waits for another lock, the cluster knows that this lock is blocked too, and can report a deadlock as certain.
+// WithLock acquires the lock on key as [Client.Lock] does, calls work, and releases the lock, even if work panics.
 //
-// The context that work receives ends when ctx ends or the lock is lost. To limit only the wait, use
-// [LockOptions.Wait]. If the lock was lost, the error matches [ErrLost], even if work returned nil.
+// The context that work receives ends when ctx ends, the lock is lost, or [Client.Close] is called. To limit only the
+// wait, use [LockOptions.Wait]. If the lock was lost, the error matches [ErrLost], even if work returned nil.
 func (c *Client) WithLock(
 	ctx context.Context, key string, options LockOptions, work func(context.Context, *Lock) error,
 ) error {
@@ -22,16 +21,18 @@ func (c *Client) WithLock(
 
 // during calls work, and then releases the lock.
 func (l *Lock) during(ctx context.Context, work func(context.Context, *Lock) error) (err error) {
-	locked, cancel := l.under(ctx)
+	c := l.session.client
+	c.blocks.addPending(1)
+	defer c.blocks.addPending(-1)
 	defer func() {
-		cancel()
 		// If only ctx has ended, the work was done under the lock, and the release goes on in the background.
 		ended := l.Unlock(ctx)
-		if (errors.Is(ended, ErrLost) || errors.Is(ended, ErrClosed)) && !errors.Is(err, ended) {
+		if (errors.Is(ended, ErrLost) || errors.Is(l.Err(), ErrClosed)) && !errors.Is(err, ended) {
 			err = errors.Join(err, ended)
 		}
 	}()
-	return work(locked, l)
+	err = l.run(ctx, func(ctx context.Context) error { return work(ctx, l) })
+	return c.explainStop(err)
 }
 
 // Locking tells [Locked] which lock to take for an argument of type A.
@@ -46,9 +47,8 @@ type Locking[A any] struct {
 // Locked wraps work in a function that acquires a lock, calls work, and releases the lock. The lock is released even if
 // work panics.
 //
-// The context that work receives ends when the caller's context ends or the lock is lost. If the lock was lost, the
-// error of the wrapped function matches [ErrLost], even if work returned nil. An outage that only delays the release
-// is not an error.
+// The context that work receives ends as in [Client.WithLock]. If the lock was lost, the error of the wrapped function
+// matches [ErrLost], even if work returned nil. An outage that only delays the release is not an error.
 func Locked[A, R any](
 	c *Client, locking Locking[A], work func(context.Context, *Lock, A) (R, error),
 ) func(context.Context, A) (R, error) {

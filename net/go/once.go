@@ -46,12 +46,13 @@ type Run struct {
 }
 
 // Once calls work unless the job's slot has already succeeded, and reports whether it called work. If another caller is
-// running the job, Once first waits for up to [Job.Wait]. The context that work receives ends when ctx ends or the
-// job's lock is lost.
+// running the job, Once first waits for up to [Job.Wait]. The context that work receives ends when ctx ends, the
+// job's lock is lost, or [Client.Close] is called. Work that returns nil has succeeded, so return an error if you stop
+// early.
 //
 // If work returns an error or panics, Once records a failed attempt, and then returns the error or lets the panic
-// continue. If ctx was canceled by then, the run counts as stopped and does not use an attempt, unless [Job.Tries] is
-// 1.
+// continue. If ctx was canceled or Close was called by then, the run counts as stopped and does not use an attempt,
+// unless [Job.Tries] is 1.
 //
 // Once can also return errors that match:
 //   - [ErrBusy], if the wait ended while another caller was running the job.
@@ -64,31 +65,35 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 	if err := checkMaxHold(job.MaxHold); err != nil {
 		return false, err
 	}
+	// From before the grant, so that Close does not leave a run that has just been granted without a result.
+	c.blocks.addPending(1)
+	defer c.blocks.addPending(-1)
 	grant, slot, err := c.awaitRun(ctx, job)
 	if grant == nil {
 		return false, err
 	}
 	c.limitHolds(job.MaxHold, nil, grant.Hold)
-	callers := ctx
-	ctx, cancel := grant.under(ctx)
-	defer cancel()
 
 	status := 1
 	defer func() {
-		stopped := callers.Err() == context.Canceled && job.Tries != 1
-		if unrecorded := c.record(callers, grant, status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
+		stopped := !ran || ((ctx.Err() == context.Canceled || c.stopping.Err() != nil) && job.Tries != 1)
+		if unrecorded := c.record(ctx, grant, status, stopped); unrecorded != nil && !errors.Is(err, unrecorded) {
 			err = errors.Join(err, unrecorded)
 		}
 	}()
-	if err = work(ctx, &Run{grant, slot}); err == nil {
+	err = grant.run(ctx, func(ctx context.Context) error {
+		ran = true
+		return work(ctx, &Run{grant, slot})
+	})
+	if err == nil {
 		status = 0
 	}
-	return true, err
+	return ran, c.explainStop(err)
 }
 
 func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) {
 	// The wait is for the job. A cluster that has never answered is an error much sooner.
-	ctx, cancel := c.patient(ctx, !job.NoWait)
+	ctx, cancel := c.patientWithin(ctx, c.stopping, !job.NoWait)
 	defer cancel()
 	until := endOfWait(cmp.Or(job.Wait, time.Hour))
 	asking := ctx
@@ -148,18 +153,14 @@ func (e *givenUp) Unwrap() error { return ErrGivenUp }
 
 // record waits for the result of a run to be recorded, but not for much longer than ctx lasts.
 func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool) error {
-	c.mu.Lock()
-	var t *task
-	t = c.start(func() error {
-		defer func() {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			delete(c.results, t)
-		}()
+	if err := g.Err(); err != nil {
+		return err
+	}
+	c.blocks.addPending(1) // The result can outlast its caller. If the task cannot start, Close no longer waits.
+	t := c.start(func() error {
+		defer c.blocks.addPending(-1)
 		return g.finish(status, stopped)
 	})
-	c.results[t] = true
-	c.mu.Unlock()
 	if err := c.proxies.await(ctx, t); ctx.Err() == nil {
 		return err
 	}

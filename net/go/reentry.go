@@ -53,6 +53,9 @@ func (c *Client) reenter(ctx context.Context, key string, options LockOptions) (
 		case held.Resource != options.Resource || held.Of != options.Of:
 			return nil, fmt.Errorf("palisade: cannot re-enter %q: the outer lock has different options; "+
 				"hint: use the same Resource, Advisory and Of as for the outer lock", key)
+		case options.Quarantine && !held.Quarantine:
+			return nil, fmt.Errorf("palisade: cannot re-enter %q with quarantine; "+
+				"hint: set Quarantine for the outer lock too", key)
 		default:
 			inner := *g
 			if inner.Hold, err = g.enter(validGrants(ctx)); err == nil {

@@ -52,6 +52,7 @@ type request struct {
 	insists       bool // Only a success or status 410 ends it.
 	isOptional    bool // Its caller has another way, so it ends as soon as it is turned away.
 	outlastsToken bool // Status 401 does not end it.
+	hasQuarantine bool // A claim that an old cluster refuses.
 
 	// If set and true: the next attempt of this release says `overheld`. Only one does, because an older proxy
 	// rejects the field.
@@ -160,6 +161,6 @@ func (r *request) isSettledBy(err error) bool {
 		return false
 	}
 	// An upgrade may be days away, so the caller has to know.
-	isTooOld := r.path == writePath && no.Code == "not_yet"
+	isTooOld := (r.path == writePath || r.hasQuarantine) && no.Code == "not_yet"
 	return isTooOld || (no.isFinal() && (!r.insists || no.Status == http.StatusGone))
 }

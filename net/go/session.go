@@ -11,6 +11,9 @@ import (
 	"time"
 )
 
+// A message names at most this many keys.
+const keysShown = 10
+
 // errOtherShard ends a session that the cluster has opened in another shard than the client expected.
 var errOtherShard = fmt.Errorf("%w: the cluster's shards have changed", ErrLost)
 
@@ -118,7 +121,6 @@ func (s *session) end(cause error) {
 
 // warnLocked logs trouble with the keys that it affects. It is quiet, and returns false, if the session holds nothing.
 func (s *session) warnLocked(message string, why any) bool {
-	const keysShown = 10
 	var keys []string
 	add := func(h *Hold) {
 		if h.isGiven.Load() && h.ended() == nil && len(keys) < keysShown {
@@ -150,10 +152,18 @@ func (s *session) run(at shard) {
 		return
 	}
 	close(s.opened)
+	liveSessions.Store(s, nil)
+	defer liveSessions.Delete(s)
 	s.client.routines.spawn(func() {
 		if err := s.family.awaitTie(s.ctx); err != nil {
 			s.end(err)
 			return
+		}
+		// After a very late answer, the caller would get a lock that is about to be lost.
+		for round := 0; s.remaining() < s.ttl/3; round++ {
+			if !pause(s.ctx, min(round, 2)) {
+				return
+			}
 		}
 		close(s.ready)
 		s.waitForAll()
@@ -197,9 +207,19 @@ type renewal struct {
 	Lost []uint64 `json:"lost_tickets"`
 }
 
+func (s *session) newRenewal() *call {
+	return s.newCall(request{path: renewPath, insists: true, lease: s.leaseLeft, decode: decode[renewal]})
+}
+
+func (s *session) loseAll(r renewal) {
+	for _, ticket := range r.Lost {
+		s.lose(ticket)
+	}
+}
+
 // renew keeps the session alive, and returns why it has ended.
 func (s *session) renew() error {
-	r := s.newCall(request{path: renewPath, insists: true, lease: s.leaseLeft, decode: decode[renewal]})
+	r := s.newRenewal()
 	r.due = func() time.Duration {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -212,9 +232,7 @@ func (s *session) renew() error {
 		return s.warnLocked("cannot renew the session, retrying", why)
 	}
 	r.repeat = func(answer reply, sent time.Duration) {
-		for _, ticket := range answer.result.(renewal).Lost {
-			s.lose(ticket)
-		}
+		s.loseAll(answer.result.(renewal))
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.leaseLeftLocked() > 0 {

@@ -140,7 +140,7 @@ func usual(w http.ResponseWriter, r *http.Request) {
 			"state": "granted", "ticket": asked["ticket"], "key": asked["key"],
 			"fence": "k@1/1", "epoch": "1", "barrier": "1",
 		},
-	}[strings.Replace(r.URL.Path, campaignPath, acquirePath, 1)]
+	}[strings.NewReplacer(campaignPath, acquirePath, oncePath, acquirePath).Replace(r.URL.Path)]
 	if !has {
 		answer = object{}
 	}

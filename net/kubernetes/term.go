@@ -85,7 +85,7 @@ func (t *term) err() error {
 	if leadership == nil {
 		return nil
 	}
-	err := leadership.Err()
+	err := context.Cause(leadership.Context()) // Closing the client can end the context before the leadership.
 	if loss := t.loss.Load(); err != nil && loss != nil {
 		return fmt.Errorf("%w; %w", *loss, err)
 	}

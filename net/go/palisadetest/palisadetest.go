@@ -1,11 +1,12 @@
 // Package palisadetest starts a real single-node Palisade cluster for your tests. Call [Start] at the beginning of a
-// test. The palisade program must be installed.
+// test. The palisade program must be installed. To use a cluster that is already running, call [Attach] instead.
 package palisadetest
 
 import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -16,27 +17,31 @@ import (
 	"time"
 
 	"palisade.invalid/palisade"
+	"palisade.invalid/palisade/internal/fixture"
 )
 
-// How long the program may take to start or to stop before it is killed.
+// How long the program may take to start or to stop before it is killed, and how long Revoke may take.
 const patience = time.Minute
 
-// A Cluster is a running single-node test cluster. The node listens on free loopback ports, and keeps its data in a
-// temporary directory.
+// A Cluster is a running cluster that a test uses.
 type Cluster struct {
 	// URL is the address of the HTTP API, in the format of PALISADE_URL.
 	URL string
-	// Endpoints is the address for the palisade command line, in the format of PALISADE_ENDPOINTS.
+	// Endpoints is the address for the palisade command line, in the format of PALISADE_ENDPOINTS. It is empty after
+	// [Attach].
 	Endpoints string
 	// Client is a client for this cluster, with the default settings. The client is closed when the test ends.
 	Client *palisade.Client
+
+	isAttached bool
 }
 
 // Start runs "palisade dev --temporary", and returns when the cluster is ready. It runs the program that PALISADE_BIN
 // names or, if that variable is not set, palisade from PATH. Start fails the test if the program is missing or the
 // cluster does not start.
 //
-// The cluster stops and deletes its data when the test ends, or when the test process dies.
+// The cluster has one node, which listens on free loopback ports. It stops and deletes its data when
+// the test ends, or when the test process dies.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
 	cluster, stop, err := launch(cmp.Or(os.Getenv("PALISADE_BIN"), "palisade"))
@@ -52,12 +57,40 @@ func Start(t testing.TB) *Cluster {
 	return cluster
 }
 
+// Attach returns the fixture for a running cluster, whose url has the format of PALISADE_URL. The fixture's clients
+// take their credentials and the cluster ID from the environment. When the test ends, these clients are closed, but the
+// cluster keeps running and keeps its data. Attach fails the test if url is empty or invalid.
+func Attach(t testing.TB, url string) *Cluster {
+	t.Helper()
+	if strings.TrimSpace(url) == "" {
+		t.Fatal("palisadetest: cannot attach to an empty URL; hint: pass the address of the cluster's HTTP API")
+	}
+	cluster := &Cluster{URL: url, isAttached: true}
+	cluster.Client = cluster.NewClient(t, palisade.Config{})
+	return cluster
+}
+
+// Revoke takes a lock, a place, a whole pool, a leadership or a job away from its holders, as an operator would. When
+// Revoke returns, the holders in this process have lost the key with [palisade.ErrLost]. A holder in another process
+// finds out at its next renewal.
+//
+// Revoke fails the test if the key is not held. On a cluster with an access policy, it needs the permission "operate".
+func (c *Cluster) Revoke(t testing.TB, key string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	// The test may have closed c.Client.
+	if err := fixture.Revoke(ctx, c.NewClient(t, palisade.Config{}), key); err != nil {
+		t.Fatalf("palisadetest: cannot revoke %q: %v", key, err)
+	}
+}
+
 // NewClient returns an additional client for this cluster, and closes that client when the test ends. The client
-// ignores config.URL, and also the URL, the credentials and the cluster ID in the environment. NewClient fails the test
-// if config is invalid.
+// ignores config.URL. After [Start], it also ignores the credentials and the cluster ID in the environment. NewClient
+// fails the test if config is invalid.
 func (c *Cluster) NewClient(t testing.TB, config palisade.Config) *palisade.Client {
 	t.Helper()
-	config.URL, config.IgnoreEnvironment = c.URL, true
+	config.URL, config.IgnoreEnvironment = c.URL, config.IgnoreEnvironment || !c.isAttached
 	client, err := palisade.New(config)
 	if err != nil {
 		t.Fatal(err)

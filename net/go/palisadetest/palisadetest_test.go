@@ -3,12 +3,14 @@ package palisadetest
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"palisade.invalid/palisade"
 )
@@ -41,6 +43,93 @@ func TestEachClusterIsNewIgnoresTheEnvironmentAndEndsWithItsTest(t *testing.T) {
 	})
 	if left, _ := os.ReadDir(temporary); len(left) > 0 {
 		t.Error("files are left:", left)
+	}
+}
+
+// failures records what would fail a test.
+type failures struct {
+	testing.TB
+	text string
+}
+
+func (f *failures) Fatalf(format string, args ...any) { f.text += fmt.Sprintf(format, args...) }
+
+func TestRevokeEndsEveryKindOfHoldBeforeItReturns(t *testing.T) {
+	needProgram(t)
+	ctx, cluster := context.Background(), Start(t)
+	// The fixture has not made this client, which will not renew during the test.
+	client, err := palisade.New(palisade.Config{URL: cluster.URL, TTL: time.Hour, IgnoreEnvironment: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	take := func(key string, count int, options palisade.LockOptions) (holds []*palisade.Hold) {
+		options.Advisory = true
+		for range count {
+			lock, err := client.Lock(ctx, key, options)
+			if err != nil {
+				t.Fatal(err)
+			}
+			holds = append(holds, lock.Hold)
+		}
+		return holds
+	}
+	revoke := func(key string, holds ...*palisade.Hold) {
+		cluster.Revoke(t, key)
+		for _, hold := range holds {
+			if err := context.Cause(hold.Context()); !errors.Is(err, palisade.ErrLost) {
+				t.Fatalf("%s: got %v", key, err)
+			}
+		}
+	}
+	places := take("pool", 3, palisade.LockOptions{Of: 3})
+	revoke("lock", take("lock", 1, palisade.LockOptions{Quarantine: true})...)
+	revoke("shared", take("shared", 101, palisade.LockOptions{Shared: true})...)
+	if revoke("pool#0", places[0]); places[1].Err() != nil {
+		t.Fatal("another key was lost too")
+	}
+	revoke("pool", places...)
+	leadership, err := client.Campaign(ctx, "election", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	revoke("election", leadership.Hold)
+	_, err = client.Once(ctx, palisade.Job{Key: "job", Slot: "v1"}, func(_ context.Context, run *palisade.Run) error {
+		revoke("job", run.Hold)
+		return nil
+	})
+	if !errors.Is(err, palisade.ErrLost) {
+		t.Fatal("the job ended with", err)
+	}
+	unheld := &failures{TB: t}
+	if cluster.Revoke(unheld, "lock"); !strings.Contains(unheld.text, `"lock": the key is not held`) {
+		t.Fatalf("got %q", unheld.text)
+	}
+}
+
+func TestAnAttachedClusterOutlastsItsTestAndRevokeSparesTheNextHolder(t *testing.T) {
+	needProgram(t)
+	for _, name := range strings.Fields("TOKEN TOKEN_FILE AUTHORITIES CLUSTER_ID") {
+		t.Setenv("PALISADE_"+name, "")
+	}
+	ctx, cluster, options := context.Background(), Start(t), palisade.LockOptions{Advisory: true}
+	next := make(chan *palisade.Lock, 1)
+	t.Run("attached", func(t *testing.T) {
+		attached := Attach(t, cluster.URL)
+		first, err := attached.Client.Lock(ctx, "k", options)
+		go func() {
+			lock, _ := cluster.Client.Lock(ctx, "k", options)
+			next <- lock
+		}()
+		for state := (palisade.Description{}); err == nil && state.Waiting == 0; {
+			state, err = attached.Client.Describe(ctx, "k")
+		}
+		if attached.Revoke(t, "k"); err != nil || first.Err() == nil {
+			t.Fatal("the lock was not revoked:", err)
+		}
+	})
+	if err := (<-next).Unlock(ctx); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -49,6 +49,7 @@ type command struct {
 	IfFence    string            `json:"if_fence"`
 	Times      int               `json:"times"`
 	Keys       []string          `json:"keys"`
+	Quarantine bool              `json:"quarantine"`
 	Detach     bool              `json:"detach"`
 	MaxHoldMs  int64             `json:"max_hold_ms"`
 
@@ -87,6 +88,7 @@ type result map[string]any
 
 // A thing is what a name stands for: a claim, a key or a stream.
 type thing struct {
+	op      string // The command that made it.
 	ctx     context.Context
 	cancel  context.CancelFunc
 	caller  *caller       // Nil unless the command names one.
@@ -142,7 +144,7 @@ func (d *driver) start(c command) {
 		d.answer(c, nil, err)
 		return
 	case "lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe", "wrap", "job", "watch":
-		t := &thing{settled: make(chan struct{}), stream: stream{changed: make(chan struct{})}}
+		t := &thing{op: c.Op, settled: make(chan struct{}), stream: stream{changed: make(chan struct{})}}
 		if c.Op == "lead" || c.Op == "wrap" || c.Op == "job" {
 			t.ended = make(chan struct{})
 		}
@@ -213,7 +215,7 @@ func run(client *palisade.Client, t *thing, c command) (result, error) {
 	case "nest":
 		return nil, nest(t.ctx, client, c.Keys, c.Of, c.Detach)
 	case "cancel":
-		if t.cancel(); t.ended != nil {
+		if t.cancel(); t.op == "lead" {
 			<-t.ended
 		}
 		return nil, nil
@@ -362,7 +364,7 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 		grant, t.release, t.publish = leadership.Grant, leadership.Resign, leadership.Proclaim
 	default:
 		options := palisade.LockOptions{
-			Resource: "test://" + c.Key, Shared: c.Shared, Of: c.Of,
+			Resource: "test://" + c.Key, Shared: c.Shared, Of: c.Of, Quarantine: c.Quarantine,
 			MaxHold: c.maxHold(), Wait: c.wait(), Reentrant: isReentrant,
 		}
 		lock, err := take(ctx, c.Key, options)

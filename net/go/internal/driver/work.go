@@ -1,15 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
 	"palisade.invalid/palisade"
 )
-
-var locking = palisade.Locking[string]{Key: func(key string) (string, palisade.LockOptions) {
-	return key, palisade.LockOptions{Resource: "test://" + key}
-}}
 
 // work runs a candidate, a wrapped function or a job.
 func (t *thing) work(client *palisade.Client, c command) {
@@ -23,6 +20,9 @@ func (t *thing) work(client *palisade.Client, c command) {
 		}
 		err = client.Lead(t.ctx, candidate)
 	case "wrap":
+		locking := palisade.Locking[string]{Key: func(key string) (string, palisade.LockOptions) {
+			return key, palisade.LockOptions{Resource: "test://" + key, Quarantine: c.Quarantine}
+		}}
 		_, err = palisade.Locked(client, locking, func(ctx context.Context, lock *palisade.Lock, _ string) (any, error) {
 			return nil, t.body(ctx, client, lock.Grant, "steered")
 		})(t.ctx, c.Key)
@@ -52,6 +52,15 @@ func (t *thing) body(ctx context.Context, client *palisade.Client, grant *palisa
 	switch how {
 	case "fail":
 		return errors.New("the work fails")
+	case "stop":
+		return cmp.Or(ctx.Err(), context.Canceled)
+	case "cancel":
+		t.cancel()
+	case "close":
+		_ = client.Close()
+	case "write":
+		_, err := client.Set(context.WithoutCancel(ctx), grant.Key, "written")
+		return err
 	case "read":
 		_, err := client.IsLocked(context.Background(), grant.Key)
 		return err

@@ -100,6 +100,14 @@ groups:
           summary: "Lock holders are deadlocked. Run `palisade status` to see the cycle and how to break it."
           runbook: docs/on-call.md#holders-wait-for-each-other
 
+      - alert: PalisadePossibleDeadlock
+        expr: max by (job) (palisade_suspected_deadlocks) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Lock holders may be deadlocked. Run `palisade status` to see the cycle, and check its holders."
+          runbook: docs/on-call.md#possible-deadlocks
+
       - alert: PalisadeQuarantine
         expr: sum by (job) (max by (job, core) (palisade_locks_quarantined)) > 0
         for: 1m

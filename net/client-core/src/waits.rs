@@ -29,16 +29,24 @@ enum Evidence {
     Unknown,
     /// The wait belongs to another caller in the holder's session. The holder may still be waiting for that caller.
     OtherCaller,
+    /// As `Unknown`, but the wait is for the very key that is held. Callers that take turns at a key look like this.
+    SameKey,
 }
 
 impl Evidence {
-    const ALL: [Evidence; 3] = [Evidence::Stated, Evidence::Unknown, Evidence::OtherCaller];
+    const ALL: [Evidence; 4] =
+        [Evidence::Stated, Evidence::Unknown, Evidence::OtherCaller, Evidence::SameKey];
+
+    /// Whether a search on this evidence also accepts `other`.
+    fn accepts(self, other: Evidence) -> bool {
+        other <= self && other.after_ms() <= self.after_ms()
+    }
 
     /// How long a cycle must last before it is reported on this evidence.
     fn after_ms(self) -> u64 {
         match self {
             Evidence::Stated => DEADLOCK_AFTER_MS,
-            Evidence::Unknown => 10_000,
+            Evidence::Unknown | Evidence::SameKey => 10_000,
             Evidence::OtherCaller => 60_000,
         }
     }

@@ -113,6 +113,34 @@ fn a_possible_deadlock_inside_one_session_shows_both_keys() {
     assert_eq!(cycles([holds(1, "a"), holds(1, "b"), waits(1, "a"), waits(1, "a"), waits(1, "b")]), ["a b?"]);
 }
 
+/// The number of keys in each possible deadlock that raises the alert.
+fn suspected(rows: impl Into<Vec<WaitRow>>) -> Vec<usize> {
+    let (_, possible) = WaitGraph::new(rows.into(), false).certain_and_possible_deadlocks();
+    possible.iter().filter(|it| !it.looks_like_turns).map(|it| it.links.len()).collect()
+}
+
+#[test]
+fn callers_that_take_turns_at_a_key_are_not_suspected() {
+    let place = |session, place| holds_as(session, "a", Some((place, 2)), Standing::Live);
+    for holders in [vec![holds(1, "a")], vec![holds(1, "a"), holds(2, "a")], vec![place(1, 0), place(2, 1)]] {
+        let waiters = vec![waits(1, "a"), explains(1, "a", &[("z", 1); HOLDING_MAX]), waits(2, "a")];
+        let behind = vec![holds(3, "b"), waits(3, "a"), waits(3, "b")];
+        assert!(suspected([holders, waiters, behind].concat()).is_empty());
+    }
+    assert_eq!(suspected([holds(1, "a"), explains(1, "a", &[("a", 1)])]), [1], "the caller has the handle");
+}
+
+#[test]
+fn turns_at_one_key_do_not_hide_a_cycle_among_others() {
+    for busy in ["a", "c", "e"] {
+        let turns = [holds(2, busy), waits(2, busy), waits(1, busy), waits(3, busy)];
+        for other in [1, 3] {
+            let cycle = [holds(1, "b"), holds(other, "d"), waits(1, "d"), waits(other, "b")];
+            assert_eq!(suspected([turns.clone(), cycle].concat()), [2], "{busy} {other}");
+        }
+    }
+}
+
 #[test]
 fn claims_that_began_during_a_slow_read_are_not_a_deadlock() {
     let found =

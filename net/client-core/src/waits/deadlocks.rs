@@ -20,6 +20,9 @@ pub struct Deadlock {
     /// Whether every waiting caller has said that it holds its lock. If `false`, this is only a possible deadlock, and
     /// the holders may just be slow.
     pub is_certain: bool,
+    /// Whether the only evidence is that a session waits for a key that the same session holds. Usually, the session's
+    /// callers are just taking turns.
+    pub looks_like_turns: bool,
 }
 
 /// One holder in a deadlock.
@@ -99,6 +102,7 @@ impl WaitGraph {
         Some(Deadlock {
             links: cycle.iter().map(link).collect(),
             is_certain: cycle[0].pass == Evidence::Stated,
+            looks_like_turns: matches!(cycle[..], [Blocked { pass: Evidence::SameKey, .. }]),
         })
     }
 }

@@ -13,8 +13,8 @@ enum Kind<'a> {
     Key { still_ms: u64 },
     /// Depends on waits and bundles.
     Holder(&'a Holder),
-    /// The waits of a session, or of the children of a process. Without bundles, a session would need an edge from each
-    /// of its grants to each of its waits.
+    /// Waits of a session, or of the children of a process. Without bundles, a session would need an edge from each of
+    /// its grants to each of its waits.
     Bundle,
     /// Depends on the key with this number.
     Wait { row: usize, key: usize },
@@ -50,6 +50,24 @@ pub(super) fn stuck_keys(graph: &WaitGraph) -> Vec<Option<Blocked<'_>>> {
     found
 }
 
+/// The waits of one session, sorted by key. Two bundles cover all waits except those for any one key.
+struct SessionWaits {
+    keys: Vec<usize>,
+    /// For each position, the bundle of the waits before that position.
+    before: Vec<usize>,
+    /// For each position, the bundle of the remaining waits.
+    from: Vec<usize>,
+}
+
+impl SessionWaits {
+    /// The bundles that may block the session's grant of `key`.
+    fn blocking(&self, key: usize) -> [(usize, Evidence); 3] {
+        let lower = self.before[self.keys.partition_point(|other| *other < key)];
+        let higher = self.from[self.keys.partition_point(|other| *other <= key)];
+        [(lower, Evidence::Unknown), (higher, Evidence::Unknown), (self.from[0], Evidence::SameKey)]
+    }
+}
+
 /// The keys come first, and the waits next.
 struct Vertices<'a>(Vec<Vertex<'a>>);
 
@@ -72,21 +90,35 @@ impl<'a> Vertices<'a> {
         let (mut sessions, mut parents) = (BTreeMap::new(), BTreeMap::new());
         for (key, node) in graph.keys.values().enumerate() {
             for holder in node.holders.iter().filter(|holder| holder.grant.standing == Standing::Live) {
-                let session = *sessions.entry(holder.group).or_insert_with(|| {
+                let session = sessions.entry(holder.group).or_insert_with(|| {
                     let waits = graph.in_session(holder).filter_map(|row| Some((row, graph.guess(row)?)));
-                    all.add(Kind::Bundle, u64::MAX, waits.map(wait))
+                    all.add_session(waits.map(|it| (numbers[&graph.waits[it.0].key], wait(it))).collect())
                 });
                 let children = *parents.entry(&holder.grant.owner).or_insert_with(|| {
                     let waits = graph.in_children(holder).map(|row| (row, Evidence::Unknown));
                     all.add(Kind::Bundle, u64::MAX, waits.map(wait))
                 });
-                let bundles = [children, session].map(|bundle| (bundle, Evidence::Unknown));
+                let bundles = [(children, Evidence::Unknown)].into_iter().chain(session.blocking(key));
                 let waits = graph.naming(holder).map(wait).chain(bundles);
                 let holder = all.add(Kind::Holder(holder), holder.grant.held_ms, waits);
                 all.link(key, holder, Evidence::Stated);
             }
         }
         all
+    }
+
+    /// `waits` has the key of each wait, and the edge to the wait.
+    fn add_session(&mut self, mut waits: Vec<(usize, (usize, Evidence))>) -> SessionWaits {
+        waits.sort_unstable();
+        let empty = self.add(Kind::Bundle, u64::MAX, []);
+        let (mut before, mut from) = (vec![empty; waits.len() + 1], vec![empty; waits.len() + 1]);
+        for (at, (_, wait)) in waits.iter().enumerate() {
+            before[at + 1] = self.add(Kind::Bundle, u64::MAX, [(before[at], Evidence::Unknown), *wait]);
+        }
+        for (at, (_, wait)) in waits.iter().enumerate().rev() {
+            from[at] = self.add(Kind::Bundle, u64::MAX, [*wait, (from[at + 1], Evidence::Unknown)]);
+        }
+        SessionWaits { keys: waits.into_iter().map(|(key, _)| key).collect(), before, from }
     }
 
     fn add(&mut self, kind: Kind<'a>, age_ms: u64, on: impl IntoIterator<Item = (usize, Evidence)>) -> usize {
@@ -156,5 +188,5 @@ impl<'a> Vertices<'a> {
 }
 
 fn accepted(edges: &[(usize, Evidence)], pass: Evidence) -> impl Iterator<Item = usize> {
-    edges.iter().filter(move |(_, evidence)| *evidence <= pass).map(|(vertex, _)| *vertex)
+    edges.iter().filter(move |(_, evidence)| pass.accepts(*evidence)).map(|(vertex, _)| *vertex)
 }

@@ -241,7 +241,8 @@ struct Explain {
     /// The key that the claim is waiting for.
     key: Name,
     /// The fences of the locks that the waiting thread or task holds. If the caller holds the awaited key or a place of
-    /// the awaited pool, and cannot have passed that grant to a worker, list the first fence twice.
+    /// the awaited pool, and cannot have passed that grant to a worker, list the first fence twice. A list of 8 entries
+    /// means that the caller may hold more locks.
     #[schemars(length(max = HOLDING_MAX))]
     holding: Vec<Fence>,
 }

@@ -56,9 +56,17 @@ pub(super) async fn page(
         .unwrap_or_else(|| (StatusCode::NOT_FOUND, other).into_response())
 }
 
-/// The numbers of certain and of possible deadlocks in these shards. Like the number of waiters, they cover all keys and
-/// name none, so they need no permission to read.
-pub(super) async fn deadlocks(cores: &[&CoreView]) -> Option<(usize, usize)> {
+#[derive(Clone, Copy)]
+pub(super) struct DeadlockCounts {
+    pub(super) certain: usize,
+    pub(super) possible: usize,
+    /// The possible deadlocks that do not look like callers taking turns.
+    pub(super) suspected: usize,
+}
+
+/// Counts the deadlocks in these shards. Like the number of waiters, the counts cover all keys and name none, so they
+/// need no permission to read.
+pub(super) async fn deadlocks(cores: &[&CoreView]) -> Option<DeadlockCounts> {
     let first = cores.first()?;
     let shards: Vec<ShardId> = cores.iter().map(|core| core.shard).collect();
     let ask = |shard, query| async move {
@@ -68,7 +76,8 @@ pub(super) async fn deadlocks(cores: &[&CoreView]) -> Option<(usize, usize)> {
     };
     let graph = read_waits((&shards, first.shards), None, ask, |_| ()).await.ok()?;
     let (certain, possible) = graph.value.certain_and_possible_deadlocks();
-    Some((certain.len(), possible.len()))
+    let suspected = possible.iter().filter(|deadlock| !deadlock.looks_like_turns).count();
+    Some(DeadlockCounts { certain: certain.len(), possible: possible.len(), suspected })
 }
 
 /// The jobs of one shard that the caller may read.

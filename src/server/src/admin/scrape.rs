@@ -27,8 +27,8 @@ pub(super) static STARTED_MS: LazyLock<u64> = LazyLock::new(clock::wall_ms);
 pub(super) struct Scrape {
     node: NodeHealth,
     health: Health,
-    /// The numbers of certain and of possible deadlocks, if a shard could tell.
-    deadlocks: Option<(usize, usize)>,
+    /// Absent if no shard could tell.
+    deadlocks: Option<reads::DeadlockCounts>,
     /// The jobs that the scraper may read.
     jobs: Vec<JobResult>,
     now_ms: u64,
@@ -110,11 +110,13 @@ const ACTIVITY: &[Family<Scrape>] = families! {
     ///
     /// All keys in this node's shards count, even those that the scraper may not `read`. See
     /// [what to do](../on-call.md#holders-wait-for-each-other).
-    gauge "palisade_deadlocks" in state = |it| one(it.deadlocks?.0);
+    gauge "palisade_deadlocks" in state = |it| one(it.deadlocks?.certain);
     /// Stalled cycles of waits whose holders may just be slow.
     ///
     /// The same keys count as for certain deadlocks. See [what to do](../on-call.md#possible-deadlocks).
-    gauge "palisade_possible_deadlocks" in state = |it| one(it.deadlocks?.1);
+    gauge "palisade_possible_deadlocks" in state = |it| one(it.deadlocks?.possible);
+    /// Possible deadlocks, except where the callers of one client seem to take turns at one key.
+    gauge "palisade_suspected_deadlocks" in state = |it| one(it.deadlocks?.suspected);
     /// 1 if the job counts as failed. A paused job never counts as failed.
     gauge "palisade_job_failed" {key} in jobs = |it| it.per_job(|job| Some(job.has_failed().into()));
     /// 1 if the job is paused.

@@ -8,7 +8,9 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use palisade_client::upstream::Failure;
 use palisade_types::write::{FailedGuard, Guard};
-use palisade_types::{BadRequestKind, Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Ticket};
+use palisade_types::{
+    BadRequestKind, Cause, HolderInfo, LimitKind, Refusal, SessionId, ShardId, Standing, Ticket,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
@@ -51,6 +53,7 @@ codes! {
     NoMethod = METHOD_NOT_ALLOWED, "no_route", "The method is not allowed for this path";
     TooSlow = REQUEST_TIMEOUT, "too_slow", "The request body did not arrive in time";
     Held = CONFLICT, "held", "The key is already held";
+    NotHeld = CONFLICT, "not_held", "The key is not held under this epoch";
     GuardFailed = CONFLICT, "guard_failed", "A guard of the write failed";
     TicketFinished = CONFLICT, "ticket_finished", "The claim or write has already finished";
     TicketMismatch = CONFLICT, "ticket_mismatch", "The ticket was used for a different request";
@@ -156,6 +159,9 @@ pub(crate) struct Facts {
     /// For `unavailable`: the nodes reject the proxy because it connects without TLS.
     #[serde(skip)]
     pub(crate) needs_tls: bool,
+    /// The grants with quarantine that keep a session from closing.
+    #[serde(skip)]
+    pub(crate) to_release: Vec<Ticket>,
 }
 
 impl Problem {
@@ -186,6 +192,11 @@ impl Problem {
         let owner = holder.owner.as_ref().map(|owner| format!(" of {owner}")).unwrap_or_default();
         let detail = match holder.session == SessionId::default() {
             true => "all places of the pool are drained; hint: set `wait_ms` to wait in the queue".to_owned(),
+            false if holder.standing == Standing::Quarantined => format!(
+                "the key is in quarantine, because session {}{owner} ended while holding it; hint: ask an \
+                 operator to release the lock",
+                holder.session
+            ),
             false => format!(
                 "session {}{owner} holds the key; hint: set `wait_ms` to wait in the queue",
                 holder.session
@@ -295,7 +306,9 @@ impl From<Refusal> for Problem {
                 return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy");
             }
             Refusal::BadRequest { ref reason } if let Some(kind) = refusal.bad_request_kind() => {
-                return Problem::of_kind(kind, reason);
+                let mut problem = Problem::of_kind(kind, reason);
+                problem.facts.to_release = refusal.tickets_to_release().collect();
+                return problem;
             }
             // A snapshot soon makes room, and the ticket is still good.
             _ if refusal.limit_kind() == Some(LimitKind::Log) => (Code::Unavailable, none),
@@ -319,6 +332,7 @@ impl From<Refusal> for Problem {
                 Code::OwnedByOther,
                 Facts { session_id: Some(SessionName(session)), owner: owner.map(Name), ..none },
             ),
+            Refusal::NotHeld { .. } => (Code::NotHeld, none),
             Refusal::NotYet { .. } => (Code::NotYet, none),
             Refusal::ClusterReset => (Code::ClusterReset, none),
             _ if refusal.is_final() => (Code::BadRequest, none),

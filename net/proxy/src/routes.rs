@@ -5,6 +5,7 @@ mod claims;
 mod cluster;
 mod deadlocks;
 mod findings;
+mod force;
 mod guarded;
 mod health;
 mod hints;
@@ -48,6 +49,7 @@ fn table() -> Vec<Operation> {
         slots::operations(),
         writes::operations(),
         guarded::operations(),
+        force::operations(),
         reads::operations(),
         history::operations(),
         search::operations(),

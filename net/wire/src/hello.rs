@@ -48,6 +48,8 @@ pub const VERSION_REGISTERING: u16 = 9;
 pub const VERSION_SHARED_HISTORY: u16 = 9;
 /// From this version on a list of members comes with its position in the log.
 pub const VERSION_MEMBERS_AT: u16 = 10;
+/// The first whose nodes do not let a proxy close a session that holds a lock with quarantine.
+pub const VERSION_PROXY_QUARANTINE: u16 = 10;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 

@@ -329,6 +329,17 @@ impl Request {
         }
     }
 
+    /// Whether this is a proxy's claim with quarantine, which needs [`crate::VERSION_PROXY_QUARANTINE`].
+    #[inline]
+    pub fn is_proxy_quarantine(&self) -> bool {
+        let Request::WithToken { request, .. } = self else { return false };
+        matches!(
+            **request,
+            Request::Acquire { on_death: OnDeath::Quarantine, .. }
+                | Request::AcquirePlace { on_death: OnDeath::Quarantine, .. }
+        )
+    }
+
     /// Whether it came with [`crate::VERSION_NOTES`].
     #[deprecated(note = "use `kind().min_version()`")]
     pub fn needs_wire_5(&self) -> bool {

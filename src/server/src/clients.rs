@@ -2,6 +2,7 @@
 
 mod admission;
 mod bulk;
+mod quarantine;
 mod relays;
 mod rights;
 pub(crate) mod socket_cores;
@@ -95,6 +96,11 @@ impl Clients {
                 News::Request(conn, id, Request::Status)
                     if group.shard().is_none()
                         && let Some(refusal) = rights::status_refusal(conn, sockets) =>
+                {
+                    group.reply(conn, id, Reply::Refused(refusal));
+                }
+                News::Request(conn, id, ref request)
+                    if let Some(refusal) = quarantine::refusal(request, group) =>
                 {
                     group.reply(conn, id, Reply::Refused(refusal));
                 }

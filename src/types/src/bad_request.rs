@@ -3,6 +3,9 @@
 //! Released programs match on all variants and fields of [`Refusal`], so it can gain neither. A kind therefore travels
 //! as a fixed label at the start of the reason. Only this file writes and reads the labels, and they never change.
 
+use alloc::string::String;
+
+use crate::Ticket;
 use crate::refusal::Refusal;
 
 macro_rules! kinds {
@@ -61,6 +64,8 @@ kinds! {
     NotExclusive = "only an exclusive holder can write the note";
     /// A drain or a pause might undo one that came later.
     Overtaken = "a later order has overtaken this one: check the present state, and try again";
+    /// A proxy tried to close a session that holds locks with quarantine.
+    HoldsQuarantine = "the session holds locks with quarantine; hint: first release the tickets";
 }
 
 impl BadRequestKind {
@@ -118,6 +123,23 @@ impl Refusal {
     /// Whether this refusal was created by [`Refusal::paused`]. If so, the slot did not run and no attempt was used.
     pub fn is_paused(&self) -> bool {
         self.bad_request_kind() == Some(BadRequestKind::Paused)
+    }
+
+    /// Creates the refusal to close a session whose grants with these tickets have asked for quarantine.
+    pub fn holds_quarantine(tickets: impl Iterator<Item = Ticket>) -> Refusal {
+        // A longer reason could be cut off on the wire, in the middle of a number.
+        const NAMED_MAX: usize = 16;
+        let named: String = tickets.take(NAMED_MAX).map(|ticket| alloc::format!(" {}", ticket.0)).collect();
+        BadRequestKind::HoldsQuarantine.refusal(&named)
+    }
+
+    /// The tickets that a refusal from [`Refusal::holds_quarantine`] names. The session may have more.
+    pub fn tickets_to_release(&self) -> impl Iterator<Item = Ticket> {
+        let named = match self {
+            Refusal::BadRequest { reason } => reason.strip_prefix(BadRequestKind::HoldsQuarantine.label()),
+            _ => None,
+        };
+        named.unwrap_or_default().split(' ').filter_map(|number| number.parse().ok().map(Ticket))
     }
 
     /// Creates the refusal for a caller that lacks a permission.

@@ -62,6 +62,8 @@ impl ClusterVersion {
     pub const RESERVES: ClusterVersion = ClusterVersion(9);
     /// The first version in which the records of keys that were locked once are packed.
     pub const PACKING: ClusterVersion = ClusterVersion::RESERVES;
+    /// The first version in which a proxy can ask for quarantine, because no leader lets a broken tie lift it.
+    pub const PROXY_QUARANTINE: ClusterVersion = ClusterVersion::RESERVES;
     /// The highest version that this build supports.
     pub const NEWEST: ClusterVersion = ClusterVersion::RESERVES;
 }

@@ -5,6 +5,7 @@ pub(crate) mod kit;
 mod limits;
 mod openapi;
 mod pins;
+mod quarantine;
 mod routes;
 mod secured;
 mod threads;

@@ -80,7 +80,10 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
         .clone();
     let renewal = json!({"session": session});
     as_("bob").post(ACQUIRE, &lock("secret-key")).is(403, "not_allowed");
-    as_("bob").post(ACQUIRE, &lock("bob/1")).ok();
+    let epoch = as_("bob").post(ACQUIRE, &lock("bob/1")).ok()["epoch"].take();
+    let force = json!({"key": "bob/1", "epoch": epoch, "reason": "test"});
+    as_("alice").post("/v1/locks/force-release", &force).is(403, "not_allowed");
+    anybody().post("/v1/locks/force-release", &force).is(401, "unauthenticated");
     as_("bob").post("/v1/sessions/renew", &renewal).is(403, "not_allowed");
     as_("bob").post("/v1/sessions/close", &renewal).is(403, "not_allowed");
     let renewed = as_("bob").post("/v1/sessions/renew-many", &json!({"sessions": [session]})).ok();

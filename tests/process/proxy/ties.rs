@@ -12,17 +12,17 @@ use crate::support::{Cluster, program, until};
 
 const TIE: &str = "/v1/sessions/tie";
 
-fn tie(proxy: &Proxy, session: &Value) -> Caller<UnixStream> {
+pub(super) fn tie(proxy: &Proxy, session: &Value) -> Caller<UnixStream> {
     let mut caller = proxy.unix();
     assert_eq!(caller.post(TIE, &json!({"session": session})).text, "{}\n");
     caller
 }
 
-fn renewal(proxy: &Proxy, session: &Value) -> u16 {
+pub(super) fn renewal(proxy: &Proxy, session: &Value) -> u16 {
     proxy.post("/v1/sessions/renew", &json!({"session": session})).status
 }
 
-fn until_closed(proxy: &Proxy, session: &Value) {
+pub(super) fn until_closed(proxy: &Proxy, session: &Value) {
     until("the session is closed", || (renewal(proxy, session) == 410).then_some(()));
 }
 

@@ -10,7 +10,8 @@ use palisade_types::{
 use palisade_wire::{
     ClientHello, Errand, Frame, Frames, Group, HelloRefused, Kind, MessageError, ProtocolError, Push,
     RefusedReason, Request, ServerHello, VERSION_ACCESS, VERSION_ERRANDS, VERSION_MAX, VERSION_MIN,
-    VERSION_NOTES, VERSION_REGISTERING, VERSION_RELAYS, VERSION_STANDBYS, decode_reply, signature_of,
+    VERSION_NOTES, VERSION_PROXY_QUARANTINE, VERSION_REGISTERING, VERSION_RELAYS, VERSION_STANDBYS,
+    decode_reply, signature_of,
 };
 
 use crate::config::CoreConfig;
@@ -92,7 +93,10 @@ impl Peer {
 
     /// The refusal of a request that it would not understand.
     pub(crate) fn too_new(self, request: &Request) -> Option<Refusal> {
-        let since = request.kind().min_version().max(request.inner().kind().min_version());
+        let since = match request.is_proxy_quarantine() {
+            true => VERSION_PROXY_QUARANTINE,
+            false => request.kind().min_version().max(request.inner().kind().min_version()),
+        };
         // A hello does not say the cluster's version. It is at most the newest that this node's build knows.
         let (needed, present) = (cluster_version_of(since), cluster_version_of(self.version));
         (since > self.version).then(|| Refusal::NotYet { needed, present, held_by: alloc::vec![self.node] })

@@ -95,6 +95,8 @@ claim_request! {
         shared: Option<bool>,
         /// Treat the key as a pool with this many places, and acquire any free place. An existing pool keeps its size.
         of: Option<Whole<1, { PoolSize::MAX.get() as u64 }>>,
+        /// Keep the key locked if the session expires, is evicted or loses its tie, until an operator releases the key.
+        quarantine: Option<bool>,
     }
 }
 
@@ -141,8 +143,7 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
             "a place in a pool cannot be shared; hint: remove `shared` or `of`",
         ));
     }
-    // No quarantine: the close of a tie would lift it.
-    let on_death = OnDeath::Release;
+    let on_death = if request.quarantine == Some(true) { OnDeath::Quarantine } else { OnDeath::Release };
     let Some(size) = size else {
         let request = move |session, ticket, wait| Request::Acquire {
             session,
@@ -154,7 +155,7 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
             wait,
             on_death,
         };
-        return claim.send(&call, request).await;
+        return claim.send(&call, request).await.map_err(|problem| name_quarantine(problem, on_death));
     };
     let pool = key.clone();
     let request = move |session, ticket, wait| Request::AcquirePlace {
@@ -169,7 +170,15 @@ async fn acquire(call: Call, mut request: Acquire) -> Result<Claimed, Problem> {
     };
     // Rare paths are boxed, because every request allocates and copies the whole future of its handler.
     let placed = Box::pin(acquire_place(&call, pool, size, claim.send(&call, request)));
-    placed.await
+    placed.await.map_err(|problem| name_quarantine(problem, on_death))
+}
+
+/// The cluster's refusal does not say which part of a claim is too new.
+fn name_quarantine(mut problem: Problem, on_death: OnDeath) -> Problem {
+    if problem.code == Code::NotYet && on_death == OnDeath::Quarantine {
+        problem.detail = format!("cannot use `quarantine` before all nodes are upgraded: {}", problem.detail);
+    }
+    problem
 }
 
 /// Completes the claim `asked`, and adds the place and the actual size of the pool to its answer.

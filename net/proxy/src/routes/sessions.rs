@@ -166,7 +166,7 @@ impl Drop for Untold {
         if let (Some((entry, session)), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current())
         {
             // If that fails too, the session expires.
-            runtime.spawn(async move { end(&entry, session.token(), session.id()).await });
+            runtime.spawn(async move { release_and_end(&entry, session.token(), session.id()).await });
         }
     }
 }
@@ -404,7 +404,22 @@ fn take_ambiguous(sessions: &mut Handles) -> BTreeSet<SessionId> {
     ambiguous
 }
 
-/// Closes a part, unless it has ended.
+/// Closes a part whose caller runs no work under its locks, so that even the locks with quarantine can be freed.
+async fn release_and_end(entry: &Asker, token: SessionToken, session: SessionId) -> Result<(), Problem> {
+    loop {
+        let tickets = match end(entry, token, session).await {
+            Err(problem) if !problem.facts.to_release.is_empty() => problem.facts.to_release,
+            closed => return closed,
+        };
+        let release = |ticket| entry.call(with_token(token, Request::Release { session, ticket }));
+        match try_join_all(tickets.into_iter().map(release)).await {
+            Err(problem) if problem.code != Code::SessionEnded => return Err(problem),
+            _ => {}
+        }
+    }
+}
+
+/// Closes a part, unless it has ended. The leader refuses if the part holds a lock with quarantine.
 async fn end(entry: &Asker, token: SessionToken, session: SessionId) -> Result<(), Problem> {
     match entry.call(with_token(token, Request::CloseSession { session })).await {
         Err(problem) if problem.code != Code::SessionEnded => Err(problem),
@@ -428,7 +443,7 @@ pub(super) async fn end_in(entry: &Asker, shard: ShardId, session: &Session) -> 
 }
 
 async fn close(call: Call, request: WithParts) -> Result<Json<Empty>, Problem> {
-    let ends = request.handles()?.into_iter().map(|(token, part)| end(&call.entry, token, part));
+    let ends = request.handles()?.into_iter().map(|(token, part)| release_and_end(&call.entry, token, part));
     // A shard that fails must not keep the others from hearing of it.
     join_all(ends).await.into_iter().try_for_each(|closed| closed).map(|()| Json(Empty {}))
 }

@@ -126,11 +126,16 @@ async fn close(call: &Call, session: &Session) {
         let shards = insist(|| call.entry.shards()).await?;
         join_all(all_shards(shards).map(in_shard)).await.into_iter().try_for_each(|closed| closed)
     };
-    if !matches!(timeout(CLOSE_WITHIN, everywhere).await, Ok(Ok(()))) {
-        tracing::warn!(
+    match timeout(CLOSE_WITHIN, everywhere).await {
+        Ok(Ok(())) => {}
+        Ok(Err(problem)) if !problem.facts.to_release.is_empty() => tracing::warn!(
+            session = %session.id(),
+            "a disconnected client holds a lock with quarantine; its tied session will expire after its TTL"
+        ),
+        _ => tracing::warn!(
             session = %session.id(),
             "cannot close the tied session of a disconnected client; the session will expire after its TTL"
-        );
+        ),
     }
 }
 

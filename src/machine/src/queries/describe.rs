@@ -4,14 +4,14 @@ use alloc::vec::Vec;
 
 use palisade_types::limits::{DESCRIBE_WAITERS_MAX, TRANSITIONS_KEPT};
 use palisade_types::{
-    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, Standing, Ticket,
-    Transition, TransitionKind, WaiterInfo,
+    Class, Description, Epoch, HolderInfo, Key, LockRow, LogIndex, SessionId, SessionRow, SessionToken,
+    Standing, Ticket, Transition, TransitionKind, WaiterInfo,
 };
 
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Machine, SessionView};
 use crate::queries::page::page;
-use crate::records::claims::State;
+use crate::records::claims::{State, flag};
 use crate::records::lookup::{Found, View};
 use crate::records::packed::By;
 use crate::records::past::When;
@@ -43,6 +43,20 @@ impl Machine {
         claim.is_some_and(|claim| {
             let lock = &self.locks.records[self.claims.records[claim].lock];
             self.pool_of(&lock.key).map_or(lock, |(pool, _)| &self.locks.records[pool]).queue.len > 0
+        })
+    }
+
+    /// The tickets of a live session's grants that have asked for quarantine. A wrong token finds none.
+    pub fn held_with_quarantine(
+        &self,
+        session: SessionId,
+        token: SessionToken,
+    ) -> impl Iterator<Item = Ticket> {
+        let record = self.find_session(session).map(|slot| &self.sessions.records[slot]);
+        let claims = record.filter(|it| it.token == token).into_iter().flat_map(|it| it.open.iter());
+        claims.filter_map(|(ticket, claim)| {
+            let claim = &self.claims.records[claim];
+            (claim.state == State::Held && claim.flags & flag::QUARANTINE != 0).then_some(ticket)
         })
     }
 

@@ -1,0 +1,162 @@
+//! Quarantine and forced releases over HTTP. An eviction stands in for the expiry, because the TTL is an hour.
+
+use std::net::TcpStream;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::kit::{Caller, Proxy, includes, waiting_for};
+use super::ties::{renewal, tie, until_closed};
+use crate::released::Release;
+use crate::support::shell::has;
+use crate::support::{Cluster, one_cluster, until};
+
+const ACQUIRE: &str = "/v1/locks/acquire";
+const FORCE: &str = "/v1/locks/force-release";
+
+fn claim(key: &str) -> Value {
+    json!({"key": key, "advisory": true, "quarantine": true, "open": {"ttl_ms": 3_600_000}})
+}
+
+fn claim_in(session: &Value, ticket: u64, key: &str) -> Value {
+    json!({"key": key, "advisory": true, "quarantine": true, "session": session, "ticket": ticket})
+}
+
+fn batch(proxy: &Proxy, claims: impl IntoIterator<Item = Value>) -> Value {
+    let calls: Value = claims.into_iter().map(|body| json!({"path": ACQUIRE, "body": body})).collect();
+    proxy.post("/v1/batch", &json!({"calls": calls})).ok()["answers"].take()
+}
+
+fn holder(proxy: &Proxy, key: &str) -> Value {
+    proxy.post("/v1/locks/describe", &json!({"key": key})).ok()["holders"][0].clone()
+}
+
+fn evict_into_quarantine(cluster: &Cluster, proxy: &Proxy, key: &str) {
+    cluster.prints(&format!("palisade evict {} --reason test", holder(proxy, key)["session_id"]));
+    assert_eq!(holder(proxy, key)["standing"], "quarantined", "{key}");
+}
+
+#[test]
+fn only_its_holder_or_an_operator_frees_a_lock_with_quarantine() {
+    let _one = one_cluster();
+    let mut cluster = super::cluster();
+    let proxy = Proxy::start(&cluster, "a", "");
+    every_kind_of_lock_waits_for_an_operator(&cluster, &proxy);
+    no_web_page_forces_a_release(&cluster, &proxy);
+    a_close_frees_all(&proxy);
+    a_dead_waiter_leaves_the_queue(&proxy);
+    a_broken_tie_frees_nothing(&mut cluster, "palisade");
+}
+
+fn every_kind_of_lock_waits_for_an_operator(cluster: &Cluster, proxy: &Proxy) {
+    for (key, field, value) in
+        [("one", "shared", json!(false)), ("many", "shared", json!(true)), ("pool", "of", json!(1))]
+    {
+        let mut request = claim(key);
+        request[field] = value;
+        let epoch = proxy.post(ACQUIRE, &request).ok()["epoch"].take();
+        evict_into_quarantine(cluster, proxy, key);
+        request["shared"] = false.into();
+        has(&proxy.post(ACQUIRE, &request).is(409, "held")["detail"].to_string(), "in quarantine");
+
+        proxy.post(FORCE, &json!({"key": key, "epoch": "999", "reason": "test"})).is(409, "not_held");
+        let force = json!({"key": key, "epoch": epoch, "reason": "test"});
+        let forced = proxy.post(FORCE, &force).ok();
+        assert_eq!(batch(proxy, [request])[0]["status"], 200);
+        assert_eq!(proxy.post(FORCE, &force).ok(), forced, "a retry must spare the next holder");
+        evict_into_quarantine(cluster, proxy, key);
+    }
+}
+
+fn no_web_page_forces_a_release(cluster: &Cluster, proxy: &Proxy) {
+    proxy.holder("kept");
+    let force = json!({"key": "kept", "epoch": holder(proxy, "kept")["epoch"], "reason": "test"});
+    let batch = json!({"calls": [{"path": FORCE, "body": force}]});
+    for (path, body) in [(FORCE, force), ("/v1/batch", batch)] {
+        for origin in ["Origin: http://localhost", "Origin: https://example.org"] {
+            proxy.tcp().with(origin).post(path, &body).is(403, "foreign_origin");
+        }
+        let admin = TcpStream::connect(("127.0.0.1", cluster.port(1) + 100)).expect("a connection");
+        assert_eq!(Caller::on(admin).post(path, &body).status, 404);
+    }
+    assert_eq!(holder(proxy, "kept")["standing"], "live");
+}
+
+/// The session has more locks than one refusal of the leader names.
+fn a_close_frees_all(proxy: &Proxy) {
+    let (session, key) = (proxy.holder("{closed}1"), |ticket: u64| format!("{{closed}}{ticket}"));
+    let answers = batch(proxy, (2..40).map(|ticket| claim_in(&session, ticket, &key(ticket))));
+    assert!(answers.as_array().expect("answers").iter().all(|answer| answer["status"] == 200), "{answers}");
+    proxy.post("/v1/sessions/close", &json!({"session": session})).ok();
+    assert_eq!(renewal(proxy, &session), 410);
+    (1..40).for_each(|ticket| assert_eq!(holder(proxy, &key(ticket)), Value::Null));
+}
+
+fn a_dead_waiter_leaves_the_queue(proxy: &Proxy) {
+    proxy.holder("awaited");
+    let mut request = waiting_for("awaited");
+    request["quarantine"] = true.into();
+    let session = batch(proxy, [request])[0]["body"]["session"].take();
+    drop(tie(proxy, &session));
+    until_closed(proxy, &session);
+}
+
+/// The proxy of the tie never sees the claim. Its close also reaches a leader that has only just started.
+fn a_broken_tie_frees_nothing(cluster: &mut Cluster, program: &str) {
+    let proxy = Proxy::start(cluster, "claims", "");
+    let session = proxy.holder("{tied}plain");
+    for is_restarted in [false, true] {
+        let mut other = Proxy::start_of(program, cluster, "ties", "");
+        let tied = tie(&other, &session);
+        proxy.post(ACQUIRE, &claim_in(&session, 2, "{tied}k")).ok();
+        if is_restarted {
+            cluster.kill_all();
+        }
+        drop(tied);
+        if is_restarted {
+            cluster.start_all();
+        }
+        until("the proxy has tried to close", || (other.tcp().metric("ties") == 0).then_some(()));
+        proxy.tcp().retrying().post("/v1/sessions/renew", &json!({"session": session})).ok();
+        other.process.signal(Signal::TERM);
+        other.process.wait();
+    }
+    evict_into_quarantine(cluster, &proxy, "{tied}k");
+}
+
+fn is_refused(proxy: &Proxy, status: u16, code: &str) {
+    until("the proxy is ready", || (proxy.get("/readyz").status == 200).then_some(()));
+    let mut place = claim("refused");
+    place["of"] = 2.into();
+    for request in [claim("refused"), place] {
+        has(&proxy.post(ACQUIRE, &request).is(status, code)["detail"].to_string(), "quarantine");
+        includes(&batch(proxy, [request])[0], json!({"status": status, "body": {"code": code}}));
+    }
+    assert_eq!(holder(proxy, "refused"), Value::Null);
+}
+
+#[test]
+fn a_cluster_that_can_still_be_rolled_back_refuses_quarantine() {
+    let _one = one_cluster();
+    let cluster = Cluster::start_steady("hold_version = 8");
+    is_refused(&Proxy::start(&cluster, "a", ""), 503, "not_yet");
+}
+
+mod released {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the released programs"]
+    fn servers_of_the_fifth_release_neither_ignore_nor_lift_a_quarantine() {
+        let Some(old) = Release::Fifth.folder().map(|folder| folder.join("palisade")) else { return };
+        let (_one, program) = (one_cluster(), old.to_str().expect("a path"));
+        let mut cluster = crate::proxy::cluster();
+        is_refused(&Proxy::start_of(program, &cluster, "a", ""), 400, "bad_request");
+        a_broken_tie_frees_nothing(&mut cluster, program);
+        drop(cluster);
+
+        let mut cluster = Cluster::format_by(&old, "");
+        (1..=3).for_each(|node| cluster.start_node_of(node, &old));
+        is_refused(&Proxy::start(&cluster, "a", ""), 503, "not_yet");
+    }
+}

@@ -58,14 +58,16 @@ impl Alone {
             self.process.insert(Process::start(serve.arg("serve").arg(self.folder.path().join("node"))));
         until("the node is ready", || {
             assert!(process.ended().is_none(), "{}", process.last_words());
-            let mut probe = TcpStream::connect((self.endpoint.ip(), self.endpoint.port() + 100)).ok()?;
-            let mut answer = String::new();
-            probe
-                .write_all(b"GET /readyz/traffic HTTP/1.0\r\n\r\n")
-                .and(probe.read_to_string(&mut answer))
-                .ok()?;
-            (answer.split(' ').nth(1) == Some("200")).then_some(())
+            (ask_admin(self.endpoint, "/readyz/traffic")?.split(' ').nth(1) == Some("200")).then_some(())
         });
+    }
+
+    /// A metric that has no labels.
+    pub(super) fn metric(&self, name: &str) -> u64 {
+        until(name, || {
+            let text = ask_admin(self.endpoint, "/metrics")?;
+            text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        })
     }
 
     pub(super) fn cluster_id(&self) -> String {
@@ -79,6 +81,14 @@ impl Alone {
         shell.args(["-ec", &format!("PATH=$0:$PATH; {script}")]).arg(ours).current_dir(&self.folder);
         succeeds(shell.env("PALISADE_ENDPOINTS", self.endpoint.to_string()))
     }
+}
+
+/// The whole response of a node's admin port.
+fn ask_admin(endpoint: SocketAddr, path: &str) -> Option<String> {
+    let mut stream = TcpStream::connect((endpoint.ip(), endpoint.port() + 100)).ok()?;
+    let (request, mut answer) = (format!("GET {path} HTTP/1.0\r\n\r\n"), String::new());
+    stream.write_all(request.as_bytes()).and(stream.read_to_string(&mut answer)).ok()?;
+    Some(answer)
 }
 
 impl Drop for Alone {

@@ -29,12 +29,16 @@ macro_rules! rows {
 mod relay;
 mod row;
 
+mod cancels;
 mod candidates;
+mod closing;
+mod deadlocks;
 mod fields;
 mod gateways;
 mod holds;
 mod model;
 mod page;
+mod quarantine;
 mod reads;
 mod reentry;
 mod released;

@@ -7,6 +7,7 @@
 /// - `shards = 4; a, b`: the same with this number of shards.
 /// - `uncrowded; ...`: either of these for cases that `PALISADE_TEST_BATCHES` leaves alone, because they make their own
 ///   batches, pass by the meddler, or have no call that a batch can carry and other cases lack.
+/// - `knows_callers; a, b`: uncrowded, and only for the clients that can tell which thread or task is calling.
 /// - `a = function`: of a function of the language.
 /// - `released; a = function`: the same for the clients that the last release has.
 macro_rules! for_each_client {
@@ -21,6 +22,10 @@ macro_rules! for_each_client {
     };
     (uncrowded; shards = $shards:expr; $($case:ident),+ $(,)?) => {$(
         for_each_client!($case = |language| $case(&Scene::new(Some(language), $shards)));
+    )+};
+    (knows_callers; $($case:ident),+ $(,)?) => {$(
+        for_each_client!(@module $case = |language| $case(&Scene::new(Some(language), crate::support::shards())); [];
+            python_sync PythonSync, python_aio PythonAio, java Java);
     )+};
     (released; $(#[$attribute:meta])* $case:ident = $run:expr $(,)?) => {
         for_each_client!(@module $case = $run; [$(#[$attribute])*];

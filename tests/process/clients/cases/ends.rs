@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use crate::clients::driver::Driver;
-use crate::clients::scene::{HOUR, Scene};
+use crate::clients::scene::{HOUR, SHORT, Scene};
 use crate::support::until;
 
 for_each_client!(a_close_releases_all, an_exit_releases_all);
-for_each_client!(uncrowded; a_tied_crash_releases_all);
+for_each_client!(uncrowded; a_tied_crash_releases_all, a_tied_crash_lifts_no_quarantine);
 
 fn releases_all(scene: &Scene, client: &Driver, end: impl FnOnce()) {
     let key = scene.key("k");
@@ -42,4 +42,14 @@ fn an_exit_releases_all(scene: &Scene) {
 fn a_tied_crash_releases_all(scene: &Scene) {
     let client = scene.tied_client(&scene.stage.socket);
     releases_all(scene, &client, || client.kill());
+}
+
+fn a_tied_crash_lifts_no_quarantine(scene: &Scene) {
+    let (mut driver, key) = (scene.driver(), scene.key("k"));
+    let client =
+        scene.start_with(driver.env("PALISADE_URL", &scene.stage.socket), SHORT, json!({ "tied": true }));
+    client.run("lock", json!({ "key": key, "quarantine": true }));
+    client.kill();
+    let standing = || scene.describe(&key)["holders"][0]["standing"].clone();
+    assert_eq!(until("the session ends", || Some(standing()).filter(|it| it != "live")), "quarantined");
 }

@@ -14,23 +14,45 @@ use crate::support::until;
 for_each_client!(
     uncrowded;
     a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one,
-    a_block_that_waits_for_a_place_that_it_holds_is_a_deadlock,
     work_that_a_block_has_only_started_does_not_name_its_grant,
     a_handle_is_never_named_as_certain,
     a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_it,
     a_claim_is_explained_with_the_grants_of_the_callers_that_queue_behind_it,
     a_wait_that_continues_in_a_new_session_is_explained_again,
-    callers_that_hold_something_are_explained_first,
     a_refused_explanation_is_given_up_and_does_no_harm,
+);
+for_each_client!(
+    knows_callers;
+    a_wait_names_the_blocks_around_it,
+    a_block_that_waits_for_a_place_that_it_holds_is_a_deadlock,
+    callers_that_hold_something_are_explained_first,
 );
 
 /// The pause between two reads of all waits.
 const PACE: Duration = Duration::from_millis(250);
 const INHERITED: &str = "outer@7/7";
+/// Fills an explanation that may be incomplete.
+const FILLER: &str = "unknown@9223372036854775807/1";
 
 /// One caller takes the keys in this order, and keeps them.
 fn nest<'a>(client: &'a Driver, keys: &[&String]) -> Asked<'a> {
     client.ask("nest", json!({ "keys": keys }))
+}
+
+/// Takes the keys in the order of their bytes. Every library knows what such a call holds while it waits.
+fn set<'a>(client: &'a Driver, keys: &[&String]) -> Asked<'a> {
+    client.ask("lock_all", json!({ "keys": keys }))
+}
+
+/// The grants that an explanation names.
+fn named(call: &Call) -> Value {
+    call.request.body["holding"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .filter(|it| *it != FILLER)
+        .cloned()
+        .collect()
 }
 
 /// The fence of the last grant of an exclusive lock.
@@ -42,7 +64,7 @@ fn fence(scene: &Scene, key: &str) -> String {
 fn until_explained(explanations: &Trap, key: &str, holding: &[String]) -> Call {
     loop {
         let call = explanations.expect(&format!("an explanation of {key} with {holding:?}"));
-        if call.request.body["key"] == key && call.request.body["holding"] == json!(holding) {
+        if call.request.body["key"] == key && named(&call) == json!(holding) {
             return call;
         }
         accept(call);
@@ -94,20 +116,26 @@ fn a_deadlock_is_found_among_other_waits_and_crosswise_threads_are_not_one(scene
     let _waiters = [one.wait_for(&y), two.wait_for(&x)];
     [&x, &y].into_iter().for_each(|key| scene.until_claims(key, 1, 1));
 
-    // The rival keeps the second caller from taking both keys before the first has its own.
-    let ticket = rival.claim(&b);
-    let backwards = nest(&two, &[&b, &a]);
+    // A set takes its keys in order, so the other half of the cycle is a command that runs under the rival's lock.
+    rival.claim(&b);
+    let _forwards = set(&one, &[&a, &b]);
     scene.until_claims(&b, 1, 1);
-    let _forwards = nest(&one, &[&a, &b]);
-    scene.until_claims(&b, 1, 2);
-    rival.release(ticket);
+    let nested = scene.start(scene.driver().env("PALISADE_HOLDING", fence(scene, &b)), HOUR);
+    let backwards = nested.wait_for(&a);
     assert_eq!(until_deadlocks(scene), [[a.clone(), b.clone()]]);
     assert_eq!(wait_of_holder(scene, &a, &b)["blocks"], true);
     assert_eq!(wait_of_holder(scene, &x, &y)["blocks"], false);
 
     backwards.cancel();
-    scene.until_held_by(&b, &one.owner);
     until("the deadlock is over", || deadlocks(scene).is_empty().then_some(()));
+}
+
+fn a_wait_names_the_blocks_around_it(scene: &Scene) {
+    let (client, explanations) = (scene.client(HOUR), scene.meddler.trap(EXPLAIN));
+    let [a, b, busy] = ["a", "b", "busy"].map(|name| scene.key(name));
+    scene.rival().claim(&busy);
+    let _nested = nest(&client, &[&b, &a, &busy]);
+    assert_eq!(named(&explanations.next()), json!([fence(scene, &a), fence(scene, &b)]));
 }
 
 fn a_block_that_waits_for_a_place_that_it_holds_is_a_deadlock(scene: &Scene) {
@@ -122,7 +150,9 @@ fn work_that_a_block_has_only_started_does_not_name_its_grant(scene: &Scene) {
     scene.rival().claim(&busy);
     let _starter = client.ask("nest", json!({ "keys": [outer, own, busy], "detach": true }));
     let call = explanations.next();
-    assert_eq!(call.request.body["holding"], json!([fence(scene, &own), INHERITED]));
+    // Node and Go do not know the caller's own block either.
+    let allowed = [json!([fence(scene, &own), INHERITED]), json!([INHERITED])];
+    assert!(allowed.contains(&named(&call)), "{}", call.request.body);
 }
 
 /// This caller could be a dispatcher that passes each grant to a worker.
@@ -132,8 +162,10 @@ fn a_handle_is_never_named_as_certain(scene: &Scene) {
     let _lock = client.ask("lock", json!({ "key": scene.key("k"), "caller": "ann" })).done();
     let first = client.ask("lock", place.clone()).done();
     let _second = client.ask("lock", place);
-    let holding = explanations.next().request.body["holding"].clone();
-    // Node does not know the caller of a call that is not re-entrant.
+    let call = explanations.next();
+    assert_eq!(call.request.body["holding"][7], FILLER, "the list denies the caller's other handle");
+    let holding = named(&call);
+    // Node and Go do not know the caller of a call that is not re-entrant.
     let allowed = [json!([INHERITED, first.answer["fence"]]), json!([INHERITED])];
     assert!(allowed.contains(&holding), "{holding}");
 }
@@ -150,9 +182,9 @@ fn a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_
     let many: Vec<String> = (0..7).map(|number| scene.key(&format!("many{number}"))).collect();
     let _held = [&busy, &last].map(|key| rival.claim(key));
 
-    let _nested = nest(&client, &[&b, &a, &busy]);
+    let _nested = set(&client, &[&b, &a, &busy]);
     scene.until_claims(&busy, 1, 1);
-    let lost = until_explained(&explanations, &busy, &with_inherited(&[&a, &b]));
+    let lost = until_explained(&explanations, &busy, &with_inherited(&[&b, &a]));
     let (body, claim) = (lost.request.body.clone(), scene.meddler.claim_of(&busy).expect("a claim"));
     assert_eq!([&body["session"], &body["ticket"]], [&claim["session"], &claim["ticket"]]);
     drop(lost);
@@ -169,11 +201,11 @@ fn a_wait_is_explained_with_the_grants_of_its_caller_and_of_the_commands_around_
 
 fn a_claim_is_explained_with_the_grants_of_the_callers_that_queue_behind_it(scene: &Scene) {
     let (client, explanations) = (scene.client(HOUR), scene.meddler.trap(EXPLAIN));
-    let [kept, own, busy] = ["kept", "own", "busy"].map(|name| scene.key(name));
+    let [kept, own, busy] = ["kept", "a", "busy"].map(|name| scene.key(name));
     scene.rival().claim(&busy);
     let _others = [nest(&client, &[&kept]), client.wait_for(&busy), client.wait_for(&busy)];
     scene.until_claims(&busy, 1, 2);
-    let behind = nest(&client, &[&own, &busy]);
+    let behind = set(&client, &[&own, &busy]);
     scene.until_claims(&own, 1, 0);
     let call = until_explained(&explanations, &busy, &[fence(scene, &own)]);
     let ticket = call.request.body["ticket"].clone();
@@ -224,9 +256,9 @@ fn callers_that_hold_something_are_explained_first(scene: &Scene) {
 }
 
 fn a_refused_explanation_is_given_up_and_does_no_harm(scene: &Scene) {
-    let (client, rival, explanations) = (scene.client(HOUR), scene.rival(), scene.meddler.trap(EXPLAIN));
-    let (_short, _holder) = (scene.meddler.shorten_claims(), nest(&client, &[&scene.key("kept")]));
-    scene.until_claims(&scene.key("kept"), 1, 0);
+    let (client, rival, explanations) =
+        (client_under_a_command(scene), scene.rival(), scene.meddler.trap(EXPLAIN));
+    let _short = scene.meddler.shorten_claims();
     let refusals = [
         Answer::problem(404, "no_route"),
         Answer::page(404),
@@ -250,7 +282,7 @@ fn a_refused_explanation_is_given_up_and_does_no_harm(scene: &Scene) {
     drop(waits);
     assert!(explained.iter().all(|(_, door)| *door == wait.door), "{explained:?}");
     std::thread::spawn(|| wait.pass());
-    accept(until_explained(&explanations, &keys[0], &[]));
+    accept(until_explained(&explanations, &keys[0], &[INHERITED.to_owned()]));
     held.into_iter().for_each(|ticket| rival.release(ticket));
     waiters.into_iter().for_each(|waiter| waiter.done().release());
     let sent = scene.meddler.exchanges().into_iter().filter(|seen| seen.request.path == EXPLAIN).count();

@@ -14,14 +14,10 @@ rows!(
     a_candidate_pauses_between_terms,
     closing_stops_the_work_before_it_hands_over,
 );
-// Asynchronous Rust drops the work, which therefore cannot go on.
-rows!(
-    [python_sync PythonSync, python_aio PythonAio, node Node, go Go, java Java, rust_blocking RustBlocking];
-    closing_does_not_hand_over_while_the_work_goes_on,
-);
 rows!(
     [python_sync PythonSync, python_aio PythonAio, node Node, java Java];
     a_failing_leader_callback_ends_a_candidate,
+    a_future_of_the_work_is_awaited_or_rejected,
 );
 
 fn campaign<'a>(client: &'a Driver, key: &str) -> Held<'a> {
@@ -105,10 +101,15 @@ fn closing_stops_the_work_before_it_hands_over(row: &Row) {
     candidate.ended().answer();
 }
 
-fn closing_does_not_hand_over_while_the_work_goes_on(row: &Row) {
+fn a_future_of_the_work_is_awaited_or_rejected(row: &Row) {
     let (client, key) = (row.client(), row.key("k"));
-    let candidate = leading(&client, &key);
-    client.ask("close", json!({})).answer();
-    candidate.until_told();
-    assert!(row.is_held(&key), "the leadership was released while the work ran");
+    let candidate =
+        client.ask("lead", json!({ "key": key, "value": "v", "work": "steered", "future": true })).done();
+    candidate.ask("led", json!({ "times": 1 })).answer();
+    let epoch = row.describe(&key)["epoch"].take();
+    client.lock(&row.key("other")).release();
+    // A candidate that has dropped the future never sees this failure.
+    candidate.ask("finish", json!({ "how": "fail" })).answer();
+    candidate.ended().fails("other");
+    assert_eq!(row.describe(&key)["epoch"], epoch, "the candidate has campaigned again");
 }

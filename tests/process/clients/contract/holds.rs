@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::row::{Flavour, Row};
-use crate::support::until;
+use crate::clients::scene::SHORT;
 
 rows!(
     a_wrapper_holds_until_its_work_has_finished,
@@ -18,13 +18,10 @@ rows!(
 rows!(
     [python_sync PythonSync, python_aio PythonAio, node Node, java Java];
     a_returned_future_is_awaited_or_rejected,
+    a_long_wait_for_a_returned_future_is_logged,
 );
-
-/// The state in which the newest run of a job has ended.
-fn result_of(row: &Row, key: &str) -> Value {
-    let state = || row.post("/v1/jobs/runs", json!({ "key": key }))["items"][0]["state"].clone();
-    until("the run ends", || Some(state()).filter(|state| state != "running"))
-}
+// The libraries that renew on their own threads, although the application has an event loop.
+rows!([python_aio PythonAio, rust_async RustAsync]; a_lease_outlasts_a_blocked_event_loop);
 
 fn a_wrapper_holds_until_its_work_has_finished(row: &Row) {
     holds_until_finished(row, false);
@@ -52,8 +49,26 @@ fn holds_until_finished(row: &Row, is_future: bool) {
         let is_success = is_held && how == "return";
         assert_eq!(work.ended().outcome().err().as_deref(), (!is_success).then_some("other"), "{key}");
         row.until_free(&key);
-        assert!(op != "job" || (result_of(row, &key) == "done") == is_success, "{key} has a wrong result");
+        assert!(op != "job" || (row.result_of(&key) == "done") == is_success, "{key} has a wrong result");
     }
+}
+
+fn a_long_wait_for_a_returned_future_is_logged(row: &Row) {
+    let (client, key) = (row.client(), row.key("k"));
+    let work = client.begin("wrap", json!({ "key": key, "future": true }));
+    client.until_logged(&key);
+    assert!(row.is_held(&key), "the work runs without its lock");
+    row.lose(&client);
+    work.until_told();
+    work.ask("finish", json!({ "how": "return" })).answer();
+    work.ended().fails("lost");
+}
+
+fn a_lease_outlasts_a_blocked_event_loop(row: &Row) {
+    let (client, key) = (row.client_with(SHORT), row.key("k"));
+    let lock = client.lock(&key);
+    client.run("stall", json!({ "ms": SHORT.as_millis() as u64 }));
+    assert!(lock.is_valid() && row.is_held(&key));
 }
 
 fn work_that_outlives_its_lock_is_told_and_fails(row: &Row) {
@@ -120,7 +135,7 @@ fn a_set_a_term_and_a_run_end_after_their_longest_hold(row: &Row) {
         run.until_told();
         run.ask("finish", json!({ "how": "return" })).answer();
         run.ended().fails("lost");
-        assert_ne!(result_of(row, &job), "done");
+        assert_ne!(row.result_of(&job), "done");
         assert!(kept.is_valid());
         Some(())
     });

@@ -98,10 +98,14 @@ impl Row {
         Row::at(Node::start(None), self.flavour)
     }
 
+    pub(super) fn behind_another_relay(&self) -> Row {
+        Row::at(Arc::clone(&self.node), self.flavour)
+    }
+
     /// For a scenario that runs against a time limit of the library. The scenario returns `None` if it has measured that
     /// the machine was too slow, and then begins again with new keys.
     pub(super) fn until_conclusive(&self, scenario: impl Fn(&Row) -> Option<()>) {
-        until("a run that is fast enough", || scenario(&Row::at(Arc::clone(&self.node), self.flavour)));
+        until("a run that is fast enough", || scenario(&self.behind_another_relay()));
     }
 
     pub(super) fn key(&self, name: &str) -> String {
@@ -160,6 +164,25 @@ impl Row {
         until(&format!("{key} is free"), || (!self.is_held(key)).then_some(()));
     }
 
+    pub(super) fn until_waiting(&self, key: &str) {
+        until(&format!("{key} has a waiter"), || (self.describe(key)["waiting"] != 0).then_some(()));
+    }
+
+    /// The state in which the newest run of a job has ended.
+    pub(super) fn result_of(&self, key: &str) -> Value {
+        let state = || self.post("/v1/jobs/runs", json!({ "key": key }))["items"][0]["state"].clone();
+        until("the run ends", || Some(state()).filter(|state| state != "running"))
+    }
+
+    /// The command `wrap` for work that goes on when it is told to stop. Async Rust would drop ordinary work.
+    pub(super) fn stubborn(&self, key: &str) -> Value {
+        json!({ "key": key, "future": self.flavour == Flavour::RustAsync })
+    }
+
+    pub(super) fn metric(&self, name: &str) -> u64 {
+        locked(&self.node.alone).metric(name)
+    }
+
     pub(super) fn stored(&self, key: &str) -> Value {
         self.post(GET, json!({ "key": key }))["item"]["value"].take()
     }
@@ -216,6 +239,16 @@ impl Rival {
 
     pub(super) fn close(self) {
         post(&self.http, "/v1/sessions/close", json!({ "session": self.session }));
+    }
+}
+
+impl Driver {
+    /// Starts steered work, and waits until the work runs.
+    #[track_caller]
+    pub(super) fn begin(&self, op: &str, command: Value) -> Held<'_> {
+        let work = self.ask(op, command).done();
+        work.until_begun(1);
+        work
     }
 }
 

@@ -7,12 +7,15 @@ use serde_json::json;
 use super::relay::Fate;
 use super::row::Row;
 use crate::clients::driver::epoch_of;
+use crate::support::shell::has;
 use crate::support::until;
 
 rows!(
     a_tiny_timeout_gets_a_free_key_and_calls_a_held_key_busy,
     finished_work_succeeds_although_its_release_gets_no_answer,
     an_overloaded_key_uses_most_of_its_grants,
+    a_timeout_names_the_holder,
+    a_crowd_at_one_key_leaves_room_for_other_keys,
 );
 
 const LATENCY: Duration = Duration::from_millis(20);
@@ -31,6 +34,29 @@ fn a_tiny_timeout_gets_a_free_key_and_calls_a_held_key_busy(row: &Row) {
         }
         Some(())
     });
+}
+
+fn a_timeout_names_the_holder(row: &Row) {
+    let (client, key) = (row.client(), row.key("k"));
+    row.rival().lock(&key);
+    has(&client.finds_busy(&key, 0), "rival");
+    // Rust's error for a timeout was released without fields.
+    if row.flavour.language().is_some() {
+        has(&client.finds_busy(&key, 50), "rival");
+    }
+}
+
+fn a_crowd_at_one_key_leaves_room_for_other_keys(row: &Row) {
+    /// More than the claims that a session can have.
+    const CALLERS: u64 = 1_100;
+    let (client, rival, key) = (row.client(), row.rival(), row.key("k"));
+    rival.lock(&key);
+    let crowd =
+        client.ask("contend", json!({ "key": key, "callers": CALLERS, "calls": 1, "timeout_ms": 600_000 }));
+    row.until_waiting(&key);
+    client.lock(&row.key("other")).release();
+    rival.close();
+    assert_eq!(crowd.done().answer["granted"], CALLERS);
 }
 
 fn finished_work_succeeds_although_its_release_gets_no_answer(row: &Row) {

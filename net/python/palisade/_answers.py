@@ -26,6 +26,7 @@ RELEASE = "/v1/release"
 BATCH = "/v1/batch"
 WAIT = "/v1/wait"
 CLOSE = "/v1/sessions/close"
+FORCE_RELEASE = "/v1/locks/force-release"
 FREES = (RELEASE, CLOSE, "/v1/keys/delete", "/v1/jobs/finish")
 
 # The statuses with which gateways block a path.
@@ -243,14 +244,16 @@ def is_blocked(problem: Json) -> bool:
     return problem["status"] in BLOCKED and problem["code"] not in ("not_allowed", "foreign_origin")
 
 
-def error_of(problem: Json, path: str) -> Exception:
+def error_of(problem: Json, request: Request) -> Exception:
     """`Refused` for the cluster's last word, and `Failure` where another route or moment may do better."""
-    status, code = problem["status"], problem["code"]
+    status, code, path = problem["status"], problem["code"], request.path
     # These are no fault of the route. The calls or claims then go in another way.
     if (path in (BATCH, WAIT) and (is_blocked(problem) or code == "bad_request")) or (path, code) == (WAIT, "not_yet"):
         return refusal(problem)
-    if (path, code) == (WRITE, "not_yet"):
+    if (path, code) in ((WRITE, "not_yet"), (FORCE_RELEASE, "no_route")):
         return refusal(problem)
+    if code == "not_yet" and "quarantine" in request.body:
+        return refusal({**problem, "detail": "the cluster does not yet support quarantine over HTTP"})
     if (path, code) == (WRITE, "no_route"):
         too_old = Failure("the proxy is too old for lasting keys")
         too_old.refusal = refusal({**problem, "detail": str(too_old)})

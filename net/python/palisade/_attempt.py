@@ -151,7 +151,7 @@ class Attempt:
         if status == 421 and self.answer["code"] == "other_cluster":
             raise cluster.reject(route.url, named)
         # A failed check would close the connection of a tie, which releases the locks.
-        is_final = self._path != TIE if status < 400 else isinstance(error_of(self.answer, self._path), Refused)
+        is_final = self._path != TIE if status < 400 else isinstance(error_of(self.answer, self.request), Refused)
         if not (named or is_named) and is_final and self._key and (cluster.id or cluster.pin):
             if not cluster.id:
                 cluster.warn_unchecked(route.url, "use the 16-digit cluster ID that `palisade status` prints")
@@ -179,7 +179,7 @@ class Attempt:
         self.cluster = named
         if self._sender.cluster.admit(self.route.url, named, response.status < 300 and bool(self._key)):
             self._sender.on_identified(self.route.url)
-        error = error_of(self.answer, self._path) if response.status >= 400 else None
+        error = error_of(self.answer, self.request) if response.status >= 400 else None
         if isinstance(error, Failure):
             error.pause = pause_of(response, self.answer)
             error.pauses_frees = any(part.path in FREES for part in (self.request, *self.request.parts))

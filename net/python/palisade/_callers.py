@@ -10,7 +10,6 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from contextvars import ContextVar
 from types import FrameType
 from typing import Any, TypeVar, cast
@@ -18,10 +17,6 @@ from typing import Any, TypeVar, cast
 F = TypeVar("F", bound=Callable[..., object])
 
 ANCESTORS_MAX = 8
-# Stands for the code that has called `asyncio.run` or `run_until_complete`.
-LOOP_RUNNER = object()
-# `CO_GENERATOR` and `CO_ASYNC_GENERATOR`, without the slow import of `inspect`.
-_GENERATOR_FLAGS = 0x20 | 0x200
 
 _caller: ContextVar[Caller | None] = ContextVar("palisade.caller", default=None)
 _probe: ContextVar[object] = ContextVar("palisade.probe")
@@ -57,38 +52,6 @@ def current_task() -> weakref.ref[Any] | None:
     """For a caller on an event loop."""
     task = sys.modules["asyncio.tasks"].current_task()
     return weakref.ref(task) if task else None
-
-
-def _awaiting(future: Any) -> Iterator[Any]:
-    """The futures that wait for this one by `await`, `gather`, `wait_for` or a `TaskGroup`, and `LOOP_RUNNER`.
-
-    asyncio has no public way to ask.
-    """
-    for callback, _ in getattr(future, "_callbacks", None) or ():
-        owner = getattr(callback, "__self__", None)
-        if getattr(owner, "_fut_waiter", None) is future:
-            yield owner
-        elif getattr(callback, "__name__", None) == "_run_until_complete_cb":
-            yield LOOP_RUNNER
-        elif isinstance(callback, functools.partial) and getattr(callback.func, "__name__", None) == "_release_waiter":
-            yield from callback.args
-        elif getattr(callback, "__module__", None) == "asyncio.taskgroups":
-            yield getattr(owner, "_on_completed_fut", None)
-        elif getattr(callback, "__module__", None) == "asyncio.tasks":
-            # The variable may be missing, or not yet set.
-            with suppress(AttributeError, ValueError):
-                yield callback.__closure__[callback.__code__.co_freevars.index("outer")].cell_contents
-
-
-def awaiters(task: object) -> set[object]:
-    """The task, and all that wait for it, directly or through each other."""
-    found: set[object] = set()
-    pending = [task]
-    while pending:
-        if (future := pending.pop()) is not None and future not in found:
-            found.add(future)
-            pending += _awaiting(future)
-    return found
 
 
 class Caller:
@@ -143,8 +106,6 @@ class Block:
     def __init__(self, manager: object) -> None:
         self.manager = manager
         self.claim: Any = None
-        # A generator can be suspended inside the block, and then be passed to another thread or task.
-        self.is_in_generator = False
         self._watch: object = None
 
     @staticmethod
@@ -189,7 +150,6 @@ class _ExitOfBlock:
             leave = functools.partial(self._method, _block=block)
         else:
             block.watch(leave := functools.partial(self._method, manager, _block=block))
-            block.is_in_generator = bool(sys._getframe(1).f_code.co_flags & _GENERATOR_FLAGS)
         _entering.set(weakref.ref(block))
         return leave
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import Optional
 
 from ._answers import is_blocked
 from ._callers import Caller
-from ._errors import Closed, Error, LockLost, Refused, Unavailable
+from ._errors import Error, LockLost, Refused, Unavailable
 from ._functions import call_back
 from ._handles import Handle
 from ._io import Signal, jitter, now
@@ -26,7 +27,7 @@ OnLeader = Callable[[Optional[Leader]], object]
 class Candidate:
     def __init__(self, election: Handle, on_leader: OnLeader | None, stops_on_leader_error: bool) -> None:
         self._core = core = election._core()
-        core.check_open()
+        core.check_not_closing()
         self._election = election
         self._io = election._io
         self._key = election.key
@@ -44,12 +45,11 @@ class Candidate:
         if self._leader_error:
             raise self._leader_error
         # The program may exit as soon as `lead` returns.
-        await self._core.until_closed(self._io)
-        return not self._core.closed.is_set
+        if self._core.pid == os.getpid():
+            await self._core.closer.wait(self._io)
+        return not self._core.closing.is_set
 
     def check(self) -> None:
-        """Call this inside a term, so that a close either sees the term or prevents its work."""
-        self._core.check_open()
         if self._leader_error:
             raise self._leader_error
 
@@ -104,18 +104,18 @@ class Candidate:
                 log(WARNING, "the leader of %r failed after its leadership was lost", self._key, error=error)
             self._has_warned = False
             await self._pause(TERM_PAUSE)
-        elif not self._core.closed.is_set:
+        elif not self._core.closing.is_set:
             # Only the beginning of an outage is worth a warning.
             log(INFO if self._has_warned else WARNING, "cannot campaign for %r, retrying: %s", self._key, error)
             self._has_warned = True
             await self._pause(PAUSE)
 
     def _outlasts(self, error: Exception, leadership: Handle | None, loss: str) -> bool:
-        if loss and loss != FORKED:
+        if loss and loss not in (FORKED, CLOSED):
+            return True
+        if self._core.closing.is_set:
             # After a close there is no next term, so the caller gets the work's own error.
-            return loss != CLOSED or isinstance(error, Error)
-        if isinstance(error, Closed):
-            return self._core.closed.is_set
+            return isinstance(error, Error)
         if leadership:
             return _is_outage(error, leadership._claim().began_at)
         if isinstance(error, Refused):
@@ -123,7 +123,7 @@ class Candidate:
         return isinstance(error, (Unavailable, LockLost))
 
     async def _pause(self, longest: float) -> None:
-        await self._io.wait(self._core.closed, now() + jitter(longest))
+        await self._io.wait(self._core.closing, now() + jitter(longest))
 
     def close(self) -> None:
         self._core.proxies.candidates.discard(self)

@@ -7,8 +7,7 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._answers import CAMPAIGN, ONCE, PUT, Request
 from ._callers import Block, Caller, current_task, is_on_loop
@@ -20,7 +19,11 @@ from ._proxies import ANSWER_TIME, Race, Terms
 from ._records import Json, holder_of
 from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
-from ._session import FORCED, Ticket
+from ._session import CLOSED, FORCED, Ticket
+
+if TYPE_CHECKING:
+    from ._futures import ReturnedFuture
+    from ._guard import Guard
 
 # How many claims of a session wait on requests of their own, and how many of tasks at a proxy without a shared wait.
 POLLS = 2
@@ -50,6 +53,12 @@ class Claim:
     levels: list[Claim] | None = None
     # A weak reference to the set of keys that it is a part of.
     whole: Callable[[], Claim | None] | None = None
+    # Cancels the task that is inside its block.
+    guard: Guard | None = None
+    # The future that its function has returned, until the caller has seen that future's outcome.
+    future: ReturnedFuture | None = None
+    # If the caller leaves early, the block stays open until this signal: for a future, or for the result of a job.
+    lasts_until: Signal | None = None
     _listeners: tuple[Callable[[], object], ...] = ()
     # Why another thread has ended its wait.
     _interruption = ""
@@ -64,8 +73,6 @@ class Claim:
         self.grant: Json = {}
         self.is_block = is_block
         self.block: Block | None = None
-        # Is told how its block ends.
-        self.on_leave: Callable[[BaseException | None], object] | None = None
         # Whether its block has raised.
         self.is_cut_short = False
         # Until it is granted, the grant that its caller had before.
@@ -93,12 +100,24 @@ class Claim:
         """Whether it lasts until its caller leaves a block. A handle or an `ExitStack` can be passed to others."""
         if self.whole and (whole := self.whole()):
             return not whole.grant or whole.is_confined
-        block = self.block
-        return self.path == ONCE or (block is not None and block.is_statement and not block.is_in_generator)
+        return self.path == ONCE or (self.block is not None and self.block.is_statement)
+
+    @property
+    def is_unfinished(self) -> bool:
+        return self.lasts_until is not None and not self.lasts_until.is_set
+
+    @property
+    def is_forsaken(self) -> bool:
+        """Whether its grant has ended, and the application has dropped the object that could end its block."""
+        return self._user() is None and not self.is_unfinished and not self.remaining()
+
+    @property
+    def must_stop(self) -> bool:
+        return bool(self.why_lost()) or (bool(self.grant) and self.signal.is_set)
 
     @property
     def signal(self) -> Signal:
-        """Is set when the grant is lost."""
+        """Is set when the grant is lost, or the client begins to close."""
         assert self.ticket is not None
         return self.ticket.lost
 
@@ -117,6 +136,9 @@ class Claim:
             return self.ticket
         raise self._lost(self.why_lost() or "it was released")
 
+    def stop_error(self) -> LockLost:
+        return self._lost(self.why_lost() or CLOSED)
+
     def _lost(self, why: str) -> LockLost:
         error = LockLost(f"{self.key!r} is no longer held: {why}")
         error._lapsed_at = self.lapsed_at()
@@ -134,9 +156,9 @@ class Claim:
 
     async def until_lost(self, io: Io, timeout: float | None) -> bool:
         until = NEVER if timeout is None else now() + timeout
-        while not self.why_lost() and now() < until:
+        while not self.must_stop and now() < until:
             await io.wait(self.signal, min(until, now() + min(self.remaining() or GLANCE, GLANCE)))
-        return bool(self.why_lost())
+        return self.must_stop
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
         """Returns the grant, or the answer that a job's slot is over."""
@@ -213,7 +235,7 @@ class Claim:
             ticket.abandon()
 
     def _check_wanted(self) -> None:
-        self.core.check_open()
+        self.core.check_not_closing()
         if self._interruption:
             raise LockLost(f"stopped waiting for {self.key!r}: {self._interruption}")
 
@@ -221,7 +243,7 @@ class Claim:
         """A caller whose time or patience ends here leaves the queue and asks, so that its error names the cause."""
         core = self.core
         assert place.bell is not None
-        while not (place.is_admitted or place.failure or self._interruption or core.closed.is_set):
+        while not (place.is_admitted or place.failure or self._interruption or core.closing.is_set):
             until = self._deadline if core.proxies.cluster.is_reached else min(self._deadline, self._patience)
             if now() >= until:
                 return core.queues.leave(place)
@@ -270,12 +292,12 @@ class Claim:
                 self._check_wanted()
                 shards = self.core.shards
                 shard = (
-                    None if shards.count == 1 else await shards.shard_of(io, self.key, self._terms(self.core.closed))
+                    None if shards.count == 1 else await shards.shard_of(io, self.key, self._terms(self.core.closing))
                 )
                 if not (ticket := await self._new_ticket(io, shard)):
                     continue
                 session = ticket.session
-                was_ready = session.is_ready or await session.until_ready(io, self._terms(session.ended))
+                was_ready = session.is_ready or await session.until_ready(io, self._terms(session.waits_ended))
                 if not was_ready:
                     raise session.failure()
                 session.draw(ticket)
@@ -284,7 +306,7 @@ class Claim:
                 if answer := await (self._put if self.path == PUT else self._queue)(io, ticket, fields):
                     return answer
             except (Refused, Unavailable) as error:
-                self.core.check_open()
+                self.core.check_not_closing()
                 if self._queued and now() >= self._deadline and isinstance(error, Unavailable):
                     raise self._busy(self._queued) from error
                 if ticket is None:
@@ -295,7 +317,7 @@ class Claim:
                     # The real answer was missed, and a new ticket gets it.
                     ticket.finish()
                     if misses < MISSES_MAX or self._deadline == NEVER or now() < self._deadline:
-                        await io.wait(self.core.closed, now() + jitter(0.02 * min(misses - 1, 25)))
+                        await io.wait(self.core.closing, now() + jitter(0.02 * min(misses - 1, 25)))
                         continue
                     if error.problem.get("outcome") == "denied":
                         raise self._busy({}) from None
@@ -311,7 +333,7 @@ class Claim:
                 if now() >= last_try and (misses > 1 or not code):
                     raise session.failure() from None
                 ticket.abandon()
-                await io.wait(self.core.closed, now() + jitter(0.02 * min(misses - 1, 25)))
+                await io.wait(self.core.closing, now() + jitter(0.02 * min(misses - 1, 25)))
             ticket.abandon()
 
     async def _new_ticket(self, io: Io, shard: int | None) -> Ticket | None:
@@ -336,7 +358,7 @@ class Claim:
     async def _queue(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         try:
             if (sent := now()) >= self._deadline:
-                answer = await ticket.send(io, self.path, fields, self._terms(ticket.session.ended))
+                answer = await ticket.send(io, self.path, fields, self._terms(ticket.session.waits_ended))
             else:
                 answer = await self._ask(io, ticket, fields)
             while answer["state"] == "queued":
@@ -357,7 +379,7 @@ class Claim:
         if answer["state"] == "granted":
             session = ticket.session
             # If a persistent session is overdue, the key may have passed to another holder since this answer.
-            is_ready = session.is_ready or await session.until_ready(io, self._terms(session.ended))
+            is_ready = session.is_ready or await session.until_ready(io, self._terms(session.waits_ended))
             if not is_ready and session.remaining():
                 raise session.failure()
             return self._believe(ticket, answer)
@@ -370,7 +392,7 @@ class Claim:
         lane = session.lanes.of(io, session.shard)
         if (self._is_behind or not lane.is_busy) and (answer := await self._poll(io, ticket, fields, SHORT_WAIT)):
             return answer
-        return await lane.send(ticket.call(self.path, {**fields, "wait_ms": 1}, self._terms(session.ended)))
+        return await lane.send(ticket.call(self.path, {**fields, "wait_ms": 1}, self._terms(session.waits_ended)))
 
     async def _wait(self, io: Io, ticket: Ticket, fields: Json) -> Json:
         """Returns the next answer of a queued claim. At the deadline it asks again, to name the present holder."""
@@ -385,8 +407,8 @@ class Claim:
             return answer
         else:
             # All claims without a connection together ask about `PLAIN_POLLS` times a second.
-            await io.wait(session.ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
-        return await ticket.send(io, self.path, fields, self._terms(session.ended))
+            await io.wait(session.waits_ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
+        return await ticket.send(io, self.path, fields, self._terms(session.waits_ended))
 
     async def _poll(self, io: Io, ticket: Ticket, fields: Json, longest: float) -> Json | None:
         """Waits on a request of its own, or returns None if too many claims do."""
@@ -397,7 +419,7 @@ class Claim:
             if len(session.polling) > most:
                 return None
             wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, session.waits.wait_ms)))
-            call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(session.ended))
+            call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(session.waits_ended))
             return (await Race(session.proxies, call, call.terms, session.shard).finish(io)).answer
         except Refused as error:
             session.hear(error)
@@ -412,40 +434,45 @@ class Claim:
     async def _put(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         deadline = self._deadline
         try:
-            await self.core.shards.abandoned_writes(ticket.session.shard).settle(io, self._terms(ticket.session.ended))
-            await self._write(io, ticket, PUT, fields, self._terms(ticket.session.ended))
+            await self.core.shards.abandoned_writes(ticket.session.shard).settle(
+                io, self._terms(ticket.session.waits_ended)
+            )
+            await self._write(io, ticket, PUT, fields, self._terms(ticket.session.waits_ended))
         except Refused as error:
             if error.code != "owned_by_other":
                 raise
-            await ticket.withdraw(io, self._terms(ticket.session.ended))
+            await ticket.withdraw(io, self._terms(ticket.session.waits_ended))
             taken = f"{self.key!r} is registered by {error.problem.get('owner') or error.problem.get('session_id')}"
             if now() >= deadline:
                 raise Busy(taken) from None
             if not self._queued:
                 log(WARNING, "%s, waiting for that registration to end", taken)
             self._queued = error.problem
-            await io.wait(self.core.closed, min(deadline, now() + jitter(1.0)))
+            await io.wait(self.core.closing, min(deadline, now() + jitter(1.0)))
             return None
         return self._believe(ticket, {"state": "granted"})
 
     def _believe(self, ticket: Ticket, grant: Json) -> Json | None:
         """A grant may have been overtaken by the news of its end."""
         self.grant = grant
-        if ticket.remaining() and not self.core.closed.is_set:
-            ticket.holds = self.key
+        if ticket.remaining() and not self.core.closing.is_set:
+            ticket.holds, ticket.has_quarantine = self.key, "quarantine" in self.fields
             self.core.claims.update(dict.fromkeys(self._names, self))
             if "of" in self.fields:
                 self.caller.places[self._names[0]] = None
             return grant
         self.grant = {}
-        self.core.check_open()
+        self.core.check_not_closing()
         if not ticket.session.remaining() and not ticket.session.has_lapsed:
             raise self._lost(ticket.session.end_reason)
         return None
 
     def _busy(self, answer: Json) -> Busy:
         holder = holder_of(answer["holder"]) if answer.get("holder") else None
-        busy = Busy(f"{self.key!r} is held by {holder or answer.get('owner') or 'another session'}")
+        problem = f"{self.key!r} is held by {holder or answer.get('owner') or 'another session'}"
+        if holder and holder.standing == "quarantined":
+            problem += ", in quarantine; hint: once that holder has stopped, run `palisade force-release`"
+        busy = Busy(problem)
         busy.holder = holder
         return busy
 
@@ -494,22 +521,44 @@ class Claim:
     async def finish_run(self, io: Io, status: int, stopped: bool, is_hurried: bool = False) -> None:
         """Records the result of a job and releases it. A success is tried for as long as the session lasts."""
         held = self.check()
-        held.given_up = True
-        finish = partial(self._finish, held, {"status": status, "stopped": stopped})
-        if not is_hurried:
-            return await finish(io, NEVER if status == 0 else self.core.patience())
-        done = Signal()
+        fields = {"status": status, "stopped": stopped}
+        if is_hurried or self.future:
+            is_working, done = self.is_unfinished, self._finish_in_background(held, fields)
+            if not is_working:
+                await io.wait(done, now() + GRACE)
+            return
+        try:
+            held.given_up = True
+            await self._finish(held, fields, io, NEVER if status == 0 else self.core.patience())
+        except Error:
+            raise
+        except BaseException:
+            # An interrupt must not withdraw the result, because finished work would then run again.
+            self._finish_in_background(held, fields)
+            raise
 
-        def in_background() -> None:
+    def _finish_in_background(self, held: Ticket, fields: Json) -> Signal:
+        """A future that succeeds although its caller was interrupted makes the run a success."""
+        future, done = self.future, Signal()
+
+        def finish() -> None:
+            result = {"status": 0, "stopped": False} if future and future.has_succeeded else fields
             try:
-                run(finish(BLOCKING, NEVER))
+                if held.is_open and not held.why_lost():
+                    held.given_up = True
+                    run(self._finish(held, result, BLOCKING, NEVER))
             except Error as cause:
-                log(INFO, "cannot record the failure of job %r: %s", self.key, cause)
+                log(INFO, "cannot record the result of job %r: %s", self.key, cause)
             finally:
                 done.set()
 
-        held.session.sweeper.add(in_background)
-        return await io.wait(done, now() + GRACE)
+        if future:
+            future.done.listen(lambda: held.session.sweeper.add(finish))
+        else:
+            held.given_up = True
+            held.session.sweeper.add(finish)
+        self.lasts_until = done
+        return done
 
     async def _finish(self, held: Ticket, fields: Json, io: Io, patience: float) -> None:
         await self._write_under(io, held, "/v1/jobs/finish", fields, patience)
@@ -563,9 +612,10 @@ class Claim:
                 self.ticket.lost.listeners.clear()
         self._listeners = ()
         self.ended_at = min(self.ended_at, now())
-        self._forget()
+        self.disown()
         self.core.explainer.forget(self)
         self._leave_queue()
+        self.core.closer.end_block(self)
 
     def review(self) -> bool:
         """Says whether the application has dropped the object through which it could release the key."""
@@ -573,7 +623,7 @@ class Claim:
             # Until a lost hold ends, a call that re-enters it must find it.
             is_open = not self.is_over and (self.is_block or self.is_reentrant or self.levels)
             if not is_open or was_left_to_run_out(self) or self._user() is None:
-                self._forget()
+                self.disown()
             return False
         return self.path != PUT and self._user() is None
 
@@ -583,7 +633,8 @@ class Claim:
             problem = f"{self.key!r} stays held because its thread ended without releasing it"
             log(WARNING, "%s; hint: use a `with` block, or call release()", problem)
 
-    def _forget(self) -> None:
+    def disown(self) -> None:
+        """From now on, its caller neither holds nor re-enters the grant."""
         for name in self._names:
             if self.core.claims.get(name) is self:
                 self.core.claims.pop(name, None)

@@ -16,7 +16,9 @@ from ._session import Ticket
 KEYS_MAX = 64
 
 
-def fields_of_all(keys: Mapping[str, str] | Iterable[str], advisory: bool, shared: bool) -> tuple[str, Json]:
+def fields_of_all(
+    keys: Mapping[str, str] | Iterable[str], advisory: bool, shared: bool, quarantine: bool
+) -> tuple[str, Json]:
     """A name for messages, and the fields of each key's claim in the order in which all clients take the keys."""
     if isinstance(keys, (str, bytes)) or isinstance(keys, Mapping) == bool(advisory):
         raise TypeError("lock_all needs either a dict of keys and their resources, or a list of keys and advisory=True")
@@ -25,7 +27,7 @@ def fields_of_all(keys: Mapping[str, str] | Iterable[str], advisory: bool, share
     ordered = sorted(map(checked_key, resources))
     if not 1 <= len(ordered) <= KEYS_MAX:
         raise ValueError(f"lock_all takes 1 to {KEYS_MAX} keys, not {len(ordered)}")
-    fields = {key: lock_fields(resources[key], advisory, shared, None) for key in ordered}
+    fields = {key: lock_fields(resources[key], advisory, shared, None, quarantine) for key in ordered}
     if not advisory and len(set(resources.values())) < len(ordered):
         raise ValueError("two keys cannot protect the same resource; hint: give each key its own resource")
     return ", ".join(ordered[:3] + ["..."] * (len(ordered) > 3)), fields
@@ -120,6 +122,11 @@ class Claims(Claim):
         if not self.why_lost():
             self._any_lost.listeners.clear()
         self._listeners = ()
+        self.core.closer.end_block(self)
+
+    def disown(self) -> None:
+        for part in self.parts:
+            part.disown()
 
 
 def _first_loss(parts: list[Claim]) -> str:

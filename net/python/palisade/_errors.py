@@ -152,6 +152,8 @@ def refusal(problem: Json) -> Refused:
         detail = with_hint(detail, "release some keys, or use an additional client")
     if code == "not_yet":
         detail = with_hint(detail, "finish the upgrade of the cluster")
+    if code == "bad_request" and (problem.get("field") == "quarantine" or "unknown field `quarantine`" in detail):
+        detail = with_hint("this server does not support quarantine over HTTP", "upgrade the nodes and proxies")
     if code == "no_route":
         detail = with_hint(detail, "check the URL, and upgrade the proxy if it runs an older release")
     if code == "unauthenticated":

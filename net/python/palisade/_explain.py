@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._answers import Request
 from ._attempt import Attempt
-from ._callers import LOOP_RUNNER, Caller, awaiters
+from ._callers import Caller
 from ._errors import Error, Failure, Refused, Unusable
 from ._io import BLOCKING, Signal, now, run
 from ._proxies import ANSWER_TIME, Proxies
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 # How old a wait must be, and the pause between two reviews.
 DELAY = 1.0
 FENCES_MAX = 8
+# The cluster takes a shorter list as complete, so this fence of no grant fills a list that may lack some.
+UNKNOWN = "unknown@9223372036854775807/1"
 ATTEMPTS_MAX = 5
 
 
@@ -84,29 +86,32 @@ class Explainer:
         await BLOCKING.wait(self._closed, end)
 
     def _changes(self) -> list[tuple[_Wait, Ticket, list[str]]]:
-        """The explanations to send, the most useful first."""
+        """The explanations to send, beginning with those that have not failed."""
         due = now() - DELAY
         waits = sorted((wait for wait in self._waits.copy().values() if wait.since <= due), key=lambda wait: wait.since)
         held: dict[Caller, list[Claim]] = {}
         for grant in set(self._grants.copy().values()) if waits else ():
             if "fence" in grant.grant and grant.remaining():
                 held.setdefault(grant.caller, []).extend(grant.levels or [grant])
-        if not (inherited := self._proxies.settings.holding) and not held:
-            return []
+        inherited = self._proxies.settings.holding
         # The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.
         behind: dict[str, list[Claim]] = {}
         for wait in waits:
             if not wait.ticket:
                 behind.setdefault(wait.claim.key, []).append(wait.claim)
-        changes = []
+        changes, all_fences = [], {grant.grant["fence"] for grants in held.values() for grant in grants}
         for wait in waits:
             if (ticket := wait.ticket) and ticket.remaining():
                 holds = _holds_of([wait.claim, *behind.pop(wait.claim.key, ())], held)
                 holding = _fences(wait.claim.key, holds, inherited)
-                # An empty list would deny the possible grants.
-                if holding != wait.told and (holding or wait.told or not holds.possible):
+                if not holding and wait.told is None:
+                    continue
+                # Any other holder in this client may be waiting for this caller, as for a task or a thread pool.
+                if not all_fences <= set(holding):
+                    holding += [UNKNOWN] * (FENCES_MAX - len(holding))
+                if holding != wait.told:
                     changes.append((wait, ticket, holding))
-        return sorted(changes, key=lambda change: (not change[2], change[0].failures))
+        return sorted(changes, key=lambda change: change[0].failures)
 
     async def _tell(self, wait: _Wait, ticket: Ticket, holding: list[str]) -> bool:
         """Makes one attempt, and says whether it has succeeded. Its failure does not count against the route."""
@@ -141,16 +146,11 @@ def _is_final(error: Exception) -> bool:
 
 
 def _holds_of(waiting: list[Claim], held: dict[Caller, list[Claim]]) -> _Holds:
-    """The grants of these claims' callers, and of the callers that have started them."""
+    """The grants of these claims' own callers."""
     holds = _Holds([], [])
     for claim in waiting:
-        grants = [grant for caller in (claim.caller, *claim.caller.ancestors) for grant in held.get(caller, ())]
-        stopped = awaiters(claim.task()) if grants and claim.task else set()
-        for grant in sorted(grants, key=lambda grant: -grant.began_at):
-            if grant.task:
-                is_stopped = grant.task() in stopped
-            else:
-                is_stopped = grant.thread is claim.thread and (grant.caller is claim.caller or LOOP_RUNNER in stopped)
+        for grant in sorted(held.get(claim.caller, ()), key=lambda grant: -grant.began_at):
+            is_stopped = grant.thread is claim.thread and grant.task == claim.task
             (holds.certain if is_stopped and grant.is_confined else holds.possible).append(grant)
     return holds
 

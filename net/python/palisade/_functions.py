@@ -8,7 +8,9 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Generic, TypeVar
 
-from ._io import BLOCKING, NEVER, Io, Signal, run
+from ._claim import Claim
+from ._futures import ReturnedFuture, is_future
+from ._io import BLOCKING, Io, run
 
 F = TypeVar("F", bound=Callable[..., object])
 T = TypeVar("T")
@@ -55,70 +57,49 @@ def _rejected(function: Callable[..., object], result: object) -> Deferred:
     return Deferred(f"{_name(function)} returns a {kind}, which would run after the key is released; hint: {advice}")
 
 
-def _is_future(result: object) -> bool:
-    return hasattr(type(result), "add_done_callback") and hasattr(type(result), "cancelled")
-
-
 def _is_deferred(function: Callable[..., object], result: object, was_awaited: bool) -> bool:
     if isinstance(result, (CoroutineType, AsyncGeneratorType, GeneratorType)) and result.__name__ != "<genexpr>":
         return True
-    is_future = isinstance(result, Awaitable) or _is_future(result)
-    if not (is_future or isinstance(result, _LAZY)):
+    is_pending = isinstance(result, Awaitable) or is_future(result)
+    if not (is_pending or isinstance(result, _LAZY)):
         return False
     import inspect
 
     # A plain function may return a file or a generator expression, and has run by then.
     inner = inspect.unwrap(function)
     if inspect.iscoroutinefunction(inner):
-        return is_future and not was_awaited
+        return is_pending and not was_awaited
     return inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner)
 
 
-def finished(function: Callable[..., object], result: T, must_succeed: bool = False) -> T:
+def finished(claim: Claim, function: Callable[..., object], result: T, must_succeed: bool = False) -> T:
     """Returns a blocking function's result when its work is over. With `must_succeed`, a failed future raises."""
-    if _is_future(_check_result(function, result)):
-        run(_until_finished(BLOCKING, function, result, must_succeed))
+    if is_future(_check_result(function, result)):
+        run(_until_finished(BLOCKING, claim, function, result, must_succeed))
     return result
 
 
-async def awaited(io: Io, function: Callable[..., object], call: Any, must_succeed: bool = False) -> Any:
+async def awaited(io: Io, claim: Claim, function: Callable[..., object], call: Any, must_succeed: bool = False) -> Any:
     """Awaits what a function has returned, and then does as `finished`."""
-    if not isinstance(call, Awaitable) and _is_future(_check_result(function, call)):
-        await _until_done(io, call)
+    if is_future(call if isinstance(call, Awaitable) else _check_result(function, call)):
+        await _until_finished(io, claim, function, call, must_succeed)
         result = call.result()
     else:
         result = await call
-    if _is_future(_check_result(function, result, was_awaited=True)):
-        await _until_finished(io, function, result, must_succeed)
+    if is_future(_check_result(function, result, was_awaited=True)):
+        await _until_finished(io, claim, function, result, must_succeed)
     return result
 
 
-async def _until_finished(io: Io, function: Callable[..., object], future: Any, must_succeed: bool) -> None:
-    """The result of a future can be another future."""
-    while _is_future(future):
-        # Blocking would stop the event loop that a task needs.
-        if io is BLOCKING and hasattr(future, "get_loop") and not future.done():
-            raise _rejected(function, future)
-        await _until_done(io, future)
-        if not must_succeed and (future.cancelled() or future.exception()):
-            return
-        future = future.result()
-
-
-async def _until_done(io: Io, future: Any) -> None:
-    """An interrupt cancels the future, but work that is running needs the lock until it ends or a second one comes."""
-    if future.done():
-        return
-    done = Signal()
-    future.add_done_callback(lambda _: done.set())
-    try:
-        await io.wait(done, NEVER)
-    except GeneratorExit:
-        raise
-    except BaseException:
-        future.cancel()
-        await io.wait(done, NEVER)
-        raise
+async def _until_finished(
+    io: Io, claim: Claim, function: Callable[..., object], future: Any, must_succeed: bool
+) -> None:
+    work = ReturnedFuture(io, claim, future)
+    await work.wait()
+    if work.needs_loop:
+        raise _rejected(function, work.last)
+    if must_succeed:
+        work.last.result()
 
 
 async def call_back(io: Io, function: Callable[[Any], object], argument: object) -> Any:
@@ -155,11 +136,11 @@ class JobFunction(Generic[T]):
             wrapper.__dict__["__signature__"] = signature.replace(parameters=parameters[:at] + parameters[at + 1 :])
         return wrapper
 
-    def bind(self, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool) -> Callable[[object], T]:
+    def bind(self, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool) -> Callable[[Claim, object], T]:
         call = self._call(args, kwargs, is_method)
 
-        def checked(run: object) -> T:
-            result = finished(self._function, call(run), must_succeed=True)
+        def checked(claim: Claim, run: object) -> T:
+            result = finished(claim, self._function, call(run), must_succeed=True)
             if isinstance(result, Awaitable):
                 raise TypeError(f"{_name(self._function)} returns an awaitable; hint: use palisade.aio")
             return result
@@ -168,9 +149,9 @@ class JobFunction(Generic[T]):
 
     def bind_async(
         self, io: Io, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool
-    ) -> Callable[[object], Any]:
+    ) -> Callable[[Claim, object], Any]:
         call = self._call(args, kwargs, is_method)
-        return lambda run: awaited(io, self._function, call(run), must_succeed=True)
+        return lambda claim, run: awaited(io, claim, self._function, call(run), must_succeed=True)
 
     def _call(self, args: tuple[object, ...], kwargs: dict[str, Any], is_method: bool) -> Callable[[object], T]:
         import inspect

@@ -1,4 +1,4 @@
-"""How a loss reaches the task that is inside the block."""
+"""How a loss or a close reaches the task that is inside the block."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def _cancellations(task: asyncio.Task[Any]) -> int:
 
 
 class Guard:
-    """Cancels the current task if a claim is lost, as `asyncio.timeout` does when its time is over."""
+    """Cancels the current task if its work must stop, as `asyncio.timeout` does when its time is over."""
 
     def __init__(self, claim: Claim) -> None:
         task = asyncio.current_task()
@@ -30,6 +30,14 @@ class Guard:
         self._has_fired = False
         self._guard(task)
         claim.listen(functools.partial(call_from_anywhere, task.get_loop(), self._fire))
+        self._timer = task.get_loop().call_later(claim.remaining(), self._check_lease)
+
+    def _check_lease(self) -> None:
+        """After a pause, the loop runs this timer before it resumes the task. The renewing thread may be too late."""
+        if left := self._claim.remaining():
+            self._timer = self._task.get_loop().call_later(left, self._check_lease)
+        elif self._claim.must_stop:
+            self._fire()
 
     def _guard(self, task: asyncio.Task[Any]) -> None:
         self._task, self._earlier = task, _cancellations(task)
@@ -44,7 +52,7 @@ class Guard:
             # asyncio has no public way to ask who awaits a task.
             if done in getattr(getattr(task, "_fut_waiter", None), "_children", ()):
                 self._guard(task)
-                if self._claim.why_lost():
+                if self._claim.must_stop:
                     self._fire()
                 return
         problem = f"the task that acquired {self._claim.key!r} has ended, so losing the key will not cancel any task"
@@ -52,11 +60,19 @@ class Guard:
 
     def _fire(self) -> None:
         if self._is_armed and not self._has_fired:
-            self._has_fired = self._task.cancel(f"{self._claim.key!r} is no longer held: {self._claim.why_lost()}")
+            self._has_fired = self._task.cancel(str(self._claim.stop_error()))
+
+    def has_caused(self, error: BaseException) -> bool:
+        """Whether the error is this guard's cancellation, and nobody else has cancelled the task."""
+        is_alone = _cancellations(self._task) <= self._earlier + 1
+        return self._has_fired and is_alone and isinstance(error, asyncio.CancelledError)
 
     def end(self, error: BaseException | None) -> None:
         """Raises `LockLost` in the place of its own cancellation, unless somebody else has cancelled the task too."""
         self._is_armed = False
+        self._timer.cancel()
+        # A cycle would leave the guard and the claim to the garbage collector.
+        self._claim.guard = None
         self._task.remove_done_callback(self._pass_on)
         if self._has_fired and _current_task() is self._task:
             if sys.version_info >= (3, 11):
@@ -66,7 +82,7 @@ class Guard:
                 isinstance(error, (asyncio.CancelledError, GeneratorExit))
                 and _cancellations(self._task) <= self._earlier
             ):
-                self._claim.check()
+                raise self._claim.stop_error()
 
 
 def _current_task() -> asyncio.Task[Any] | None:

@@ -15,7 +15,7 @@ from ._claim import Claim
 from ._claims import Claims
 from ._core import Core, PerProcess
 from ._credentials import Path
-from ._errors import Error, GivenUp, LockLost, NotRecorded
+from ._errors import Closed, Error, GivenUp, LockLost, NotRecorded
 from ._functions import Deferred
 from ._grants import Grants
 from ._io import NEVER, Io, now
@@ -44,6 +44,12 @@ def _checked_max_hold(max_hold: float) -> float:
     if not seconds("max_hold", max_hold):
         raise ValueError("max_hold must be greater than 0; hint: omit it for no limit")
     return max_hold
+
+
+def checked_quarantine(quarantine: bool, max_hold: float | None) -> bool:
+    if quarantine and max_hold is not None:
+        raise ValueError("quarantine cannot be combined with max_hold, which would free the key while the work runs")
+    return quarantine
 
 
 class BaseClient:
@@ -190,9 +196,11 @@ class Handle:
         """Returns the handle of the grant."""
         if claim is self._grants.own:
             claim.check()
+            claim.core.admit(claim)
             return self
         origin = self._origin or self
         answer = await claim.take(self._io, origin._fields, timeout)
+        claim.core.admit(claim)
         if size := answer.get("of"):
             log(WARNING, "pool %r has size %s, not the requested %s", self.key, size, self._fields.get("of"))
         self._grants.add(claim)
@@ -206,7 +214,11 @@ class Handle:
             claim.listen(self._notifier(claim, self._on_lost))
 
     def _drop(self, claim: Claim) -> None:
-        claim.abandon()
+        if claim.lasts_until:
+            claim.disown()
+            claim.lasts_until.listen(claim.abandon)
+        else:
+            claim.abandon()
         if claim.block:
             claim.block.end()
 
@@ -226,6 +238,8 @@ class Handle:
     async def _leave(self, claim: Claim, error: BaseException | None) -> None:
         """The block's own exception says more than the loss."""
         claim.is_cut_short = error is not None
+        if claim.is_unfinished:
+            return
         try:
             await claim.release(self._io)
         except LockLost:
@@ -340,7 +354,7 @@ class BaseRun(Granted):
         while answer["state"] == "given_up" and (last := answer.get("run")) and last["tries"] < most:
             if (due := now() + pause - last["ago_ms"] / 1000) > max(deadline, now()):
                 break
-            await self._io.wait(claim.core.closed, due)
+            await self._io.wait(claim.core.closing, due)
             self._fields["tries"] = last["tries"] + 1
             answer = await claim.take(self._io, self._fields, None if deadline == NEVER else max(deadline - now(), 0.0))
         if answer["state"] == "given_up":
@@ -351,6 +365,11 @@ class BaseRun(Granted):
             error.last = record
             raise error
         if claim.grant:
+            try:
+                claim.core.admit(claim)
+            except Closed as closed:
+                await self._fail(claim, closed)
+                raise
             self._grants.own = claim
             self._listen(claim)
         return bool(claim.grant)
@@ -369,10 +388,11 @@ class BaseRun(Granted):
         """The status is the one that the process would end with."""
         status = 130 if isinstance(error, KeyboardInterrupt) else 1
         if isinstance(error, SystemExit):
-            if error.code in (None, 0):
+            if error.code in (None, 0) and not claim.future:
                 return await self._succeed(claim, None)
             status = error.code if isinstance(error.code, int) and 0 < error.code < 256 else 1
-        stopped = self._may_repeat and (is_cancelled or status in STOPS or isinstance(error, Deferred))
+        was_asked_to_stop = is_cancelled or status in STOPS or claim.core.closing.is_set
+        stopped = self._may_repeat and (was_asked_to_stop or isinstance(error, Deferred))
         try:
             await claim.finish_run(self._io, status, stopped, is_cancelled or isinstance(error, TimeoutError))
         except Error as cause:

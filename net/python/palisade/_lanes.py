@@ -350,7 +350,7 @@ class _Flight(Race):
             outcome = item["body"]
             if item["status"] >= 400:
                 call.count_error(item["status"])
-                outcome = error_of(outcome, call.path)
+                outcome = error_of(outcome, call)
             if not isinstance(outcome, Failure):
                 call.settle(outcome)
                 self._lane.answered_at = now()

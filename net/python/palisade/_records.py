@@ -289,10 +289,13 @@ def checked_key(key: object) -> str:
     return key
 
 
-def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | None) -> Json:
+def lock_fields(resource: str | None, advisory: bool, shared: bool, of: int | None, quarantine: bool) -> Json:
     if (resource is None) != bool(advisory):
         raise ValueError("a lock needs either resource= (the name of what it protects) or advisory=True")
     purpose: Json = {"advisory": True} if advisory else {"resource": resource}
+    if quarantine:
+        # Older servers reject the field, even if it is false.
+        purpose["quarantine"] = True
     return {**purpose, "shared": bool(shared), **({} if of is None else {"of": of})}
 
 

@@ -25,6 +25,8 @@ def outer_level(claim: Claim) -> Claim | None:
         raise RuntimeError(
             f"cannot re-enter the shared lock {claim.key!r} exclusively; hint: take the outer lock exclusively"
         )
+    if "quarantine" in wanted and "quarantine" not in held:
+        raise RuntimeError(f"cannot re-enter {claim.key!r} with quarantine; hint: take the outer lock with quarantine")
     return outer
 
 

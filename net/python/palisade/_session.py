@@ -46,6 +46,7 @@ class Ticket:
         "deletion",
         "expires",
         "given_up",
+        "has_quarantine",
         "holds",
         "is_swept",
         "loss",
@@ -61,10 +62,11 @@ class Ticket:
         self.number = 0
         # The key, once the application has been told that it holds it.
         self.holds = ""
-        self.given_up = self.is_swept = False
+        self.given_up = self.is_swept = self.has_quarantine = False
         # When its longest hold ends.
         self.expires = NEVER
         self.loss = ""
+        # Tells the holder to stop. While the client closes, it is set before the grant is lost.
         self.lost = Signal()
         # The unconfirmed updates of an ephemeral key, which must not land after its deletion.
         self.updates: set[Ticket] = set()
@@ -190,12 +192,14 @@ class Session:
         self.waits = Waits(proxies.settings.ttl / 3)
         self.ready = Signal()
         self.ended = Signal()
+        # Is set when the session ends, or earlier if its client closes.
+        self.waits_ended = Signal()
         self.end_reason = ""
         # Whether it merely ran out, so that those who wait may go on in a new session.
         self.has_lapsed = False
         self.is_misplaced = False
-        # Whether its client was closed while a leader was still working, so that only the TTL may end it.
-        self.is_left_to_expire = False
+        # Whether its client has stopped renewing it, but has not yet asked the cluster to close it.
+        self.needs_close = False
         self.sweeper = Worker("sweeper")
         self._owner = owner
         self._on_open = on_open
@@ -259,7 +263,7 @@ class Session:
     @property
     def may_be_relied_on(self) -> bool:
         """The work under a lost session may still be stopping, until the cluster has surely ended the session."""
-        is_closed = self.end_reason == CLOSED and not self.is_left_to_expire
+        is_closed = self.end_reason == CLOSED and not self.needs_close
         return not is_closed and now() < self._renewed + 2 * self._ttl + ANSWER_TIME
 
     def end(self, why: str, has_lapsed: bool = False) -> None:
@@ -268,7 +272,21 @@ class Session:
         for ticket in self.tickets.copy():
             ticket.lose(self.end_reason)
         self.ended.set()
+        self.waits_ended.set()
         self.ready.set()
+
+    def ask_to_stop(self) -> None:
+        """Ends the waits and tells the holders, whose grants stay valid."""
+        self.waits_ended.set()
+        for ticket in self.tickets.copy():
+            if ticket.holds and not ticket.given_up:
+                ticket.lost.set()
+
+    def stop_renewing(self) -> None:
+        """A session that was already lost is never closed, because that would lift its quarantines."""
+        if self.remaining():
+            self.needs_close = True
+        self.end(CLOSED)
 
     def fail(self, error: Error) -> None:
         """Ends a session that cannot become ready."""
@@ -288,7 +306,7 @@ class Session:
         """Says whether the session can be used. Only a timeout ends the wait, since the cluster has been reached."""
         patience = NEVER if terms.limit == NEVER else terms.patience
         while not self.ready.is_set and self.remaining():
-            if now() >= terms.limit or (now() >= patience and self._race.is_hopeless):
+            if terms.stop.is_set or now() >= terms.limit or (now() >= patience and self._race.is_hopeless):
                 return False
             await io.wait(self.ready, min(now() + GLANCE, terms.limit, max(patience, now() + 0.1)))
         return self.remaining() > 0
@@ -358,6 +376,17 @@ class Session:
         finally:
             race.close()
 
+    async def fetch_losses(self, io: Io, patience: float) -> None:
+        """Learns now, instead of at the next renewal, which grants were taken away."""
+        race = Race(self.proxies, Request(RENEW, {"session": self.handle}), self.terms(patience, patience), self.shard)
+        try:
+            self._lose((await race.finish(io)).answer["lost_tickets"])
+        except Error as error:
+            if isinstance(error, Refused):
+                self.hear(error)
+            if self.remaining():
+                raise
+
     def _review(self) -> None:
         if owner := self._owner():
             owner.review()
@@ -385,7 +414,7 @@ class PersistentSession(Session):
         return super().is_ready and now() < super()._deadline()
 
     async def until_ready(self, io: Io, terms: Terms) -> bool:
-        while await super().until_ready(io, terms):
+        while not terms.stop.is_set and await super().until_ready(io, terms):
             if self.is_ready:
                 return True
             # A wait without a timeout continues through an outage, but not with a token that is rejected.
@@ -402,14 +431,13 @@ class PersistentSession(Session):
 
 async def close(io: Io, sessions: list[Session], limit: float) -> None:
     """Belief ends first. A dead shard holds up no other, and what the cluster does not hear of, the TTL frees."""
-    alive = [session for session in sessions if session.remaining()]
     for session in sessions:
-        session.end(CLOSED)
+        session.stop_renewing()
     terms = Terms(Signal(), limit, limit)
     races = [
         Race(session.proxies, Request(CLOSE, {"session": session.handle}), terms, session.shard)
-        for session in alive
-        if session.handle
+        for session in sessions
+        if session.needs_close and session.handle
     ]
     while races:
         race = races.pop(0)
@@ -420,3 +448,5 @@ async def close(io: Io, sessions: list[Session], limit: float) -> None:
         except Error as error:
             log(INFO, "cannot close the session, so it will expire: %s", error)
         race.close()
+    for session in sessions:
+        session.needs_close = False

@@ -26,6 +26,7 @@ from ._handles import (
     Default,
     Granted,
     Handle,
+    checked_quarantine,
     checked_timeout,
     guard_of,
 )
@@ -34,7 +35,6 @@ from ._locked import BaseLocked, Current, Name
 from ._records import Consistency, Description, Event, Item, Leader, Note, RunRecord, Value, lock_fields, value_field
 from ._runtime import run_apart, spawn_for_application
 from ._settings import Settings
-from ._term import Term
 from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 
@@ -54,14 +54,17 @@ Skipped = TypeVar("Skipped")
 
 
 class Lost:
-    """A flag that is set when a key is lost, with the read methods of `threading.Event`. A release does not set it."""
+    """A flag that is set when a key is lost, with the read methods of `threading.Event`. A release does not set it.
+
+    Closing the client sets the flag too, to ask the work to stop. The key stays `valid` while the close waits.
+    """
 
     def __init__(self, claim: Claim) -> None:
         self._claim = claim
 
     def is_set(self) -> bool:
         """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
-        return bool(self._claim.why_lost())
+        return self._claim.must_stop
 
     __bool__ = is_set
 
@@ -82,7 +85,7 @@ class _Handle(Handle):
 
 class _Held(_Handle):
     def acquire(
-        self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT
+        self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT, *, raise_if_busy: bool = False
     ) -> Self | Literal[False]:
         """Waits for the key, and returns a handle for this grant. Returns `False` if the key stays busy.
 
@@ -91,6 +94,7 @@ class _Held(_Handle):
         Args:
             blocking: With `False`, do not wait. Such a call cannot have a `timeout`.
             timeout: How many seconds to wait, or `None` for no limit. Defaults to this object's own timeout.
+            raise_if_busy: Raise `Busy`, which names the holder, instead of returning `False`.
 
         Raises:
             Unavailable: The cluster did not respond before the timeout, or has never responded to this client.
@@ -101,7 +105,7 @@ class _Held(_Handle):
             return run(self._take(claim, wait))
         except BaseException as error:
             self._drop(claim)
-            if isinstance(error, Busy):
+            if isinstance(error, Busy) and not raise_if_busy:
                 return False
             raise
 
@@ -146,8 +150,8 @@ class _Held(_Handle):
 
         @functools.wraps(function)
         def holding(*args: P.args, **kwargs: P.kwargs) -> T:
-            with self:
-                return finished(function, function(*args, **kwargs))
+            with self as held:
+                return finished(held._claim(), function, function(*args, **kwargs))
 
         return holding
 
@@ -234,7 +238,7 @@ class Locked(BaseLocked[Lock], Generic[Skipped]):
             shared, lock = lock_of((args, kwargs)), None
             try:
                 with shared as lock, _current.set(lock):
-                    return finished(function, function(*args, **kwargs))
+                    return finished(lock._claim(), function, function(*args, **kwargs))
             except Busy:
                 if lock is not None or not self._skips:
                     raise
@@ -294,7 +298,7 @@ class Job(BaseJob):
 
         return job.posed_by(once)
 
-    def _run(self, function: Callable[[Run], T]) -> list[T]:
+    def _run(self, function: Callable[[Claim, Run], T]) -> list[T]:
         fields = run(self._fields())
         this = Run(self._core, BLOCKING, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
@@ -302,7 +306,7 @@ class Job(BaseJob):
             if not run(this._begin(claim, self._retry_after)):
                 return []
             try:
-                result = function(this)
+                result = function(claim, this)
             except BaseException as error:
                 run(this._fail(claim, error))
                 raise
@@ -365,6 +369,7 @@ class Client(BaseClient):
         on_lost: Callable[[Lock], object] | None = None,
         max_hold: float | None = None,
         reentrant: bool = False,
+        quarantine: bool = False,
     ) -> Lock:
         """Creates a lock without acquiring it. Use `with` or `Lock.acquire` to wait in the lock's queue.
 
@@ -381,8 +386,10 @@ class Client(BaseClient):
             max_hold: Treat the lock as lost this many seconds after the grant, and then release the key.
             reentrant: Reuse the grant if this thread already holds the key, instead of raising `RuntimeError`. The key
                 is released when the last hold ends. In a pool, the call gets the same place again.
+            quarantine: If the session expires or the process ends without a release, keep the key locked until an
+                operator frees it. Cannot be combined with `max_hold`.
         """
-        fields = lock_fields(resource, advisory, shared, of)
+        fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
         return Lock(self._core, BLOCKING, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
 
     def lock_all(
@@ -395,6 +402,7 @@ class Client(BaseClient):
         on_lost: Callable[[Locks], object] | None = None,
         max_hold: float | None = None,
         reentrant: bool = False,
+        quarantine: bool = False,
     ) -> Locks:
         """Creates a group of up to 64 locks, which `with` or `Locks.acquire` takes all or none.
 
@@ -402,7 +410,7 @@ class Client(BaseClient):
         each key to its own resource, or a list of keys with `advisory=True`. `timeout` covers all keys together, and
         `max_hold` starts when all keys are held. See `Client.lock` for the other arguments.
         """
-        name, fields = fields_of_all(keys, advisory, shared)
+        name, fields = fields_of_all(keys, advisory, shared, checked_quarantine(quarantine, max_hold))
         return Locks(self._core, BLOCKING, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
 
     @overload
@@ -482,9 +490,9 @@ class Client(BaseClient):
                 try:
                     if run(candidate.must_start_observer()):
                         spawn_for_application("on-leader", lambda: run(candidate.observe()))
-                    with election as leadership, Term(leadership._claim()):
+                    with election as leadership:
                         candidate.check()
-                        finished(on_elected, on_elected(leadership), must_succeed=True)
+                        finished(leadership._claim(), on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:
                     failure = error
                 if on_lost and leadership and leadership.lost:
@@ -648,8 +656,8 @@ class Client(BaseClient):
     def close(self) -> None:
         """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too.
 
-        The work of `lead` is told to stop first, and keeps its leadership until it returns. After 10 s, the client
-        stops waiting and leaves that leadership to the TTL. A call from inside the work does not wait.
+        Open blocks are told to stop, as after a loss, and keep their keys until they end. If any block is still running
+        after 10 s, the client stops renewing and releases nothing. The call does not wait for the caller's own blocks.
         """
         run(self._core().close(BLOCKING))
 

@@ -27,7 +27,7 @@ class Waiting(Protocol):
 
     handle: str
     shard: int | None
-    ended: Signal
+    waits_ended: Signal
     proxies: Proxies
 
     def hear(self, error: Refused) -> None: ...
@@ -75,16 +75,16 @@ class Waits:
             races: list[Race] = []
             try:
                 self._doorbell = doorbell = Doorbell()
-                session.ended.listen(doorbell.ring)
+                session.waits_ended.listen(doorbell.ring)
                 try:
                     run(self._serve(session, doorbell, races))
                 finally:
-                    session.ended.forget(doorbell.ring)
+                    session.waits_ended.forget(doorbell.ring)
             except BaseException as error:
                 if isinstance(error, Refused):
                     session.hear(error)
                 # Each claim now asks for itself, and so gets its own answer or error.
-                if not session.ended.is_set:
+                if not session.waits_ended.is_set:
                     session.proxies.fall_back()
                 for number in self._waiters.copy():
                     self._tell(number, None)
@@ -103,8 +103,8 @@ class Waits:
         needed_at, third_at = now(), NEVER
         while self._waiters or now() < needed_at + GLANCE:
             doorbell.clear()
-            if session.ended.is_set:
-                raise Error("the session has ended")
+            if session.waits_ended.is_set:
+                raise Error("the session has ended, or its client is closing")
             races[:] = [race for race in races if race is newest or race.is_open]
             if waiters := self._waiters.copy():
                 needed_at = now()
@@ -122,7 +122,7 @@ class Waits:
             until = min(now() + GLANCE, third_at)
             sockets, until = newest.prepare(until) if newest and waiters else ([], until)
             sockets += [each for race in races if race is not newest or not waiters for each in race.sockets()]
-            await BLOCKING.wait(session.ended, until, [*sockets, doorbell.interest])
+            await BLOCKING.wait(session.waits_ended, until, [*sockets, doorbell.interest])
             for race in races:
                 if attempt := race.read():
                     race.close()
@@ -135,7 +135,7 @@ class Waits:
     def _new_race(self, session: Waiting, claims: list[Request]) -> Race:
         tickets = [claim.body["ticket"] for claim in claims]
         request = Request(WAIT, {"session": session.handle, "tickets": tickets, "wait_ms": self.wait_ms}, claims)
-        return Race(session.proxies, request, Terms(session.ended, NEVER, is_wait=True), session.shard)
+        return Race(session.proxies, request, Terms(session.waits_ended, NEVER, is_wait=True), session.shard)
 
     def _tell(self, number: int, grant: Json | None) -> None:
         if waiter := self._waiters.pop(number, None):

@@ -71,11 +71,11 @@ class Stream:
         if not self.events:
             core = self._core()
             try:
-                core.closed.listen(self.close)
+                core.closing.listen(self.close)
                 while not self.events and not self._closed.is_set:
                     await self._advance(core, io)
             finally:
-                core.closed.forget(self.close)
+                core.closing.forget(self.close)
         return None if self._closed.is_set else self.events.popleft()
 
     async def _advance(self, core: Core, io: Io) -> None:
@@ -162,7 +162,7 @@ def event_of(message: Message) -> Event | None:
     if (data := parse(message.data)) is None:
         raise Malformed("an event is not valid JSON")
     if message.event == "error":
-        raise error_of(data, WATCH) if is_problem(data) else Malformed("an error event is malformed")
+        raise error_of(data, Request(WATCH, {})) if is_problem(data) else Malformed("an error event is malformed")
     if message.event == "listing":
         return Event("listing", cause=data.get("why"))
     if message.event == "listed":

@@ -16,9 +16,6 @@ the session, so a blocked event loop does not lose its locks.
 Several event loops and threads can share one client. While a loop is stopped, its tasks keep their locks and their
 queue positions. If you close a loop, the client withdraws the waits of its tasks, at the latest after the next renewal.
 
-For deadlock detection, a block also counts as waiting while it awaits a child task with `await`, `gather`, `wait_for`
-or a `TaskGroup`.
-
 Functions such as `lock` are the methods of a default `Client`, which shares its session with the functions of
 `palisade`. The function `palisade.aio.set` exists too, but `import *` omits it. The exceptions are in `palisade`.
 """
@@ -54,13 +51,13 @@ from ._handles import (
     Default,
     Granted,
     Handle,
+    checked_quarantine,
     checked_timeout,
     guard_of,
 )
 from ._io import Io
 from ._locked import BaseLocked, Current, Name
 from ._records import Consistency, Description, Event, Item, Leader, Note, RunRecord, Value, lock_fields, value_field
-from ._term import Term
 from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 from .sql import fenced_async as fenced
@@ -92,7 +89,10 @@ _callbacks: builtins.set[asyncio.Future[object]] = builtins.set()
 
 
 class Lost:
-    """A flag that is set when a key is lost, with the read methods of `asyncio.Event`. A release does not set it."""
+    """A flag that is set when a key is lost, with the read methods of `asyncio.Event`. A release does not set it.
+
+    Closing the client sets the flag too, to ask the work to stop. The key stays `valid` while the close waits.
+    """
 
     def __init__(self, claim: Claim, io: Io) -> None:
         self._claim = claim
@@ -100,7 +100,7 @@ class Lost:
 
     def is_set(self) -> bool:
         """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
-        return bool(self._claim.why_lost())
+        return self._claim.must_stop
 
     __bool__ = is_set
 
@@ -126,12 +126,13 @@ class _Handle(Handle):
 
 class _Held(_Handle):
     async def acquire(
-        self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT
+        self, blocking: bool = True, timeout: float | Default | None = Default.TIMEOUT, *, raise_if_busy: bool = False
     ) -> Self | Literal[False]:
         """Waits for the key, and returns a handle for this grant. Returns `False` if the key stays busy.
 
         The handle is truthy. Release it with `release`, or use it in `async with`. `timeout` is in seconds, and
         defaults to this object's timeout. With `blocking=False`, the call does not wait and cannot have a timeout.
+        With `raise_if_busy`, the call raises `Busy`, which names the holder, instead of returning `False`.
         Outside an `async with` block, a loss does not cancel your task, so check `lost`.
         """
         wait, claim = self._wait_of(blocking, timeout), self._new_claim(is_block=False)
@@ -139,7 +140,7 @@ class _Held(_Handle):
             return await self._take(claim, wait)
         except BaseException as error:
             self._drop(claim)
-            if isinstance(error, Busy):
+            if isinstance(error, Busy) and not raise_if_busy:
                 return False
             raise
 
@@ -152,7 +153,7 @@ class _Held(_Handle):
         claim = self._enter()
         try:
             handle = await self._take(claim, self._timeout)
-            claim.on_leave = Guard(claim).end
+            claim.guard = Guard(claim)
         except BaseException:
             self._drop(claim)
             raise
@@ -174,10 +175,8 @@ class _Held(_Handle):
     async def _exit(self, claim: Claim, error: BaseException | None) -> None:
         try:
             claim.is_cut_short = error is not None
-            # The guard refers to the claim, and a cycle would leave both to the garbage collector.
-            on_leave, claim.on_leave = claim.on_leave, None
-            if on_leave:
-                on_leave(error)
+            if claim.guard:
+                claim.guard.end(error)
             if not isinstance(error, GeneratorExit):
                 await self._leave(claim, error)
         finally:
@@ -189,8 +188,8 @@ class _Held(_Handle):
 
         @functools.wraps(function)
         async def holding(*args: P.args, **kwargs: P.kwargs) -> T:
-            async with self:
-                result: T = await awaited(ASYNCIO, function, function(*args, **kwargs))
+            async with self as held:
+                result: T = await awaited(ASYNCIO, held._claim(), function, function(*args, **kwargs))
                 return result
 
         return holding
@@ -264,7 +263,7 @@ class Locked(BaseLocked[Lock], Generic[Skipped]):
             try:
                 async with shared as lock:
                     with _current.set(lock):
-                        return await awaited(ASYNCIO, function, function(*args, **kwargs))
+                        return await awaited(ASYNCIO, lock._claim(), function, function(*args, **kwargs))
             except Busy:
                 if lock is not None or not self._skips:
                     raise
@@ -329,20 +328,22 @@ class Job(BaseJob):
 
         return job.posed_by(once)
 
-    async def _run(self, function: Callable[[Run], Awaitable[T]]) -> list[T]:
+    async def _run(self, function: Callable[[Claim, Run], Awaitable[T]]) -> list[T]:
         fields = await self._fields()
         this = Run(self._core, self._io, ONCE, self.key, fields, self._timeout, self._on_lost, self._max_hold)
         claim = this._new_claim(is_block=True)
         try:
             if not await this._begin(claim, self._retry_after):
                 return []
-            guard = Guard(claim)
+            guard = claim.guard = Guard(claim)
             try:
-                result = await function(this)
+                result = await function(claim, this)
             except BaseException as error:
-                guard.end(error)
-                if not isinstance(error, GeneratorExit):
-                    await this._fail(claim, error, isinstance(error, asyncio.CancelledError))
+                try:
+                    guard.end(error)
+                finally:
+                    if not isinstance(error, GeneratorExit):
+                        await this._fail(claim, error, isinstance(error, asyncio.CancelledError))
                 raise
             guard.end(None)
             await this._succeed(claim, result)
@@ -401,6 +402,7 @@ class Client(BaseClient):
         on_lost: Callable[[Lock], object] | None = None,
         max_hold: float | None = None,
         reentrant: bool = False,
+        quarantine: bool = False,
     ) -> Lock:
         """Creates a lock without acquiring it. Use `async with` or `Lock.acquire` to wait in the lock's queue.
 
@@ -417,8 +419,10 @@ class Client(BaseClient):
             max_hold: Treat the lock as lost this many seconds after the grant, and then release the key.
             reentrant: Reuse the grant if this task already holds the key, instead of raising `RuntimeError`. The key is
                 released when the last hold ends. In a pool, the call gets the same place again.
+            quarantine: If the session expires or the process ends without a release, keep the key locked until an
+                operator frees it. Cannot be combined with `max_hold`.
         """
-        fields = lock_fields(resource, advisory, shared, of)
+        fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
         return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
 
     def lock_all(
@@ -431,6 +435,7 @@ class Client(BaseClient):
         on_lost: Callable[[Locks], object] | None = None,
         max_hold: float | None = None,
         reentrant: bool = False,
+        quarantine: bool = False,
     ) -> Locks:
         """Creates a group of up to 64 locks, which `async with` or `Locks.acquire` takes all or none.
 
@@ -438,7 +443,7 @@ class Client(BaseClient):
         each key to its own resource, or a list of keys with `advisory=True`. `timeout` covers all keys together, and
         `max_hold` starts when all keys are held. See `palisade.lock` for the other arguments.
         """
-        name, fields = fields_of_all(keys, advisory, shared)
+        name, fields = fields_of_all(keys, advisory, shared, checked_quarantine(quarantine, max_hold))
         return Locks(self._core, self._io, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant)
 
     @overload
@@ -503,9 +508,9 @@ class Client(BaseClient):
                     if await candidate.must_start_observer():
                         observer = asyncio.create_task(candidate.observe())
                     async with election as leadership:
-                        with Term(leadership._claim()):
-                            candidate.check()
-                            await awaited(self._io, on_elected, on_elected(leadership), must_succeed=True)
+                        candidate.check()
+                        claim = leadership._claim()
+                        await awaited(self._io, claim, on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:
                     failure = error
                 if on_lost and leadership and leadership.lost:
@@ -670,8 +675,8 @@ class Client(BaseClient):
     async def aclose(self) -> None:
         """Releases all that the client holds, and ends its waits and watches. A normal process exit does so too.
 
-        The work of `lead` is told to stop first, and keeps its leadership until it returns. After 10 s, the client
-        stops waiting and leaves that leadership to the TTL. A call from inside the work does not wait.
+        Open blocks are told to stop, as after a loss, and keep their keys until they end. If any block is still running
+        after 10 s, the client stops renewing and releases nothing. The call does not wait for the caller's own blocks.
         """
         await self._core().close(self._io)
 

@@ -82,6 +82,7 @@ class Client(_sync.Client):
         with core.mutex:
             if any(session.tickets and session.remaining() for session in core.shards.sessions.values()):
                 return False
+            core.closing.set()
             core.closed.set()
         self.close()
         return True

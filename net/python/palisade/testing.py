@@ -3,7 +3,8 @@
     with palisade.testing.Cluster() as cluster:
         client = cluster.client()
 
-With pytest, use the fixture `palisade_cluster` or `palisade_client` instead.
+With pytest, use the fixture `palisade_cluster` or `palisade_client` instead. To use a cluster that is already
+running, call `Cluster.attach`.
 """
 
 from __future__ import annotations
@@ -14,15 +15,18 @@ import shutil
 import subprocess
 import tempfile
 import weakref
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ._answers import FORCE_RELEASE, Request
 from ._bells import poll
-from ._core import DEFAULT, PerProcess
-from ._errors import Error
+from ._core import DEFAULT, Core, PerProcess
+from ._errors import Error, Refused
+from ._exit import Exit
 from ._handles import BaseClient
-from ._io import now
+from ._io import BLOCKING, now, run
+from ._proxies import Race
 from ._settings import Settings
 from ._sync import Client
 
@@ -37,10 +41,22 @@ C = TypeVar("C", bound=BaseClient)
 
 # Far longer than a start or a stop takes.
 _PATIENCE = 60.0
+_CREDENTIALS = ("PALISADE_TOKEN", "PALISADE_TOKEN_FILE", "PALISADE_AUTHORITIES", "PALISADE_CLUSTER_ID")
 
 
 def _is_setting(variable: str) -> bool:
     return variable.startswith("PALISADE_") and variable != "PALISADE_BIN"
+
+
+def _force_release(core: Core, key: str, epoch: int) -> None:
+    request = Request(FORCE_RELEASE, {"key": key, "epoch": str(epoch), "reason": "revoked by a test"})
+    try:
+        run(Race(core.proxies, request, core.read_terms()).finish(BLOCKING))
+    except Refused as error:
+        if error.code == "no_route":
+            raise Error(f"cannot revoke {key!r}, because that needs a newer server; hint: upgrade Palisade") from error
+        if error.code != "not_held":
+            raise
 
 
 class Cluster:
@@ -52,7 +68,10 @@ class Cluster:
     url: str
     """The URL of the cluster's HTTP API, suitable for `PALISADE_URL`."""
     endpoints: str
-    """The address of the node, suitable for `PALISADE_ENDPOINTS`."""
+    """The address of the node, suitable for `PALISADE_ENDPOINTS`. Empty for an attached cluster."""
+    _process: subprocess.Popen[bytes] | None = None
+    # The credentials and the cluster ID of an attached cluster.
+    _variables: Mapping[str, str] = {}
 
     def __init__(self) -> None:
         """Starts the cluster, and waits until it is ready.
@@ -90,8 +109,49 @@ class Cluster:
                 self.stop()
                 raise
 
+    @classmethod
+    def attach(cls, url: str | Iterable[str]) -> Self:
+        """Returns a fixture for the running cluster whose HTTP API is at `url`. It never stops or wipes that cluster.
+
+        The token, the CA file and the cluster ID come from the environment, as for `palisade.Client`.
+        """
+        cluster = object.__new__(cls)
+        cluster.url, cluster.endpoints = url if isinstance(url, str) else ",".join(url), ""
+        cluster._variables = {name: os.environ[name] for name in _CREDENTIALS if name in os.environ}
+        cluster._clients = weakref.WeakSet()
+        # Reports an invalid URL now.
+        cluster._settings()
+        return cluster
+
+    def revoke(self, key: str) -> None:
+        """Takes a lock, a leadership, a job's run or the places of a pool away from all present holders.
+
+        When the call returns, `lost` is set for the holders in this process. A holder in another process learns of the
+        loss at its next renewal. Raises `palisade.Error` if nobody holds the key. Needs the permission `operate`.
+        """
+        with self.client() as client:
+            core, first = client._core(), client.describe(key)
+            if not first.holders:
+                raise Error(f"cannot revoke {key!r}, because nobody holds it")
+            sessions: dict[int, str] = {}
+            seen = first
+            # A description lists only the first holders. Later epochs belong to their successors.
+            while holders := [it for it in seen.holders if it.epoch <= first.epoch and it.epoch not in sessions]:
+                for holder in holders:
+                    _force_release(core, key, holder.epoch)
+                    sessions[holder.epoch] = holder.session_id
+                seen = client.describe(key)
+        ids = set(sessions.values())
+        for session in Exit.sessions_of_process():
+            # Another cluster can have a session with the same ID.
+            if session.handle.partition(".")[0] in ids and session.proxies.cluster.id == core.proxies.cluster.id:
+                run(session.fetch_losses(BLOCKING, core.patience()))
+
+    def _settings(self, **options: Any) -> Settings:
+        return Settings(self.url, environment=self._variables, **options)
+
     def _first_line(self) -> bytes:
-        assert self._process.stdout is not None
+        assert self._process is not None and self._process.stdout is not None
         pipe, line, deadline = self._process.stdout.fileno(), b"", now() + _PATIENCE
         os.set_blocking(pipe, False)
         while b"\n" not in line and now() < deadline:
@@ -119,7 +179,7 @@ class Cluster:
         return self._client(aio.Client, options)
 
     def _client(self, kind: type[C], options: dict[str, Any]) -> C:
-        settings, client = Settings(self.url, environment={}, **options), object.__new__(kind)
+        settings, client = self._settings(**options), object.__new__(kind)
         client._core = PerProcess(lambda: settings)
         self._clients.add(client._core)
         return client
@@ -139,17 +199,22 @@ class Cluster:
 
         with ExitStack() as stack:
             stack.callback(set_variables, {name: value for name, value in os.environ.items() if _is_setting(name)})
-            set_variables({"PALISADE_URL": self.url, "PALISADE_ENDPOINTS": self.endpoints})
-            stack.enter_context(DEFAULT.set_aside(lambda: Settings(self.url, environment={})))
+            # The nodes of an attached cluster are unknown, so the command line keeps its own setting.
+            endpoints = self.endpoints or os.environ.get("PALISADE_ENDPOINTS")
+            nodes = {"PALISADE_ENDPOINTS": endpoints} if endpoints else {}
+            set_variables({**self._variables, "PALISADE_URL": self.url, **nodes})
+            stack.enter_context(DEFAULT.set_aside(self._settings))
             yield
 
     def stop(self) -> None:
-        """Closes the cluster's clients, stops the cluster, and waits until its data is deleted."""
+        """Closes the cluster's clients. Unless the cluster is attached, also stops it and deletes its data."""
+        if self._process is None:
+            self._close_clients()
+            return
         with self._process as process:
             try:
                 if process.poll() is None:
-                    for client in list(self._clients):
-                        client.close()
+                    self._close_clients()
             finally:
                 # A forked child may have kept its stdin open.
                 process.terminate()
@@ -157,6 +222,10 @@ class Cluster:
                     process.wait(_PATIENCE)
                 except subprocess.TimeoutExpired:
                     process.kill()
+
+    def _close_clients(self) -> None:
+        for client in list(self._clients):
+            client.close()
 
     def __enter__(self) -> Self:
         return self

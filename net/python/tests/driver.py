@@ -8,6 +8,7 @@ import queue
 import signal
 import sys
 import threading
+import time
 from collections import defaultdict
 from concurrent.futures import Future
 from contextlib import suppress
@@ -72,6 +73,7 @@ class Driver:
         self.waits = {}
         self.views = {}
         self.campaigns = {}
+        self.wraps = set()
         self.followers = []
         self.callers = defaultdict(self.new_caller)
         self.caller_of = {}
@@ -97,8 +99,8 @@ class Driver:
         await self.enter(name, self.held[name])
         return {"fences": self.held[name].fences}
 
-    def options(self, name, timeout_ms=None, max_hold_ms=None, caller=None, reentrant=True):
-        limits = {"timeout": seconds(timeout_ms), "max_hold": seconds(max_hold_ms)}
+    def options(self, name, timeout_ms=None, max_hold_ms=None, caller=None, reentrant=True, **others):
+        limits = {"timeout": seconds(timeout_ms), "max_hold": seconds(max_hold_ms), **others}
         if caller is None:
             return limits
         self.caller_of[name] = self.callers[caller]
@@ -140,19 +142,20 @@ class Driver:
     async def op_elect(self, name, key, value, **options):
         return await self.take(name, self.client.elect(key, value, **self.options(name, **options)))
 
-    async def op_lead(self, name, key, value, work=None, on_leader=None, max_hold_ms=None):
+    async def op_lead(self, name, key, value, work=None, on_leader=None, future=False, max_hold_ms=None):
         def fail(_):
             raise Failed
 
         options = {"on_leader": fail, "stop_on_leader_error": True} if on_leader else {}
-        on_elected = self.work(name, work)
+        on_elected = self.work(name, work, future)
         await self.begin(
             name, partial(self.client.lead, key, value, on_elected, max_hold=seconds(max_hold_ms), **options)
         )
 
-    async def op_wrap(self, name, key, future=False):
+    async def op_wrap(self, name, key, future=False, quarantine=False):
+        self.wraps.add(name)
         locked, work = (
-            self.client.locked(lambda: key, resource=lambda: f"test://{key}"),
+            self.client.locked(lambda: key, resource=lambda: f"test://{key}", quarantine=quarantine),
             self.work(name, "steered", future),
         )
         await self.begin(name, locked(lambda: work(self.api.current_lock())))
@@ -208,7 +211,7 @@ class Driver:
     async def op_cancel(self, name):
         if cancel := self.waits.pop(name, None):
             cancel()
-        if name in self.campaigns:
+        if name in self.campaigns and name not in self.wraps:
             await asyncio.wait([self.campaigns[name]])
 
     async def op_valid(self, name):
@@ -344,7 +347,7 @@ class Asyncio(Driver):
 
     async def enter(self, name, claim):
         if name not in self.caller_of:
-            return await self.cancellable(name, claim.__aenter__)
+            return await self.cancellable(name, partial(claim.acquire, raise_if_busy=True))
         done = self.loop.create_future()
         self.waits[name] = done.cancel
         self.caller_of[name].put_nowait((name, claim, done))
@@ -353,16 +356,12 @@ class Asyncio(Driver):
     def new_caller(self):
         """A task that takes its locks without a block, in which a loss would cancel its later calls."""
 
-        async def take(claim):
-            if not await claim.acquire():
-                raise palisade.Busy
-
         async def serve():
             while True:
                 name, claim, done = await calls.get()
                 try:
                     if not done.cancelled():
-                        done.set_result(await self.cancellable(name, partial(take, claim)))
+                        done.set_result(await self.cancellable(name, partial(claim.acquire, raise_if_busy=True)))
                 except asyncio.CancelledError:
                     # At the end of the program, the command is cancelled too.
                     if not done.cancel():
@@ -389,6 +388,15 @@ class Asyncio(Driver):
             raise Failed
         if how == "read":
             await self.client.get(grant.key)
+        if how == "write":
+            await self.client.set(grant.key, "written")
+        if how == "close":
+            with suppress(asyncio.CancelledError):
+                await self.client.aclose()
+        if how == "cancel":
+            self.campaigns[name].cancel()
+        if how == "stop":
+            raise stop or Failed
         if stop and not grant.lost:
             raise stop
 
@@ -427,6 +435,9 @@ class Asyncio(Driver):
         if fail:
             raise Failed
 
+    async def op_stall(self, ms):
+        time.sleep(seconds(ms))
+
     async def op_close(self):
         await self.client.aclose()
 
@@ -445,7 +456,9 @@ class Blocking(Driver):
 
     async def enter(self, name, claim):
         # The interrupt may come just after the grant, where a program would be inside its block.
-        await self.cancellable(name, claim.__enter__, lambda: claim.valid and claim.release())
+        await self.cancellable(
+            name, partial(claim.acquire, raise_if_busy=True), lambda: claim.valid and claim.release()
+        )
 
     async def cancellable(self, name, function, tidy_up=bool):
         gate = threading.Lock()
@@ -496,6 +509,12 @@ class Blocking(Driver):
             raise Failed
         if how == "read":
             self.client.get(grant.key)
+        if how == "write":
+            self.client.set(grant.key, "written")
+        if how == "close":
+            self.client.close()
+        if how == "stop":
+            raise stop or Failed
         if stop:
             raise stop
 

@@ -92,7 +92,7 @@ class Lead(WithCluster, unittest.TestCase):
         async def main(client):
             await client.lead(self.key, "v", lambda _: asyncio.gather(client.aclose()))
 
-        with mock.patch("palisade._core.STOP_TIME", HOUR):
+        with mock.patch("palisade._closer.STOP_TIME", HOUR):
             elsewhere(self.client.lead, self.key, "v", work)
             self.run_with(main)
         self.until_claims(0, 0)
@@ -108,28 +108,11 @@ class Lead(WithCluster, unittest.TestCase):
         until(lambda: self.claims() == self.claims(self.key + "/other") == (0, 0))
 
     def test_a_close_ends_the_waits_of_the_work(self):
-        with self.lock(self.rival), mock.patch("palisade._core.STOP_TIME", HOUR):
+        with self.lock(self.rival), mock.patch("palisade._closer.STOP_TIME", HOUR):
             leading = in_thread(self.client.lead, self.a, "v", lambda _: self.lock().acquire())
             self.until_claims(1, 1)
             elsewhere(self.client.close)
             leading.result(PATIENCE)
-
-    def test_a_close_leaves_only_the_keys_of_hung_work_to_the_ttl(self):
-        def work(_):
-            with self.client.lock(self.b, advisory=True):
-                inside.set()
-                go_on.wait()
-
-        inside, go_on = threading.Event(), threading.Event()
-        self.addCleanup(go_on.set)
-        self.client.lock(self.c, advisory=True).acquire()
-        in_thread(self.client.lead, self.a, "v", work)
-        self.assertTrue(inside.wait(PATIENCE))
-        with mock.patch("palisade._core.STOP_TIME", 0):
-            self.client.close()
-        self.client.close()
-        until(lambda: not self.rival.is_locked(self.c))
-        self.assertTrue(self.rival.is_locked(self.a) and self.rival.is_locked(self.b))
 
     def test_an_outage_that_the_work_has_wrapped_does_not_end_it(self):
         def work(leadership):

@@ -264,7 +264,7 @@ class Exit(WithCluster, unittest.TestCase):
         self.assertEqual(self.output(self.script(source)), "True\n")
         self.until_claims(0, 0)
 
-    def test_only_the_lock_under_which_a_daemon_thread_works_is_left_to_the_ttl(self):
+    def test_all_locks_are_left_to_the_ttl_while_a_daemon_thread_is_in_a_block(self):
         source = """
             import threading, palisade
             client, inside = palisade.Client(ttl=3600), threading.Event()
@@ -282,7 +282,7 @@ class Exit(WithCluster, unittest.TestCase):
                 pass
         """
         self.output(self.script(source))
-        self.assertEqual((self.claims(), self.claims(self.key + "/main")), ((1, 0), (0, 0)))
+        self.assertEqual((self.claims(), self.claims(self.key + "/main")), ((1, 0), (1, 0)))
         self.assertIsNone(self.client.get(self.key))
 
     def test_a_call_that_keeps_the_gil_beyond_the_ttl_loses_the_lock_and_knows(self):

@@ -11,7 +11,43 @@ from unittest import mock
 import palisade
 from palisade.testing import Cluster
 
-from .support import ROOT, WithCluster, need, until
+from .support import HOUR, PATIENCE, ROOT, WithCluster, in_thread, need, until
+
+
+class Attached(WithCluster, unittest.TestCase):
+    def setUp(self):
+        super().setUp()
+        self.cluster = Cluster.attach(os.environ["PALISADE_URL"])
+        self.addCleanup(self.cluster.stop)
+
+    def test_it_closes_its_clients_and_leaves_the_cluster_alone(self):
+        with self.cluster, self.cluster.as_default():
+            palisade.set(self.a, "kept")
+            self.lock(self.cluster.client(ttl=HOUR)).acquire()
+        self.until_claims(0, 0)
+        self.assertEqual(self.client.get(self.a), "kept")
+
+    def test_revoke_tells_every_kind_of_holder_before_it_returns(self):
+        clients, spared = (self.client, self.rival), self.lock().acquire()
+        holders = {
+            self.a: [client.lock(self.a, advisory=True, shared=True).acquire() for client in clients],
+            self.b: [client.lock(self.b, advisory=True, of=3).acquire() for client in clients],
+            self.c: [self.client.elect(self.c).acquire()],
+        }
+        for key, held in holders.items():
+            self.cluster.revoke(key)
+            self.assertTrue(all(each.lost for each in held), key)
+            self.assertRaisesRegex(palisade.Error, "nobody holds", self.cluster.revoke, key)
+        with self.assertRaises(palisade.NotRecorded):
+            self.client.once(self.key + "/job", slot="s").run(lambda run: self.cluster.revoke(run.key))
+        self.assertTrue(spared.valid)
+
+    def test_revoke_spares_the_next_holder(self):
+        self.lock().acquire()
+        waiter = in_thread(self.lock(self.rival).acquire)
+        self.until_claims(1, 1)
+        self.cluster.revoke(self.key)
+        waiter.result(PATIENCE).release()
 
 
 class Temporary(WithCluster, unittest.TestCase):
@@ -59,4 +95,4 @@ class Temporary(WithCluster, unittest.TestCase):
         need("pytest")
         plugin = re.search(r'pytest11]\npalisade = "(.*)"', (ROOT / "pyproject.toml").read_text())[1]
         options = ["-q", "-p", plugin, "-p", "no:cacheprovider", ROOT / "examples/test_with_a_cluster.py"]
-        self.assertIn("1 passed", self.output(self.start("-m", "pytest", *options, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")))
+        self.assertIn("2 passed", self.output(self.start("-m", "pytest", *options, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")))

@@ -1,0 +1,131 @@
+"""Closes a client without freeing any key while a block is still running.
+
+A block is work that the library brackets: a `with` statement, a decorated function, a job's run or a leader's work.
+"""
+
+from __future__ import annotations
+
+import _thread
+import threading
+from typing import TYPE_CHECKING
+
+from ._callers import current_task
+from ._io import BLOCKING, NEVER, Io, Signal, now, run
+from ._proxies import ANSWER_TIME, Proxies
+from ._runtime import WARNING, flush_log, log, spawn
+from ._session import Session, close
+
+if TYPE_CHECKING:
+    from ._claim import Claim
+
+# How long a close waits for all blocks together.
+STOP_TIME = 10.0
+# The least time that the cluster gets to confirm a close.
+CLOSE_TIME = 2.0
+LOG_TIME = 0.5
+KEYS_NAMED = 20
+
+
+class Closer:
+    def __init__(self, proxies: Proxies, sessions: dict[int | None, Session], mutex: _thread.RLock) -> None:
+        # Ends acquisitions, candidates and watches.
+        self.closing = Signal()
+        # Ends reads and writes too.
+        self.closed = Signal()
+        # The claim of each open block, and the signal of that block's end.
+        self.blocks: dict[Claim, Signal] = {}
+        self._proxies = proxies
+        self._sessions = sessions
+        self._mutex = mutex
+        self._close_time = max(proxies.settings.patience, CLOSE_TIME)
+        self._limit = NEVER
+        self._has_started = False
+        self._done = Signal()
+
+    def end_block(self, claim: Claim) -> None:
+        if ended := self.blocks.get(claim):
+            ended.set()
+            self.blocks.pop(claim, None)
+
+    async def close(self, io: Io) -> None:
+        """A thread does the work, because the caller may be inside a block, or be cancelled while it waits."""
+        with self._mutex:
+            self._limit = min(self._limit, now() + STOP_TIME)
+            self.closing.set()
+            if self.blocks:
+                for session in self._sessions.copy().values():
+                    session.ask_to_stop()
+            else:
+                self._stop_renewing()
+            if self._sessions and not self._has_started:
+                self._has_started = spawn("close", lambda: run(self._finish_even_late()))
+        if not (self._has_started or self._done.is_set):
+            await self._finish(io)
+        await self.wait(io)
+
+    async def wait(self, io: Io) -> None:
+        """Waits for the outcome of a close. A caller that keeps a block from ending waits only for the other blocks."""
+        if not self._has_started:
+            return
+        blocks = self.blocks.copy()
+        others = [ended for claim, ended in blocks.items() if not _needs_caller(claim, io)]
+        if len(others) < len(blocks):
+            await _until_set(io, others, self._limit)
+        if len(others) == len(blocks) or now() >= self._limit:
+            # A signal handler may have interrupted code that holds a mutex which the thread needs.
+            await io.wait(self._done, self._limit + self._close_time + ANSWER_TIME)
+            await until_logged(io)
+
+    async def _finish_even_late(self) -> None:
+        if not await self._finish(BLOCKING):
+            await _until_set(BLOCKING, list(self.blocks.copy().values()), NEVER)
+            await self._close_sessions(BLOCKING)
+
+    async def _finish(self, io: Io) -> bool:
+        """Returns whether all blocks have ended in time."""
+        try:
+            # A block that is added from now on fails before its work begins.
+            blocks = self.blocks.copy()
+            await _until_set(io, list(blocks.values()), self._limit)
+            running = sorted({claim.key for claim, ended in blocks.items() if not (ended.is_set or claim.is_over)})
+            if not self.closed.is_set:
+                self._stop_renewing()
+            if running:
+                keys = ", ".join(map(repr, running[:KEYS_NAMED])) + ", ..." * (len(running) > KEYS_NAMED)
+                problem = "the work under %s has not stopped, so the closed client neither renews nor releases its keys"
+                log(WARNING, problem + "; hint: end the work when `lost` is set", keys)
+            else:
+                await self._close_sessions(io)
+            return not running
+        finally:
+            self._done.set()
+
+    def _stop_renewing(self) -> None:
+        with self._mutex:
+            self.closed.set()
+            for session in self._sessions.copy().values():
+                session.stop_renewing()
+
+    async def _close_sessions(self, io: Io) -> None:
+        await close(io, list(self._sessions.values()), now() + self._close_time)
+        self._proxies.routes.drop_connections()
+
+
+def _needs_caller(claim: Claim, io: Io) -> bool:
+    """Whether the caller has entered this block, or blocks the event loop on which it runs."""
+    if claim.lasts_until or claim.thread is not threading.current_thread():
+        return False
+    return io is BLOCKING or not claim.is_on_loop or claim.task == current_task()
+
+
+async def _until_set(io: Io, signals: list[Signal], limit: float) -> None:
+    for signal in signals:
+        while not signal.is_set and now() < limit:
+            await io.wait(signal, limit)
+
+
+async def until_logged(io: Io) -> None:
+    """Lets the warnings of the client's threads reach the log, because the process may be about to end."""
+    limit = now() + LOG_TIME
+    while not flush_log() and now() < limit:
+        await io.wait(Signal(), now() + 0.01)

@@ -1,0 +1,161 @@
+"""Closing a client, and exiting, while blocks are open."""
+
+import asyncio
+import contextvars
+import threading
+import unittest
+from concurrent.futures import Future
+from contextlib import ExitStack
+from unittest import mock
+
+import palisade
+
+from .support import HOUR, PATIENCE, Server, WithCluster, elsewhere, granting, in_thread, need, until
+
+STOP_TIME = "palisade._closer.STOP_TIME"
+
+
+def blocks(client, key):
+    """Each way to run `work(handle)` in a block, by its key."""
+
+    def statement(name, work):
+        with client.lock(name, advisory=True) as lock:
+            work(lock)
+
+    def stacked(name, work):
+        with ExitStack() as stack:
+            work(stack.enter_context(client.lock_all([name], advisory=True)))
+
+    def acquired(name, work):
+        with client.lock(name, advisory=True).acquire() as lock:
+            work(lock)
+
+    def future(name, work):
+        client.locked(name, advisory=True)(lambda: in_thread(work, palisade.current_lock()))().result()
+
+    def job(name, work):
+        client.once(name, slot="s").run(work)
+
+    def leader(name, work):
+        client.lead(name, "v", work)
+
+    return {f"{key}/{way.__name__}": way for way in (statement, stacked, acquired, future, job, leader)}
+
+
+@mock.patch(STOP_TIME, HOUR)
+class Waiting(WithCluster, unittest.TestCase):
+    def test_every_block_is_told_can_still_write_and_succeeds(self):
+        def work(held):
+            inside.wait()
+            held.lost.wait()
+            self.assertRaises(palisade.Closed, self.client.lock(self.a, advisory=True).acquire)
+            self.client.update(self.b, lambda old: (old or "") + "x")
+            self.assertTrue(held.valid and plain.valid)
+
+        ways, plain = blocks(self.client, self.key), self.lock().acquire()
+        inside = threading.Barrier(len(ways) + 1, timeout=PATIENCE)
+        calls = [in_thread(way, key, work) for key, way in ways.items()]
+        inside.wait()
+        for close in [in_thread(lambda: self.client.close() or self.rival.get(self.b)) for _ in range(2)]:
+            self.assertEqual(close.result(PATIENCE), "x" * len(ways))
+        for call in calls:
+            call.result(PATIENCE)
+        self.assertFalse(self.rival.once(f"{self.key}/job", slot="s").run(self.fail))
+        self.until_claims(0, 0)
+
+    def test_a_close_from_a_context_that_the_work_has_passed_on_waits_like_any_other(self):
+        def work(leadership):
+            context.set_result(contextvars.copy_context())
+            leadership.lost.wait()
+            self.client.set(self.a, "stopped")
+
+        context = Future()
+        in_thread(self.client.lead, self.key, "v", work)
+        elsewhere(context.result(PATIENCE).run, self.client.close)
+        self.assertEqual((self.claims(), self.rival.get(self.a)), ((0, 0), "stopped"))
+
+    def test_a_cancelled_close_still_ends_the_session(self):
+        async def main(client):
+            async def work():
+                inside.set()
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    close.cancel()
+
+            inside = asyncio.Event()
+            await self.lock(client).acquire()
+            block = asyncio.create_task(client.lock(self.a, advisory=True)(work)())
+            await inside.wait()
+            close = asyncio.create_task(client.aclose())
+            with self.assertRaisesRegex(palisade.LockLost, "closed"):
+                await block
+            await asyncio.to_thread(self.until_claims, 0, 0)
+
+        self.run_with(main)
+
+    def test_the_wait_of_a_block_ends_although_it_gets_no_answer(self):
+        server = Server(self, lambda path, body: b"" if body.get("key") == "silent" else granting(path, body))
+        client = self.new_client(server.url)
+        block = in_thread(self.lock(client)(client.lock("silent", advisory=True).acquire))
+        until(lambda: "silent" in str(server.requests))
+        elsewhere(client.close)
+        self.assertRaises(palisade.Closed, block.result, PATIENCE)
+
+    def test_a_greenlet_is_waited_for(self):
+        need("gevent")
+        source = """
+            from gevent import monkey; monkey.patch_all()
+            import gevent, palisade
+            client = palisade.Client(ttl=3600)
+            with client.lock(KEY, advisory=True) as lock:
+                close = gevent.spawn(lambda: print(client.close() or "closed"))
+                lock.lost.wait()
+                lock.set_note("stopped")
+                print(lock.valid)
+            close.get()
+        """
+        self.assertEqual(self.output(self.script(source)), "True\nclosed\n")
+
+
+@mock.patch(STOP_TIME, 0)
+class GivingUp(WithCluster, unittest.TestCase):
+    def test_nothing_is_released_until_the_last_block_of_any_kind_has_ended(self):
+        def work(_):
+            steps.wait()
+            steps.wait()
+
+        steps = threading.Barrier(2, timeout=PATIENCE)
+        for key in blocks(self.client, self.key):
+            client = self.new_client()
+            plain = self.lock(client).acquire()
+            in_thread(blocks(client, self.key)[key], key, work)
+            steps.wait()
+            with self.assertLogs("palisade") as logged:
+                client.close()
+                until(lambda key=key: key in str(logged.output))
+            client.close()
+            self.assertEqual((plain.valid, self.claims(), self.claims(key)), (False, (1, 0), (1, 0)), key)
+            steps.wait()
+            until(lambda key=key: self.claims() == self.claims(key) == (0, 0))
+
+
+class Quarantine(WithCluster, unittest.TestCase):
+    def test_an_exit_releases_it_only_after_a_close(self):
+        source = """
+            import palisade
+            closed = palisade.Client(ttl=3600)
+            closed.lock(KEY + "/closed", advisory=True, quarantine=True).acquire()
+            closed.close()
+            palisade.configure(ttl=3600)
+            palisade.lock_all([KEY], advisory=True, quarantine=True).acquire()
+            palisade.lock(KEY + "/plain", advisory=True).acquire()
+        """
+        self.output(self.script(source))
+        until(lambda: self.claims(self.key + "/closed") == self.claims(self.key + "/plain") == (0, 0))
+        self.assertEqual(self.claims(), (1, 0))
+
+    def test_it_is_rejected_where_it_would_not_hold(self):
+        self.assertRaisesRegex(ValueError, "max_hold", self.lock, quarantine=True, max_hold=1)
+        with self.lock():
+            self.assertRaisesRegex(RuntimeError, "quarantine", self.lock(quarantine=True, reentrant=True).acquire)

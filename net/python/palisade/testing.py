@@ -14,7 +14,6 @@ import os
 import shutil
 import subprocess
 import tempfile
-import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -84,7 +83,7 @@ class Cluster:
             raise Error(
                 f"cannot find {name!r}; hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path"
             )
-        self._clients: weakref.WeakSet[PerProcess] = weakref.WeakSet()
+        self._clients: set[PerProcess] = set()
         environment = {variable: value for variable, value in os.environ.items() if not _is_setting(variable)}
         with tempfile.TemporaryFile() as errors:
             self._process = subprocess.Popen(
@@ -118,7 +117,7 @@ class Cluster:
         cluster = object.__new__(cls)
         cluster.url, cluster.endpoints = url if isinstance(url, str) else ",".join(url), ""
         cluster._variables = {name: os.environ[name] for name in _CREDENTIALS if name in os.environ}
-        cluster._clients = weakref.WeakSet()
+        cluster._clients = set()
         # Reports an invalid URL now.
         cluster._settings()
         return cluster

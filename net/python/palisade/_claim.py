@@ -59,6 +59,8 @@ class Claim:
     future: ReturnedFuture | None = None
     # If the caller leaves early, the block stays open until this signal: for a future, or for the result of a job.
     lasts_until: Signal | None = None
+    # Whether its work learns of a close without asking: through `on_lost`, or by a cancellation.
+    has_callback = was_cancelled = False
     _listeners: tuple[Callable[[], object], ...] = ()
     # Why another thread has ended its wait.
     _interruption = ""
@@ -136,6 +138,23 @@ class Claim:
             return self.ticket
         raise self._lost(self.why_lost() or "it was released")
 
+    def read_lost(self) -> bool:
+        """What the application sees as `lost`."""
+        if (must_stop := self.must_stop) and self.core.closing.is_set:
+            self.core.closer.noticed.update((Caller.current(), *self._tickets()))
+        return must_stop
+
+    def _tickets(self) -> list[Ticket | None]:
+        return [self.ticket]
+
+    @property
+    def may_have_stopped_early(self) -> bool:
+        """Work that has seen the stop signal of a close may return half done, so its return is not a success."""
+        if not (self.core.closing.is_set and self.must_stop):
+            return False
+        has_asked = not self.core.closer.noticed.isdisjoint((self.caller, *self._tickets()))
+        return has_asked or self.has_callback or self.was_cancelled
+
     def stop_error(self) -> LockLost:
         return self._lost(self.why_lost() or CLOSED)
 
@@ -158,7 +177,7 @@ class Claim:
         until = NEVER if timeout is None else now() + timeout
         while not self.must_stop and now() < until:
             await io.wait(self.signal, min(until, now() + min(self.remaining() or GLANCE, GLANCE)))
-        return self.must_stop
+        return self.read_lost()
 
     async def take(self, io: Io, fields: Json, timeout: float | None) -> Json:
         """Returns the grant, or the answer that a job's slot is over."""
@@ -542,7 +561,8 @@ class Claim:
         future, done = self.future, Signal()
 
         def finish() -> None:
-            result = {"status": 0, "stopped": False} if future and future.has_succeeded else fields
+            is_success = future and future.has_succeeded and not self.may_have_stopped_early
+            result = {"status": 0, "stopped": False} if is_success else fields
             try:
                 if held.is_open and not held.why_lost():
                     held.given_up = True
@@ -565,11 +585,15 @@ class Claim:
         held.finish()
 
     async def release(self, io: Io) -> None:
-        """Raises `LockLost` if the claim did not last until now."""
+        """Raises `LockLost` if the claim did not last until now, or a close has stopped its work."""
+        has_stopped = self.may_have_stopped_early
+        await self._release(io)
+        if has_stopped or self.why_lost():
+            raise self.stop_error()
+
+    async def _release(self, io: Io) -> None:
         if self.end():
             await self.send_release(io, *self._release_times())
-        if why := self.why_lost():
-            raise self._lost(why)
 
     def end(self) -> bool:
         """Ends the work under this hold, so that a later outage is not a loss. Says whether to send a release."""

@@ -109,11 +109,12 @@ class Claims(Claim):
                 await part.send_release(io, patience, limit)
             part.abandon()
 
-    async def release(self, io: Io) -> None:
+    async def _release(self, io: Io) -> None:
         self.ended_at = min(self.ended_at, now())
         await self._release_each(io)
-        if why := self.why_lost():
-            raise self._lost(why)
+
+    def _tickets(self) -> list[Ticket | None]:
+        return [part.ticket for part in self.parts]
 
     def abandon(self) -> None:
         self.ended_at = min(self.ended_at, now())

@@ -34,6 +34,8 @@ class Closer:
         self.closed = Signal()
         # The claim of each open block, and the signal of that block's end.
         self.blocks: dict[Claim, Signal] = {}
+        # The callers that have found `lost` set during the close, and the tickets of those grants.
+        self.noticed: set[object] = set()
         self._proxies = proxies
         self._sessions = sessions
         self._mutex = mutex

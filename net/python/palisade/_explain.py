@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 # How old a wait must be, and the pause between two reviews.
 DELAY = 1.0
 FENCES_MAX = 8
-# The cluster takes a shorter list as complete, so this fence of no grant fills a list that may lack some.
+# The cluster takes a shorter list as complete, so this fence of no grant fills each list.
 UNKNOWN = "unknown@9223372036854775807/1"
 ATTEMPTS_MAX = 5
 
@@ -86,7 +86,7 @@ class Explainer:
         await BLOCKING.wait(self._closed, end)
 
     def _changes(self) -> list[tuple[_Wait, Ticket, list[str]]]:
-        """The explanations to send, beginning with those that have not failed."""
+        """The explanations to send, the most useful first."""
         due = now() - DELAY
         waits = sorted((wait for wait in self._waits.copy().values() if wait.since <= due), key=lambda wait: wait.since)
         held: dict[Caller, list[Claim]] = {}
@@ -99,7 +99,7 @@ class Explainer:
         for wait in waits:
             if not wait.ticket:
                 behind.setdefault(wait.claim.key, []).append(wait.claim)
-        changes, all_fences = [], {grant.grant["fence"] for grants in held.values() for grant in grants}
+        changes = []
         for wait in waits:
             if (ticket := wait.ticket) and ticket.remaining():
                 holds = _holds_of([wait.claim, *behind.pop(wait.claim.key, ())], held)
@@ -107,11 +107,10 @@ class Explainer:
                 if not holding and wait.told is None:
                     continue
                 # Any other holder in this client may be waiting for this caller, as for a task or a thread pool.
-                if not all_fences <= set(holding):
-                    holding += [UNKNOWN] * (FENCES_MAX - len(holding))
+                holding += [UNKNOWN] * (FENCES_MAX - len(holding))
                 if holding != wait.told:
                     changes.append((wait, ticket, holding))
-        return sorted(changes, key=lambda change: change[0].failures)
+        return sorted(changes, key=lambda change: (change[2][0] in (UNKNOWN, *inherited), change[0].failures))
 
     async def _tell(self, wait: _Wait, ticket: Ticket, holding: list[str]) -> bool:
         """Makes one attempt, and says whether it has succeeded. Its failure does not count against the route."""

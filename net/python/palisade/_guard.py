@@ -60,7 +60,7 @@ class Guard:
 
     def _fire(self) -> None:
         if self._is_armed and not self._has_fired:
-            self._has_fired = self._task.cancel(str(self._claim.stop_error()))
+            self._has_fired = self._claim.was_cancelled = self._task.cancel(str(self._claim.stop_error()))
 
     def has_caused(self, error: BaseException) -> bool:
         """Whether the error is this guard's cancellation, and nobody else has cancelled the task."""

@@ -211,6 +211,7 @@ class Handle:
 
     def _listen(self, claim: Claim) -> None:
         if self._on_lost:
+            claim.has_callback = True
             claim.listen(self._notifier(claim, self._on_lost))
 
     def _drop(self, claim: Claim) -> None:
@@ -376,6 +377,9 @@ class BaseRun(Granted):
 
     async def _succeed(self, claim: Claim, result: object) -> None:
         try:
+            if claim.may_have_stopped_early:
+                await self._fail(claim, stop := claim.stop_error())
+                raise stop
             await claim.finish_run(self._io, 0, stopped=False)
         except Error as cause:
             error = NotRecorded(

@@ -92,6 +92,7 @@ class Lost:
     """A flag that is set when a key is lost, with the read methods of `asyncio.Event`. A release does not set it.
 
     Closing the client sets the flag too, to ask the work to stop. The key stays `valid` while the close waits.
+    A block that has seen the flag may have stopped early, so it ends with `LockLost`.
     """
 
     def __init__(self, claim: Claim, io: Io) -> None:
@@ -100,7 +101,7 @@ class Lost:
 
     def is_set(self) -> bool:
         """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
-        return self._claim.must_stop
+        return self._claim.read_lost()
 
     __bool__ = is_set
 

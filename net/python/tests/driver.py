@@ -503,7 +503,8 @@ class Blocking(Driver):
                     how = orders.get(timeout=0.02)
             except KeyboardInterrupt as error:
                 stop = error
-            if stop or grant.lost:
+            # Work that has seen the signal of a close cannot succeed, so it looks only once `told` was asked.
+            if stop or (name in self.told and grant.lost):
                 self.tell(name)
         if how == "fail":
             raise Failed

@@ -5,7 +5,7 @@ import contextvars
 import threading
 import unittest
 from concurrent.futures import Future
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from unittest import mock
 
 import palisade
@@ -44,10 +44,10 @@ def blocks(client, key):
 
 @mock.patch(STOP_TIME, HOUR)
 class Waiting(WithCluster, unittest.TestCase):
-    def test_every_block_is_told_can_still_write_and_succeeds(self):
+    def test_every_block_can_still_write_and_succeeds(self):
         def work(held):
             inside.wait()
-            held.lost.wait()
+            elsewhere(plain.lost.wait)
             self.assertRaises(palisade.Closed, self.client.lock(self.a, advisory=True).acquire)
             self.client.update(self.b, lambda old: (old or "") + "x")
             self.assertTrue(held.valid and plain.valid)
@@ -62,6 +62,42 @@ class Waiting(WithCluster, unittest.TestCase):
             call.result(PATIENCE)
         self.assertFalse(self.rival.once(f"{self.key}/job", slot="s").run(self.fail))
         self.until_claims(0, 0)
+
+    def test_work_that_has_seen_the_signal_and_returns_is_not_a_success(self):
+        def work(held):
+            inside.wait()
+            look(held)
+
+        def of_the_block(held):
+            elsewhere(held.lost.wait)
+
+        def of_another_lock(_):
+            until(plain.lost.is_set)
+
+        for look in (of_the_block, of_another_lock):
+            client = self.new_client()
+            ways, plain = blocks(client, self.key), self.lock(client).acquire()
+            del ways[f"{self.key}/leader"]
+            if look is of_another_lock:
+                del ways[f"{self.key}/future"]
+            inside = threading.Barrier(len(ways) + 1, timeout=PATIENCE)
+            calls = [in_thread(way, key, work) for key, way in ways.items()]
+            inside.wait()
+            elsewhere(client.close)
+            for call in calls:
+                self.assertRaisesRegex(palisade.LockLost, "closed", call.result, PATIENCE)
+        self.assertTrue(self.rival.once(f"{self.key}/job", slot="s").run(lambda _: None))
+
+    def test_a_callback_or_a_swallowed_cancellation_counts_as_seeing_the_signal(self):
+        async def main(client):
+            with self.assertRaises(palisade.LockLost):
+                async with self.lock(client):
+                    with suppress(asyncio.CancelledError):
+                        await client.aclose()
+                        await asyncio.Event().wait()
+
+        self.run_with(main)
+        self.assertRaises(palisade.LockLost, self.lock(on_lost=bool)(self.client.close))
 
     def test_a_close_from_a_context_that_the_work_has_passed_on_waits_like_any_other(self):
         def work(leadership):
@@ -106,9 +142,9 @@ class Waiting(WithCluster, unittest.TestCase):
         need("gevent")
         source = """
             from gevent import monkey; monkey.patch_all()
-            import gevent, palisade
+            import contextlib, gevent, palisade
             client = palisade.Client(ttl=3600)
-            with client.lock(KEY, advisory=True) as lock:
+            with contextlib.suppress(palisade.LockLost), client.lock(KEY, advisory=True) as lock:
                 close = gevent.spawn(lambda: print(client.close() or "closed"))
                 lock.lost.wait()
                 lock.set_note("stopped")

@@ -27,7 +27,7 @@ class Callers(unittest.TestCase):
     def answer(self, path, body):
         if path == "/v1/waits/explain":
             self.explained[body["key"]] = [fence for fence in dict.fromkeys(body["holding"]) if fence != INHERITED]
-            self.assertTrue(UNKNOWN not in body["holding"] or len(body["holding"]) == 8)
+            self.assertEqual(len(body["holding"]), 8)
         elif path == "/v1/wait":
             return b""
         elif "ticket" in body and body.get("key", "").startswith("busy"):
@@ -56,10 +56,6 @@ class Callers(unittest.TestCase):
         expected = {f"busy/{key}": [UNKNOWN] for key in ways} | {"busy/itself": ["itself@1/1", UNKNOWN]}
         candidate = self.tasks.elect("busy/election").acquire()
         self.assertEqual(self.explanations(len(ways), candidate, *(holding(*way) for way in ways.items())), expected)
-
-    def test_a_list_is_complete_if_the_client_has_no_other_grant(self):
-        nested = self.lock("only")(self.lock("busy").acquire)
-        self.assertEqual(self.explanations(1, nested()), {"busy": ["only@1/1"]})
 
     def test_only_grants_that_cannot_be_passed_on_are_named(self):
         async def caller():

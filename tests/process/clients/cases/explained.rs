@@ -236,7 +236,8 @@ fn a_wait_that_continues_in_a_new_session_is_explained_again(scene: &Scene) {
 
 fn callers_that_hold_something_are_explained_first(scene: &Scene) {
     const OTHERS: usize = 60;
-    let (client, rival, explanations) = (scene.client(HOUR), scene.rival(), scene.meddler.trap(EXPLAIN));
+    let (client, rival, explanations) =
+        (client_under_a_command(scene), scene.rival(), scene.meddler.trap(EXPLAIN));
     let [kept, own, busy] = ["kept", "own", "busy"].map(|name| scene.key(name));
     let keys: Vec<String> = (0..OTHERS).map(|number| scene.key(&number.to_string())).collect();
     let _held: Vec<Value> = keys.iter().chain([&busy]).map(|key| rival.claim(key)).collect();

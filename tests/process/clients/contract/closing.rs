@@ -43,8 +43,9 @@ fn a_close_waits_for_every_block_and_then_frees_all(row: &Row) {
         close.done();
         assert!(!row.is_held(&plain), "a close returned before the keys were free");
     }
-    blocks[0].0.ended().done();
-    assert!(blocks.get(1).is_none_or(|(_, job)| row.result_of(job) == "done"));
+    // Work that returns after it has seen the signal may be only half done.
+    blocks[0].0.ended().outcome().expect_err("work that was cut short has succeeded");
+    assert!(blocks.get(1).is_none_or(|(_, job)| row.result_of(job) != "done"));
 }
 
 /// The three closes share one scenario, because each runs into the time limit.

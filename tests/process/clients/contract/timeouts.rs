@@ -52,11 +52,11 @@ fn a_crowd_at_one_key_leaves_room_for_other_keys(row: &Row) {
     let (client, rival, key) = (row.client(), row.rival(), row.key("k"));
     rival.lock(&key);
     let crowd =
-        client.ask("contend", json!({ "key": key, "callers": CALLERS, "calls": 1, "timeout_ms": 600_000 }));
-    row.until_waiting(&key);
+        client.ask("contend", json!({ "key": key, "callers": CALLERS, "calls": 1, "timeout_ms": 3_000 }));
     client.lock(&row.key("other")).release();
-    rival.close();
-    assert_eq!(crowd.done().answer["granted"], CALLERS);
+    let counts = crowd.done().answer;
+    let timed_out: u64 = ["busy", "unavailable"].iter().filter_map(|kind| counts[kind].as_u64()).sum();
+    assert_eq!(timed_out, CALLERS, "{counts}");
 }
 
 fn finished_work_succeeds_although_its_release_gets_no_answer(row: &Row) {

@@ -7,7 +7,7 @@
 import { ANSWER_MS, Attempt } from "./attempts.js";
 import { now } from "./clock.js";
 import { Miss } from "./errors.js";
-import { Lock } from "./held.js";
+import type { Lock } from "./held.js";
 import type { Session } from "./session.js";
 import { afterSilence, ignore, onAbort, pause, type Trigger } from "./waiting.js";
 
@@ -46,8 +46,6 @@ export class Explainer {
   #isRunning = false;
 
   constructor(
-    /** All that the client has. */
-    readonly held: () => Iterable<object>,
     /** The fences of the commands around this process. */
     readonly inherited: readonly string[],
   ) {}
@@ -78,8 +76,6 @@ export class Explainer {
   #changes(): Change[] {
     const due = now() - DELAY_MS;
     const waits = [...this.#waits].filter(([, { since }]) => since <= due).sort(([, a], [, b]) => a.since - b.since);
-    const locks = waits.length > 0 ? [...this.held()].filter((it) => it instanceof Lock) : [];
-    const held = new Set(locks.map((lock) => lock.grantedFence));
     // The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.
     const behind = new Map<string, Wait[]>();
     for (const [, wait] of waits) if (wait.ticket === undefined) append(behind, wait.key, wait);
@@ -88,13 +84,13 @@ export class Explainer {
       if (wait.ticket === undefined) continue;
       const callers = [wait, ...(behind.get(wait.key) ?? [])];
       behind.delete(wait.key);
-      const ofSets = callers.flatMap(({ earlier }) => earlier.map((lock) => lock.grantedFence).reverse());
-      const certain = new Set(ofSets.filter((fence) => held.has(fence)));
+      const ofSets = callers.flatMap(({ earlier }) => earlier.filter(({ valid }) => valid).reverse());
+      const certain = ofSets.map((lock) => lock.grantedFence);
       const holding = [...new Set([...certain, ...this.inherited])].slice(0, FENCES_MAX);
       // A wait without an explanation already counts as unknown.
       if (holding.length === 0 && wait.told === undefined && wait.failures === 0) continue;
-      while (certain.size < held.size && holding.length < FENCES_MAX) holding.push(UNKNOWN);
-      if (holding.join("\n") !== wait.told) changes.push({ call, wait, holding, namesOwn: certain.size > 0 });
+      while (holding.length < FENCES_MAX) holding.push(UNKNOWN);
+      if (holding.join("\n") !== wait.told) changes.push({ call, wait, holding, namesOwn: certain.length > 0 });
     }
     return changes.sort((a, b) => Number(b.namesOwn) - Number(a.namesOwn) || a.wait.failures - b.wait.failures);
   }

@@ -62,7 +62,7 @@ export class Sessions {
     this.#proxies = proxies;
     this.#settings = settings;
     this.shards = new Shards(proxies);
-    this.explainer = new Explainer(() => this.held(), settings.holding);
+    this.explainer = new Explainer(settings.holding);
     proxies.cluster.onMoved = () => {
       this.#forgetShards();
       for (const { moved } of this.#abandonedWrites.values()) moved.abort();

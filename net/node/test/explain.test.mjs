@@ -37,16 +37,14 @@ test("a wait inside a callback stays unknown however it is awaited, and a set na
   assert.deepEqual(explained(), [1, 2].map((count) => [`busy/${count}`, padded(`a${count}@1/1`)]));
 });
 
-test("a list is complete only while the client holds nothing else, and never outlasts its set", async (t) => {
+test("a claim names the keys of a set that queues behind it, and becomes unknown when the set leaves", async (t) => {
   const [{ proxy, client, explained }, stop] = [await explaining(t), new AbortController()];
   void Promise.allSettled([client.lock("busy", ADVISORY), client.lock("busy", ADVISORY)]);
   client.lockAll(["a", "busy"], { ...ADVISORY, signal: stop.signal }).catch(silent);
   await proxy.until("waits/explain", 1);
-  await client.lock("other", ADVISORY);
-  await proxy.until("waits/explain", 2);
   stop.abort();
-  await proxy.until("waits/explain", 3);
-  assert.deepEqual(explained().map(([, holding]) => holding), [["a@1/1"], padded("a@1/1"), padded()]);
+  await proxy.until("waits/explain", 2);
+  assert.deepEqual(explained().map(([, holding]) => holding), [padded("a@1/1"), padded()]);
 });
 
 test("a callback turns on no hooks for promises", async (t) => {

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import functools
 import sys
+import weakref
+from contextvars import Context
 from typing import Any
 
 from ._asyncio import call_from_anywhere
@@ -19,6 +21,17 @@ def _cancellations(task: asyncio.Task[Any]) -> int:
     return 0
 
 
+# The guards that share a timer, by event loop and time. The blocks of a session have the same deadline.
+_alarms: weakref.WeakValueDictionary[tuple[int, int], set[Guard]] = weakref.WeakValueDictionary()
+TICKS_PER_SECOND = 100
+
+
+def _ring(name: tuple[int, int], guards: set[Guard]) -> None:
+    _alarms.pop(name, None)
+    for guard in guards.copy():
+        guard.check_lease()
+
+
 class Guard:
     """Cancels the current task if its work must stop, as `asyncio.timeout` does when its time is over."""
 
@@ -30,12 +43,21 @@ class Guard:
         self._has_fired = False
         self._guard(task)
         claim.listen(functools.partial(call_from_anywhere, task.get_loop(), self._fire))
-        self._timer = task.get_loop().call_later(claim.remaining(), self._check_lease)
+        self._set_alarm(claim.remaining())
 
-    def _check_lease(self) -> None:
+    def _set_alarm(self, left: float) -> None:
+        loop = self._task.get_loop()
+        name = id(loop), int((loop.time() + left) * TICKS_PER_SECOND)
+        if (guards := _alarms.get(name)) is None:
+            guards = _alarms[name] = set()
+            loop.call_later(left, _ring, name, guards, context=Context())
+        guards.add(self)
+        self._alarm = guards
+
+    def check_lease(self) -> None:
         """After a pause, the loop runs this timer before it resumes the task. The renewing thread may be too late."""
         if left := self._claim.remaining():
-            self._timer = self._task.get_loop().call_later(left, self._check_lease)
+            self._set_alarm(left)
         elif self._claim.must_stop:
             self._fire()
 
@@ -70,7 +92,7 @@ class Guard:
     def end(self, error: BaseException | None) -> None:
         """Raises `LockLost` in the place of its own cancellation, unless somebody else has cancelled the task too."""
         self._is_armed = False
-        self._timer.cancel()
+        self._alarm.discard(self)
         # A cycle would leave the guard and the claim to the garbage collector.
         self._claim.guard = None
         self._task.remove_done_callback(self._pass_on)

@@ -25,16 +25,15 @@ export interface Election {
   log: Log;
 }
 
-/** Returns when the client is closed. After a stop or a close, it waits a limited time for running callbacks. */
+/** Returns when the client is closed. Only a close limits the wait for running callbacks. */
 export async function lead(election: Election, { signal, onLost, onLeader }: LeadOptions, work: Work): Promise<void> {
   const { closing } = election;
   throwIfAborted([signal, closing]);
   const stop = new AbortController();
   const cancels = [onAbort([signal], (reason) => stop.abort(reason))];
-  let leader: Leadership | undefined;
   const campaign = async (): Promise<never> => {
     for (;;) {
-      leader = await outlasting(election, stop.signal, () => election.campaign(stop.signal));
+      const leader = await outlasting(election, stop.signal, () => election.campaign(stop.signal));
       await term(election, leader, work, stop.signal, onLost);
       // Work that returns immediately must not make a busy loop.
       await pause(backoff(0), [stop.signal, closing]);
@@ -48,8 +47,7 @@ export async function lead(election: Election, { signal, onLost, onLeader }: Lea
     stop.abort(error);
   };
   await new Promise<unknown>((resolve) => {
-    const giveUp = (): void => resolve(leader && leaveToExpire(election, leader));
-    cancels.push(onAbort([stop.signal, closing], () => cancels.push(after(STOP_MS, giveUp))));
+    cancels.push(onAbort([closing], () => cancels.push(after(STOP_MS, () => resolve(undefined)))));
     const campaigning = campaign().catch(fail);
     void Promise.all([campaigning, onLeader && report(election, stop.signal, onLeader).catch(fail)]).then(resolve);
   });
@@ -57,14 +55,6 @@ export async function lead(election: Election, { signal, onLost, onLeader }: Lea
   onError = (error) => election.log.warn(`the stopped candidate for "${election.key}" failed: ${messageOf(error)}`);
   if (errors.length > 0) throw errors[0];
   signal?.throwIfAborted();
-}
-
-/** Resigning would let two leaders work, and renewing would keep a leader that hangs. A close has its own limit. */
-function leaveToExpire({ key, closing, log }: Election, { grant }: Leadership): void {
-  if (closing.aborted || !grant.isHeld) return;
-  const problem = `the work for "${key}" has not ended ${STOP_MS / 1000} s after its candidate was stopped`;
-  log.warn(`${problem}, so the session is left to expire; hint: end the work when \`leader.signal\` aborts`);
-  grant.session.lose("deadline_passed", new Error(problem));
 }
 
 async function report(election: Election, stop: AbortSignal, onLeader: LeadOptions["onLeader"]): Promise<void> {
@@ -105,7 +95,12 @@ async function term(
 ): Promise<void> {
   const resign = (): Promise<unknown> => leader[Symbol.asyncDispose]().then(ignore, (error: unknown) => error);
   if (stop.aborted || closing.aborted || !leader.valid) return void (await resign());
-  const forget = onAbort([stop], () => leader.stepDown(new LostError("cancelled")));
+  let cancelWarning = ignore;
+  const forget = onAbort([stop], () => {
+    const problem = `the work for "${key}" has not ended ${STOP_MS / 1000} s after its candidate was stopped`;
+    cancelWarning = after(STOP_MS, () => log.warn(`${problem}; hint: end the work when \`leader.signal\` aborts`));
+    leader.stepDown(new LostError("cancelled"));
+  });
   const failures: unknown[] = [];
   const began = now();
   const endBlock = blocks.open([leader]);
@@ -115,6 +110,7 @@ async function term(
     failures.push(error);
   }
   forget();
+  cancelWarning();
   // The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
   const ending: unknown = (await resign()) ?? leader.signal.reason;
   endBlock();

@@ -376,8 +376,8 @@ export class Client implements AsyncDisposable {
    * already succeeded. If another caller is running the job, `once` first waits, for up to an hour by default.
    *
    * If `work` throws, `once` records a failed attempt and rethrows the error. If `signal` has aborted by then, or the
-   * client is closing, the run counts as stopped and does not use an attempt, unless `tries` is 1. A callback that
-   * returns counts as a success, so throw if you stop before the job is complete.
+   * client is closing, the run counts as stopped and does not use an attempt, unless `tries` is 1. A close also stops
+   * the run if `work` has used `run.signal` or `run.ended()`, even if `work` returns normally.
    *
    * @throws {@link BusyError} if another caller is still running the job after `timeoutMs`.
    * @throws {@link GivenUpError} if the slot has used all its attempts, or the retry delay would exceed the timeout.
@@ -399,6 +399,7 @@ export class Client implements AsyncDisposable {
     try {
       this.#checkStart(run);
       value = await this.#asHolder(run, [run], work);
+      run.throwIfCutShort();
     } catch (error) {
       const stopped = (this.#closing.aborted || run.wasAskedToStop || options.signal?.aborted) && options.tries !== 1;
       // The block can outlast the call, so that a close or an exit still waits for the result to be recorded.
@@ -483,6 +484,9 @@ export class Client implements AsyncDisposable {
    * most 10 s for all running callbacks. Meanwhile, the keys stay valid, and reads and writes still work. The client
    * does not wait for a lock that has no callback, even in an `await using` block.
    *
+   * A callback that has used its key's `signal` or `ended()` may have stopped early, so its call throws `LostError`.
+   * Other callbacks succeed as usual, and {@link Client.lead} resolves.
+   *
    * If a callback is still running after 10 s, all keys count as lost, and stay held until the last callback ends or
    * the session expires. A callback that awaits `close` always causes this. If the cluster is unavailable, the keys
    * also stay held until the session expires.
@@ -531,6 +535,7 @@ export class Client implements AsyncDisposable {
     try {
       this.#checkStart(held);
       result = await work();
+      for (const part of parts) part.throwIfCutShort();
     } catch (error) {
       await held[Symbol.asyncDispose]().then(endBlock, endBlock);
       throw error;

@@ -37,6 +37,8 @@ export abstract class Held implements AsyncDisposable {
   #lostBy?: LostError;
   /** Why the work was first asked to stop. The key can still be valid. */
   #stoppedBy?: LostError;
+  /** Whether the application has used `signal` or `ended()`. */
+  #isWatched = false;
   /** The controller and the promise are made when the application first asks for them. */
   #lost?: AbortController;
   #ended?: Promise<void>;
@@ -78,6 +80,12 @@ export abstract class Held implements AsyncDisposable {
    * signal to your work. Releasing the key does not abort the signal.
    */
   get signal(): AbortSignal {
+    this.#isWatched = true;
+    return this.ownSignal;
+  }
+
+  /** @internal As `signal`, for the client's own use. */
+  get ownSignal(): AbortSignal {
     // Reading the clock may show a loss.
     void this.remainingMs;
     this.#lost ??= new AbortController();
@@ -133,6 +141,7 @@ export abstract class Held implements AsyncDisposable {
 
   /** @internal */
   whenEnded(): Promise<void> {
+    this.#isWatched = true;
     if (this.#stoppedBy ?? this.#release) return Promise.resolve();
     return (this.#ended ??= new Promise((resolve) => (this.#resolveEnded = resolve)));
   }
@@ -151,6 +160,11 @@ export abstract class Held implements AsyncDisposable {
   /** @internal */
   get wasAskedToStop(): boolean {
     return this.#stoppedBy !== undefined;
+  }
+
+  /** @internal Work that may have seen the signal of a close can return although it is only half done. */
+  throwIfCutShort(): void {
+    if (this.#stoppedBy && this.#isWatched && !this.#lostBy) throw this.#stoppedBy;
   }
 
   /** @internal Aborts `signal` and resolves `ended()`, but leaves the key valid. */

@@ -143,13 +143,13 @@ export async function takeAll(
       for (const key of keys) {
         const lock = await take(key, Math.max(deadline - now(), 0), stop, locks);
         locks.push(lock);
-        forgets.push(onAbort([lock.signal], end));
-        lock.signal.throwIfAborted();
+        forgets.push(onAbort([lock.ownSignal], end));
+        lock.ownSignal.throwIfAborted();
       }
-      throwIfAborted([signal, ...locks.map((lock) => lock.signal)]);
+      throwIfAborted([signal, ...locks.map((lock) => lock.ownSignal)]);
       return locks;
     } catch (error) {
-      const isLoss = locks.some((lock) => lock.signal.aborted && lock.signal.reason === error);
+      const isLoss = locks.some((lock) => lock.ownSignal.aborted && lock.ownSignal.reason === error);
       const released = Promise.allSettled(locks.map((lock) => lock.leave()));
       if (!(error instanceof UnavailableError)) await atMost(GRACE_MS, released, signal);
       throwIfAborted([signal, closed]);

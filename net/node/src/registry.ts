@@ -46,7 +46,7 @@ export class Registry {
       this.#forget(earlier);
     }
     const registration: Registration = new Registration(key, session, signal, () => this.#forget(registration));
-    registration.signal.addEventListener("abort", () => registration.valid || this.#forget(registration));
+    registration.ownSignal.addEventListener("abort", () => registration.valid || this.#forget(registration));
     this.#keys.set(key, registration);
     try {
       await this.#put(session, registration, value, closed, signal);

@@ -186,8 +186,7 @@ export interface LeadOptions extends Omit<ElectOptions, "timeoutMs" | "signal"> 
    * Stops the candidate. If the candidate is the leader, the client aborts `leader.signal`, waits for the work to
    * finish, and resigns. `lead` then throws this signal's reason.
    *
-   * If the work is still running after 10 s, `lead` throws without resigning, and the client stops renewing the
-   * leadership's session. The client's other keys in that session are lost too.
+   * If the work is still running after 10 s, the client logs a warning, and keeps the leadership.
    */
   signal?: AbortSignal | undefined;
   /** Called when a leadership has been lost, after the work has finished. The next campaign waits for this callback. */

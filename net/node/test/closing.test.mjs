@@ -32,17 +32,19 @@ async function scene(t, routes) {
   });
   const [warnings, warned] = [[], gate()];
   const logger = { ...recorder(), warn: (line) => warned.open(warnings.push(line)) };
-  const freed = () => proxy.seen.map(({ path }) => path).filter((path) => FREEING.includes(path));
+  // On a slow machine, the client sends some requests twice.
+  const distinct = () => new Map(proxy.seen.map(({ path, body }) => [path + JSON.stringify(body), path]));
+  const freed = () => [...distinct().values()].filter((path) => FREEING.includes(path));
   return { proxy, client: clientOf(t, { url: proxy.url, ttlMs: 3_600_000, logger }), freed, warnings, warned };
 }
 
 describe("with open blocks", { concurrency: true }, () => {
   for (const [name, block] of Object.entries(BLOCKS)) {
     test(`a close from an inherited context lets the work finish, and then frees all: ${name}`, async (t) => {
-      const [{ client, freed, warnings }, closes] = [await scene(t), []];
+      const [{ client, proxy, freed, warnings }, closes] = [await scene(t), []];
       const plain = await client.lock("other", ADVISORY);
       const close = () => closes.push(client.close().then(() => freed().slice(1)));
-      await block(client, async (held) => {
+      const call = block(client, async (held) => {
         held.signal.addEventListener("abort", close);
         close();
         await Promise.all([held.ended(), plain.ended()]);
@@ -50,9 +52,17 @@ describe("with open blocks", { concurrency: true }, () => {
         await client.update("other", () => "saved", { ifHeld: plain });
         assert.deepEqual([held.valid, freed()], [true, []]);
       });
+      // The work has seen the signal, so it may be only half done.
+      await (name === "lead" ? call : assert.rejects(call, { reason: "closed" }));
+      if (name === "once") assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
       assert.deepEqual((await Promise.all(closes)).flat(), Array(4).fill("sessions/close"));
       assert.deepEqual([plain.valid, warnings], [false, []]);
       await assert.rejects(client.get("other"), { code: "closed" });
+    });
+
+    test(`work that never looks at its signal succeeds during a close: ${name}`, async (t) => {
+      const { client } = await scene(t);
+      await block(client, async () => (void client.close(), client.set("k", "v")));
     });
 
     test(`closing frees no key in any shard until work that outlasts the limit has ended: ${name}`, async (t) => {
@@ -71,8 +81,8 @@ describe("with open blocks", { concurrency: true }, () => {
 
     test(`only a plain function's pending promise causes a warning: ${name}`, async (t) => {
       const [deliberate, begun] = [[await scene(t), await scene(t)], [gate(), gate()]];
-      void block(deliberate[0].client, (async (held) => (begun[0].open(), held.ended())).bind(null));
-      void block(deliberate[1].client, (held) => (begun[1].open(), held.ended()));
+      block(deliberate[0].client, (async (held) => (begun[0].open(), held.ended())).bind(null)).catch(silent);
+      block(deliberate[1].client, (held) => (begun[1].open(), held.ended())).catch(silent);
       await Promise.all(begun);
       const { client, freed, warnings, warned } = await scene(t);
       await Promise.race([warned, block(client, (held) => held.ended().then(silent))]);
@@ -117,21 +127,22 @@ describe("with open blocks", { concurrency: true }, () => {
     await client.close();
   });
 
-  test("a stopped candidate whose work hangs ends, and neither resigns nor renews", async (t) => {
-    const [{ client, freed, warnings }, stop, end] = [await scene(t), new AbortController(), gate()];
-    const [near, far] = [await client.lock("near", ADVISORY), await client.lock("other", ADVISORY)];
+  test("a stopped candidate whose work hangs warns, and keeps all keys until the work ends", async (t) => {
+    const [{ client, freed, warnings, warned }, stop, end] = [await scene(t), new AbortController(), gate()];
+    const near = await client.lock("near", ADVISORY);
     const leading = client.lead("mine", { signal: stop.signal }, async () => (stop.abort(), end));
-    await assert.rejects(leading, { name: "AbortError" });
-    assert.deepEqual([near.valid, far.valid, freed()], [false, true, []]);
+    await warned;
+    assert.deepEqual([near.valid, freed()], [true, []]);
     assert.match(warnings[0], /"mine" has not ended/);
     end.open();
+    await assert.rejects(leading, { name: "AbortError" });
   });
 
   test("an exit asks the work to stop, and lifts no quarantine under work that goes on", async (t) => {
     for (const [listener, expected] of [["resolve", ["release", "sessions/close"]], ["null", []]]) {
       const { proxy, freed } = await scene(t);
       const source = `${START} client.lock("k", { advisory: true, quarantine: true },
-        ({ signal }) => new Promise((resolve) => (signal.onabort = ${listener})));`;
+        ({ signal }) => new Promise((resolve) => (signal.onabort = ${listener}))).catch(() => {});`;
       await program(source, { PALISADE_URL: proxy.url });
       assert.deepEqual(freed(), expected);
     }

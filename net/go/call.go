@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -65,17 +66,22 @@ func countSending(calls []*call) {
 // ask runs a call until it is answered, or ctx or life ends. Without a lane it has a request of its own.
 func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, error) {
 	began := time.Now()
-	if ctx.Err() == nil && life.Err() == nil {
+	var closing <-chan struct{} // Other calls go on while Close waits for blocks.
+	if c.isClaim {
+		closing = c.session.client.stopping.Done()
+	}
+	if ctx.Err() == nil && life.Err() == nil && !isClosed(closing) {
 		ps.start(in, c)
 	}
 	select {
 	case <-c.done:
 		return &c.answer, c.err
+	case <-closing:
 	case <-life.Done():
 	case <-ctx.Done():
 	}
 	if ctx.Err() == nil {
-		c.abandon(context.Cause(life))
+		c.abandon(cmp.Or(context.Cause(life), ErrClosed))
 	} else {
 		switch f := c.flight.Load(); {
 		case ctx.Err() != context.DeadlineExceeded:

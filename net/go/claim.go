@@ -56,8 +56,14 @@ type wish struct {
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
 func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
-	ctx, cancel := c.patientWithin(ctx, c.stopping, w.queues)
-	defer cancel()
+	if c.stopping.Err() != nil {
+		return nil, ErrClosed
+	}
+	if !w.queues || !w.until.IsZero() {
+		var cancel func()
+		ctx, cancel = c.patientWithin(ctx, c.stopping, w.queues)
+		defer cancel()
+	}
 	if w.queues && !w.until.IsZero() {
 		var cancel func()
 		ctx, cancel = untilGraceAfter(ctx, w.until)
@@ -152,6 +158,8 @@ func (w *wish) awaitTurn(ctx context.Context, s *session, t *turn) (grant *Grant
 			if err == nil || errors.Is(err, ErrGivenUp) || w.isOver() {
 				return grant, true, err
 			}
+		case <-s.client.stopping.Done():
+			return nil, true, ErrClosed
 		case <-s.ctx.Done():
 			w.recall(s, t)
 			return nil, true, context.Cause(s.ctx)

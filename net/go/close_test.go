@@ -135,3 +135,31 @@ func TestCloseNeitherUsesUpAJobNorSpoilsItsSuccess(t *testing.T) {
 	}
 	check(t, wrappers["Once"](last, key, func(context.Context, *Grant) error { return errors.New("ran again") }))
 }
+
+func TestCloseEndsAWaitAtEveryStageWhileABlockRuns(t *testing.T) {
+	for _, needsSession := range []bool{false, true} {
+		m := newMock(t)
+		client := connect(t, Config{URL: m.URL, TTL: time.Hour})
+		client.stopTime = time.Hour
+		_ = wrappers["WithLock"](client, "k", func(_ context.Context, g *Grant) error {
+			m.will(acquirePath, isQueued, silence)
+			m.will(waitPath, silence)
+			m.will(openPath, silence)
+			isWaiting := func() bool { return len(m.got(waitPath)) > 0 && inQueueFor(g.session, "k") == 1 }
+			if needsSession {
+				g.session.end(ErrLost)
+				isWaiting = func() bool { return len(m.got(openPath)) > 1 }
+			}
+			var waiters []<-chan outcome
+			for range 3 {
+				waiters = append(waiters, waitFor(background, client, "k", fenced))
+			}
+			until(isWaiting)
+			beginClose(client)
+			for _, waiter := range waiters {
+				is(t, (<-waiter).err, ErrClosed)
+			}
+			return nil
+		})
+	}
+}

@@ -53,7 +53,11 @@ func (c *Client) session(ctx context.Context, key string, waits bool) (*session,
 	if isKnown && s != nil && isClosed(s.ready) && s.remaining() > 0 && ctx.Err() == nil {
 		return s, nil
 	}
-	ctx, cancel := c.patient(ctx, waits)
+	life := c.routines.ctx
+	if waits {
+		life = c.stopping
+	}
+	ctx, cancel := c.patientWithin(ctx, life, waits)
 	defer cancel()
 	began := time.Now()
 	for round := 0; ctx.Err() == nil; round++ {

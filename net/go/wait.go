@@ -62,6 +62,8 @@ func (s *session) awaitGrant(ctx, life context.Context, r request, alarm <-chan 
 		return grant, c.err
 	case <-alarm:
 		return nil, nil
+	case <-s.client.stopping.Done():
+		return nil, ErrClosed
 	case <-life.Done():
 		return nil, context.Cause(life)
 	case <-ctx.Done():

@@ -36,10 +36,7 @@ func (g *Grant) run(ctx context.Context, work func(context.Context) error) error
 	defer c.blocks.leave(b)
 	// After the registration, so that either Close sees the block or the block sees Close.
 	if c.stopping.Err() != nil {
-		// Work that is finishing may still re-enter its lock.
-		if stop(ErrClosed); g.Hold == g.first {
-			return ErrClosed
-		}
+		return ErrClosed
 	}
 	g.hasBlock.Store(true)
 	check := func() {
@@ -48,7 +45,12 @@ func (g *Grant) run(ctx context.Context, work func(context.Context) error) error
 		}
 	}
 	defer context.AfterFunc(g.ctx, check)()
-	return work(leaseContext{ctx, check, g.grants})
+	err := work(leaseContext{ctx, check, g.grants})
+	// Work that returns nil after it has seen the signal may be only half done.
+	if err == nil && c.stopping.Err() != nil && maySeeStop(g.grants) {
+		return ErrClosed
+	}
+	return err
 }
 
 // explainStop adds [ErrClosed] to the error of work that Close has told to stop, which is often just "canceled".
@@ -57,6 +59,11 @@ func (c *Client) explainStop(err error) error {
 		return err
 	}
 	return errors.Join(err, ErrClosed)
+}
+
+// maySeeStop includes the enclosing grants, because work can use the context of an outer block.
+func maySeeStop(grants []*Grant) bool {
+	return slices.ContainsFunc(grants, func(g *Grant) bool { return g.isWatched.Load() })
 }
 
 // anyHasBlock tells whether a caller with these grants works for a block.

@@ -16,6 +16,9 @@ var errLeftToExpire = fmt.Errorf("%w (%w)", ErrLost, ErrClosed)
 // return. Meanwhile, all locks stay valid, and a callback can still write under [context.WithoutCancel]. Close does not
 // wait for other work, such as the work under a lock from [Client.Lock], so stop that work first.
 //
+// A callback that has used its context may have stopped early. Its call therefore fails with [ErrClosed] even if the
+// callback returns nil, and a job's run counts as stopped.
+//
 // If a callback is still running after 10 s, Close stops renewing and returns an error. All keys then count as lost,
 // but none is released until the last callback returns or the session expires. A callback that calls Close always runs
 // into this limit, so close the client after the callback has returned.

@@ -69,13 +69,10 @@ func TestCloseStopsEveryBlockAndWaitsForIt(t *testing.T) {
 				is(t, err, ErrClosed)
 				_, err = g.Set(context.WithoutCancel(ctx), key+"checkpoint", "last")
 				check(t, errors.Join(err, g.SetNote(background, "last"), set.Err(), handle.Context().Err()))
-				again := LockOptions{Advisory: true, Reentrant: true}
-				check(t, client.WithLock(context.WithoutCancel(set.Context()), key+"set", again,
-					func(context.Context, *Lock) error { return nil }))
 				equal(t, len(first)+len(second), 0)
 				return nil
 			})
-			equal(t, err, map[string]error{"Lead": ErrClosed}[name])
+			equal(t, err, ErrClosed)
 			check(t, errors.Join(<-first, <-second))
 			equal(t, isLocked(t, other, key) || isLocked(t, other, handle.Key), false)
 		})
@@ -122,18 +119,32 @@ func TestCloseDoesNotWaitPastItsLimitForAReleaseOrAResult(t *testing.T) {
 	}
 }
 
-func TestCloseNeitherUsesUpAJobNorSpoilsItsSuccess(t *testing.T) {
+func TestWorkSucceedsDuringACloseOnlyIfItCannotHaveSeenTheSignal(t *testing.T) {
 	last, key := cluster(t)
-	for _, result := range []error{context.Canceled, context.Canceled, nil} {
-		client := connect(t, Config{})
-		client.stopTime = time.Hour
-		is(t, wrappers["Once"](client, key, func(ctx context.Context, _ *Grant) error {
-			beginClose(client)
-			<-ctx.Done()
-			return result
-		}), result)
+	for _, name := range []string{"WithLock", "Once"} {
+		run := func(work func(context.Context, *Grant)) error {
+			client := connect(t, Config{})
+			client.stopTime = time.Hour
+			return wrappers[name](client, key+name, func(ctx context.Context, g *Grant) error {
+				check(t, ctx.Err())
+				beginClose(client)
+				<-client.stopping.Done()
+				work(ctx, g)
+				return nil
+			})
+		}
+		// These are more runs than the job has attempts.
+		for _, look := range []func(context.Context, *Grant){
+			func(ctx context.Context, _ *Grant) { <-ctx.Done() },
+			func(ctx context.Context, _ *Grant) { until(func() bool { return ctx.Err() != nil }) },
+			func(ctx context.Context, _ *Grant) { until(func() bool { return context.Cause(ctx) != nil }) },
+			func(_ context.Context, g *Grant) { <-g.Context().Done() },
+		} {
+			is(t, run(look), ErrClosed)
+		}
+		check(t, run(func(ctx context.Context, g *Grant) { check(t, g.SetNote(context.WithoutCancel(ctx), "done")) }))
 	}
-	check(t, wrappers["Once"](last, key, func(context.Context, *Grant) error { return errors.New("ran again") }))
+	check(t, wrappers["Once"](last, key+"Once", func(context.Context, *Grant) error { return errors.New("ran again") }))
 }
 
 func TestCloseEndsAWaitAtEveryStageWhileABlockRuns(t *testing.T) {

@@ -17,8 +17,9 @@ type Hold struct {
 	end    context.CancelCauseFunc
 	grants []*Grant // What the caller holds, including this hold's key.
 
-	hasBlock atomic.Bool // The work under this level is a callback.
-	signal   stopSignal
+	hasBlock  atomic.Bool // The work under this level is a callback.
+	isWatched atomic.Bool // Work under this key has asked a context for Done, or has found it ended.
+	signal    stopSignal
 }
 
 // init makes h the first level of a key.
@@ -136,14 +137,25 @@ type leaseContext struct {
 	grants []*Grant
 }
 
+func (c leaseContext) markWatched() {
+	for _, g := range c.grants {
+		g.isWatched.Store(true)
+	}
+}
+
 func (c leaseContext) Done() <-chan struct{} {
+	c.markWatched()
 	c.check()
 	return c.Context.Done()
 }
 
 func (c leaseContext) Err() error {
 	c.check()
-	return c.Context.Err()
+	err := c.Context.Err()
+	if err != nil {
+		c.markWatched()
+	}
+	return err
 }
 
 // Value is how older releases of [context.Cause] ask.
@@ -151,5 +163,9 @@ func (c leaseContext) Value(key any) any {
 	if c.check(); key == (grantsKey{}) {
 		return c.grants
 	}
-	return c.Context.Value(key)
+	value := c.Context.Value(key)
+	if _, isForCause := value.(context.Context); isForCause {
+		c.markWatched()
+	}
+	return value
 }

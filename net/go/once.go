@@ -47,8 +47,7 @@ type Run struct {
 
 // Once calls work unless the job's slot has already succeeded, and reports whether it called work. If another caller is
 // running the job, Once first waits for up to [Job.Wait]. The context that work receives ends when ctx ends, the
-// job's lock is lost, or [Client.Close] is called. Work that returns nil has succeeded, so return an error if you stop
-// early.
+// job's lock is lost, or [Client.Close] is called. If work stops early, it should return an error.
 //
 // If work returns an error or panics, Once records a failed attempt, and then returns the error or lets the panic
 // continue. If ctx was canceled or Close was called by then, the run counts as stopped and does not use an attempt,

@@ -20,6 +20,8 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
     final Hub hub;
 
     private final List<? extends Tenure> tenures;
+    /** Whether a listener has been called. Work that returns afterward may be half done. */
+    private boolean wasTold;
 
     Hold(Client client, List<? extends Tenure> tenures) {
         this.client = client;
@@ -64,7 +66,8 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
      * hold first.
      *
      * <p>If {@link Client#close} waits for the work under this hold, and does not interrupt that work, the listener is
-     * called at the start of that wait.
+     * called at the start of that wait. The work may then stop early, so a lock or a run ends with
+     * {@link LostException} even if the work returns normally.
      */
     public final void onLost(Consumer<? super LostException> listener) {
         Objects.requireNonNull(listener);
@@ -77,6 +80,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                         var loss = tenure.over.isSet() ? tenure.loss() : new LostException(
                                 "the work under `" + tenure.key + "` must stop: its client or candidate is closing");
                         hub.tell(() -> listener.accept(loss));
+                        wasTold = true;
                         told.set();
                     }
                 };
@@ -88,16 +92,27 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
         });
     }
 
+    /** Whether a normal return of the work is a failure. A leader's work is expected to return when it is told. */
+    final boolean mayHaveStoppedEarly() {
+        return wasTold && !(this instanceof Leadership);
+    }
+
+    final LostException stoppedEarly() {
+        String key = tenures.get(0).key;
+        return new LostException("the work under `" + key + "` may be incomplete: the client was closed");
+    }
+
     /** Ends all tenures before it waits for any. An interrupt ends only that wait. */
     final void release() {
         var releases = new ArrayList<Signal>();
-        hub.run(() -> {
+        boolean isCutShort = hub.get(() -> {
             tenures.forEach(tenure -> releases.add(tenure.stop(Failure.RELEASED)));
             for (var tenure : tenures) {
                 if (tenure.over.cause() != Failure.RELEASED) {
                     throw tenure.loss();
                 }
             }
+            return mayHaveStoppedEarly();
         });
         try {
             hub.perform(() -> {
@@ -112,6 +127,9 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
             });
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
+        }
+        if (isCutShort) {
+            throw stoppedEarly();
         }
     }
 }

@@ -35,13 +35,26 @@ public final class Run extends Grant {
             }
             throw failure;
         }
-        record(0, false);
+        recordReturn();
     }
 
     CompletableFuture<Boolean> performAsync(Function<Run, ? extends CompletionStage<?>> work) {
         var done = CompletableFuture.completedFuture(this).thenCompose(run -> work.apply(run).thenApply(any -> true));
-        return Futures.holdUntil(this, done, failure -> record(failure == null ? 0 : 1,
-                isInterrupt(failure) || (failure != null && failure.getCause() instanceof CancellationException)));
+        return Futures.holdUntil(this, done, failure -> {
+            if (failure == null) {
+                recordReturn();
+            } else {
+                record(1, isInterrupt(failure) || failure.getCause() instanceof CancellationException);
+            }
+        });
+    }
+
+    private void recordReturn() {
+        if (hub.get(this::mayHaveStoppedEarly)) {
+            record(1, true);
+            throw stoppedEarly();
+        }
+        record(0, false);
     }
 
     private static boolean isInterrupt(Throwable failure) {

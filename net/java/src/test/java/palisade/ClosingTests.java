@@ -9,6 +9,7 @@ import static palisade.Suite.lossOf;
 import static palisade.Suite.until;
 
 import java.time.Duration;
+import java.util.EnumSet;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executors;
@@ -121,7 +122,7 @@ final class ClosingTests {
                 var closes = List.of(closeAside(client), closeAside(client));
                 waiter.fails(IllegalStateException.class);
                 fails(IllegalStateException.class, () -> until(() -> feed.next() == null));
-                if (form != Form.LEADER) {
+                if (form == Form.ASYNC_LEADER) {
                     has(lossOf(block.hold), "closing");
                 }
                 plain.set(plain.key(), "written");
@@ -133,6 +134,25 @@ final class ClosingTests {
                     close.get();
                 }
                 check(!other.isLocked(block.key) && !other.isLocked(plain.key()), form + " has left a key held");
+            }
+        }
+    }
+
+    void workThatReturnsAfterItsListenerWasToldHasNotSucceeded() throws Exception {
+        try (var other = client()) {
+            for (var form : EnumSet.complementOf(EnumSet.of(Form.LEADER, Form.ASYNC_LEADER))) {
+                var client = lasting();
+                var block = new Stubborn(client, form);
+                var close = closeAside(client);
+                has(lossOf(block.hold), "closing");
+                block.end.complete(null);
+                var failure = block.call.fails(Exception.class);
+                check(Failure.chainOf(failure).anyMatch(LostException.class::isInstance), form + ": " + failure);
+                close.get();
+                check(!other.isLocked(block.key), form + " has left its key held");
+                if (form == Form.JOB || form == Form.ASYNC_JOB) {
+                    check(other.once(Job.of(block.key, "v1").tries(1), run -> { }), form + " counts as done");
+                }
             }
         }
     }

@@ -40,6 +40,7 @@ final class Explainer {
         final List<Lock> earlier;
         List<String> holding;
         List<String> told;
+        boolean namesOwnGrant;
         int failures;
 
         Waiter(LocalQueue.Turn turn, Claim claim, long since, List<Lock> earlier) {
@@ -139,6 +140,7 @@ final class Explainer {
             // Any thread may have been given a handle or a future's work, and the key's holder may wait for any thread.
             boolean isComplete = !hasHandles && !heldKeys.contains(waiter.turn.key) && callers.size() == 1;
             var named = fences(waiter.turn.key, certain, possible);
+            waiter.namesOwnGrant = !inherited.containsAll(named);
             waiter.holding = isComplete ? named
                     : Stream.concat(named.stream(), Stream.generate(() -> FILLER)).limit(FENCES_MAX).toList();
             // A wait without an explanation is already unknown.
@@ -147,7 +149,7 @@ final class Explainer {
                 changes.add(waiter);
             }
         }
-        changes.sort(Comparator.<Waiter, Boolean>comparing(waiter -> waiter.holding.isEmpty())
+        changes.sort(Comparator.<Waiter, Boolean>comparing(waiter -> !waiter.namesOwnGrant)
                 .thenComparingInt(waiter -> waiter.failures));
         return changes;
     }

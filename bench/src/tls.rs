@@ -63,12 +63,19 @@ pub(crate) fn current() -> Option<Arc<Settings>> {
     CURRENT.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// A client as users have it, with the settings in use.
+/// A client that only makes load. It stays on its caller's thread, which costs the generator the least.
 pub(crate) fn client(endpoints: &[String]) -> Result<Client, ConnectError> {
+    let mut config = config(endpoints);
+    config.uses_callers_runtime = true;
+    Client::connect(config)
+}
+
+/// A client's configuration as users have it, with the settings in use.
+pub(crate) fn config(endpoints: &[String]) -> ClientConfig {
     let mut config = ClientConfig::new(endpoints);
     config.reads_environment = false;
     config.credentials = current().map(|settings| settings.credentials.clone());
-    Client::connect(config)
+    config
 }
 
 /// The credentials of a node, counted from 0.

@@ -233,6 +233,16 @@ impl Router {
         Some(self.call_at(now, Some(session.shard), CallRequest::ExplainWait { session, ticket, holding }))
     }
 
+    /// The claims of a session, including those that are being released.
+    pub fn claims(&self, session: SessionHandle) -> impl Iterator<Item = ClaimId> {
+        self.sessions.parts.of_session(session).flat_map(|part| part.claims.iter().copied())
+    }
+
+    /// Whether a claim was sent, and its outstanding answer may be a grant.
+    pub fn awaits_answer(&self, claim: ClaimId) -> bool {
+        self.sessions.claims.get(claim).is_some_and(Claim::awaits_answer)
+    }
+
     /// The ticket of a claim that has been sent.
     pub fn ticket(&self, claim: ClaimId) -> Option<Ticket> {
         self.sessions.claims.get(claim)?.ticket

@@ -91,6 +91,12 @@ pub struct Audit {
     lanes: Vec<Lane>,
 }
 
+impl std::fmt::Debug for Audit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Audit").field("client", &self.client).finish_non_exhaustive()
+    }
+}
+
 /// How far one shard is read.
 struct Lane {
     shard: ShardId,
@@ -180,7 +186,7 @@ impl Audit {
             match self.next().await {
                 Ok(Some(row)) => return Ok(row),
                 Err(error) if error.is_final() => return Err(error),
-                Ok(None) | Err(_) => tokio::time::sleep(POLL).await,
+                Ok(None) | Err(_) => self.client.shared.runtime.sleep(POLL).await,
             }
         }
     }

@@ -37,6 +37,12 @@ pub struct Backup {
     blocks: VecDeque<Block>,
 }
 
+impl std::fmt::Debug for Backup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backup").field("client", &self.client).finish_non_exhaustive()
+    }
+}
+
 impl Client {
     /// Starts a backup that includes every change acknowledged to any client before this call.
     ///

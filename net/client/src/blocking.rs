@@ -5,22 +5,20 @@
 //! sessions and exits.
 //!
 //! ```no_run
-//! use palisade_client::ClientConfig;
 //! use palisade_client::blocking::Client;
 //!
 //! # fn write(_: &palisade_client::Fence, _: &str) -> std::io::Result<()> { Ok(()) }
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let client = Client::connect(ClientConfig::new(["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]))?;
-//! let session = client.session().owner("batch-2").open()?;
+//! let client = Client::from_env()?;
 //! // The resource rejects the write if it has seen a newer fence.
-//! session.fenced("reports/daily", "reports-bucket").locked(|guard| write(guard.fence(), "totals"))?;
-//! session.close()?;
+//! client.fenced("reports/daily", "reports-bucket").locked(|guard| write(guard.fence(), "totals"))?;
+//! client.close()?;
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! # Shutting down
-//! Call [`Session::close`] before the program exits. A program that exits right after it drops its last guard may exit
+//! Call [`Client::close`] before the program exits. A program that exits right after it drops its last guard may exit
 //! before the release reaches the cluster.
 //!
 //! If other threads hold guards, call [`Session::shut_down`], which tells those threads to stop and waits for them.
@@ -37,6 +35,7 @@
 mod audit;
 mod calls;
 mod candidate;
+mod default_session;
 mod locked;
 mod notes;
 mod once;
@@ -45,20 +44,19 @@ mod streams;
 mod write;
 
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use palisade_types::Fence;
-use tokio::runtime::{Builder, EnterGuard, Handle};
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::AbortHandle;
 
 pub use streams::{ObserveRequest, Observer, Watch, WatchRequest};
 
 use crate::Queued;
 use crate::config::ClientConfig;
 use crate::error::{AcquireError, CallError, ConnectError, LostReason, ShutDownError, TooLate};
+use crate::runtime::Runtime as Thread;
 use crate::shared::Shared;
 
 pub use audit::Audit;
@@ -68,43 +66,8 @@ pub use once::Run;
 pub use set::{SetGuard, SetRequest};
 pub use write::WriteRequest;
 
-/// The client's own thread, as others see it.
-#[derive(Clone, Debug)]
-struct Thread {
-    runtime: Handle,
-    /// The process that has it.
-    process: u32,
-    /// Told to the client when the thread is found missing.
-    gone: Arc<AtomicBool>,
-}
-
-impl Thread {
-    /// Whether this is another process, made by a fork. Nobody would ever answer here.
-    fn is_missing(&self) -> bool {
-        let missing = std::process::id() != self.process;
-        if missing {
-            self.gone.store(true, Ordering::Relaxed);
-        }
-        missing
-    }
-
-    fn block_on<T>(&self, call: impl Future<Output = T>) -> T {
-        // Whatever is asked of a client that knows it fails at once.
-        self.is_missing();
-        self.runtime.block_on(call)
-    }
-
-    fn enter(&self) -> EnterGuard<'_> {
-        self.runtime.enter()
-    }
-
-    fn spawn<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-        self.runtime.spawn(work)
-    }
-}
-
 /// A blocking client for one cluster. Cloning a client is cheap. See [`crate::Client`] for details.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Client {
     inner: crate::Client,
     thread: Thread,
@@ -117,37 +80,19 @@ impl Client {
     /// Returns [`ConnectError::System`] if the thread cannot be started. Also fails for the same reasons as
     /// [`crate::Client::connect`].
     pub fn connect(config: ClientConfig) -> Result<Client, ConnectError> {
-        // Callbacks run on the pool for blocking work. With a lower limit, blocked callbacks could delay the others.
-        let runtime = Builder::new_current_thread().max_blocking_threads(usize::MAX / 2).enable_all().build();
-        let runtime = runtime.map_err(ConnectError::System)?;
-        let handle = runtime.handle().clone();
-        let (started, start) = mpsc::channel();
-        let run = move || {
-            runtime.block_on(async {
-                let (shared, driver) = match Shared::new(config) {
-                    Ok(begun) => begun,
-                    // Whoever called has gone only if its own thread has died.
-                    Err(error) => return drop(started.send(Err(error))),
-                };
-                drop(started.send(Ok(crate::Client::of(shared))));
-                driver.run().await;
-            });
-        };
-        thread::Builder::new().name("palisade-client".to_owned()).spawn(run).map_err(ConnectError::System)?;
-        match start.recv() {
-            Ok(begun) => {
-                let inner = begun?;
-                let thread =
-                    Thread { runtime: handle, process: std::process::id(), gone: inner.shared.gone.clone() };
-                Ok(Client { inner, thread })
-            }
-            Err(_) => {
-                Err(ConnectError::System(std::io::Error::other("the background thread exited unexpectedly")))
-            }
-        }
+        let shared = Shared::start(ClientConfig { uses_callers_runtime: false, ..config }, None)?;
+        Ok(Client { thread: shared.runtime.clone(), inner: crate::Client::of(shared) })
     }
 
-    /// Starts building a [`Session`], which you need to hold locks, campaign or put ephemeral keys.
+    /// Creates a client from the environment variables that [`ClientConfig::from_env`] lists.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`crate::Client::from_env`].
+    pub fn from_env() -> Result<Client, ConnectError> {
+        Client::connect(ClientConfig::from_env()?)
+    }
+
+    /// Starts building a [`Session`], for locks and keys that must end together or need their own TTL.
     pub fn session(&self) -> SessionBuilder {
         SessionBuilder { inner: self.inner.session(), thread: self.thread.clone() }
     }
@@ -185,6 +130,7 @@ pub use calls::{LeaseReader, Reader, StaleReader};
 
 /// A builder that sets a session's TTL and tags. Created by [`Client::session`].
 #[must_use = "a builder opens nothing until `open` is called"]
+#[derive(Debug)]
 pub struct SessionBuilder {
     inner: crate::SessionBuilder,
     thread: Thread,
@@ -222,7 +168,7 @@ impl SessionBuilder {
 }
 
 /// A lease that owns locks, leaderships and ephemeral keys. Dereferences to [`crate::Session`].
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Session {
     inner: crate::Session,
     thread: Thread,
@@ -310,6 +256,7 @@ impl Session {
 macro_rules! waiting {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
+        #[derive(Debug)]
         pub struct $name {
             inner: crate::$name,
             thread: Thread,
@@ -466,9 +413,16 @@ impl Guard {
     /// The callback runs on a separate thread. If it blocks or panics, it delays no renewal and no other callback.
     pub fn on_lost(&self, tell: impl FnOnce(LostReason) + Send + 'static) {
         let lost = self.inner.lost();
+        let thread = self.thread.clone();
         let watcher = self.thread.spawn(async move {
             let reason = lost.await;
-            tokio::task::spawn_blocking(move || tell(reason));
+            if reason != LostReason::Released {
+                // A runtime that ends would discard a callback that its pool has not started.
+                tokio::task::spawn_blocking(move || {
+                    let _thread = thread;
+                    tell(reason);
+                });
+            }
         });
         self.watchers.0.lock().unwrap_or_else(PoisonError::into_inner).push(watcher.abort_handle());
     }

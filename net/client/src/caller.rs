@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use palisade_client_core::ClaimId;
 
@@ -30,33 +29,33 @@ pub(crate) struct Caller {
     pub(crate) id: CallerId,
     /// The grants inside which this claim was made, outermost first.
     pub(crate) enclosing: Box<[ClaimId]>,
-    pub(crate) has_closure: AtomicBool,
+    /// The grant lasts exactly as long as a closure. Otherwise the application gets a guard, and can move it.
+    pub(crate) has_closure: bool,
 }
 
 impl Caller {
-    pub(crate) fn current() -> Caller {
+    pub(crate) fn current(has_closure: bool) -> Caller {
         let id = tokio::task::try_id()
             .map_or_else(|| CallerId::Thread(std::thread::current().id()), CallerId::Task);
         let enclosing = ENCLOSING.try_with(|claims| claims.borrow().as_slice().into()).unwrap_or_default();
-        Caller { id, enclosing, has_closure: AtomicBool::new(false) }
-    }
-
-    /// Whether the grant lasts exactly as long as a closure. Otherwise the application has a guard, and can move it.
-    pub(crate) fn has_closure(&self) -> bool {
-        self.has_closure.load(Ordering::Relaxed)
+        Caller { id, enclosing, has_closure }
     }
 }
 
 /// Runs `work`, until whose end the `grants` stay held.
-pub(crate) fn enclose<T>(grants: &[ClaimId], work: impl FnOnce() -> T) -> T {
+pub(crate) fn enclose<'a, T>(grants: impl IntoIterator<Item = &'a ClaimId>, work: impl FnOnce() -> T) -> T {
     struct Leave(usize);
     impl Drop for Leave {
         fn drop(&mut self) {
-            ENCLOSING.with_borrow_mut(|all| all.truncate(all.len() - self.0));
+            ENCLOSING.with_borrow_mut(|all| all.truncate(self.0));
         }
     }
     // The list is gone if the thread is ending.
-    let _leave = ENCLOSING.try_with(|all| all.borrow_mut().extend(grants)).map(|()| Leave(grants.len()));
+    let _leave = ENCLOSING.try_with(|all| {
+        let leave = Leave(all.borrow().len());
+        all.borrow_mut().extend(grants);
+        leave
+    });
     work()
 }
 

@@ -1,6 +1,8 @@
 //! A candidate that campaigns repeatedly, and replaces its session when the session is lost.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::slice;
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_client_core::Leader;
@@ -8,13 +10,17 @@ use palisade_types::Time;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::block::{Block, on_thread};
 use crate::client::Client;
 use crate::clock;
+use crate::closing::{STOP_WITHIN, await_blocks};
+use crate::command::Scope;
 use crate::election::Leadership;
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::observe::ObserveError;
 use crate::session::{Session, SessionBuilder};
 use crate::watch::WatchError;
+use crate::work_error::boxed_method;
 
 /// The pause between terms, so that work that returns immediately does not flood the cluster with elections.
 const TERM_PAUSE: Duration = Duration::from_millis(25);
@@ -36,10 +42,12 @@ pub enum LeadError<E> {
     /// The election cannot be observed for [`Candidate::on_leader`].
     #[error(transparent)]
     Observe(ObserveError),
-    /// The leader's work returned this error.
-    #[error("{0}")]
+    /// The leader's work returned this error. To keep its sources, use [`LeadError::boxed`].
+    #[error("{0:#}")]
     Failed(E),
 }
+
+boxed_method!(LeadError: Campaign, Observe);
 
 /// A handle that stops a [`Candidate`] from any task or thread. Created by [`Candidate::canceller`].
 #[derive(Clone, Debug)]
@@ -55,9 +63,17 @@ impl Canceller {
         self.0.send_modify(|ending| _ = ending.get_or_insert(how));
     }
 
-    pub(crate) async fn ended(&self) {
+    async fn ended(&self) {
         // The channel stays open, because this is one of its senders.
         let _ = self.0.subscribe().wait_for(Option::is_some).await;
+    }
+}
+
+struct CancelOnDrop(Canceller);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.cancel();
     }
 }
 
@@ -89,6 +105,15 @@ pub struct Candidate {
     term_began: Option<Time>,
     /// The task that calls `on_leader`. It ends when this is dropped.
     observer: JoinSet<()>,
+}
+
+impl std::fmt::Debug for Candidate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Candidate")
+            .field("election", &self.election)
+            .field("session", &self.session)
+            .finish_non_exhaustive()
+    }
 }
 
 impl SessionBuilder {
@@ -146,8 +171,10 @@ impl Candidate {
     /// this client failed as unavailable or any of its sessions expired. To end the candidate with an error in every
     /// case, call [`Canceller::cancel`] immediately before you return the error.
     ///
-    /// After [`Canceller::cancel`], the candidate drops the work, resigns, closes its session and returns `Ok`.
-    /// Dropping the future of `run` has the same effect, but does not wait for the cluster to confirm.
+    /// After [`Canceller::cancel`] or [`Client::close`], the candidate drops the work, resigns, closes its session and
+    /// returns `Ok`. Dropping the future of `run` has the same effect, but does not wait for the cluster to confirm.
+    ///
+    /// To spawn a candidate whose closure borrows something, use [`Candidate::run_cloned`].
     ///
     /// # Errors
     /// Returns a [`LeadError`] if the work fails or the candidate cannot continue. The candidate has resigned by then.
@@ -156,29 +183,112 @@ impl Candidate {
         mut on_elected: impl AsyncFnMut(&Leadership) -> Result<(), E>,
     ) -> Result<(), LeadError<E>> {
         let end = loop {
-            let leadership = match self.elected().await {
-                Ok(leadership) => leadership,
-                Err(end) => break end,
-            };
-            let worked = tokio::select! {
-                biased;
-                () = self.canceller.ended() => Ok(()),
-                _ = leadership.lost() => Ok(()),
-                worked = on_elected(&leadership) => worked,
-            };
-            let term = self.resign(leadership).await;
-            if let Err(error) = self.conclude(term, worked) {
-                break Err(error);
+            if let Err(end) = self.serve_term(&mut on_elected).await {
+                break end;
             }
         };
         self.close(end).await
     }
 
+    /// Like [`Candidate::run`], but calls a clone of `on_elected` for each term. Use it inside `tokio::spawn`.
+    ///
+    /// The compiler cannot prove that the future of `run` is `Send` if the closure borrows something, such as `self`.
+    /// With this method it can.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Candidate::run`].
+    pub async fn run_cloned<E>(
+        mut self,
+        on_elected: impl AsyncFnOnce(&Leadership) -> Result<(), E> + Clone,
+    ) -> Result<(), LeadError<E>> {
+        let end = loop {
+            let work = on_elected.clone();
+            if let Err(end) = self.serve_term(work).await {
+                break end;
+            }
+        };
+        self.close(end).await
+    }
+
+    /// Like [`Candidate::run`], but runs blocking work with [`tokio::task::spawn_blocking`].
+    ///
+    /// Dropping the future cancels the candidate, which keeps the leadership until the work has returned. See
+    /// [`crate::blocking::Candidate::run`].
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Candidate::run`].
+    pub async fn run_blocking<E: Send + 'static>(
+        self,
+        mut on_elected: impl FnMut(&Leadership) -> Result<(), E> + Send + 'static,
+    ) -> Result<(), LeadError<E>> {
+        let _cancel = CancelOnDrop(self.canceller());
+        let ran = on_thread(move || self.run_here(|leadership| (on_elected(&leadership), leadership)));
+        ran.await.map_err(LeadError::Campaign)?
+    }
+
+    /// Runs blocking work on this thread. The work gives the leadership back with its result.
+    pub(crate) fn run_here<E>(
+        mut self,
+        mut work: impl FnMut(Leadership) -> (Result<(), E>, Leadership),
+    ) -> Result<(), LeadError<E>> {
+        let runtime = self.sessions.shared.runtime.clone();
+        let end = loop {
+            let leadership = match runtime.block_on(self.elected()) {
+                Ok(leadership) => leadership,
+                Err(end) => break end,
+            };
+            let (block, _watcher) = self.begin_term(&leadership);
+            let (worked, leadership) = match block.reason_to_stop() {
+                None => work(leadership),
+                Some(_) => (Ok(()), leadership),
+            };
+            let term = runtime.block_on(self.resign(block, leadership));
+            if let Err(error) = self.conclude(term, worked) {
+                break Err(error);
+            }
+        };
+        runtime.block_on(self.close(end))
+    }
+
+    /// Campaigns, works and resigns. The error is what `run` returns.
+    async fn serve_term<E>(
+        &mut self,
+        work: impl AsyncFnOnce(&Leadership) -> Result<(), E>,
+    ) -> Result<(), Result<(), LeadError<E>>> {
+        let leadership = self.elected().await?;
+        let (block, _watcher) = self.begin_term(&leadership);
+        let worked = tokio::select! {
+            biased;
+            () = self.canceller.ended() => Ok(()),
+            worked = block.drive(async { work(&leadership).await }) => worked.unwrap_or(Ok(())),
+        };
+        let term = self.resign(block, leadership).await;
+        self.conclude(term, worked).map_err(Err)
+    }
+
+    /// Also returns a task that passes a cancellation on to the work, and stops the renewals if the work ignores it.
+    fn begin_term(&self, leadership: &Leadership) -> (Block, JoinSet<()>) {
+        let (block, mut watcher) = (Block::open(slice::from_ref(&leadership.guard)), JoinSet::new());
+        let (shared, canceller) = (Arc::clone(&self.sessions.shared), self.canceller());
+        let scope = Scope::Session(leadership.handle().tag);
+        let _inside = self.sessions.shared.runtime.enter();
+        watcher.spawn(async move {
+            canceller.ended().await;
+            shared.blocks.ask_to_stop(scope, &LostReason::ShuttingDown);
+            let _ = await_blocks(&shared, scope, STOP_WITHIN).await;
+        });
+        (block, watcher)
+    }
+
     /// Waits for the next leadership. The error is what `run` returns.
-    pub(crate) async fn elected<E>(&mut self) -> Result<Leadership, Result<(), LeadError<E>>> {
-        let canceller = self.canceller();
+    async fn elected<E>(&mut self) -> Result<Leadership, Result<(), LeadError<E>>> {
+        let (shared, canceller) = (Arc::clone(&self.sessions.shared), self.canceller());
+        if shared.runtime.is_missing() {
+            return Err(Err(LeadError::Campaign(CallError::Stopped)));
+        }
         tokio::select! {
             biased;
+            () = shared.closed() => Err(Ok(())),
             () = canceller.ended() => {
                 Err(canceller.0.borrow().clone().unwrap_or(Ok(())).map_err(LeadError::Observe))
             }
@@ -192,7 +302,7 @@ impl Candidate {
             self.observer.spawn(observe(client, self.election.clone(), tell, self.canceller()));
         }
         if self.term_began.is_some() {
-            tokio::time::sleep(TERM_PAUSE).await;
+            self.sessions.shared.runtime.sleep(TERM_PAUSE).await;
         }
         loop {
             match self.campaign().await {
@@ -203,7 +313,7 @@ impl Candidate {
                 Err(AcquireError::Call(error)) if is_permanent(&error) => return Err(error),
                 Err(error) => tracing::warn!(election = self.election, %error, "a campaign failed; retrying"),
             }
-            tokio::time::sleep(self.sessions.shared.given.backoff_max).await;
+            self.sessions.shared.runtime.sleep(self.sessions.shared.given.backoff_max).await;
         }
     }
 
@@ -218,17 +328,18 @@ impl Candidate {
     }
 
     /// Ends a term whose work has just ended. This borrows mutably, so that its future is `Send`.
-    pub(crate) async fn resign(&mut self, leadership: Leadership) -> Term {
+    async fn resign(&mut self, block: Block, leadership: Leadership) -> Term {
         let is_recent = |at: Time| Some(at) >= self.term_began && clock::now().since(at) < CLEANUP_TIME;
         let met_outage = self.sessions.shared.diagnosis.last_outage().is_some_and(is_recent);
         let was_cancelled = self.canceller.0.borrow().is_some();
-        // `ShuttingDown` is how blocking work is told of a cancellation, which is not a loss.
-        let lost = leadership.guard.release_after_work().await.filter(|it| *it != LostReason::ShuttingDown);
+        let lost = block.end().or(leadership.guard.release_after_work().await);
+        // Canceling and closing are not losses.
+        let lost = lost.filter(|it| !matches!(it, LostReason::ShuttingDown | LostReason::Closed));
         Term { lost, met_outage, was_cancelled }
     }
 
     /// Reports a loss, and returns the work's error if that error ends the candidate.
-    pub(crate) fn conclude<E>(&mut self, term: Term, worked: Result<(), E>) -> Result<(), LeadError<E>> {
+    fn conclude<E>(&mut self, term: Term, worked: Result<(), E>) -> Result<(), LeadError<E>> {
         let Term { lost, met_outage, was_cancelled } = term;
         let after = if lost.is_some() { Some("a loss") } else { met_outage.then_some("an outage") };
         if let Some((tell, reason)) = self.on_lost.as_mut().zip(lost) {
@@ -241,7 +352,7 @@ impl Candidate {
         worked.map_err(LeadError::Failed)
     }
 
-    pub(crate) async fn close<E>(mut self, end: Result<(), LeadError<E>>) -> Result<(), LeadError<E>> {
+    async fn close<E>(mut self, end: Result<(), LeadError<E>>) -> Result<(), LeadError<E>> {
         // A program that has spawned the candidate may never read its result.
         if let Err(error) = &end {
             let error = match error {
@@ -261,7 +372,7 @@ impl Candidate {
 }
 
 /// How a term has ended.
-pub(crate) struct Term {
+struct Term {
     lost: Option<LostReason>,
     met_outage: bool,
     was_cancelled: bool,
@@ -287,7 +398,7 @@ async fn observe(client: Client, election: String, mut tell: OnLeader, candidate
                 Ok(seen) if last.as_ref() == Some(&seen.leader) => {}
                 Ok(seen) => {
                     let leader = last.insert(seen.leader).clone();
-                    // On this thread, a callback that blocks could stop the renewals.
+                    // On this thread, a callback that blocks would stall other tasks.
                     let call = tokio::task::spawn_blocking(move || {
                         if catch_unwind(AssertUnwindSafe(|| tell(leader.as_ref()))).is_err() {
                             tracing::error!("the on_leader callback panicked");
@@ -301,6 +412,6 @@ async fn observe(client: Client, election: String, mut tell: OnLeader, candidate
                 Err(error) => return candidate.end(Err(error)),
             }
         }
-        tokio::time::sleep(client.shared.given.backoff_max).await;
+        client.shared.runtime.sleep(client.shared.given.backoff_max).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The state of one claim as the driver has reported it. The driver, the acquire call, the guard and the guard's
 //! watchers share this state in one allocation.
 
+use std::cell::Cell;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -11,6 +12,11 @@ use tokio::task::coop::cooperative;
 
 use crate::caller::Caller;
 use crate::error::{AcquireError, CallError, LostReason};
+
+thread_local! {
+    /// How often a guard has shown this thread a loss. Work may stop because of another guard than its own.
+    pub(crate) static LOSSES_SEEN: Cell<u64> = const { Cell::new(0) };
+}
 
 /// What a grant gives its holder to show: a fence, and its signature if the cluster signs.
 pub(crate) type Shown = (Fence, Option<Signature>);
@@ -37,7 +43,7 @@ pub(crate) enum End {
     Failed(Box<AcquireError>),
     /// The time to wait ran out before the cluster said whether the key is free.
     Unanswered,
-    /// The driver has ended, or has forgotten a claim that was abandoned.
+    /// The driver has ended.
     Stopped,
 }
 
@@ -56,12 +62,33 @@ struct State {
     conflict: Option<Box<Conflict>>,
     /// The guard of a session that shuts down is lost before its claim ends.
     lost: Option<Box<LostReason>>,
+    /// `lost` only asks the work to stop. The key is still held, and its lease is renewed.
+    is_stopping: bool,
+    /// The work may know of the loss.
+    was_seen: bool,
+    was_queued: bool,
     end: Option<End>,
 }
 
 impl State {
+    fn show_loss(&mut self) -> Option<LostReason> {
+        self.lost().inspect(|_| {
+            self.was_seen = true;
+            LOSSES_SEEN.set(LOSSES_SEEN.get() + 1);
+        })
+    }
+
     fn lost(&self) -> Option<LostReason> {
-        self.lost.as_deref().cloned().or_else(|| self.end.as_ref().map(|_| LostReason::Stopped))
+        self.lost.as_deref().cloned().or_else(|| {
+            Some(match self.end.as_ref()? {
+                End::Stopped => LostReason::Stopped,
+                End::Failed(error) => match &**error {
+                    AcquireError::Call(CallError::SessionLost(reason)) => reason.clone(),
+                    _ => LostReason::Released,
+                },
+                _ => LostReason::Released,
+            })
+        })
     }
 }
 
@@ -69,6 +96,8 @@ pub(crate) struct Report {
     pub(crate) caller: Caller,
     /// Set when the driver has given the claim to the core.
     pub(crate) id: OnceLock<ClaimId>,
+    /// Its number in the client's own queue, if it had to wait there.
+    pub(crate) parked: OnceLock<u64>,
     /// The part of its session that it was granted to.
     pub(crate) holder: OnceLock<SessionId>,
     state: Mutex<State>,
@@ -77,8 +106,8 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn new(caller: Caller) -> Report {
-        let (id, holder, state, changed) = Default::default();
-        Report { caller, id, holder, state, changed }
+        let (id, parked, holder, state, changed) = Default::default();
+        Report { caller, id, parked, holder, state, changed }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -92,7 +121,28 @@ impl Report {
 
     /// A loss is final: a later reason does not replace an earlier one.
     pub(crate) fn lose(&self, reason: LostReason) {
-        self.tell(|state| state.lost = state.lost.take().or(Some(Box::new(reason))));
+        self.tell(|state| {
+            state.lost.get_or_insert_with(|| Box::new(reason));
+            state.is_stopping = false;
+        });
+    }
+
+    /// Shows the work a loss, although the key stays held.
+    pub(crate) fn ask_to_stop(&self, reason: LostReason) {
+        self.tell(|state| {
+            if state.lost().is_none() {
+                (state.lost, state.is_stopping) = (Some(Box::new(reason)), true);
+            }
+        });
+    }
+
+    pub(crate) fn was_queued(&self) -> bool {
+        self.state().was_queued
+    }
+
+    /// Whether a grant has come that the acquire has not taken.
+    pub(crate) fn has_unseen_grant(&self) -> bool {
+        self.state().grant.is_some()
     }
 
     async fn wait_for<T>(&self, mut find: impl FnMut(&mut State) -> Option<T>) -> T {
@@ -131,12 +181,21 @@ impl Report {
     }
 
     pub(crate) fn lost_now(&self) -> Option<LostReason> {
-        self.state().lost()
+        self.state().show_loss()
     }
 
-    /// Like the next, it may be ready again and again, so a loop around it must still yield.
-    pub(crate) async fn lost(self: Arc<Report>) -> LostReason {
-        cooperative(self.wait_for(|state| state.lost())).await
+    pub(crate) fn was_loss_seen(&self) -> bool {
+        self.state().was_seen
+    }
+
+    /// The loss, unless it is only a request to stop.
+    pub(crate) fn lapse(&self) -> Option<LostReason> {
+        let state = self.state();
+        state.lost().filter(|_| !state.is_stopping || state.end.is_some())
+    }
+
+    pub(crate) async fn lost(&self) -> LostReason {
+        self.wait_for(State::show_loss).await
     }
 
     /// Waits for a conflict, or for the end of the claim.
@@ -163,7 +222,10 @@ impl Reporter {
     }
 
     pub(crate) fn queue(&self, place: u32, holder: Box<HolderInfo>) {
-        self.tell(|state| state.places.push((place, holder)));
+        self.tell(|state| {
+            state.places.push((place, holder));
+            state.was_queued = true;
+        });
     }
 
     pub(crate) fn grant(&self, shown: Shown, note: Option<Note>) {

@@ -8,7 +8,8 @@ use palisade_types::reply::NodeStatus;
 use palisade_types::{LogIndex, Refusal, Reply, Selector, ShardId};
 use tokio::sync::oneshot;
 
-use crate::command::Work;
+use crate::closing;
+use crate::command::{Scope, Work};
 use crate::config::ClientConfig;
 use crate::diagnosis::KnownCluster;
 use crate::error::{CallError, ConnectError, bad};
@@ -16,9 +17,10 @@ use crate::link::LinkCounts;
 use crate::rejections::AuthenticationError;
 use crate::session::SessionBuilder;
 use crate::shared::Shared;
+use crate::source::DefaultSession;
 use crate::watch::WatchRequest;
 
-/// A client for one Palisade cluster. Use it to open sessions, read state and watch for changes.
+/// A client for one Palisade cluster. Use it to take locks, read state and watch for changes.
 ///
 /// The client finds the leader, reconnects and retries automatically. Create one client per cluster; cloning it is
 /// cheap. The client's background task ends when the last clone, session and guard are dropped.
@@ -37,32 +39,63 @@ use crate::watch::WatchRequest;
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) default: Arc<DefaultSession>,
     /// See [`Client::shard`].
     pub(crate) shard: Option<ShardId>,
     /// Says of whom a query is asked, and how new its answer must be. Only a reader has another than the leader.
     pub(crate) read: fn(Query) -> CallRequest,
 }
 
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Client")
+            .field("endpoints", &self.shared.given.endpoints)
+            .field("shard", &self.shard)
+            .finish_non_exhaustive()
+    }
+}
+
 impl Client {
-    /// Creates a client and starts its background task on the current tokio runtime, which must have I/O and time
-    /// enabled.
+    /// Creates a client from the environment variables that [`ClientConfig::from_env`] lists.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`ClientConfig::from_env`] and [`Client::connect`].
+    pub fn from_env() -> Result<Client, ConnectError> {
+        Client::connect(ClientConfig::from_env()?)
+    }
+
+    /// Creates a client and starts its [background task](crate#runtimes). You can call this outside a tokio runtime, or
+    /// inside a runtime that has I/O enabled.
     ///
     /// This returns without waiting for a connection. An unreachable cluster is reported by later calls.
     ///
     /// # Errors
     /// Returns [`ConnectError::Config`] if the configuration is invalid, and [`ConnectError::System`] if the operating
-    /// system cannot provide a timer or random numbers.
-    ///
-    /// # Panics
-    /// Panics if called outside a tokio runtime.
+    /// system cannot provide a thread, a timer or random numbers.
     pub fn connect(config: ClientConfig) -> Result<Client, ConnectError> {
-        let (shared, driver) = Shared::new(config)?;
-        tokio::spawn(driver.run());
-        Ok(Client::of(shared))
+        Shared::start(config, tokio::runtime::Handle::try_current().ok()).map(Client::of)
+    }
+
+    /// Stops this client's candidates, and closes all its sessions as [`crate::Session::close`] does. Await it before
+    /// the program exits.
+    ///
+    /// The call first waits up to 10 s in total for the work of all sessions and candidates. Afterwards, no clone of
+    /// the client can open a session, but reads and watches still work.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`crate::Session::close`].
+    pub async fn close(&self) -> Result<(), CallError> {
+        closing::close(&self.shared, Scope::Client, &self.shared.closes_by).await
     }
 
     pub(crate) fn of(shared: Arc<Shared>) -> Client {
-        Client { shared, shard: None, read: |query| CallRequest::Read { query, from: ReadFrom::Leader } }
+        let default = Arc::new(DefaultSession::new(shared.clone()));
+        Client {
+            shared,
+            default,
+            shard: None,
+            read: |query| CallRequest::Read { query, from: ReadFrom::Leader },
+        }
     }
 
     /// Waits for [`ClientConfig::call_timeout`], then returns the last connection problem as an error.
@@ -115,7 +148,7 @@ impl Client {
         ClientConfig { credentials: self.shared.dialer.credentials(), ..self.shared.given.clone() }
     }
 
-    /// Starts building a [`crate::Session`], which you need to hold locks, campaign or put ephemeral keys.
+    /// Starts building a [`crate::Session`], for locks and keys that must end together or need their own TTL.
     pub fn session(&self) -> SessionBuilder {
         SessionBuilder::new(self.shared.clone(), self.shard)
     }

@@ -1,11 +1,12 @@
 //! The commands that handles send to the driver.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_client_core::{
-    AcquireSpec, CallRequest, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
+    AcquireSpec, CallRequest, ClaimId, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
 };
 use palisade_types::write::{FailedGuard, Write};
 use palisade_types::{LogIndex, PoolSize, Refusal, Reply, SessionId, ShardId, Time, Value};
@@ -21,6 +22,13 @@ use crate::error::{CallError, LostReason};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Tag(pub(crate) u64);
 
+/// The sessions that are being closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Client,
+    Session(Tag),
+}
+
 /// Where the driver answers an order.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, CallError>>;
 
@@ -34,7 +42,7 @@ pub(crate) type LostReceiver = watch::Receiver<Option<LostReason>>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Drain {
     /// Guards that are not given up, and releases that are not confirmed.
-    pub(crate) left: usize,
+    pub(crate) left: BTreeSet<ClaimId>,
     /// The session is over: nothing is waited for any more.
     pub(crate) over: Option<LostReason>,
 }
@@ -57,8 +65,17 @@ pub(crate) enum Command {
         tag: Tag,
         reply: Option<Answer<()>>,
     },
-    /// Renews a session no more, tells its guards that they are lost, and lets them go one by one. Of a
-    /// session that is over the reply is dropped.
+    /// Fails the waits and all later claims of these sessions, and replies with their tags.
+    Stop {
+        scope: Scope,
+        reply: oneshot::Sender<Vec<Tag>>,
+    },
+    /// Stops renewing these sessions, and tells their guards that they are lost.
+    LetExpire {
+        scope: Scope,
+        reply: oneshot::Sender<()>,
+    },
+    /// Stops a session, asks its guards to stop, and counts them. The reply is dropped if the session is over.
     Drain {
         tag: Tag,
         reply: oneshot::Sender<watch::Receiver<Drain>>,
@@ -82,6 +99,12 @@ pub(crate) enum Command {
     },
     /// Nobody wants the claim any more: cancels it, or releases it if it was granted.
     Abandon(Arc<Report>),
+    /// Records the result of a run. This continues even if the claim is abandoned, or its session is closed.
+    FinishRun {
+        claim: Arc<Report>,
+        result: RunResult,
+        reply: Answer<()>,
+    },
     Begin(Tag, Work),
     /// Nobody waits for the work any more.
     Withdraw(Tag),
@@ -141,20 +164,45 @@ impl ClaimSpec {
         }
     }
 
-    pub(crate) fn without_wait(mut self) -> ClaimSpec {
-        match &mut self {
-            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait = Wait::No,
-            ClaimSpec::Once(spec) => spec.wait = Wait::No,
+    pub(crate) fn set_wait(&mut self, wait: Wait) {
+        match self {
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait = wait,
+            ClaimSpec::Once(spec) => spec.wait = wait,
         }
-        self
     }
+}
+
+pub(crate) fn wait_of(time: Duration) -> Wait {
+    match u32::try_from(time.as_millis()) {
+        Ok(0) => Wait::No,
+        Ok(ms) => Wait::Millis(ms),
+        Err(_) => Wait::Forever,
+    }
+}
+
+pub(crate) fn time_of(wait: Wait) -> Duration {
+    match wait {
+        Wait::No => Duration::ZERO,
+        Wait::Millis(ms) => Duration::from_millis(ms.into()),
+        Wait::Forever => Duration::MAX,
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct RunResult {
+    pub(crate) status: u8,
+    /// A failure does not count as an attempt.
+    pub(crate) stopped: bool,
+}
+
+impl RunResult {
+    pub(crate) const NOT_BEGUN: RunResult = RunResult { status: 1, stopped: true };
 }
 
 /// What a holder writes.
 pub(crate) enum HolderWrite {
     Proclaim(Value),
     Note { value: Value, release: bool },
-    FinishRun { status: u8, stopped: bool },
 }
 
 /// An open session, as the cluster granted it.
@@ -176,14 +224,18 @@ pub(crate) struct Lease {
     /// On the clock of leases; 0 once it is lost.
     deadline: AtomicU64,
     end: AtomicU64,
+    /// Why it is no longer extended.
+    lost: OnceLock<LostReason>,
+    /// The session has shown the application a loss, which any of its work may have obeyed.
+    pub(crate) was_loss_seen: AtomicBool,
     /// Rung at each renewal.
     pub(crate) renewed: Notify,
 }
 
 impl Default for Lease {
     fn default() -> Lease {
-        let (deadline, end, renewed) = Default::default();
-        Lease { process: std::process::id(), deadline, end, renewed }
+        let (deadline, end, lost, was_loss_seen, renewed) = Default::default();
+        Lease { process: std::process::id(), deadline, end, lost, was_loss_seen, renewed }
     }
 }
 
@@ -208,19 +260,29 @@ impl Lease {
     }
 
     /// The deadline was missed. The lease itself goes on to its end: nobody else is granted before.
-    pub(crate) fn miss(&self) {
+    pub(crate) fn miss(&self, reason: LostReason) {
+        let _ = self.lost.set(reason);
         self.deadline.store(0, Ordering::Release);
     }
 
     /// The session has ended: nothing is left.
-    pub(crate) fn void(&self) {
-        self.deadline.store(0, Ordering::Release);
+    pub(crate) fn void(&self, reason: LostReason) {
         self.end.store(0, Ordering::Release);
+        self.miss(reason);
     }
 
     /// Whether the deadline is after `now`. This saves the system call that detects a fork.
     pub(crate) fn covers(&self, now: Time) -> bool {
         now < Time(self.deadline.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.lost.get().is_some()
+    }
+
+    /// Why the lease does not cover `now`, if it does not.
+    pub(crate) fn loss(&self, now: Time) -> Option<LostReason> {
+        (!self.covers(now)).then(|| self.lost.get().cloned().unwrap_or(LostReason::DeadlinePassed))
     }
 
     /// How long the lease may still be trusted.

@@ -75,6 +75,15 @@ pub struct ClientConfig {
     /// The owner names of the processes that started this one, nearest first. Deadlock detection assumes that their
     /// locks may stay held while this client waits. The default is an empty list.
     pub parent_owners: Vec<String>,
+    /// The TTL of sessions that set none, including the [default session](crate::Client::default_session). `None` means
+    /// 30 s. See [`crate::SessionBuilder::ttl`].
+    pub ttl: Option<Duration>,
+    /// The owner name of sessions that set none. `None` means `HOST:PID`. See [`crate::SessionBuilder::owner`].
+    pub owner: Option<String>,
+    /// Whether an async client runs only on the runtime that creates it, and starts no thread. The leases then depend
+    /// on that runtime.
+    #[doc(hidden)]
+    pub uses_callers_runtime: bool,
     /// If set, all clients that are made from this configuration share what they learn about the members.
     #[doc(hidden)]
     pub addresses: Option<AddressBook>,
@@ -97,6 +106,9 @@ impl ClientConfig {
             standbys: true,
             seeks_shards: true,
             parent_owners: Vec::new(),
+            ttl: None,
+            owner: None,
+            uses_callers_runtime: false,
             addresses: None,
             call_timeout: Duration::from_secs(10),
             dial_timeout: Duration::from_secs(1),

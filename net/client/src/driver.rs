@@ -4,7 +4,9 @@
 mod claims;
 mod drain;
 mod explain;
+mod jobs;
 mod notices;
+mod queues;
 mod sessions;
 
 use std::collections::{BTreeSet, HashMap};
@@ -28,7 +30,9 @@ use crate::random::random;
 use crate::throttle::Throttle;
 use claims::ClaimEntry;
 use explain::Explanations;
+use jobs::{Recording, Unsettled};
 use notices::Notices;
+use queues::Queues;
 use sessions::SessionEntry;
 
 /// Commands taken in one turn before the router's actions are carried out.
@@ -58,6 +62,11 @@ pub(crate) struct Driver {
     claims: Map<ClaimId, ClaimEntry>,
     /// When claims with a limit on their wait end, unless a leader is at work on them; and when longest holds end.
     limits: BTreeSet<(Time, ClaimId)>,
+    queues: Queues,
+    unsettled: Map<ClaimId, Unsettled>,
+    recordings: Map<WriteId, Recording>,
+    /// When to warn that a session's renewals are failing.
+    renewal_warnings: BTreeSet<(Time, SessionHandle)>,
     explanations: Explanations,
     call_timeout: Duration,
     /// The router's number for each read or write that somebody waits for. Calls and writes never share one.
@@ -65,6 +74,9 @@ pub(crate) struct Driver {
     replies: Map<u64, Waiter>,
     notices: Notices,
     conflict_lines: Throttle,
+    loss_lines: Throttle,
+    /// No further session may be opened.
+    is_closed: bool,
     /// Nobody holds a handle any more.
     alone: bool,
 }
@@ -93,13 +105,19 @@ impl Driver {
             work_tags: Map::default(),
             replies: Map::default(),
             conflict_lines: Throttle::default(),
+            loss_lines: Throttle::default(),
+            queues: Queues::default(),
+            unsettled: Map::default(),
+            recordings: Map::default(),
+            renewal_warnings: BTreeSet::new(),
+            is_closed: false,
             alone: false,
         })
     }
 
     /// Runs until nobody holds a handle, and a little longer to say goodbye.
     pub(crate) async fn run(mut self) {
-        while !self.alone {
+        while !self.alone || !self.unsettled.is_empty() {
             if let Err(error) = self.turn().await {
                 // Without a clock nothing can be promised, so every guard is lost with this task.
                 return tracing::error!(%error, "the timer failed; the client stops");
@@ -113,6 +131,8 @@ impl Driver {
     /// Waits for a socket, the alarm or an order, takes what else is there, and does what the router says.
     async fn turn(&mut self) -> io::Result<()> {
         let limit = self.limits.first().map_or(Time::FAR, |(at, _)| *at).min(self.explanations.next());
+        let warning = self.renewal_warnings.first().map_or(Time::FAR, |(at, _)| *at);
+        let limit = limit.min(warning).min(self.queues.next_deadline());
         let expiry = self.router.next_expiry();
         let first = tokio::select! {
             biased;
@@ -135,6 +155,10 @@ impl Driver {
         if self.end_unserved_claims(now) | self.explain_waits(now) {
             self.poll(now);
         }
+        while self.advance_queues(now) {
+            self.poll(now);
+        }
+        self.warn_of_late_renewals(now);
         self.notices.follow_leaders(&self.router);
         Ok(())
     }
@@ -146,6 +170,12 @@ impl Driver {
             }
             Command::Reconnect => self.links.ids().for_each(|link| self.router.reconnect(now, link)),
             Command::Close { tag, reply } => self.close(now, tag, reply),
+            Command::Stop { scope, reply } => _ = reply.send(self.stop_all(now, scope)),
+            Command::LetExpire { scope, reply } => {
+                self.let_all_expire(now, scope);
+                let _ = reply.send(());
+            }
+            Command::FinishRun { claim, result, reply } => self.finish_run(now, &claim, result, reply),
             Command::Drain { tag, reply } => self.drain(now, tag, reply),
             Command::Acquire { session, spec, is_late, reporter } => {
                 self.acquire(now, session, spec, is_late, reporter)
@@ -195,8 +225,11 @@ impl Driver {
                 let write = self.router.write(now, session, WriteSpec::Guarded(write));
                 return Some((write.0, Waiter::GuardedWrite(session, reply)));
             }
+            Work::Write { session, reply, .. } if self.drains.contains_key(&session) => {
+                (Err(CallError::SessionLost(LostReason::ShuttingDown)), reply)
+            }
             Work::Write { session, spec, reply } => {
-                (self.admit(session).map(|()| (self.router.write(now, session, spec), session)), reply)
+                (Ok((self.router.write(now, session, spec), session)), reply)
             }
             Work::WriteAsHolder { claim, what, reply } => (self.write_as_holder(now, &claim, what), reply),
         };
@@ -209,31 +242,33 @@ impl Driver {
     fn write_as_holder(
         &mut self,
         now: Time,
-        claim: &Report,
+        report: &Report,
         what: HolderWrite,
     ) -> Result<(WriteId, SessionHandle), CallError> {
-        // A holder whose session shuts down may still save its progress, but no longer speaks as a leader.
-        let may = |entry: &ClaimEntry| !(entry.is_lost() && matches!(what, HolderWrite::Proclaim(_)));
-        let held = self.claim_of(claim).filter(|(_, entry)| may(entry));
-        let (claim, &mut ClaimEntry { session, .. }) =
-            held.ok_or(CallError::SessionLost(LostReason::Closed))?;
-        if matches!(what, HolderWrite::FinishRun { .. }) {
-            self.lift_limit(claim);
-        }
+        let lost = || CallError::SessionLost(LostReason::Closed);
+        let (claim, entry) = self.claim_of(report).ok_or_else(lost)?;
+        let session = entry.queue.session;
         let write = match what {
+            // A holder whose session shuts down may still save its progress, but no longer speaks as a leader.
+            HolderWrite::Proclaim(_) if report.lapse().is_some() || self.drains.contains_key(&session) => {
+                return Err(lost());
+            }
             HolderWrite::Proclaim(value) => self.router.proclaim(now, claim, value),
             HolderWrite::Note { value, release } => self.router.set_note(now, claim, value, release),
-            HolderWrite::FinishRun { status, stopped: false } => self.router.finish_run(now, claim, status),
-            HolderWrite::FinishRun { status, stopped: true } => self.router.stop_run(now, claim, status),
         };
         Ok((write, session))
     }
 
-    fn fail_write(&mut self, write: WriteId, error: impl FnOnce(&Driver, SessionHandle) -> CallError) {
+    fn fail_write(
+        &mut self,
+        now: Time,
+        write: WriteId,
+        error: impl FnOnce(&Driver, SessionHandle) -> CallError,
+    ) {
         match self.replies.remove(&write.0) {
             Some(Waiter::Write(session, reply)) => _ = reply.send(Err(error(self, session))),
             Some(Waiter::GuardedWrite(session, reply)) => _ = reply.send(Err(error(self, session))),
-            _ => {}
+            _ => self.job_recorded(now, write, |driver, session| Err(error(driver, session))),
         }
     }
 
@@ -255,7 +290,7 @@ impl Driver {
             }
             Event::Renewed { handle, deadline } => self.session_renewed(handle, deadline),
             Event::SessionDelayed { refusal, .. } => self.links.diagnosis.note(None, refusal.to_string()),
-            Event::ClaimDelayed { claim, refusal } => self.claim_delayed(claim, refusal),
+            Event::ClaimDelayed { claim, refusal } => self.claim_delayed(now, claim, refusal),
             Event::SessionFailed { handle, reason } => self.session_over(handle, LostReason::of_core(reason)),
             Event::SessionLost { handle, reason } => self.session_lost(handle, LostReason::of_core(reason)),
             Event::SessionClosed { handle } => self.session_over(handle, LostReason::Closed),
@@ -277,6 +312,7 @@ impl Driver {
                 if let Some(Waiter::Write(_, reply)) = self.replies.remove(&write.0) {
                     let _ = reply.send(Ok(()));
                 }
+                self.job_recorded(now, write, |_, _| Ok(()));
             }
             Event::Written { write, result } => {
                 if let Some(Waiter::GuardedWrite(_, reply)) = self.replies.remove(&write.0) {
@@ -284,15 +320,15 @@ impl Driver {
                 }
             }
             Event::WriteDone { write, result: Err(refusal) } => {
-                self.fail_write(write, |driver, session| driver.refused(refusal, Some(session)));
+                self.fail_write(now, write, |driver, session| driver.refused(refusal, Some(session)));
             }
             Event::WriteLost { write, reason } => {
-                self.fail_write(write, |_, _| CallError::SessionLost(LostReason::of_core(reason)));
+                self.fail_write(now, write, |_, _| CallError::SessionLost(LostReason::of_core(reason)));
             }
             // Only the released form of polling has these.
             Event::LinkUp { .. } | Event::LinkDown { .. } => {}
             Event::ClaimQueued { claim, place, holder } => self.claim_queued(now, claim, place, holder),
-            Event::ClaimGranted { claim, fence } => self.claim_granted(claim, fence),
+            Event::ClaimGranted { claim, fence } => self.claim_granted(now, claim, fence),
             Event::ClaimConflict { claim, conflict } => {
                 if let Some(entry) = self.claims.get(&claim) {
                     entry.reporter.warn(conflict);
@@ -306,8 +342,8 @@ impl Driver {
             }
             Event::ClaimDowngraded { claim, fence } => self.claim_converted(claim, Ok(fence)),
             Event::ClaimKept { claim, refusal } => self.claim_converted(claim, Err(refusal)),
-            Event::ClaimDone { claim, result } => self.claim_done(claim, result),
-            Event::ClaimLost { claim, reason } => self.claim_lost(claim, reason),
+            Event::ClaimDone { claim, result } => self.claim_done(now, claim, result),
+            Event::ClaimLost { claim, reason } => self.claim_lost(now, claim, reason),
         }
     }
 }

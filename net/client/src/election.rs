@@ -28,6 +28,7 @@ use crate::session::Session;
 /// # }
 /// ```
 #[must_use = "this does nothing until `lead` is awaited"]
+#[derive(Debug)]
 pub struct CampaignRequest(pub(crate) Request);
 
 impl Session {
@@ -36,7 +37,7 @@ impl Session {
     /// Observers see the leader's `value`, such as its address. The value can be at most 16 KiB. Elections and locks
     /// share one namespace, so a key cannot be both at the same time.
     pub fn campaign(&self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> CampaignRequest {
-        CampaignRequest(Request::campaign(self.handle.clone(), election.into(), value.into()))
+        CampaignRequest(Request::campaign(self.source(), election.into(), value.into()))
     }
 }
 

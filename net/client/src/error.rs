@@ -27,7 +27,7 @@ pub enum LostReason {
     /// was paused, the lease may have expired already.
     #[error("no renewal was acknowledged before the deadline")]
     DeadlinePassed,
-    /// This program closed the session.
+    /// This program has closed the session or the client, or is closing it. Stop the work.
     #[error("the session was closed by this program")]
     Closed,
     /// This program is shutting the session down. Stop the work and drop the guard. No other client gets the lock until
@@ -54,12 +54,20 @@ pub enum LostReason {
     /// session is not affected.
     #[error("the lock reached its maximum hold time (max_hold)")]
     MaxHold,
+    /// This program released the lock, or dropped its guard.
+    #[error("the lock was released by this program")]
+    Released,
 }
 
 impl LostReason {
     /// Always returns `true`. To continue, you need a new session or a new grant, with a new fence.
     pub fn is_final(&self) -> bool {
         true
+    }
+
+    /// Whether only one lock has ended.
+    pub(crate) fn spares_session(&self) -> bool {
+        matches!(self, LostReason::Finished(_) | LostReason::MaxHold | LostReason::Released)
     }
 
     /// Whether the lease ran out, which cannot happen before the deadline that the client knows.
@@ -118,7 +126,7 @@ pub enum CallError {
         last: String,
     },
     /// The session or the lock was lost. This error is final.
-    #[error("the session is lost: {0}")]
+    #[error("the {what} is lost: {0}", what = if .0.spares_session() { "lock" } else { "session" })]
     SessionLost(LostReason),
     /// The cluster rejected the request. [`Refusal::is_final`] says whether the same call can succeed later.
     #[error(transparent)]
@@ -140,13 +148,20 @@ pub enum CallError {
         /// The latest revision in the log.
         end: LogIndex,
     },
-    /// The client's background task has stopped, because its runtime has shut down. This error is final.
+    /// The client's background task is not running, for example in a forked child. This error is final.
     #[error("the client has stopped")]
     Stopped,
     /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates. This error is
     /// final. It does not end any session, and a request that was sent earlier may have taken effect.
     #[error("authentication failed: {0}")]
     Authentication(AuthenticationError),
+    /// Closing gave up on work that did not stop in time. Nothing was released, and nothing is renewed any more. The
+    /// client completes the close when the work ends.
+    #[error("cannot close, because work is still running under {}", keys.join(", "))]
+    StillRunning {
+        /// The keys of that work.
+        keys: Vec<String>,
+    },
 }
 
 /// The kind of the last connection problem before a call failed with [`CallError::Unavailable`].
@@ -214,7 +229,7 @@ impl CallError {
     /// Returns `true` if the same call can never succeed. Check this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
-            CallError::Unavailable { .. } => false,
+            CallError::Unavailable { .. } | CallError::StillRunning { .. } => false,
             CallError::Refused(refusal) => refusal.is_final(),
             CallError::SessionLost(_)
             | CallError::Name { .. }
@@ -331,7 +346,7 @@ pub enum AcquireError {
         waiting: u32,
     },
     /// The wait timed out. This is reported only after the request is withdrawn, so no grant can follow. A retry may
-    /// succeed.
+    /// succeed. To learn who held the key, use [`on_queued`](crate::FencedRequest::on_queued).
     #[error("timed out waiting for the lock")]
     TimedOut,
     /// An operator revoked the grant before it reached this client. The grant used up an epoch, but nothing is held. A

@@ -1,18 +1,18 @@
 //! The guard, which represents a grant.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use palisade_client_core::{ClaimId, Conflict};
+use palisade_client_core::Conflict;
 use palisade_types::pool::place_of;
-use palisade_types::{Class, Fence, Mode, Note, SessionId, Signature, SignedFence, Time};
+use palisade_types::{Class, Fence, Mode, Note, OnDeath, SessionId, Signature, SignedFence, Time};
 use tokio::sync::oneshot;
 
 use crate::claim::{Report, Shown};
 use crate::clock;
 use crate::command::Command;
 use crate::error::{CallError, LostReason, TooLate};
+use crate::hold::Hold;
 use crate::renewals::Renewals;
 use crate::session::Handle;
 
@@ -54,8 +54,7 @@ impl Drop for Claim {
 /// ```
 ///
 /// You can use, release or drop a guard on any thread, task or runtime. Dropping a guard only notifies the client's
-/// background task, so it never blocks or panics. If that task's runtime has shut down, the guard reports
-/// [`LostReason::Stopped`], dropping the guard does nothing, and the key becomes free when the session expires.
+/// background task, so it never blocks or panics.
 ///
 /// # Limitations
 /// A paused process (SIGSTOP, a suspended virtual machine) cannot notice that its lease is expiring. Any amount of time
@@ -66,6 +65,7 @@ pub struct Guard {
     pub(crate) claim: Claim,
     pub(crate) class: Class,
     pub(crate) mode: Mode,
+    pub(crate) on_death: OnDeath,
     pub(crate) shown: Shown,
     /// What came with the grant, or was written since.
     pub(crate) note: Mutex<Option<Note>>,
@@ -193,7 +193,7 @@ impl Guard {
 
     /// Why the guard is not valid, even if the driver has not yet noticed that the lease has run out.
     pub(crate) fn loss(&self) -> Option<LostReason> {
-        (!self.is_valid()).then(|| self.why(LostReason::DeadlinePassed))
+        (!self.is_valid()).then(|| self.hold().reason_to_stop(clock::now()).unwrap_or(LostReason::Stopped))
     }
 
     /// Why it is lost, if it is.
@@ -227,7 +227,7 @@ impl Guard {
     /// # }
     /// ```
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
-        self.report().lost()
+        self.hold().lost()
     }
 
     /// Returns a conflict if another key protects the same resource. A conflict indicates a naming mistake, because the
@@ -267,10 +267,9 @@ impl Guard {
         self.until.map_or(Duration::MAX, |until| until.since(clock::now()))
     }
 
-    /// Records that the application only borrows this guard, in a closure. Returns the claim to enclose that closure in.
-    pub(crate) fn lend(&self) -> Option<ClaimId> {
-        self.claim.report.caller.has_closure.store(true, Ordering::Relaxed);
-        self.claim.report.id.get().copied()
+    pub(crate) fn hold(&self) -> Hold {
+        let (key, lease) = (self.fence().key().clone(), self.handle().lease.clone());
+        Hold { key, report: self.report(), lease, until: self.until.unwrap_or(Time::FAR) }
     }
 
     pub(crate) fn report(&self) -> Arc<Report> {
@@ -336,7 +335,7 @@ impl Guard {
         // It keeps its handle to the end: the last handle of a session closes it.
         let Guard { mut claim, .. } = self;
         let (shared, began) = (&claim.handle.shared, clock::now());
-        let had_lease = claim.handle.lease.covers(began) && claim.report.lost_now().is_none();
+        let had_lease = claim.handle.lease.covers(began) && claim.report.lapse().is_none();
         shared.send(Command::Release(claim.report.clone()))?;
         claim.is_settled = true;
         match shared.limit(time, claim.report.released()).await {
@@ -351,17 +350,16 @@ impl Guard {
         }
     }
 
-    /// Releases after the work has ended, and returns why the lock may not have been held until then.
+    /// Releases after the work has ended, and returns a loss that only the release has revealed.
     pub(crate) async fn release_after_work(self) -> Option<LostReason> {
-        let lost = self.loss();
-        lost.or(match self.release_within(RELEASE_WITHIN).await {
+        match self.release_within(RELEASE_WITHIN).await {
             // This process causes these losses, so they came after the work.
             Err(CallError::SessionLost(
                 LostReason::MaxHold | LostReason::Closed | LostReason::ShuttingDown,
             )) => None,
             Err(CallError::SessionLost(reason)) => Some(reason),
             _ => None,
-        })
+        }
     }
 }
 

@@ -97,8 +97,8 @@ impl Client {
         for node in self.shard(shard).each_node(shard).await {
             let (node, query) = (Client { read, ..node.clone() }, query.clone());
             asked.spawn(async move {
-                tokio::time::timeout(HANDSHAKE_MAX, node.shards()).await.ok()?.ok()?;
-                tokio::time::timeout(ANSWER_MAX, node.collect_history(query, most)).await.ok()?.ok()
+                node.shared.runtime.timeout(HANDSHAKE_MAX, node.shards()).await?.ok()?;
+                node.shared.runtime.timeout(ANSWER_MAX, node.collect_history(query, most)).await?.ok()
             });
         }
         while !all.gaps.is_empty()

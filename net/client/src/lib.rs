@@ -5,15 +5,14 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use palisade_client::{Client, ClientConfig};
+//! use palisade_client::Client;
 //!
-//! let client = Client::connect(ClientConfig::new(["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]))?;
-//! let session = client.session().owner("worker-3").open().await?;
-//! session.fenced("reports/daily", "reports-bucket").locked(async |guard| {
+//! let client = Client::from_env()?;
+//! client.fenced("reports/daily", "reports-bucket").locked(async |guard| {
 //!     println!("send this with every write: {}", guard.fence());
 //!     Ok::<_, std::io::Error>(())
 //! }).await?;
-//! session.close().await?;
+//! client.close().await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -21,17 +20,19 @@
 //! # Where to start
 //! - [`Client`] connects to a cluster. Create one client per cluster from a [`ClientConfig`], and clone it as needed.
 //! - [`Session`] is a lease that the client renews. A session owns locks, leaderships and ephemeral keys, and they all
-//!   end when the session ends.
+//!   end when the session ends. The client has a [default session](Client::default_session), which it replaces after
+//!   an outage.
 //! - [`Guard`] is a held lock. Dropping the guard releases the lock.
 //! - [`Fence`] is the fencing token of a grant. Send it with every write to the resource that the lock protects.
 //!
 //! | To do this | Use |
 //! |---|---|
-//! | Take a lock | [`Session::fenced`], [`Session::advisory`] |
-//! | Take several locks without a deadlock | [`Session::lock_all`], [`Session::set`] |
+//! | Take a lock | [`Client::fenced`], [`Client::advisory`] |
+//! | Run blocking work under a lock | [`FencedRequest::locked_blocking`] |
+//! | Take several locks without a deadlock | [`Client::lock_all`], [`Session::set`] |
 //! | Take a free place in a pool | [`FencedRequest::of`] |
 //! | Elect a leader | [`Session::campaign`], [`SessionBuilder::lead`], [`Client::observe`] |
-//! | Run a scheduled job on only one host | [`Session::once`], [`Schedule`] |
+//! | Run a scheduled job on only one host | [`Client::once`], [`Schedule`] |
 //! | Store small values | [`Session::put`], [`Session::write`], [`Client::get`] |
 //! | Watch for changes | [`Client::watch`] |
 //! | Find out why a lock is busy | [`Client::describe`], [`Client::why`] |
@@ -51,12 +52,14 @@
 //! succeed. An outage ([`CallError::Unavailable`]) is never reported as a lost session ([`CallError::SessionLost`]).
 //!
 //! # Runtimes
-//! The client's background task runs on the tokio runtime that called [`Client::connect`]. That runtime needs I/O and
-//! time enabled, and sessions are renewed only while it runs. You can use sessions, guards and requests on any runtime.
+//! The client has a background thread, which all clients that were created on the same thread share. Renewals, timeouts
+//! and releases continue while your runtime is blocked, its time is paused, or it has shut down. One client can serve
+//! any number of runtimes.
 //!
-//! Await [`Session::close`] or [`Session::shut_down`] before the client's runtime shuts down. Otherwise nothing is
-//! released until the sessions expire. After the runtime has shut down, guards report [`LostReason::Stopped`], calls
-//! fail with [`CallError::Stopped`], and every value can still be dropped safely on any thread.
+//! For speed, a busy client does its I/O on the runtime that called [`Client::connect`]. The background thread takes
+//! over when that runtime has read no reply for 20 ms.
+//!
+//! Await [`Client::close`] before the process exits. Otherwise locks can stay held until their sessions expire.
 //!
 //! A child process created by `fork(2)` cannot use its parent's client, and must create its own. See [`blocking`].
 //!
@@ -65,7 +68,7 @@
 //! to the right shard. A session has one *part* in each shard that it has used, and each part has its own session ID.
 //! To address a single shard, use [`Client::shard`].
 
-#![warn(missing_docs)]
+#![warn(missing_docs, missing_debug_implementations)]
 
 // The modules are in layers, from the bottom up. No module imports from a later layer.
 
@@ -76,19 +79,25 @@ mod config;
 mod credentials;
 mod cutoffs;
 mod diagnosis;
+mod environment;
 mod error;
 mod host;
+mod loan;
 mod pin;
 mod random;
 mod rejections;
+mod runtime;
 mod schedule;
 mod termination;
 mod throttle;
+mod work_error;
 
 // The commands that handles send to the background task, and the state that the task reports back.
 mod caller;
 mod claim;
 mod command;
+mod hold;
+mod open_blocks;
 
 // The background task and its connections.
 mod driver;
@@ -97,6 +106,8 @@ mod links;
 mod watch_task;
 
 // The handles: sessions, guards, watches, and the requests that create them.
+mod block;
+mod closing;
 mod election;
 mod guard;
 mod lock;
@@ -109,6 +120,7 @@ mod session;
 mod set;
 mod shared;
 mod shutdown;
+mod source;
 mod values;
 mod watch;
 
@@ -118,6 +130,7 @@ mod audit;
 mod backup;
 mod candidate;
 mod client;
+mod default_session;
 mod history;
 mod limits;
 mod listing;
@@ -137,6 +150,7 @@ mod write;
 pub mod blocking;
 pub mod testing;
 #[doc(hidden)]
+#[allow(missing_debug_implementations, reason = "only the proxy uses it")]
 pub mod upstream;
 
 pub use audit::{Audit, AuditCursor, AuditCursorError, AuditError};
@@ -183,11 +197,11 @@ pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, BadRequestKind, Caller, Cause, Class, ClusterId, ClusterIdentity,
     ClusterLimit, ClusterVersion, Cursor, CursorError, Description, Epoch, Event, Fence, FenceError, Floor,
-    Happened, HolderInfo, Incarnation, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow, LogIndex,
-    MemberRecord, MembersError, Mode, NameError, NodeId, Note, NoteEvent, NoteRow, OperatorAct, OperatorRow,
-    OutOfBounds, OutOfService, Outcome, PoolRow, Refusal, Refused, ResourceRow, RunState, Selector,
-    SessionId, SessionRow, ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage, Term, Time,
-    Transition, TransitionKind, Value, ValueRow, WaiterInfo, shard_of,
+    Happened, HolderInfo, Incarnation, Key, LimitChanges, LimitKind, LimitRow, LimitsReport, LockRow,
+    LogIndex, MemberRecord, MembersError, Mode, Name, NameError, NodeId, Note, NoteEvent, NoteRow,
+    OperatorAct, OperatorRow, OutOfBounds, OutOfService, Outcome, PoolRow, Refusal, Refused, ResourceRow,
+    RunState, Selector, SessionId, SessionRow, ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage,
+    Term, Time, Transition, TransitionKind, Value, ValueRow, WaiterInfo, shard_of,
 };
 pub use readers::{LeaseReader, Reader, StaleReader};
 pub use reads::{Answer, Page};

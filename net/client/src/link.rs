@@ -22,6 +22,7 @@ use tokio::task::AbortHandle;
 use crate::config::ClientConfig;
 use crate::credentials::{Credentials, Identity, Loaded};
 use crate::diagnosis::Http;
+use crate::loan::MovableStream;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 use handshake::{await_turn, greet, protect, secure};
 use socket::{Socket, Stream};
@@ -263,19 +264,19 @@ async fn direct(
     events: &mpsc::Sender<LinkEvent>,
 ) -> io::Result<(Box<dyn Stream>, bool)> {
     tell(events, LinkEvent::Up(link, Arc::clone(shown))).await?;
-    let Some(mut tls) = shown.tls.clone() else { return Ok((Box::new(stream), false)) };
+    let Some(mut tls) = shown.tls.clone() else { return Ok((Box::new(MovableStream::new(stream)), false)) };
     if is_standby {
         Arc::make_mut(&mut tls).alpn_protocols = vec![STANDBY_PROTOCOL.to_vec()];
     }
     let address = stream.peer_addr()?;
     let lacks_tls =
         |end: &io::Error| explain_io(end, Side::Client).is_some_and(|it| it.cause == Cause::NotTls);
-    match await_turn(secure(stream, endpoint, &tls)?, link, events).await {
+    match await_turn(secure(MovableStream::new(stream), endpoint, &tls)?, link, events).await {
         // The link ends when that node restarts to get TLS, and the next one has it.
         Err(end) if shown.allows_plain && !shown.needs_tls(address.ip()) && lacks_tls(&end) => {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            Ok((Box::new(stream), false))
+            Ok((Box::new(MovableStream::new(stream)), false))
         }
         secured => Ok((Box::new(secured?), true)),
     }
@@ -289,7 +290,7 @@ async fn relayed(
     shown: &Arc<Loaded>,
     events: &mpsc::Sender<LinkEvent>,
 ) -> io::Result<(Box<dyn Stream>, bool)> {
-    let stream = relay::open(stream, relay, shown).await?;
+    let stream = relay::open(MovableStream::new(stream), relay, shown).await?;
     tell(events, LinkEvent::Up(link, Arc::clone(shown))).await?;
     Ok((protect(stream, endpoint, shown).await?, shown.tls.is_some()))
 }

@@ -149,7 +149,7 @@ impl ShardListing<'_> {
                         return Ok(Some(Page { rows: rows.into_values().collect(), more: false, read }));
                     }
                     // This node lags. A new watch chooses its node at random.
-                    tokio::time::sleep(shared.given.backoff_min).await;
+                    shared.runtime.sleep(shared.given.backoff_min).await;
                     watch = start();
                 }
                 Watched::Item(WatchItem::Progress { .. }) | Watched::Note(_) => {}

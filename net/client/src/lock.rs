@@ -9,11 +9,13 @@ use palisade_wire::Wait;
 
 use crate::caller::Caller;
 use crate::claim::{End, Progress, Report, Reporter};
-use crate::command::{ClaimSpec, Command};
+use crate::clock;
+use crate::command::{ClaimSpec, Command, time_of, wait_of};
 use crate::error::{AcquireError, CallError, LostReason, bad, name, value};
 use crate::guard::{Claim, Guard};
 use crate::pool::Place;
 use crate::session::{Handle, Session};
+use crate::source::{DefaultSession, Source};
 
 /// The state of a waiting request, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why the program
 /// waits.
@@ -30,25 +32,39 @@ type OnQueued = Box<dyn FnMut(Queued) + Send>;
 
 /// What both kinds of acquire have in common.
 pub(crate) struct Request {
-    pub(crate) handle: Arc<Handle>,
+    pub(crate) source: Source,
+    /// See [`Caller::has_closure`].
+    pub(crate) has_closure: bool,
     pub(crate) key: String,
     pub(crate) class: Class,
     pub(crate) resource: Option<String>,
     pub(crate) mode: Mode,
     pub(crate) wait: Wait,
     pub(crate) max_hold: Option<Duration>,
-    on_death: OnDeath,
+    pub(crate) on_death: OnDeath,
     value: Option<Vec<u8>>,
     pub(crate) on_queued: Option<OnQueued>,
     /// Of a claim to a place of a pool.
     pub(crate) place: Option<Box<Place>>,
 }
 
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Request")
+            .field("key", &self.key)
+            .field("resource", &self.resource)
+            .field("mode", &self.mode)
+            .field("wait", &self.wait)
+            .finish_non_exhaustive()
+    }
+}
+
 impl Request {
     /// An exclusive claim that waits for as long as it takes.
-    pub(crate) fn new(handle: Arc<Handle>, key: String, class: Class) -> Request {
+    pub(crate) fn new(source: Source, key: String, class: Class) -> Request {
         Request {
-            handle,
+            source,
+            has_closure: false,
             key,
             class,
             resource: None,
@@ -62,8 +78,8 @@ impl Request {
         }
     }
 
-    pub(crate) fn campaign(handle: Arc<Handle>, election: String, value: Vec<u8>) -> Request {
-        Request { value: Some(value), ..Request::new(handle, election, Class::Election) }
+    pub(crate) fn campaign(source: Source, election: String, value: Vec<u8>) -> Request {
+        Request { value: Some(value), ..Request::new(source, election, Class::Election) }
     }
 
     pub(crate) fn spec(&self) -> Result<AcquireSpec, CallError> {
@@ -84,7 +100,7 @@ impl Request {
         let claimed = match self.place.take() {
             None => self.claim(ClaimSpec::Acquire(spec)).await,
             Some(place) => {
-                let (shared, key) = (self.handle.shared.clone(), spec.key.clone());
+                let (shared, key) = (self.source.shared().clone(), spec.key.clone());
                 let spec = place.spec(spec)?;
                 Box::pin(place.compare_during(self.claim(spec), &shared, key)).await
             }
@@ -100,26 +116,61 @@ impl Request {
 
     /// A job asks several times through one request.
     pub(crate) async fn claim(&mut self, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
-        let timed = matches!(spec.wait(), Wait::Millis(_)).then(|| spec.clone());
-        if let Some(claimed) = self.attempt(spec, false).await? {
+        match self.source.clone() {
+            Source::Session(handle) => self.claim_in(handle, spec).await,
+            Source::Client(default) => Box::pin(self.claim_by_default(&default, spec)).await,
+        }
+    }
+
+    /// Claims in the default session, and again in its successor if it expires during the wait.
+    async fn claim_by_default(
+        &mut self,
+        default: &DefaultSession,
+        mut spec: ClaimSpec,
+    ) -> Result<Claimed, AcquireError> {
+        let (began, wait) = (clock::now(), time_of(spec.wait()));
+        let left = || wait.saturating_sub(clock::now().since(began));
+        loop {
+            let session = default.get_within(left()).await?;
+            if !wait.is_zero() {
+                // Rounding up keeps it a claim that waits.
+                spec.set_wait(wait_of(left().saturating_add(Duration::from_millis(1))));
+            }
+            match self.claim_in(session.handle, spec.clone()).await {
+                Err(AcquireError::Call(CallError::SessionLost(reason))) if self.source.outlasts(&reason) => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn claim_in(&mut self, handle: Arc<Handle>, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
+        let timed = matches!(spec.wait(), Wait::Millis(_)).then(|| (handle.clone(), spec.clone()));
+        if let Some(claimed) = self.attempt(handle, spec, false).await? {
             return Ok(claimed);
         }
         // A timeout limits only the wait for a holder, and no holder is known yet.
-        match self.attempt(timed.ok_or(AcquireError::TimedOut)?.without_wait(), true).await {
+        let (handle, mut spec) = timed.ok_or(AcquireError::TimedOut)?;
+        spec.set_wait(Wait::No);
+        match self.attempt(handle, spec, true).await {
             Err(AcquireError::Held { .. }) => Err(AcquireError::TimedOut),
             result => result?.ok_or(AcquireError::TimedOut),
         }
     }
 
     /// Returns `None` for [`End::Unanswered`].
-    async fn attempt(&mut self, spec: ClaimSpec, is_late: bool) -> Result<Option<Claimed>, AcquireError> {
-        let (handle, class, mode) = (self.handle.clone(), self.class, self.mode);
+    async fn attempt(
+        &mut self,
+        handle: Arc<Handle>,
+        spec: ClaimSpec,
+        is_late: bool,
+    ) -> Result<Option<Claimed>, AcquireError> {
+        let (class, mode, on_death) = (self.class, self.mode, self.on_death);
         let names_resource =
             matches!(&spec, ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) if it.resource.is_some());
         let is_place = matches!(spec, ClaimSpec::Place(..));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
-        let report = Arc::new(Report::new(Caller::current()));
+        let report = Arc::new(Report::new(Caller::current(self.has_closure)));
         let reporter = Reporter::of(report.clone());
         handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;
         // Dropping the future from here on abandons the claim, also one that is granted meanwhile.
@@ -133,8 +184,17 @@ impl Request {
                 }
                 Progress::Granted(shown, note) => {
                     let note = note.into();
-                    let guard =
-                        Guard { claim, class, mode, shown, note, names_resource, is_place, until: None };
+                    let guard = Guard {
+                        claim,
+                        class,
+                        mode,
+                        on_death,
+                        shown,
+                        note,
+                        names_resource,
+                        is_place,
+                        until: None,
+                    };
                     return Ok(Some(Claimed::Granted(guard)));
                 }
                 Progress::Over(end) => break end,
@@ -175,14 +235,6 @@ pub(crate) fn check_max_hold(max_hold: Option<Duration>) -> Result<(), CallError
     Ok(())
 }
 
-pub(crate) fn wait_of(time: Duration) -> Wait {
-    match u32::try_from(time.as_millis()) {
-        Ok(0) => Wait::No,
-        Ok(ms) => Wait::Millis(ms),
-        Err(_) => Wait::Forever,
-    }
-}
-
 /// What everything that may have to wait has: whether it does, and word of it.
 macro_rules! waiting_methods {
     ($name:ident, $default:literal) => {
@@ -192,7 +244,7 @@ macro_rules! waiting_methods {
             /// A free key is granted however short the time is. If no leader answers, the request fails with
             /// [`CallError::Unavailable`](crate::CallError::Unavailable).
             pub fn wait(mut self, time: Duration) -> $name {
-                self.0.wait = $crate::lock::wait_of(time);
+                self.0.wait = $crate::command::wait_of(time);
                 self
             }
 
@@ -203,8 +255,8 @@ macro_rules! waiting_methods {
                 self
             }
 
-            /// Calls `tell` each time the cluster reports the request as queued. Use it to log why the
-            /// program waits.
+            /// Calls `tell` each time the request joins a queue, in the client or in the cluster. Use it to log why
+            /// the program waits.
             pub fn on_queued(mut self, tell: impl FnMut(Queued) + Send + 'static) -> $name {
                 self.0.on_queued = Some(Box::new(tell));
                 self
@@ -271,6 +323,8 @@ macro_rules! request_methods {
             ///
             /// The guard first reports [`LostReason::MaxHold`], and then the key is released. The session and its other
             /// locks are not affected. A time of zero is rejected.
+            ///
+            /// With [`Self::quarantine`], the guard reports the loss, but the key stays held until the guard is dropped.
             pub fn max_hold(mut self, time: Duration) -> $name {
                 self.0.max_hold = Some(time);
                 self
@@ -287,6 +341,7 @@ macro_rules! request_methods {
             /// - [`AcquireError::Taken`] if an operator revoked the grant before it arrived.
             /// - [`AcquireError::Call`] with any [`CallError`].
             ///
+            /// Any number of callers can wait for one key, because all but the first few queue inside the client.
             /// A session can hold, wait for and put at most 1,000 keys in total, unless the cluster's limit was
             /// lowered. A request beyond this limit is rejected immediately with `SessionFull`, because only the
             /// session's owner can free capacity. A request beyond a limit in the access policy is rejected immediately
@@ -315,13 +370,12 @@ impl Session {
     /// Prepares a fenced lock on `key` that protects `resource`. Use it when two writers would corrupt data.
     /// Send [`Guard::fence`] with every write, and have the resource check it.
     pub fn fenced(&self, key: impl Into<String>, resource: impl Into<String>) -> FencedRequest {
-        let request = Request::new(self.handle.clone(), key.into(), Class::Fenced);
-        FencedRequest(Request { resource: Some(resource.into()), ..request })
+        FencedRequest::new(self.source(), key.into(), resource.into())
     }
 
     /// Prepares an advisory lock on `key`. Use it when running twice would waste work but corrupt nothing.
     pub fn advisory(&self, key: impl Into<String>) -> AdvisoryRequest {
-        AdvisoryRequest(Request::new(self.handle.clone(), key.into(), Class::Advisory))
+        AdvisoryRequest::new(self.source(), key.into())
     }
 }
 
@@ -341,7 +395,14 @@ impl Session {
 /// # }
 /// ```
 #[must_use = "this does nothing until `acquire` is awaited"]
+#[derive(Debug)]
 pub struct FencedRequest(pub(crate) Request);
+
+impl FencedRequest {
+    pub(crate) fn new(source: Source, key: String, resource: String) -> FencedRequest {
+        FencedRequest(Request { resource: Some(resource), ..Request::new(source, key, Class::Fenced) })
+    }
+}
 
 request_methods!(FencedRequest);
 
@@ -357,9 +418,14 @@ request_methods!(FencedRequest);
 /// # }
 /// ```
 #[must_use = "this does nothing until `acquire` is awaited"]
+#[derive(Debug)]
 pub struct AdvisoryRequest(pub(crate) Request);
 
 impl AdvisoryRequest {
+    pub(crate) fn new(source: Source, key: String) -> AdvisoryRequest {
+        AdvisoryRequest(Request::new(source, key, Class::Advisory))
+    }
+
     /// Names the resource that the lock is for, so that people who inspect the key can see it.
     pub fn resource(mut self, resource: impl Into<String>) -> AdvisoryRequest {
         self.0.resource = Some(resource.into());

@@ -3,7 +3,6 @@
 use std::sync::PoisonError;
 
 use palisade_types::{Note, Refusal};
-use tokio::sync::oneshot;
 
 use crate::command::{HolderWrite, Work};
 use crate::error::{CallError, LostReason, value};
@@ -65,21 +64,20 @@ impl Guard {
 
     /// Writes as the holder of the key, and waits for the answer.
     pub(crate) async fn write_as_holder(&self, what: HolderWrite) -> Result<(), CallError> {
-        let shared = &self.handle().shared;
-        let (reply, answer) = oneshot::channel();
-        let is_result = matches!(what, HolderWrite::FinishRun { .. });
-        let _awaited = shared.begin(Work::WriteAsHolder { claim: self.report(), what, reply })?;
-        // A result that is given up makes the slot run again, so it is tried for as long as the session lives.
-        let answer = match is_result {
-            true => answer.await.unwrap_or(Err(CallError::Stopped)),
-            false => shared.answer(answer).await,
-        };
-        match answer {
+        let work = |reply| Work::WriteAsHolder { claim: self.report(), what, reply };
+        match self.handle().shared.ask(work).await {
             Err(CallError::SessionLost(reason)) => Err(CallError::SessionLost(self.why(reason))),
-            Err(CallError::Refused(Refusal::TicketFinished { outcome, .. })) => {
-                Err(CallError::SessionLost(LostReason::Finished(outcome)))
-            }
-            result => result,
+            result => result.map_err(as_loss),
         }
+    }
+}
+
+/// A holder's write finds its ticket finished if the lock is lost.
+pub(crate) fn as_loss(error: CallError) -> CallError {
+    match error {
+        CallError::Refused(Refusal::TicketFinished { outcome, .. }) => {
+            CallError::SessionLost(LostReason::Finished(outcome))
+        }
+        other => other,
     }
 }

@@ -2,20 +2,24 @@
 
 use std::num::NonZeroU16;
 use std::ops::Deref;
-use std::pin::pin;
 use std::time::Duration;
+use std::{slice, thread};
 
 use palisade_client_core::OnceSpec;
 use palisade_types::{Class, Refusal, RunState, SlotRun};
 use palisade_wire::Wait;
+use tokio::sync::oneshot;
 
-use crate::caller::enclose_async;
+use crate::block::{Block, on_thread};
 use crate::clock;
-use crate::command::{ClaimSpec, HolderWrite};
+use crate::command::{ClaimSpec, Command, RunResult, time_of, wait_of};
 use crate::error::{AcquireError, CallError, LostReason, name};
 use crate::guard::Guard;
-use crate::lock::{Claimed, Queued, Request, check_max_hold, wait_of, waiting_methods};
+use crate::lock::{Claimed, Queued, Request, check_max_hold, waiting_methods};
+use crate::notes::as_loss;
 use crate::session::Session;
+use crate::source::Source;
+use crate::work_error::boxed_method;
 
 const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
@@ -29,6 +33,9 @@ impl Session {
     /// While the job runs on another host, this call waits for up to one hour. If that run fails or its host dies, the
     /// next waiter runs the slot. A slot gets two attempts in total. If the lock is lost, the future of `work` is
     /// dropped.
+    ///
+    /// This call is safe to cancel. Once `work` has returned, its result is recorded even if the future is dropped. A
+    /// run that is dropped earlier, or that a close interrupts, is recorded as [stopped](Run::stopped).
     ///
     /// Two runs can overlap if a host stops renewing for longer than its TTL, or if an operator revokes the lock. For
     /// this reason, send the run's fence with every write. A slot runs again if its success could not be recorded, or
@@ -61,9 +68,7 @@ impl Session {
     /// Prepares a request to run one slot of a job. Use it instead of [`Session::once`] to set the wait or the number
     /// of attempts, or to report an exit status.
     pub fn job(&self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest {
-        let request = Request::new(self.handle.clone(), key.into(), Class::Fenced);
-        JobRequest(request, Slot { name: slot.into(), tries: TRIES, pause: Duration::ZERO, on_pause: None })
-            .wait(WAIT)
+        JobRequest::new(self.source(), key.into(), slot.into())
     }
 }
 
@@ -74,15 +79,27 @@ struct Slot {
     on_pause: Option<OnPause>,
 }
 
+impl std::fmt::Debug for Slot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Slot").field("name", &self.name).field("tries", &self.tries).finish_non_exhaustive()
+    }
+}
+
 type OnPause = Box<dyn FnMut(&SlotRun, Duration) + Send>;
 
 /// A request to run one slot of a job. Set its options, then call `run` or `begin`. Created by [`Session::job`].
 #[must_use = "this does nothing until `run` or `begin` is awaited"]
-pub struct JobRequest(Request, Slot);
+#[derive(Debug)]
+pub struct JobRequest(pub(crate) Request, Slot);
 
 waiting_methods!(JobRequest, "the request waits for one hour");
 
 impl JobRequest {
+    pub(crate) fn new(source: Source, key: String, slot: String) -> JobRequest {
+        let slot = Slot { name: slot, tries: TRIES, pause: Duration::ZERO, on_pause: None };
+        JobRequest(Request::new(source, key, Class::Fenced), slot).wait(WAIT)
+    }
+
     /// Sets the maximum number of attempts for the slot, counted across all hosts. The default is 2, and 0 is rejected.
     ///
     /// Use 1 for work that must not be repeated after a crash. Use a higher number to rerun a slot that has used up its
@@ -123,23 +140,41 @@ impl JobRequest {
     /// # Errors
     /// Returns a [`OnceError`], which says whether the work ran.
     pub async fn run<T, E>(
-        self,
+        mut self,
         work: impl AsyncFnOnce(&Run) -> Result<T, E>,
     ) -> Result<Once<T>, OnceError<E>> {
+        self.0.has_closure = true;
         let run = match self.begin().await? {
             Turn::Run(run) => run,
             Turn::Over(last) => return skipped(last),
         };
-        let result = {
-            let (claim, work) = (run.lend(), pin!(work(&run)));
-            tokio::select! {
-                // Work must not go on, or begin, under a lock that is known to be lost.
-                biased;
-                reason = run.lost() => return Err(OnceError::Lost(reason)),
-                result = enclose_async(claim.as_slice(), work) => result,
-            }
+        let running = Running::begin(&run, run.may_repeat)?;
+        let result = running.block.drive(async { work(&run).await }).await.map_err(OnceError::Lost)?;
+        running.end(result).await
+    }
+
+    /// Runs blocking `work` with [`tokio::task::spawn_blocking`], unless the slot has already succeeded.
+    ///
+    /// Even if the future of this method is dropped, the job's lock stays held until `work` has returned, and the
+    /// result is recorded. See [`crate::FencedRequest::locked_blocking`].
+    ///
+    /// # Errors
+    /// Returns a [`OnceError`], which says whether the work ran.
+    pub async fn run_blocking<T: Send + 'static, E: Send + 'static>(
+        mut self,
+        work: impl FnOnce(&Run) -> Result<T, E> + Send + 'static,
+    ) -> Result<Once<T>, OnceError<E>> {
+        self.0.has_closure = true;
+        let run = match self.begin().await? {
+            Turn::Run(run) => run,
+            Turn::Over(last) => return skipped(last),
         };
-        run.conclude(result).await
+        let ended = on_thread(move || {
+            let running = Running::begin(&run, run.may_repeat)?;
+            let result = running.block.call(|| work(&run)).map_err(OnceError::Lost)?;
+            Ok::<_, OnceError<E>>(running.end(result))
+        });
+        ended.await.map_err(AcquireError::Call)??.await
     }
 
     /// Waits until this session may run the slot, or until the slot needs no further run. Use it when the work does not
@@ -163,11 +198,7 @@ impl JobRequest {
             wait: request.wait,
         };
         let (began, wait) = (clock::now(), request.wait);
-        let left = || match wait {
-            Wait::No => Duration::ZERO,
-            Wait::Millis(ms) => Duration::from_millis(ms.into()).saturating_sub(clock::now().since(began)),
-            Wait::Forever => Duration::MAX,
-        };
+        let left = || time_of(wait).saturating_sub(clock::now().since(began));
         loop {
             let last = match request.claim(ClaimSpec::Once(spec.clone())).await? {
                 Claimed::Granted(mut guard) => {
@@ -183,7 +214,7 @@ impl JobRequest {
             if let Some(tell) = slot.on_pause.as_mut().filter(|_| !rest.is_zero()) {
                 tell(&last, rest);
             }
-            request.handle.rest(rest).await?;
+            request.source.rest(rest).await?;
             (spec.tries, spec.wait) = (NonZeroU16::MIN.saturating_add(last.tries), wait_of(left()));
         }
     }
@@ -222,13 +253,14 @@ impl Deref for Run {
 impl Run {
     /// Records the run's exit status (0 for success), and releases the job's lock. Call it when the work has ended.
     ///
-    /// The call keeps waiting through an outage for as long as the session is alive.
+    /// The call keeps waiting through an outage for as long as the session is alive. The result is recorded even if
+    /// the future is dropped.
     ///
     /// # Errors
     /// Returns [`CallError::SessionLost`] if the lock was lost before the cluster confirmed the result. The slot may
     /// then run again.
-    pub async fn finish(self, status: u8) -> Result<(), CallError> {
-        self.record(status, false).await
+    pub fn finish(self, status: u8) -> impl Future<Output = Result<(), CallError>> {
+        record(&self, RunResult { status, stopped: false })
     }
 
     /// Records the exit status of a run that was stopped from outside, for example by a host shutdown, and releases the
@@ -239,26 +271,76 @@ impl Run {
     ///
     /// # Errors
     /// Fails for the same reasons as [`Run::finish`].
-    pub async fn stopped(self, status: u8) -> Result<(), CallError> {
-        self.record(status, self.may_repeat).await
+    pub fn stopped(self, status: u8) -> impl Future<Output = Result<(), CallError>> {
+        record(&self, RunResult { status, stopped: self.may_repeat })
     }
+}
 
-    async fn record(&self, status: u8, stopped: bool) -> Result<(), CallError> {
-        // Work that blocks the driver's thread can exceed its longest hold before the driver notices.
-        if self.hold_left().is_zero() {
-            return Err(CallError::SessionLost(self.why(LostReason::MaxHold)));
+/// Hands the result to the driver immediately. The future only waits for the confirmation.
+fn record(guard: &Guard, result: RunResult) -> impl Future<Output = Result<(), CallError>> + use<> {
+    let ((reply, answer), session) = (oneshot::channel(), guard.handle().clone());
+    // The driver may not have noticed yet that the longest hold is over.
+    let sent = match guard.hold_left().is_zero() {
+        true => Err(CallError::SessionLost(guard.why(LostReason::MaxHold))),
+        false => session.shared.send(Command::FinishRun { claim: guard.report(), result, reply }),
+    };
+    async move {
+        // The session is renewed for as long as the caller waits.
+        let _session = session;
+        sent?;
+        answer.await.unwrap_or(Err(CallError::Stopped)).map_err(as_loss)
+    }
+}
+
+/// The closure of a job while it runs. However the closure ends, its run gets a result before the block ends.
+pub(crate) struct Running<'a> {
+    pub(crate) block: Block,
+    guard: &'a Guard,
+    may_repeat: bool,
+    has_result: bool,
+}
+
+impl<'a> Running<'a> {
+    pub(crate) fn begin<E>(guard: &'a Guard, may_repeat: bool) -> Result<Running<'a>, OnceError<E>> {
+        let block = Block::open(slice::from_ref(guard));
+        match block.reason_to_stop() {
+            Some(reason) => Err(OnceError::Lost(reason)),
+            None => Ok(Running { block, guard, may_repeat, has_result: false }),
         }
-        self.guard.write_as_holder(HolderWrite::FinishRun { status, stopped }).await
     }
 
-    pub(crate) async fn conclude<T, E>(self, result: Result<T, E>) -> Result<Once<T>, OnceError<E>> {
-        let recorded = self.finish(u8::from(result.is_err())).await;
-        // A failure counts as a try whether it was recorded or not.
-        let value = result.map_err(OnceError::Failed)?;
-        match recorded {
-            Ok(()) => Ok(Once::Ran(value)),
-            Err(CallError::SessionLost(LostReason::MaxHold)) => Err(OnceError::Lost(LostReason::MaxHold)),
-            Err(error) => Err(OnceError::NotRecorded(error)),
+    pub(crate) fn end<T, E>(
+        mut self,
+        result: Result<T, E>,
+    ) -> impl Future<Output = Result<Once<T>, OnceError<E>>> + use<T, E> {
+        self.has_result = true;
+        let is_close = |reason: &LostReason| matches!(reason, LostReason::Closed | LostReason::ShuttingDown);
+        let result = match (result, self.block.interruption().filter(is_close)) {
+            (Ok(_), Some(reason)) => Err(OnceError::Lost(reason)),
+            (result, _) => result.map_err(OnceError::Failed),
+        };
+        let stopped =
+            result.is_err() && self.may_repeat && self.block.reason_to_stop().as_ref().is_some_and(is_close);
+        let recorded = record(self.guard, RunResult { status: result.is_err().into(), stopped });
+        async move {
+            let recorded = recorded.await;
+            let value = result?;
+            match recorded {
+                Ok(()) => Ok(Once::Ran(value)),
+                Err(CallError::SessionLost(LostReason::MaxHold)) => Err(OnceError::Lost(LostReason::MaxHold)),
+                Err(error) => Err(OnceError::NotRecorded(error)),
+            }
+        }
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        if !self.has_result {
+            drop(record(
+                self.guard,
+                RunResult { status: 1, stopped: self.may_repeat && !thread::panicking() },
+            ));
         }
     }
 }
@@ -290,11 +372,11 @@ pub enum OnceError<E> {
     /// The work did not run, because the slot has no attempt left for this caller. Contains the slot's last run.
     #[error("gave up on slot {}: attempt {} {}", .0.slot, .0.tries, .0.state)]
     GivenUp(SlotRun),
-    /// The work ran, and returned this error.
-    #[error("{0}")]
+    /// The work ran, and returned this error. To keep its sources, use [`OnceError::boxed`].
+    #[error("{0:#}")]
     Failed(E),
     /// The lock was lost while the work ran, so the work was dropped. Also reports blocking work that exceeded
-    /// [`JobRequest::max_hold`].
+    /// [`JobRequest::max_hold`], or that returned after it had seen its session close.
     #[error("the job lost its lock: {0}")]
     Lost(LostReason),
     /// The work succeeded, but the cluster did not confirm the result. The slot may run again.
@@ -302,7 +384,19 @@ pub enum OnceError<E> {
     NotRecorded(CallError),
 }
 
+boxed_method!(OnceError: NotStarted, GivenUp, Lost, NotRecorded);
+
 impl<E> OnceError<E> {
+    /// Returns `true` if the call should not be retried in the same session. That includes an error of the work, which
+    /// the client cannot inspect, and a success that was not recorded.
+    pub fn is_final(&self) -> bool {
+        match self {
+            OnceError::NotStarted(error) => error.is_final(),
+            OnceError::Lost(reason) => !reason.spares_session(),
+            OnceError::GivenUp(_) | OnceError::Failed(_) | OnceError::NotRecorded(_) => true,
+        }
+    }
+
     /// Returns `true` if the client lacks a permission. See [`CallError::is_not_allowed`].
     pub fn is_not_allowed(&self) -> bool {
         matches!(self, OnceError::NotStarted(error) if error.is_not_allowed())

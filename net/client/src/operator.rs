@@ -37,7 +37,7 @@ const TERMS_TRIED: u32 = 3;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Operator {
     client: Client,
     by: Name,

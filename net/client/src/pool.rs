@@ -53,7 +53,7 @@ impl Place {
         // There was no pool. Another caller may have created it just before this claim arrived.
         if let (Some(place), Ok(_) | Err(AcquireError::Held { .. } | AcquireError::TimedOut)) =
             (uncompared, &claimed)
-            && let Ok(Some(has)) = tokio::time::timeout(SIZE_WAIT, size_of_pool(shared, &key)).await
+            && let Some(Some(has)) = shared.runtime.timeout(SIZE_WAIT, size_of_pool(shared, &key)).await
         {
             place.compare(&key, has);
         }

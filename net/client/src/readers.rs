@@ -57,7 +57,7 @@ macro_rules! forward {
 macro_rules! reader {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone)]
+        #[derive(Clone, Debug)]
         pub struct $name(Client);
 
         impl $name {

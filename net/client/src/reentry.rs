@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use palisade_types::Mode;
+use palisade_types::{Mode, OnDeath};
 
 use crate::error::{AcquireError, CallError, bad};
 use crate::guard::Guard;
@@ -148,12 +148,14 @@ fn check_reentry(held: &Guard, request: &Request) -> Result<(), CallError> {
     if let Some(reason) = held.loss() {
         return Err(CallError::SessionLost(reason));
     }
-    let how = if !Arc::ptr_eq(held.handle(), &request.handle) {
+    let how = if !request.source.is(held.handle()) {
         "in another session"
     } else if held.class() != request.class || held.place().is_some() != request.place.is_some() {
         "as another kind of lock"
     } else if (held.mode(), request.mode) == (Mode::Shared, Mode::Exclusive) {
         "in shared mode, which cannot be upgraded"
+    } else if (held.on_death, request.on_death) == (OnDeath::Release, OnDeath::Quarantine) {
+        "without quarantine"
     } else {
         return Ok(());
     };
@@ -171,8 +173,9 @@ macro_rules! reentrant_methods {
             ///
             /// # Errors
             /// Returns [`CallError::SessionLost`] if the holder's existing grant is lost. Returns
-            /// [`CallError::Refused`] if that grant belongs to another session, is another kind of lock, or is shared
-            /// while this request is exclusive. Also fails for the same reasons as [`Self::acquire`].
+            /// [`CallError::Refused`] if that grant belongs to another session, is another kind of lock, is shared
+            /// while this request is exclusive, or lacks the quarantine that this request asks for.
+            /// Also fails for the same reasons as [`Self::acquire`].
             pub async fn acquire_reentrant(self, holder: &mut Holder) -> Result<Arc<Guard>, AcquireError> {
                 holder.0.acquire(self.0, |guard| guard).await
             }

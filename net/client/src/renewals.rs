@@ -95,7 +95,7 @@ mod tests {
             (told.deadline.since(before).as_secs() + 500) / 1_000
         };
         assert_eq!([reaches(&[1]), reaches(&[2]), reaches(&[3, 4])], [1, 2, 4], "the newest alone");
-        lease.miss();
+        lease.miss(crate::error::LostReason::DeadlinePassed);
         assert!(poll(&mut renewals).is_pending() && renewals.now().is_none());
     }
 

@@ -1,14 +1,17 @@
 //! Sessions. A session owns locks, waits and ephemeral keys, which all end when the session ends.
 
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_client_core::{Home, SessionSpec};
-use palisade_types::{Name, SessionId, ShardId};
+use palisade_types::{Name, SessionId, ShardId, Time};
 use tokio::sync::oneshot;
 
-use crate::command::{Command, Lease, LostReceiver, Opened, Tag};
+use crate::closing;
+use crate::command::{Command, Lease, LostReceiver, Opened, Scope, Tag};
 use crate::error::{CallError, LostReason, name};
+use crate::host::host_name;
 use crate::renewals::Renewals;
 use crate::shared::Shared;
 
@@ -24,9 +27,20 @@ pub struct SessionBuilder {
     shard: Option<ShardId>,
 }
 
+impl std::fmt::Debug for SessionBuilder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SessionBuilder")
+            .field("ttl", &self.ttl)
+            .field("owner", &self.owner)
+            .field("incarnation", &self.incarnation)
+            .finish_non_exhaustive()
+    }
+}
+
 impl SessionBuilder {
     pub(crate) fn new(shared: Arc<Shared>, shard: Option<ShardId>) -> SessionBuilder {
-        SessionBuilder { shared, ttl: None, owner: None, incarnation: None, near: None, shard }
+        let (ttl, owner) = (shared.given.ttl, shared.given.owner.clone());
+        SessionBuilder { shared, ttl, owner, incarnation: None, near: None, shard }
     }
 
     /// Sets how long the session lives without a renewal. The TTL can be 500 ms to 1 h, and the default is 30 s.
@@ -38,8 +52,8 @@ impl SessionBuilder {
         self
     }
 
-    /// Sets the name of the session's owner, such as a host name. Clients that are denied a lock see this name, and
-    /// [`crate::Operator::report_owner_dead`] selects sessions by it.
+    /// Sets the name of the session's owner. The default is `HOST:PID`. Clients that are denied a lock see this name,
+    /// and [`crate::Operator::report_owner_dead`] selects sessions by it.
     pub fn owner(mut self, owner: impl Into<String>) -> SessionBuilder {
         self.owner = Some(owner.into());
         self
@@ -72,7 +86,7 @@ impl SessionBuilder {
     pub async fn open(self) -> Result<Session, CallError> {
         let spec = SessionSpec {
             ttl: self.ttl.unwrap_or_default(),
-            owner: tag_name("owner", self.owner.as_deref())?,
+            owner: tag_name("owner", self.owner.as_deref())?.or_else(default_owner),
             incarnation: tag_name("incarnation", self.incarnation.as_deref())?,
             home: match tag_name("key", self.near.as_deref())? {
                 Some(key) => Home::Near(key),
@@ -84,12 +98,23 @@ impl SessionBuilder {
         let (lost_in, lost) = tokio::sync::watch::channel(None);
         let (reply, answer) = oneshot::channel();
         // From here on dropping the future closes whatever comes of the open.
-        let mut handle = Handle { shared: self.shared, tag, lease: lease.clone(), lost, opened: None };
+        let mut handle = Handle {
+            shared: self.shared,
+            tag,
+            lease: lease.clone(),
+            lost,
+            closes_by: OnceLock::new(),
+            opened: None,
+        };
         handle.shared.send(Command::Open { tag, spec, lease, lost: lost_in, reply })?;
         let opened = handle.shared.answer(answer).await?;
         handle.opened = Some(opened);
         Ok(Session { handle: Arc::new(handle) })
     }
+}
+
+fn default_owner() -> Option<Name> {
+    Name::new(&format!("{}:{}", host_name()?, std::process::id())).ok()
 }
 
 fn tag_name(what: &'static str, text: Option<&str>) -> Result<Option<Name>, CallError> {
@@ -102,6 +127,8 @@ pub(crate) struct Handle {
     pub(crate) tag: Tag,
     pub(crate) lease: Arc<Lease>,
     pub(crate) lost: LostReceiver,
+    /// Set when closing begins: until when it waits for blocks.
+    pub(crate) closes_by: OnceLock<Time>,
     opened: Option<Opened>,
 }
 
@@ -124,25 +151,12 @@ impl Handle {
         seen.or_else(|| self.lost.has_changed().is_err().then_some(LostReason::Stopped))
     }
 
-    fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
+    pub(crate) fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
         let mut lost = self.lost.clone();
         async move {
             let reason = lost.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
             reason.unwrap_or(LostReason::Stopped)
         }
-    }
-
-    pub(crate) async fn close(&self) -> Result<(), CallError> {
-        let (reply, answer) = oneshot::channel();
-        self.shared.send(Command::Close { tag: self.tag, reply: Some(reply) })?;
-        self.shared.answer(answer).await
-    }
-
-    /// Sleeps, unless the session is lost first.
-    pub(crate) async fn rest(&self, time: Duration) -> Result<(), CallError> {
-        tokio::time::timeout(time, self.lost())
-            .await
-            .map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))
     }
 }
 
@@ -176,6 +190,12 @@ pub struct Session {
     pub(crate) handle: Arc<Handle>,
 }
 
+impl std::fmt::Debug for Session {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Session").field("id", &self.id()).field("ttl", &self.ttl()).finish_non_exhaustive()
+    }
+}
+
 impl Session {
     /// Returns the session's ID. Log it to find the session in listings, or to look up later why it ended.
     ///
@@ -205,13 +225,17 @@ impl Session {
     /// Returns `true` if you can still rely on the session. This method reads the clock, so the result is correct even
     /// if the process was just paused.
     pub fn is_valid(&self) -> bool {
-        self.handle.lost_now().is_none() && !self.handle.lease.remaining().is_zero()
+        !self.remaining().is_zero()
     }
 
     /// Returns how long you can rely on the session without another renewal, or zero if the session is lost. Check it
     /// before you start a step that you cannot interrupt.
     pub fn remaining(&self) -> Duration {
-        if self.handle.lost_now().is_some() { Duration::ZERO } else { self.handle.lease.remaining() }
+        if self.handle.lost_now().is_none() {
+            return self.handle.lease.remaining();
+        }
+        self.handle.lease.was_loss_seen.store(true, Ordering::Release);
+        Duration::ZERO
     }
 
     /// Returns a future that completes with the reason when the session is lost. Await it concurrently with your work
@@ -220,7 +244,12 @@ impl Session {
     /// If renewals fail, the future completes a tenth of the TTL (at most 1 s) before the cluster can expire the lease.
     /// You can call this method any number of times.
     pub fn lost(&self) -> impl Future<Output = LostReason> + Send + use<> {
-        self.handle.lost()
+        let (lost, lease) = (self.handle.lost(), Arc::clone(&self.handle.lease));
+        async move {
+            let reason = lost.await;
+            lease.was_loss_seen.store(true, Ordering::Release);
+            reason
+        }
     }
 
     /// Returns a stream of the acknowledged renewals. Use it to update a watchdog process that must enforce the lease
@@ -231,14 +260,20 @@ impl Session {
 
     /// Closes the session, which releases all its locks and cancels all its waits. Any remaining guards are lost.
     ///
+    /// The closures of `locked` and of jobs are first told to stop: async work is dropped, and blocking work sees
+    /// [`LostReason::Closed`]. The call waits up to 10 s for that work to end, and keeps all locks held meanwhile.
+    /// Work that has seen the loss may be half done, so its call fails even if the work returns `Ok`.
+    ///
     /// Await this call before the program exits, so that other clients do not have to wait for the TTL. Dropping the
     /// future does not cancel the close.
     ///
     /// # Errors
     /// - [`CallError::Unavailable`] if the cluster did not confirm in time. The client keeps trying to close the
     ///   session, and otherwise the session expires.
-    /// - [`CallError::SessionLost`] if the session was already lost.
+    /// - [`CallError::SessionLost`] if the session was lost during the call.
+    /// - [`CallError::StillRunning`] if work did not end in time.
     pub async fn close(self) -> Result<(), CallError> {
-        self.handle.close().await
+        let Handle { shared, tag, closes_by, .. } = &*self.handle;
+        closing::close(shared, Scope::Session(*tag), closes_by).await
     }
 }

@@ -18,11 +18,13 @@ use palisade_wire::Wait;
 
 use crate::caller::enclose_async;
 use crate::clock;
+use crate::command::wait_of;
 use crate::error::{AcquireError, CallError, LostReason};
 use crate::guard::Guard;
-use crate::lock::{Request, check_max_hold, wait_of};
+use crate::lock::{Request, check_max_hold};
 use crate::reentry::{self, Grants, Holder, Level};
-use crate::session::{Handle, Session};
+use crate::session::Session;
+use crate::source::Source;
 
 /// The most keys of [`Session::lock_all`], in every client.
 const LOCK_ALL_MAX: usize = 64;
@@ -107,27 +109,30 @@ impl SetError {
 /// ```
 #[must_use = "this does nothing until `acquire` is awaited"]
 pub struct SetRequest {
-    handle: Arc<Handle>,
+    source: Source,
     requests: Vec<Request>,
     mode: Mode,
     wait: Wait,
     max_hold: Option<Duration>,
     /// It follows the rules of [`Session::lock_all`].
     is_lock_all: bool,
+    pub(crate) has_closure: bool,
+}
+
+impl std::fmt::Debug for SetRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SetRequest")
+            .field("requests", &self.requests)
+            .field("mode", &self.mode)
+            .field("wait", &self.wait)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Session {
     /// Starts a [`SetRequest`], which acquires several locks in a fixed order to avoid deadlocks.
     pub fn set(&self) -> SetRequest {
-        let (handle, requests) = (self.handle.clone(), Vec::new());
-        SetRequest {
-            handle,
-            requests,
-            mode: Mode::Exclusive,
-            wait: Wait::Forever,
-            max_hold: None,
-            is_lock_all: false,
-        }
+        SetRequest::new(self.source())
     }
 
     /// Prepares a request for advisory locks on all of `keys`. The request acquires all the locks or none.
@@ -140,7 +145,7 @@ impl Session {
     /// - If one lock is lost while the request waits for another, the request releases all locks and starts again. It
     ///   does so until the session ends or the wait times out.
     pub fn lock_all(&self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest {
-        keys.into_iter().fold(SetRequest { is_lock_all: true, ..self.set() }, SetRequest::advisory)
+        keys.into_iter().fold(SetRequest::lock_all(self.source()), SetRequest::advisory)
     }
 
     /// Prepares a request for fenced locks from `(key, resource)` pairs, with the rules of [`Session::lock_all`].
@@ -150,15 +155,24 @@ impl Session {
         &self,
         locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> SetRequest {
-        let set = SetRequest { is_lock_all: true, ..self.set() };
+        let set = SetRequest::lock_all(self.source());
         locks.into_iter().fold(set, |set, (key, resource)| set.fenced(key, resource))
     }
 }
 
 impl SetRequest {
+    fn new(source: Source) -> SetRequest {
+        let (requests, mode, wait) = (Vec::new(), Mode::Exclusive, Wait::Forever);
+        SetRequest { source, requests, mode, wait, max_hold: None, is_lock_all: false, has_closure: false }
+    }
+
+    pub(crate) fn lock_all(source: Source) -> SetRequest {
+        SetRequest { is_lock_all: true, ..SetRequest::new(source) }
+    }
+
     /// Adds a fenced lock, for data that two writers would corrupt. See [`Session::fenced`].
     pub fn fenced(mut self, key: impl Into<String>, resource: impl Into<String>) -> SetRequest {
-        let mut request = Request::new(self.handle.clone(), key.into(), Class::Fenced);
+        let mut request = Request::new(self.source.clone(), key.into(), Class::Fenced);
         request.resource = Some(resource.into());
         self.requests.push(request);
         self
@@ -166,7 +180,7 @@ impl SetRequest {
 
     /// Adds an advisory lock, for work that may safely run twice. See [`Session::advisory`].
     pub fn advisory(mut self, key: impl Into<String>) -> SetRequest {
-        self.requests.push(Request::new(self.handle.clone(), key.into(), Class::Advisory));
+        self.requests.push(Request::new(self.source.clone(), key.into(), Class::Advisory));
         self
     }
 
@@ -272,6 +286,7 @@ impl SetRequest {
             match self.attempt(deadline).await {
                 // Any other loss is that of the session.
                 Err(SetError::Lost { reason: LostReason::Finished(_), .. }) if self.is_lock_all => {}
+                Err(SetError::Lost { reason, .. }) if self.source.outlasts(&reason) => {}
                 result => return result,
             }
         }
@@ -282,8 +297,9 @@ impl SetRequest {
         let mut set = SetGuard { guards: Vec::with_capacity(self.requests.len()) };
         let (mut losses, mut claims) = (FuturesUnordered::new(), Vec::new());
         for named in &mut self.requests {
-            let mut request = Request::new(self.handle.clone(), named.key.clone(), named.class);
+            let mut request = Request::new(self.source.clone(), named.key.clone(), named.class);
             (request.resource, request.mode) = (named.resource.clone(), self.mode);
+            request.has_closure = self.has_closure;
             request.wait = match deadline {
                 Some(deadline) => wait_of(deadline.since(clock::now())),
                 None => self.wait,
@@ -358,7 +374,7 @@ fn loss_of(guard: &Guard) -> impl Future<Output = (String, LostReason)> + Send +
 /// A set from [`SetRequest::acquire_reentrant`] has one level of each lock, and ends only those levels.
 #[must_use = "a set releases its locks when it is dropped"]
 pub struct SetGuard<L = Guard> {
-    guards: Vec<L>,
+    pub(crate) guards: Vec<L>,
 }
 
 impl<L: Level> SetGuard<L> {

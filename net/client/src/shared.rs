@@ -1,16 +1,17 @@
 //! What all handles of one client share, including their way to the background task.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_client_core::SideLinks;
-use palisade_types::Name;
-use tokio::sync::{mpsc, oneshot};
+use palisade_types::{Name, Time};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::clock;
-use crate::command::{Answer, Command, Tag, Work};
+use crate::command::{Answer, Command, Scope, Tag, Work};
 use crate::config::ClientConfig;
 use crate::cutoffs::Cutoffs;
 use crate::diagnosis::Diagnosis;
@@ -18,7 +19,10 @@ use crate::driver::Driver;
 use crate::error::{CallError, ConnectError};
 use crate::link::Dialer;
 use crate::links::Links;
+use crate::loan;
+use crate::open_blocks::OpenBlocks;
 use crate::random::random;
+use crate::runtime::Runtime;
 use crate::watch_task::CommonTask;
 
 pub(crate) struct Shared {
@@ -33,34 +37,68 @@ pub(crate) struct Shared {
     pub(crate) watches: CommonTask,
     /// The names that the last `use_credentials` proved, which the link may not show yet. Locked during that call.
     pub(crate) promised: AssertUnwindSafe<tokio::sync::Mutex<Vec<Name>>>,
-    /// The task is in another process: see [`crate::blocking`].
-    pub(crate) gone: Arc<AtomicBool>,
+    pub(crate) runtime: Runtime,
+    pub(crate) blocks: OpenBlocks,
+    /// Set when the client begins to close: until when it waits for blocks.
+    pub(crate) closes_by: OnceLock<Time>,
+    /// Notified when a close begins.
+    pub(crate) closing: Notify,
 }
 
 impl Shared {
-    /// Also returns the task, which the caller must run on the current runtime.
-    pub(crate) fn new(config: ClientConfig) -> Result<(Arc<Shared>, Driver), ConnectError> {
+    /// Starts the background task, which may be lent to the runtime `application`.
+    pub(crate) fn start(
+        config: ClientConfig,
+        application: Option<Handle>,
+    ) -> Result<Arc<Shared>, ConnectError> {
         let mut given = config.checked()?;
+        let runtime = if given.uses_callers_runtime { Runtime::current() } else { Runtime::background()? };
+        let _inside = runtime.enter();
         given.addresses.get_or_insert_default();
         let (commands, orders) = mpsc::unbounded_channel();
         let (diagnosis, dialer) = (Diagnosis::new(given.endpoints.clone()), Dialer::of(&given));
         let side_links = given.side_links(u64::from_le_bytes(random()?));
         let links = Links::new(&given, dialer.clone(), diagnosis.clone())?;
         let driver = Driver::new(&given, side_links, orders, links)?;
-        let (tags, (cutoffs, promised, gone)) = (AtomicU64::new(1), Default::default());
-        let shared = Shared {
+        match application.filter(|_| !given.uses_callers_runtime) {
+            Some(application) => runtime.run_to_end(loan::run(driver.run(), application)),
+            None => runtime.run_to_end(driver.run()),
+        }
+        let (cutoffs, promised, blocks, closes_by, closing) = Default::default();
+        Ok(Arc::new(Shared {
             commands,
-            tags,
+            tags: AtomicU64::new(1),
             given,
             diagnosis,
             cutoffs,
             side_links,
             dialer,
-            promised,
-            gone,
             watches: CommonTask::default(),
-        };
-        Ok((Arc::new(shared), driver))
+            promised,
+            runtime: runtime.clone(),
+            blocks,
+            closes_by,
+            closing,
+        }))
+    }
+
+    /// Completes when the client begins to close.
+    pub(crate) async fn closed(&self) {
+        loop {
+            let closing = self.closing.notified();
+            if self.closes_by.get().is_some() {
+                return;
+            }
+            closing.await;
+        }
+    }
+
+    /// Stops renewing, and waits until the guards show it.
+    pub(crate) async fn let_expire(&self, scope: Scope) {
+        let (reply, done) = oneshot::channel();
+        // Without a driver nothing is renewed anyway.
+        let _ = self.send(Command::LetExpire { scope, reply });
+        let _ = done.await;
     }
 
     pub(crate) fn next_tag(&self) -> Tag {
@@ -68,13 +106,13 @@ impl Shared {
     }
 
     pub(crate) fn send(&self, command: Command) -> Result<(), CallError> {
-        if self.gone.load(Ordering::Relaxed) {
+        if self.runtime.is_missing() {
             return Err(CallError::Stopped);
         }
         self.commands.send(command).map_err(|_| CallError::Stopped)
     }
 
-    pub(crate) fn begin(&self, work: Work) -> Result<Awaited<'_>, CallError> {
+    fn begin(&self, work: Work) -> Result<Awaited<'_>, CallError> {
         let tag = self.next_tag();
         self.send(Command::Begin(tag, work)).map(|()| Awaited(self, tag))
     }
@@ -104,7 +142,8 @@ impl Shared {
         let unavailable = |waited| Err(self.diagnosis.unavailable(waited));
         tokio::select! {
             biased;
-            answer = tokio::time::timeout(waited, answer) => answer.unwrap_or_else(|_| unavailable(waited)),
+            answer = answer => answer,
+            () = self.runtime.sleep(waited) => unavailable(waited),
             rejected = self.diagnosis.mistaken() => match rejected {
                 Some(error) => Err(CallError::Authentication(error)),
                 None => unavailable(clock::now().since(began)),
@@ -114,7 +153,7 @@ impl Shared {
 }
 
 /// Work that is withdrawn when this is dropped, so that it is not retried for nobody.
-pub(crate) struct Awaited<'a>(&'a Shared, Tag);
+struct Awaited<'a>(&'a Shared, Tag);
 
 impl Drop for Awaited<'_> {
     fn drop(&mut self) {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::command::Command;
+use crate::closing::{STOP_WITHIN, await_blocks, close_now};
+use crate::command::{Command, Scope};
 use crate::error::{CallError, LostReason, ShutDownError};
 use crate::session::{Handle, Session};
 use crate::termination::Termination;
@@ -19,8 +20,9 @@ impl Session {
     /// Tells the work under this session's locks to stop, then closes the session. Use it instead of [`Session::close`]
     /// while other tasks hold guards.
     ///
-    /// Every guard, leadership and waiting request immediately gets [`LostReason::ShuttingDown`]. Renewals stop, and
-    /// the session gets no new grants. Each lock stays held until its guard is dropped or the lease ends.
+    /// Every guard, leadership and waiting request immediately gets [`LostReason::ShuttingDown`]. The session gets
+    /// no new grants. Renewals continue only while the closure of `locked` or of a job runs, and for at most `within`
+    /// or 10 s. Each lock stays held until its guard is dropped or the lease ends.
     ///
     /// The call waits up to `within` for the guards to be dropped. It then closes the session, and waits for
     /// confirmation for up to 3 s or the call timeout, whichever is shorter. If any guards remain, the session is left
@@ -102,19 +104,30 @@ impl Session {
 
 async fn shut_down(handle: &Handle, within: Duration) -> Result<(), ShutDownError> {
     let (reply, answer) = oneshot::channel();
+    handle.shared.blocks.ask_to_stop(Scope::Session(handle.tag), &LostReason::ShuttingDown);
     handle.shared.send(Command::Drain { tag: handle.tag, reply })?;
+    let (shared, scope) = (Arc::clone(&handle.shared), Scope::Session(handle.tag));
+    if shared.blocks.any(scope) {
+        handle.shared.runtime.spawn(async move {
+            if await_blocks(&shared, scope, within.min(STOP_WITHIN)).await.is_ok() {
+                shared.let_expire(scope).await;
+            }
+        });
+    } else {
+        shared.let_expire(scope).await;
+    }
     let Ok(mut drain) = answer.await else { return before(handle) };
     let over = async {
-        let done = drain.wait_for(|drain| drain.left == 0 || drain.over.is_some()).await;
+        let done = drain.wait_for(|drain| drain.left.is_empty() || drain.over.is_some()).await;
         // A driver that has gone took the session with it.
         done.map_or(Some(LostReason::Stopped), |drain| drain.over.clone())
     };
-    let Ok(over) = tokio::time::timeout(within, over).await else {
-        let left = drain.borrow().left;
+    let Some(over) = handle.shared.runtime.timeout(within, over).await else {
+        let left = drain.borrow().left.len();
         return Err(ShutDownError::GuardsRemain { left, gone_within: handle.opened().gone_within });
     };
     match over {
-        None => Ok(handle.shared.limit(CLOSE_WITHIN, handle.close()).await?),
+        None => Ok(handle.shared.limit(CLOSE_WITHIN, close_now(&handle.shared, handle.tag)).await?),
         Some(LostReason::Closed) => Ok(()),
         Some(LostReason::Stopped) => Err(CallError::Stopped.into()),
         Some(reason) => Err(CallError::SessionLost(reason).into()),

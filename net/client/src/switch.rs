@@ -2,7 +2,6 @@
 //! its authenticated name.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 
 use palisade_types::{Caller, Name};
 use tokio::task::JoinSet;
@@ -35,7 +34,7 @@ impl Client {
     /// of its authenticated names. Also fails for the same reasons as [`Client::whoami`]. After an error, the client
     /// keeps its old credentials.
     pub async fn use_credentials(&self, credentials: Credentials) -> Result<(), CallError> {
-        if self.shared.gone.load(Ordering::Relaxed) {
+        if self.shared.runtime.is_missing() {
             return Err(CallError::Stopped);
         }
         let mut promised = self.shared.promised.lock().await;
@@ -75,6 +74,7 @@ async fn try_each_node(trial: &Client, names: &[Name]) -> Result<(), CallError> 
             cluster: known.as_ref().map(|known| known.id),
             identity: given.identity,
             reads_environment: false,
+            uses_callers_runtime: given.uses_callers_runtime,
             credentials: given.credentials.clone(),
             dial_timeout: given.dial_timeout,
             call_timeout: given.dial_timeout.saturating_add(given.silence_timeout),

@@ -1,5 +1,4 @@
-//! Limits the warnings about conflicts. A program that names one resource with a new key for each order would
-//! otherwise log a line for every lock.
+//! Limits warnings that could otherwise take a line for every lock, such as those about conflicts.
 
 use std::time::Duration;
 

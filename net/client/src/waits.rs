@@ -99,6 +99,9 @@ impl Client {
         also: Option<&Key>,
     ) -> Result<Answer<WaitGraph>, CallError> {
         let ask = |shard, query| async move { self.shard(shard).query(query).await };
-        read_waits((asked, self.shards().await?), also, ask, unexpected).await
+        self.shared
+            .runtime
+            .with_timers(read_waits((asked, self.shards().await?), also, ask, unexpected))
+            .await
     }
 }

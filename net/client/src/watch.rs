@@ -65,7 +65,7 @@ impl WatchRequest {
 
     fn subscribe(&self, purpose: Purpose, from: WatchFrom, floor: Option<Cursor>) -> Subscription {
         static IDS: AtomicU64 = AtomicU64::new(1);
-        let shared = &self.shared;
+        let (shared, is_forked) = (&self.shared, self.shared.runtime.is_missing());
         let spawn = || {
             let (orders, inbox) = mpsc::unbounded_channel();
             let task = Task {
@@ -75,10 +75,13 @@ impl WatchRequest {
                 dialer: shared.dialer.clone(),
                 diagnosis: shared.diagnosis.clone(),
             };
-            tokio::spawn(task.run(inbox));
+            if !is_forked {
+                shared.runtime.spawn(task.run(inbox));
+            }
             orders
         };
-        let task = if purpose == Purpose::Common { shared.watches.get_or(spawn) } else { spawn() };
+        let task =
+            if purpose == Purpose::Common && !is_forked { shared.watches.get_or(spawn) } else { spawn() };
         let (id, (queue, reader)) = (WatchId(IDS.fetch_add(1, Ordering::Relaxed)), queue::new());
         let watch = NewWatch { id, shard: self.shard, selector: self.selector.clone(), from, floor, queue };
         // If the task is gone, the dropped queue tells the reader.

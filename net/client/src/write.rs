@@ -66,6 +66,15 @@ fn has_revision(modified: LogIndex) -> String {
 }
 
 impl WriteError {
+    /// Returns `true` if the same write can never succeed. Otherwise, check [`WriteError::is_in_doubt`] before you retry.
+    pub fn is_final(&self) -> bool {
+        match self {
+            WriteError::Conflict { .. } | WriteError::NotHeld(_) | WriteError::Invalid(_) => true,
+            WriteError::Forgotten => false,
+            WriteError::Call(error) => error.is_final(),
+        }
+    }
+
     /// Returns `true` if the write may have been applied despite this error, or may still be. Otherwise no attempt has
     /// taken effect, and none will.
     pub fn is_in_doubt(&self) -> bool {
@@ -76,7 +85,7 @@ impl WriteError {
     }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 enum Condition {
     Revision(String, LogIndex),
     Held(Fence),
@@ -100,6 +109,12 @@ pub struct WriteRequest {
     edits: Vec<(String, Edit)>,
     /// A lock of the write that is known to be lost.
     lost: Option<Fence>,
+}
+
+impl std::fmt::Debug for WriteRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WriteRequest").field("conditions", &self.conditions).finish_non_exhaustive()
+    }
 }
 
 impl WriteRequest {
@@ -199,7 +214,7 @@ impl WriteRequest {
             }
             // Callers that have met in one conflict would otherwise meet in the next.
             let [share] = random().unwrap_or([u8::MAX]);
-            tokio::time::sleep(pause * u32::from(share) / 255).await;
+            self.handle.shared.runtime.sleep(pause * u32::from(share) / 255).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
@@ -240,7 +255,11 @@ impl Guard {
     /// change anything.
     pub fn write(&self) -> WriteRequest {
         // A holder whose session shuts down may still save its progress.
-        let is_lost = self.lost_by_now().is_some_and(|reason| reason != LostReason::ShuttingDown);
+        let is_lost = self
+            .report()
+            .lapse()
+            .or(self.hold_left().is_zero().then_some(LostReason::MaxHold))
+            .is_some_and(|reason| reason != LostReason::ShuttingDown);
         let write = WriteRequest::new(self.handle()).if_held(self.fence());
         WriteRequest { lost: is_lost.then(|| self.fence().clone()), ..write }
     }

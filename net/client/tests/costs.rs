@@ -35,7 +35,7 @@ async fn round(session: &Session, keys: Vec<Vec<String>>) {
 
 #[test]
 fn a_fenced_cycle_allocates_less_than_a_kilobyte() {
-    // Only this thread's allocations are counted, so the server has another.
+    // Only this thread's allocations are counted, so the server has another, and the client has none of its own.
     let ((endpoint_in, endpoint), (_stop, stopped)) = (mpsc::channel(), oneshot::channel::<()>());
     thread::spawn(move || {
         runtime().block_on(async {
@@ -44,7 +44,8 @@ fn a_fenced_cycle_allocates_less_than_a_kilobyte() {
             let _ = stopped.await;
         });
     });
-    let (runtime, config) = (runtime(), crate::kit::config([endpoint.recv().unwrap()]));
+    let (runtime, mut config) = (runtime(), crate::kit::config([endpoint.recv().unwrap()]));
+    config.uses_callers_runtime = true;
     let session =
         runtime.block_on(async { Client::connect(config).unwrap().session().open().await.unwrap() });
     let keys = Vec::from_iter((0..TASKS).map(|task| (0..KEYS).map(|key| format!("{task}/{key}")).collect()));

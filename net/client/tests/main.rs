@@ -1,6 +1,7 @@
 //! The client against a scripted server.
 
 mod blocking;
+mod blocks;
 mod costs;
 mod kit;
 mod listing;

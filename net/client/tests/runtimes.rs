@@ -97,22 +97,57 @@ fn guards_and_their_futures_may_cross_threads() {
         shares(&guard);
         let (lost, conflicted) = (moves(guard.lost()), moves(guard.conflicted()));
         moves(guard.release()).await.unwrap();
-        assert_eq!((lost.await, conflicted.await), (LostReason::Stopped, None), "they outlive the guard");
+        assert_eq!((lost.await, conflicted.await), (LostReason::Released, None), "they outlive the guard");
     });
 }
 
-#[test]
-fn a_loss_is_heard_of_on_any_runtime() {
-    let (endpoint, _seen) = server();
-    let (session, stop, thread) = elsewhere(endpoint);
-    let guard = runtime().block_on(session.advisory("k").acquire()).unwrap();
-    let watcher = thread::spawn(move || runtime().block_on(guard.lost()));
-    drop(stop);
-    thread.join().unwrap();
-    assert_eq!(watcher.join().unwrap(), LostReason::Stopped);
+/// Makes so many calls that the client's task is lent to this runtime.
+async fn keep_busy(session: &Session) -> Guard {
+    for _ in 0..200 {
+        session.advisory("busy").acquire().await.unwrap().release().await.unwrap();
+    }
+    session.advisory("k").acquire().await.unwrap()
 }
 
-/// Everything a client can give, made on a runtime that has ended since.
+#[test]
+fn renewals_and_releases_continue_while_the_runtime_is_blocked_and_after_it_has_ended() {
+    let ((endpoint, seen), first) = (server(), runtime());
+    let session =
+        first.block_on(async { client(&endpoint).session().ttl(Duration::from_secs(2)).open().await });
+    let session = session.unwrap();
+    let goes_on = |guard: Guard| {
+        sees(&seen, |r| matches!(r, Request::Acquire { key, .. } if &**key == "k"));
+        sees(&seen, |r| matches!(r, Request::Renew { .. }));
+        assert!(guard.is_valid());
+        drop(guard);
+        sees(&seen, |r| matches!(r, Request::Release { .. }));
+    };
+    first.block_on(async { goes_on(keep_busy(&session).await) });
+    let guard = first.block_on(keep_busy(&session));
+    drop(first);
+    goes_on(guard);
+    runtime().block_on(async { keep_busy(&session).await.release().await }).unwrap();
+}
+
+/// A client that uses none of the runtime's timers is not affected when they are paused.
+#[test]
+fn calls_and_their_timeouts_need_no_timer_of_the_runtime() {
+    let (endpoint, _seen) = server();
+    let mut config = crate::kit::config([endpoint]);
+    config.call_timeout = Duration::from_millis(1);
+    Builder::new_current_thread().enable_io().build().unwrap().block_on(async {
+        let session = client(&config.endpoints[0]).session().open().await.unwrap();
+        let guard = keep_busy(&session).await;
+        let hasty = session.advisory(HELD).wait(Duration::from_millis(1)).acquire().await;
+        assert_eq!(hasty.unwrap_err(), AcquireError::TimedOut);
+        session.shut_down(Duration::from_millis(1)).await.unwrap_err();
+        drop(guard);
+        assert_eq!(tokio::join!(session.shut_down(PATIENCE), session.shut_down(PATIENCE)), (Ok(()), Ok(())));
+        assert!(!Client::connect(config).unwrap().unavailable().await.is_final());
+    });
+}
+
+/// Everything that a client without a thread of its own can give, made on a runtime that has ended since.
 struct Left {
     client: Client,
     session: Session,
@@ -127,7 +162,9 @@ fn left() -> Left {
     let runtime = runtime();
     runtime.block_on(async {
         let mut server = Server::start().await;
-        let client = server.client();
+        let mut config = crate::kit::config([&server.endpoint]);
+        config.uses_callers_runtime = true;
+        let client = Client::connect(config).unwrap();
         let session = client.session().open().await.unwrap();
         let guard = session.advisory("k").acquire().await.unwrap();
         let leadership = session.campaign("e", "me").lead().await.unwrap();

@@ -193,20 +193,3 @@ async fn who_waits_in_vain_for_room_at_a_node_learns_that_it_is_full() {
     assert!(matches!(&full, CallError::Unavailable { last, .. } if last.ends_with(why)), "{full}");
     assert_eq!(full.unavailable_cause(), Some(palisade_client::UnavailableCause::Full));
 }
-
-#[test]
-fn guards_are_lost_when_the_runtime_ends() {
-    let runtime = |f: &mut dyn FnMut(&tokio::runtime::Runtime)| {
-        f(&tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap());
-    };
-    let mut held = None;
-    runtime(&mut |rt| {
-        held = Some(rt.block_on(async {
-            let server = Server::start().await;
-            server.client().session().open().await.unwrap().advisory("k").acquire().await.unwrap()
-        }));
-    });
-    let guard = held.unwrap();
-    assert!(!guard.is_valid(), "nobody renews any more");
-    runtime(&mut |rt| assert_eq!(rt.block_on(guard.lost()), LostReason::Stopped));
-}

@@ -149,6 +149,8 @@ pub(crate) fn client_in(
 
 fn start(mut config: ClientConfig) -> Result<Client, Failure> {
     config.credentials = credentials::chosen()?;
+    // A command never blocks its runtime, so it needs no thread for its leases.
+    config.uses_callers_runtime = true;
     Client::connect(config).map_err(|e| {
         let code = if matches!(e, ConnectError::Config(_)) { exit::USAGE } else { exit::OS };
         Failure::new(code, e.to_string())

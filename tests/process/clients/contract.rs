@@ -33,6 +33,7 @@ mod cancels;
 mod candidates;
 mod closing;
 mod deadlocks;
+mod drops;
 mod fields;
 mod gateways;
 mod holds;

@@ -30,6 +30,7 @@ macro_rules! with {
     };
 }
 
+mod drops;
 mod failure;
 mod keys;
 mod locks;
@@ -37,15 +38,17 @@ mod work;
 
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
-use std::sync::{Arc, Mutex, OnceLock, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::thread;
 use std::time::Duration;
 
-use palisade_client::{Client, ClientConfig, Holder, Session, SessionBuilder, blocking};
+use palisade_client::{Client, ClientConfig, Holder, Session, blocking};
+use palisade_types::Rng;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 
+pub(super) use drops::drop_at;
 use failure::Failure;
 
 type Answer<T = Value> = Result<T, Failure>;
@@ -105,10 +108,7 @@ type Holders = Arc<Mutex<(Holder, blocking::Holder)>>;
 
 struct Driver {
     client: Api<Client, blocking::Client>,
-    /// The `client` command.
-    settings: OnceLock<Command>,
-    session: Mutex<Option<Api<Session, blocking::Session>>>,
-    is_closed: OnceLock<()>,
+    drops: Mutex<Option<Rng>>,
     names: Mutex<HashMap<String, Arc<Named>>>,
     callers: Mutex<HashMap<String, Holders>>,
     has_input_ended: watch::Sender<bool>,
@@ -123,9 +123,15 @@ pub(super) fn serve(
     input: impl BufRead,
     output: impl Write + Send + 'static,
 ) {
-    let (driver, output) = (Arc::new(Driver::new(is_blocking, endpoints)), Arc::new(Mutex::new(output)));
-    for line in input.lines().map_while(Result::ok) {
-        let command = Command(serde_json::from_str(&line).unwrap());
+    let mut commands = input
+        .lines()
+        .map_while(Result::ok)
+        .map(|line| Command(serde_json::from_str(&line).unwrap()))
+        .peekable();
+    let Some(settings) = commands.peek() else { return };
+    let (driver, output) =
+        (Arc::new(Driver::new(is_blocking, endpoints, settings)), Arc::new(Mutex::new(output)));
+    for command in commands {
         let (named, driver, output) = (driver.named(&command), driver.clone(), output.clone());
         thread::spawn(move || {
             let id = command.0["id"].clone();
@@ -141,33 +147,25 @@ pub(super) fn serve(
 }
 
 impl Driver {
-    fn new(is_blocking: bool, endpoints: Vec<String>) -> Driver {
+    fn new(is_blocking: bool, endpoints: Vec<String>, settings: &Command) -> Driver {
         let owned = Builder::new_current_thread().enable_all().build().unwrap();
         let (runtime, (_keeps_runtime, dropped)) = (owned.handle().clone(), oneshot::channel());
         thread::spawn(move || owned.block_on(dropped));
         let mut config = ClientConfig::new(endpoints);
         config.reads_environment = false;
+        (config.ttl, config.owner) =
+            (settings.time("ttl_ms"), settings.0["owner"].as_str().map(str::to_owned));
         let client = match is_blocking {
             true => Api::Blocking(blocking::Client::connect(config).unwrap()),
             false => Api::Async(runtime.block_on(async { Client::connect(config) }).unwrap()),
         };
-        let (settings, session, is_closed, names, callers, has_input_ended) = Default::default();
-        Driver {
-            client,
-            settings,
-            session,
-            is_closed,
-            names,
-            callers,
-            has_input_ended,
-            runtime,
-            _keeps_runtime,
-        }
+        let (drops, names, callers, has_input_ended) = Default::default();
+        Driver { client, drops, names, callers, has_input_ended, runtime, _keeps_runtime }
     }
 
     fn named(&self, command: &Command) -> Arc<Named> {
         let mut names = self.names.lock().unwrap();
-        if let "lock" | "lock_all" | "elect" | "lead" | "wrap" | "job" | "watch" | "follow" =
+        if let "lock" | "lock_all" | "elect" | "lead" | "wrap" | "nest" | "job" | "watch" | "follow" =
             command.text("op")
         {
             names.remove(command.text("name"));
@@ -177,7 +175,13 @@ impl Driver {
 
     fn run(self: Arc<Self>, command: Command, named: Arc<Named>) -> Answer {
         match command.text("op") {
-            "client" => _ = self.settings.set(command),
+            "client" => {}
+            "drop_calls" => *self.drops.lock().unwrap() = Some(Rng::new(command.count("seed") as u64)),
+            "stall" => {
+                _ =
+                    self.wait(self.runtime.spawn(async move { thread::sleep(command.time("ms").unwrap()) }))?
+            }
+            "nest" => self.nest(&Vec::from_iter(command.texts("keys")), &named)?,
             "close" => self.close()?,
             "lock" | "lock_all" | "elect" => return self.acquire(&command, &named),
             "valid" => return Ok(locks::validity(&named)),
@@ -187,7 +191,7 @@ impl Driver {
             "contend" => return self.contend(&command),
             "lead" => self.lead(command, named),
             "wrap" => self.begin(command, named, Driver::wrap),
-            "job" => self.begin(command, named, Driver::job),
+            "job" => self.begin(command, named, |it, command, named| it.job(command, named)),
             "led" => return self.led(&command, &named),
             "told" => self.wait(named.until(|state| state.is_told.then_some(())))?,
             "finish" => work::finish(&command, &named),
@@ -196,7 +200,7 @@ impl Driver {
             "write" => return self.write(&command),
             "increment" => return self.increment(&command),
             "get" | "read" => return self.read(&command),
-            "watch" | "follow" => self.begin(command, named, Driver::watch),
+            "watch" | "follow" => self.begin(command, named, |it, command, named| it.watch(command, named)),
             "events" | "members" | "views" => return self.wait(keys::seen(&command, &named)),
             op => return Err(Failure::new("other", format!("unknown op {op}"))),
         }
@@ -215,38 +219,14 @@ impl Driver {
         })
     }
 
-    fn builder(&self) -> Api<SessionBuilder, blocking::SessionBuilder> {
-        let (settings, mut builder) = (self.settings.wait(), map!(&self.client, |it| it.session()));
-        with!(builder.ttl(settings.time("ttl_ms")));
-        with!(builder.owner(settings.0["owner"].as_str()));
-        builder
-    }
-
-    /// Returns the session, and replaces it first if it is lost.
     fn session(&self) -> Answer<Api<Session, blocking::Session>> {
-        let mut session = self.session.lock().unwrap();
-        if self.is_closed.get().is_some() {
-            return Err(Failure::new("other", "the client is closed"));
-        }
-        let valid = match (session.take(), self.builder()) {
-            (Some(Api::Async(it)), _) if it.is_valid() => Api::Async(it),
-            (Some(Api::Blocking(it)), _) if it.is_valid() => Api::Blocking(it),
-            (_, Api::Async(builder)) => Api::Async(self.wait(builder.open())??),
-            (_, Api::Blocking(builder)) => Api::Blocking(builder.open()?),
-        };
-        Ok(session.insert(valid).clone())
+        Ok(match &self.client {
+            Api::Async(it) => Api::Async(self.wait(it.default_session())??),
+            Api::Blocking(it) => Api::Blocking(it.default_session()?),
+        })
     }
 
-    /// A Rust client has no `close`. A program cancels its candidates, and closes its session.
     fn close(&self) -> Answer<()> {
-        let names: Vec<_> = self.names.lock().unwrap().values().cloned().collect();
-        let _ = self.wait(work::stop_candidates(names));
-        let _ = self.is_closed.set(());
-        let session = self.session.lock().unwrap().take();
-        if let Some(session) = session {
-            // A session that cannot be closed expires.
-            let _ = call!(self, session, |it| it.close());
-        }
-        Ok(())
+        Ok(call!(self, &self.client, |it| it.close())?)
     }
 }

@@ -218,18 +218,18 @@ fn callers_that_wait_for_themselves_are_deadlocked_and_a_dispatcher_only_possibl
     }
     let why = until_why(&cluster, "workers", "possible deadlock for");
     assert!(!why.contains("force-release"), "{why}");
-    until_why(&cluster, "turns", "no lock is known to block");
+    until_why(&cluster, "turns", "possible deadlock for");
     until("the metrics", || {
-        (["palisade_deadlocks", "palisade_possible_deadlocks"].map(|name| cluster.metric(1, name)) == [3, 1])
+        (["palisade_deadlocks", "palisade_possible_deadlocks"].map(|name| cluster.metric(1, name)) == [3, 2])
             .then_some(())
     });
     until("the status", || {
-        cluster.prints("palisade --json status || true").contains(r#""possible_deadlocks":1"#).then_some(())
+        cluster.prints("palisade --json status || true").contains(r#""possible_deadlocks":2"#).then_some(())
     });
     for (answer, path) in [
         (cluster.object("why workers"), "/possible_deadlock"),
         (read(&cluster, "locks/why", json!({ "key": "workers" })), "/possible_deadlock"),
-        (read(&cluster, "deadlocks/list", json!({})), "/possible/0"),
+        (read(&cluster, "deadlocks/list", json!({})), "/possible/1"),
     ] {
         let possible = answer.pointer(path).unwrap_or(&Value::Null);
         assert_eq!(

@@ -22,7 +22,7 @@ use crate::support::{Cluster, PATIENCE, one_cluster, our_program, until};
 const SHORT: Duration = Duration::from_millis(50);
 const FORCED: LostReason = LostReason::Finished(Outcome::Forced);
 
-fn with_session(test: impl AsyncFnOnce(Client, Session)) {
+pub(super) fn with_session(test: impl AsyncFnOnce(Client, Session)) {
     let _one = one_cluster();
     let cluster = TestCluster::start_program(our_program()).unwrap();
     run(async {

@@ -4,4 +4,5 @@ mod examples;
 mod features;
 mod fixture;
 mod forked;
+mod services;
 mod watches;

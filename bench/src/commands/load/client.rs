@@ -28,7 +28,7 @@ pub(super) fn run(
     let names = KeyNames::new(wire::random()? as u32, options.key_bytes());
     let each = options.keys() / options.sessions;
     one_thread()?.block_on(async {
-        let client = tls::client(endpoints).map_err(failed)?;
+        let client = palisade_client::Client::connect(tls::config(endpoints)).map_err(failed)?;
         let open = |_| client.session().ttl(options.ttl).open();
         let sessions = (0..options.sessions).map(open).collect::<JoinSet<_>>().join_all().await;
 

@@ -111,6 +111,10 @@ impl Claim {
         Some((self.part, self.ticket?)).filter(|_| self.phase == Phase::Held)
     }
 
+    pub(super) fn awaits_answer(&self) -> bool {
+        self.ticket.is_some() && matches!(self.phase, Phase::Asking | Phase::TimingOut)
+    }
+
     fn waits(&self) -> bool {
         matches!(self.phase, Phase::Asking | Phase::Queued)
     }

@@ -6,6 +6,7 @@ use crate::{AuditCursor, AuditError, AuditRow, CallError};
 /// An iterator over audit log rows, which record who changed what. See [`crate::Audit`].
 ///
 /// The iteration ends when it reaches the current end of the log, or after the first error.
+#[derive(Debug)]
 pub struct Audit {
     inner: crate::Audit,
     thread: Thread,

@@ -16,7 +16,7 @@ macro_rules! forward {
 macro_rules! reader {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone)]
+        #[derive(Clone, Debug)]
         pub struct $name {
             inner: crate::$name,
             thread: Thread,
@@ -49,6 +49,7 @@ reader! {
 impl Client {
     with_reads!(forward);
     forward! {
+        fn close() -> ();
         fn shards() -> u32;
         fn status() -> NodeStatus;
         fn is_locked(key: &str) -> bool;

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Leadership, SessionBuilder, Thread, Watchers};
-use crate::{CallError, Canceller, LeadError, Leader, LostReason};
-
-/// How long a canceled candidate renews its session while its work is still running.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+use super::{Leadership, SessionBuilder, Thread};
+use crate::{Canceller, LeadError, Leader, LostReason};
 
 /// A candidate that campaigns in an election repeatedly. Created by [`SessionBuilder::lead`]. See [`crate::Candidate`].
 #[must_use = "this does nothing until `run` is called"]
+#[derive(Debug)]
 pub struct Candidate {
     inner: crate::Candidate,
     thread: Thread,
@@ -58,39 +56,9 @@ impl Candidate {
         self,
         mut on_elected: impl FnMut(&Leadership) -> Result<(), E>,
     ) -> Result<(), LeadError<E>> {
-        let Candidate { mut inner, thread } = self;
-        if thread.is_missing() {
-            return Err(LeadError::Campaign(CallError::Stopped));
-        }
-        let end = loop {
-            let leadership = match thread.block_on(inner.elected()) {
-                Ok(inner) => Leadership { inner, thread: thread.clone() },
-                Err(end) => break end,
-            };
-            let watchers = leadership.lose_when_cancelled(inner.canceller());
-            let worked = on_elected(&leadership);
-            drop(watchers);
-            let term = thread.block_on(inner.resign(leadership.inner));
-            if let Err(error) = inner.conclude(term, worked) {
-                break Err(error);
-            }
-        };
-        thread.block_on(inner.close(end))
-    }
-}
-
-impl Leadership {
-    /// Tells the work of a cancellation, until the result is dropped. The key stays held while the work stops.
-    fn lose_when_cancelled(&self, canceller: Canceller) -> Watchers {
-        let session = crate::Session { handle: self.handle().clone() };
-        let report = self.report();
-        let task = self.thread.spawn(async move {
-            canceller.ended().await;
-            report.lose(LostReason::ShuttingDown);
-            tokio::time::sleep(STOP_WITHIN).await;
-            // The candidate closes the session when the work has returned.
-            let _ = session.shut_down(Duration::ZERO).await;
-        });
-        Watchers(vec![task.abort_handle()].into())
+        self.inner.run_here(|inner| {
+            let leadership = Leadership { inner, thread: self.thread.clone() };
+            (on_elected(&leadership), leadership.inner)
+        })
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{AdvisoryRequest, FencedRequest, Guard, Watchers};
-use crate::caller::enclose;
+use crate::locked::Ended;
 use crate::reentry::{self, Grants, Level};
 use crate::{AcquireError, CallError, LockedError};
 
@@ -43,9 +43,9 @@ impl Guard {
     }
 
     fn run<T, E>(self, work: impl FnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
-        let result = enclose(self.inner.lend().as_slice(), || work(&self));
+        let ended = Ended::call(&self.inner, || work(&self))?;
         drop(self.watchers);
-        self.thread.block_on(self.inner.conclude(result))
+        self.thread.block_on(ended.release(self.inner))
     }
 }
 
@@ -59,7 +59,8 @@ macro_rules! locked_methods {
             ///
             /// # Errors
             /// Returns a [`LockedError`], which says whether the work ran.
-            pub fn locked<T, E>(self, work: impl FnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
+            pub fn locked<T, E>(mut self, work: impl FnOnce(&Guard) -> Result<T, E>) -> Result<T, LockedError<E>> {
+                self.inner.0.has_closure = true;
                 self.acquire()?.run(work)
             }
 
@@ -69,9 +70,10 @@ macro_rules! locked_methods {
             /// # Errors
             /// Returns a [`LockedError`], which says whether the work ran.
             pub fn try_locked<T, E>(
-                self,
+                mut self,
                 work: impl FnOnce(&Guard) -> Result<T, E>,
             ) -> Result<Option<T>, LockedError<E>> {
+                self.inner.0.has_closure = true;
                 self.try_acquire()?.map(|guard| guard.run(work)).transpose()
             }
 

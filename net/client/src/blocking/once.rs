@@ -4,8 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use super::{Guard, JobRequest, Session, Thread, Watchers};
-use crate::caller::enclose;
-use crate::once::skipped;
+use crate::once::{Running, skipped};
 use crate::{AcquireError, CallError, Once, OnceError, SlotRun, Turn};
 
 impl Session {
@@ -68,13 +67,15 @@ impl JobRequest {
     ///
     /// # Errors
     /// Returns a [`OnceError`], which says whether the work ran.
-    pub fn run<T, E>(self, work: impl FnOnce(&Run) -> Result<T, E>) -> Result<Once<T>, OnceError<E>> {
+    pub fn run<T, E>(mut self, work: impl FnOnce(&Run) -> Result<T, E>) -> Result<Once<T>, OnceError<E>> {
+        self.inner.0.has_closure = true;
         match self.begin()? {
             Turn::Over(last) => skipped(last),
             Turn::Run(run) => {
-                let result = enclose(run.guard.inner.lend().as_slice(), || work(&run));
-                let (thread, run) = run.into_async();
-                thread.block_on(run.conclude(result))
+                let running = Running::begin(&run.guard.inner, run.may_repeat)?;
+                let result = running.block.call(|| work(&run)).map_err(OnceError::Lost)?;
+                drop(run.guard.watchers);
+                run.guard.thread.block_on(running.end(result))
             }
         }
     }

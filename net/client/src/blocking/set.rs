@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use super::{Guard, Holder, Session, Thread, Watchers};
 use crate::error::{CallError, LostReason};
+use crate::locked::{Ended, LockedError};
 use crate::reentry::Level;
 use crate::set::SetError;
 
 /// A request for several locks that acquires all of them or none. Created by [`Session::set`]. See
 /// [`crate::SetRequest`].
 #[must_use = "this does nothing until `acquire` is called"]
+#[derive(Debug)]
 pub struct SetRequest {
-    inner: crate::SetRequest,
-    thread: Thread,
+    pub(super) inner: crate::SetRequest,
+    pub(super) thread: Thread,
 }
 
 impl Session {
@@ -75,6 +77,17 @@ impl SetRequest {
     pub fn acquire(self) -> Result<SetGuard, SetError> {
         let inner = self.thread.block_on(self.inner.acquire())?;
         Ok(SetGuard { inner, thread: self.thread })
+    }
+
+    /// Acquires all the locks, runs `work`, and releases the locks. See [`super::FencedRequest::locked`].
+    ///
+    /// # Errors
+    /// Returns a [`LockedError`], which says whether the work ran.
+    pub fn locked<T, E>(mut self, work: impl FnOnce(&SetGuard) -> Result<T, E>) -> Result<T, LockedError<E>> {
+        self.inner.has_closure = true;
+        let set = self.acquire()?;
+        let ended = Ended::call(&set.inner, || work(&set))?;
+        set.thread.block_on(ended.release(set.inner))
     }
 
     /// Acquires the locks that `holder` does not hold yet, and adds a level to the others.

@@ -26,8 +26,7 @@ macro_rules! stream {
 
             /// Starts the stream on the client's background thread. This returns without waiting for the cluster.
             pub fn start(self) -> $stream {
-                let _inside = self.thread.enter();
-                $stream { inner: self.inner.start(), thread: self.thread.clone(), is_over: false }
+                $stream { inner: self.inner.start(), thread: self.thread, is_over: false }
             }
         }
 

@@ -4,7 +4,7 @@ use super::{Guard, Leadership, Session, Thread};
 use crate::{Fence, LogIndex, WriteError};
 
 /// An atomic write that changes up to 8 keys. See [`crate::WriteRequest`].
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 #[must_use = "nothing is written until `commit` is called"]
 pub struct WriteRequest {
     inner: crate::WriteRequest,

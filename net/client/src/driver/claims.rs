@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use palisade_client_core::{CallId, ClaimId, ClaimResult, SessionHandle};
-use palisade_types::{Class, Fence, HolderInfo, Refusal, Time};
+use palisade_types::{Class, Fence, HolderInfo, OnDeath, Refusal, Time};
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
 
 use super::Driver;
+use super::queues::QueueId;
 use crate::claim::{End, Report, Reporter, Shown};
-use crate::clock;
 use crate::command::ClaimSpec;
 use crate::error::{AcquireError, CallError, LostReason};
 
@@ -19,7 +19,9 @@ const GRACE: Duration = Duration::from_millis(500);
 type Downgraded = oneshot::Sender<Result<Shown, Refusal>>;
 
 pub(super) struct ClaimEntry {
-    pub(super) session: SessionHandle,
+    pub(super) queue: QueueId,
+    /// It counts among the claims that its queue has sent.
+    is_in_queue: bool,
     pub(super) reporter: Reporter,
     /// Its fence, once it is granted.
     pub(super) fence: Option<Fence>,
@@ -27,6 +29,7 @@ pub(super) struct ClaimEntry {
     pub(super) explaining: Option<CallId>,
     is_job: bool,
     is_campaign: bool,
+    has_quarantine: bool,
     /// The cluster has said why the claim must wait.
     was_answered: bool,
     since: Time,
@@ -38,6 +41,13 @@ pub(super) struct ClaimEntry {
 impl ClaimEntry {
     pub(super) fn is_granted(&self) -> bool {
         self.fence.is_some()
+    }
+
+    /// Whether this is a job whose work has not begun, given that no block is running for it. A closure that has begun
+    /// ends with a result.
+    pub(super) fn is_unused_run(&self) -> bool {
+        self.is_job
+            && (!self.is_granted() || self.reporter.has_unseen_grant() || self.reporter.caller.has_closure)
     }
 
     /// Whether its guard has been told that it is lost.
@@ -58,6 +68,24 @@ impl Driver {
         if let Err(refused) = self.admit(session) {
             return reporter.end(End::failed(refused));
         }
+        let queue = QueueId::of(session, &spec);
+        if spec.wait() == Wait::No {
+            self.send_claim(now, queue, spec, is_late, reporter);
+        } else if let Some((spec, reporter)) = self.queues.join(now, &queue, spec, reporter) {
+            self.send_claim(now, queue, spec, is_late, reporter);
+        }
+    }
+
+    pub(super) fn send_claim(
+        &mut self,
+        now: Time,
+        queue: QueueId,
+        spec: ClaimSpec,
+        is_late: bool,
+        reporter: Reporter,
+    ) {
+        let (session, is_in_queue) = (queue.session, spec.wait() != Wait::No);
+        let has_quarantine = matches!(&spec, ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) if it.on_death == OnDeath::Quarantine);
         let is_job = matches!(spec, ClaimSpec::Once(_));
         let is_campaign = matches!(&spec, ClaimSpec::Acquire(spec) if spec.class == Class::Election);
         let limit = match spec.wait() {
@@ -73,7 +101,9 @@ impl Driver {
         });
         let (fence, explaining, downgrading) = (None, None, None);
         let entry = ClaimEntry {
-            session,
+            queue,
+            is_in_queue,
+            has_quarantine,
             reporter,
             fence,
             explaining,
@@ -99,9 +129,12 @@ impl Driver {
             let Some(entry) = self.claims.get_mut(&claim) else { continue };
             if entry.is_granted() {
                 entry.reporter.lose(LostReason::MaxHold);
-                self.router.abandon_overheld(now, claim);
-                self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::MaxHold)));
-                has_ended = true;
+                tracing::warn!(key = %entry.queue.key, reason = %LostReason::MaxHold, "lost a lock");
+                // Quarantine means that no fence stops the hung work, so the key waits for the guard.
+                if !entry.has_quarantine {
+                    self.end_overheld(now, claim);
+                    has_ended = true;
+                }
                 continue;
             }
             if self.router.has_leader_for(claim) {
@@ -124,12 +157,21 @@ impl Driver {
     }
 
     pub(super) fn release(&mut self, now: Time, report: &Report) {
-        // A claim whose longest hold is over is ended as lost, later in this turn.
-        if let Some((claim, entry)) = self.claim_of(report).filter(|(_, entry)| now < entry.limit) {
-            let limit = std::mem::replace(&mut entry.limit, Time::FAR);
-            self.limits.remove(&(limit, claim));
-            self.router.release(now, claim);
+        let Some((claim, entry)) = self.claim_of(report) else { return };
+        if entry.limit <= now {
+            return self.end_overheld(now, claim);
         }
+        let limit = std::mem::replace(&mut entry.limit, Time::FAR);
+        self.limits.remove(&(limit, claim));
+        self.router.release(now, claim);
+    }
+
+    fn end_overheld(&mut self, now: Time, claim: ClaimId) {
+        if let Some(entry) = self.claims.get(&claim).filter(|entry| !entry.is_lost()) {
+            tracing::warn!(key = %entry.queue.key, reason = %LostReason::MaxHold, "lost a lock");
+        }
+        self.router.abandon_overheld(now, claim);
+        self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::MaxHold)));
     }
 
     pub(super) fn limit_hold(&mut self, report: &Report, until: Time) {
@@ -139,22 +181,23 @@ impl Driver {
         }
     }
 
-    /// Ends the longest hold of a claim whose work has finished in time.
-    pub(super) fn lift_limit(&mut self, claim: ClaimId) {
-        if let Some(entry) = self.claims.get_mut(&claim) {
-            self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
+    pub(super) fn abandon(&mut self, now: Time, report: &Report) {
+        match self.claim_of(report) {
+            Some((claim, entry)) if entry.is_granted() && entry.limit <= now => self.end_overheld(now, claim),
+            Some((claim, _)) => self.give_up(now, claim, End::Released),
+            None => self.queues.withdraw(report),
         }
     }
 
-    pub(super) fn abandon(&mut self, now: Time, report: &Report) {
-        if let Some((claim, entry)) = self.claim_of(report) {
-            if entry.is_granted() && entry.limit <= now {
-                self.router.abandon_overheld(now, claim);
-            } else {
-                self.router.abandon(now, claim);
+    /// Cancels or releases a claim, without waiting for the cluster.
+    pub(super) fn give_up(&mut self, now: Time, claim: ClaimId, end: End) {
+        match self.claims.get(&claim) {
+            Some(entry) if entry.is_unused_run() => {
+                self.withdraw_job(now, claim, entry.queue.session, entry.is_granted());
             }
-            self.end_claim(claim, End::Stopped);
+            _ => self.router.abandon(now, claim),
         }
+        self.end_claim(claim, end);
     }
 
     pub(super) fn downgrade(&mut self, now: Time, report: &Report, reply: Downgraded) {
@@ -165,8 +208,10 @@ impl Driver {
     }
 
     pub(super) fn claim_queued(&mut self, now: Time, claim: ClaimId, place: u32, holder: Box<HolderInfo>) {
+        self.job_answered(now, claim, false);
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.was_answered = true;
+            self.queues.note_queued(&entry.queue, claim, place, &holder);
             entry.reporter.queue(place, holder);
             if !entry.is_campaign {
                 self.explanations.add(now, claim);
@@ -174,8 +219,12 @@ impl Driver {
         }
     }
 
-    pub(super) fn claim_granted(&mut self, claim: ClaimId, fence: Fence) {
+    pub(super) fn claim_granted(&mut self, now: Time, claim: ClaimId, fence: Fence) {
+        self.job_answered(now, claim, true);
         if let Some(entry) = self.claims.get_mut(&claim) {
+            if std::mem::take(&mut entry.is_in_queue) {
+                self.queues.leave(&entry.queue, !entry.was_answered);
+            }
             entry.fence = Some(fence.clone());
             entry.explaining.take().inspect(|call| self.router.drop_call(*call));
             self.limits.remove(&(std::mem::replace(&mut entry.limit, Time::FAR), claim));
@@ -188,12 +237,13 @@ impl Driver {
     }
 
     /// The cluster is full. A job does not wait for room: the end of its wait would say that it runs elsewhere.
-    pub(super) fn claim_delayed(&mut self, claim: ClaimId, refusal: Refusal) {
+    pub(super) fn claim_delayed(&mut self, now: Time, claim: ClaimId, refusal: Refusal) {
+        self.settle(now, claim);
         self.links.diagnosis.note_delay(&refusal);
         let Some(entry) = self.claims.get_mut(&claim) else { return };
         entry.was_answered = true;
         if entry.is_job && !entry.is_granted() {
-            self.router.abandon(clock::now(), claim);
+            self.router.abandon(now, claim);
             self.end_claim(claim, End::failed(CallError::Refused(refusal)));
         }
     }
@@ -206,7 +256,8 @@ impl Driver {
         }
     }
 
-    pub(super) fn claim_done(&mut self, claim: ClaimId, result: ClaimResult) {
+    pub(super) fn claim_done(&mut self, now: Time, claim: ClaimId, result: ClaimResult) {
+        self.job_answered(now, claim, false);
         let end = match result {
             ClaimResult::Released => End::Released,
             ClaimResult::SlotOver(run) => End::SlotOver(run),
@@ -217,22 +268,29 @@ impl Driver {
             }
             ClaimResult::TimedOut | ClaimResult::Cancelled => End::failed(AcquireError::TimedOut),
             ClaimResult::Refused(refusal) => {
-                End::failed(self.refused(refusal, self.claims.get(&claim).map(|entry| entry.session)))
+                End::failed(self.refused(refusal, self.claims.get(&claim).map(|entry| entry.queue.session)))
             }
         };
         self.end_claim(claim, end);
     }
 
-    pub(super) fn claim_lost(&mut self, claim: ClaimId, reason: palisade_client_core::LostReason) {
-        // The loss of a session is logged once for all its locks.
-        let is_alone = matches!(reason, palisade_client_core::LostReason::Finished(_));
+    pub(super) fn claim_lost(&mut self, now: Time, claim: ClaimId, reason: palisade_client_core::LostReason) {
+        self.job_answered(now, claim, false);
+        let Some(entry) = self.claims.get(&claim) else { return };
+        let ends_session = reason != palisade_client_core::LostReason::NoSession
+            && self.router.deadline(entry.queue.session).is_none();
         let reason = LostReason::of_core(reason);
-        if let Some(entry) = self.claims.get(&claim) {
-            entry.reporter.lose(reason.clone());
-            let session = entry.reporter.holder.get().copied();
-            self.end_claim(claim, End::failed(CallError::SessionLost(reason.clone())));
-            if let (Some(session), true) = (session, is_alone) {
-                tracing::warn!(%session, %reason, "lost a lock");
+        let QueueId { session, key, .. } = entry.queue.clone();
+        // The router reports the session after its claims, but a holder on another thread may look immediately.
+        if let Some(over) = self.sessions.get(&session).filter(|_| ends_session && !reason.spares_session()) {
+            over.end(reason.clone());
+        }
+        let holder = entry.reporter.holder.get().copied();
+        self.end_claim(claim, End::failed(CallError::SessionLost(reason.clone())));
+        if let Some(session) = holder.filter(|_| reason != LostReason::Closed) {
+            // The loss of a session has a line of its own, so not all of its keys need one.
+            if !ends_session || self.loss_lines.allows(now) {
+                tracing::warn!(%key, %session, %reason, "lost a lock");
             }
         }
     }
@@ -242,9 +300,10 @@ impl Driver {
             self.limits.remove(&(entry.limit, claim));
             entry.explaining.inspect(|call| self.router.drop_call(*call));
             entry.reporter.end(end);
-            if entry.fence.is_some() {
-                self.note_guard_gone(entry.session);
+            if entry.is_in_queue {
+                self.queues.leave(&entry.queue, false);
             }
+            self.note_guard_gone(entry.queue.session, claim);
         }
     }
 }

@@ -1,57 +1,99 @@
-//! Shuts a session down. Renewals stop, the guards report that they are lost, and each guard releases its lock when its
-//! work has ended.
+//! The steps before a session is closed: refusing new claims, counting the remaining guards, and ending the renewals.
 
-use palisade_client_core::SessionHandle;
+use palisade_client_core::{ClaimId, SessionHandle};
 use palisade_types::Time;
 use tokio::sync::{oneshot, watch};
 
 use super::Driver;
 use crate::claim::End;
-use crate::command::{Drain, Tag};
+use crate::command::{Drain, Scope, Tag};
 use crate::error::{CallError, LostReason};
 
 impl Driver {
-    /// Nothing new is asked for in a session that is being shut down. Of one that is over the router says so.
+    /// A session that is about to close makes no new claims. If a session is over, the router says so.
     pub(super) fn admit(&self, session: SessionHandle) -> Result<(), CallError> {
-        match self.drains.contains_key(&session) {
-            true => Err(CallError::SessionLost(LostReason::ShuttingDown)),
-            false => Ok(()),
+        let stopping = self.sessions.get(&session).and_then(|entry| entry.stopping.clone());
+        stopping.map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))
+    }
+
+    fn sessions_in(&self, scope: Scope) -> Vec<(Tag, SessionHandle)> {
+        match scope {
+            Scope::Client => self.session_tags.iter().map(|(tag, handle)| (*tag, *handle)).collect(),
+            Scope::Session(tag) => {
+                self.session_tags.get(&tag).map(|handle| (tag, *handle)).into_iter().collect()
+            }
+        }
+    }
+
+    /// The grants or the waits of a session.
+    fn claims_of(&self, session: SessionHandle, is_granted: bool) -> Vec<ClaimId> {
+        let is_meant =
+            |claim: &ClaimId| self.claims.get(claim).is_some_and(|it| it.is_granted() == is_granted);
+        self.router.claims(session).filter(is_meant).collect()
+    }
+
+    /// Stops the sessions for a close, and returns their tags.
+    pub(super) fn stop_all(&mut self, now: Time, scope: Scope) -> Vec<Tag> {
+        self.is_closed |= scope == Scope::Client;
+        let sessions = self.sessions_in(scope);
+        sessions.iter().for_each(|(_, session)| self.stop(now, *session, &LostReason::Closed));
+        sessions.into_iter().map(|(tag, _)| tag).collect()
+    }
+
+    /// Fails the waits and all later claims. The grants stay, and the session is still renewed.
+    pub(super) fn stop(&mut self, now: Time, session: SessionHandle, reason: &LostReason) {
+        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        entry.stopping.get_or_insert_with(|| reason.clone());
+        entry.lose(reason.clone());
+        for claim in self.claims_of(session, false) {
+            self.give_up(now, claim, End::failed(CallError::SessionLost(reason.clone())));
+        }
+    }
+
+    /// Records the runs that were granted to a closure that will never be called.
+    pub(super) fn withdraw_unused_runs(&mut self, now: Time, session: SessionHandle) {
+        for claim in self.claims_of(session, true) {
+            if self.claims[&claim].is_unused_run() {
+                self.give_up(now, claim, End::failed(CallError::SessionLost(LostReason::Closed)));
+            }
+        }
+    }
+
+    pub(super) fn let_all_expire(&mut self, now: Time, scope: Scope) {
+        self.sessions_in(scope).into_iter().for_each(|(_, session)| self.let_expire(now, session));
+    }
+
+    /// Stops renewing. The grants count as lost, but nobody else gets them before they are released or the lease ends.
+    pub(super) fn let_expire(&mut self, now: Time, session: SessionHandle) {
+        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        let reason = entry.stopping.get_or_insert(LostReason::ShuttingDown).clone();
+        entry.lose(reason.clone());
+        entry.lease.miss(reason.clone());
+        self.router.stop_renewing(now, session);
+        for claim in self.claims_of(session, true) {
+            self.claims[&claim].reporter.lose(reason.clone());
         }
     }
 
     pub(super) fn drain(&mut self, now: Time, tag: Tag, reply: oneshot::Sender<watch::Receiver<Drain>>) {
-        let Some(handle) = self.session_tags.get(&tag).copied() else { return };
-        let Some(entry) = self.sessions.get(&handle) else { return };
-        if let Some(draining) = self.drains.get(&handle) {
-            let _ = reply.send(draining.subscribe());
-            return;
-        }
-        // The lease itself goes on to its end: until then nobody else is granted anything of it.
-        entry.lease.miss();
-        entry.lose(LostReason::ShuttingDown);
-        self.router.stop_renewing(now, handle);
-        let (mut left, mut waiting) = (0, Vec::new());
-        for (id, claim) in self.claims.iter().filter(|(_, claim)| claim.session == handle) {
-            if claim.is_granted() {
-                claim.reporter.lose(LostReason::ShuttingDown);
-                left += 1;
-            } else {
-                waiting.push(*id);
+        let Some(session) = self.session_tags.get(&tag).copied() else { return };
+        if !self.drains.contains_key(&session) {
+            self.stop(now, session, &LostReason::ShuttingDown);
+            let grants = self.claims_of(session, true);
+            for claim in &grants {
+                self.claims[claim].reporter.ask_to_stop(LostReason::ShuttingDown);
             }
+            self.drains.insert(
+                session,
+                watch::Sender::new(Drain { left: grants.into_iter().collect(), over: None }),
+            );
         }
-        let (draining, how_far) = watch::channel(Drain { left, over: None });
-        self.drains.insert(handle, draining);
-        for claim in waiting {
-            self.router.abandon(now, claim);
-            self.end_claim(claim, End::failed(CallError::SessionLost(LostReason::ShuttingDown)));
-        }
-        let _ = reply.send(how_far);
+        let _ = reply.send(self.drains[&session].subscribe());
     }
 
-    /// A claim that was granted is over. A session that is being shut down waits for one less.
-    pub(super) fn note_guard_gone(&self, session: SessionHandle) {
+    pub(super) fn note_guard_gone(&self, session: SessionHandle, claim: ClaimId) {
         if let Some(draining) = self.drains.get(&session) {
-            draining.send_modify(|drain| drain.left -= 1);
+            draining.send_if_modified(|drain| drain.left.remove(&claim));
         }
     }
 }

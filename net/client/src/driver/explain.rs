@@ -1,17 +1,18 @@
 //! Tells the cluster what the caller of a long wait holds. The cluster sees only sessions, so it could not otherwise tell a
 //! deadlock from two tasks that share a session (`docs/internals/deadlocks.md`).
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use palisade_client_core::waits::explanation;
 use palisade_client_core::{ClaimId, SessionHandle};
-use palisade_types::waits::{GrantId, HeldGrants};
+use palisade_types::waits::{GrantId, HOLDING_MAX, HeldGrants};
 use palisade_types::{Fence, Time};
 
 use super::claims::ClaimEntry;
+use super::queues::{QueueId, Queues};
 use super::{Driver, Map};
-use crate::caller::{CallerId, HOLDING_VARIABLE};
+use crate::caller::{Caller, CallerId, HOLDING_VARIABLE};
 
 /// A shorter wait is not explained, so that ordinary contention costs no request.
 const AFTER: Duration = Duration::from_secs(1);
@@ -78,43 +79,79 @@ impl Explanations {
     }
 
     /// What to tell the cluster about a wait, if that has changed.
-    fn revise(&mut self, claim: ClaimId, grants: &Grants<'_>) -> Option<HeldGrants> {
+    fn revise(&mut self, claim: ClaimId, grants: &mut Grants<'_>) -> Option<HeldGrants> {
         let (wait, told) = (grants.claims.get(&claim)?, self.told.get_mut(&claim)?);
-        let caller = &wait.reporter.caller;
-        // A blocking closure may drive a runtime, whose other tasks are not part of the closure.
-        let around = (caller.enclosing.iter().rev().filter_map(|claim| grants.claims.get(claim)))
-            .filter(|entry| entry.reporter.caller.id == caller.id);
-        let own = around.clone().filter_map(|entry| entry.fence.as_ref()).map(GrantId::from);
+        let mut blocked: Vec<ClaimId> = grants.around(&wait.reporter.caller).take(HOLDING_MAX).collect();
+        add_new(&mut blocked, grants.around_parked(&wait.queue).iter().copied());
+        let blocked = blocked.iter().map(|claim| &grants.claims[claim]);
+        let own = blocked.clone().filter_map(|entry| entry.fence.as_ref()).map(GrantId::from);
         let held: Vec<GrantId> = own.chain(self.inherited.iter().copied()).collect();
-        // Other guards than those of an unfinished set may still be with the caller, or may have gone to a worker.
-        let in_set = around.filter(|entry| !entry.reporter.caller.has_closure()).count();
-        let is_complete = grants.guards.get(&caller.id).is_none_or(|guards| *guards <= in_set);
-        let holding = explanation(&held, is_complete, &self.parents);
-        let is_useful = !held.is_empty()
-            || !self.parents.is_empty()
-            || (is_complete && grants.sessions.contains(&wait.session));
+        // The holder of any other grant may be waiting for this caller, for example for a task that it has spawned.
+        let named = blocked.filter(|entry| entry.queue.session == wait.queue.session).count();
+        let is_complete = grants.counts.get(&wait.queue.session).is_none_or(|all| *all == named);
+        let own_guard =
+            grants.guards.get(&(wait.reporter.caller.id, &wait.queue)).filter(|_| held.is_empty());
+        let mut holding = explanation(&held, is_complete, &self.parents);
+        if let Some(guard) = own_guard {
+            // The guard may have gone to a worker. Naming it only once makes the deadlock possible, and not certain.
+            let ids = [guard].into_iter().chain(holding.ids()).take(HOLDING_MAX);
+            holding = HeldGrants::new(ids.copied().collect::<Vec<_>>());
+        }
+        let is_useful = !held.is_empty() || !self.parents.is_empty() || own_guard.is_some();
         told.as_ref().map_or(is_useful, |told| *told != holding).then(|| told.insert(holding).clone())
+    }
+}
+
+/// Adds the claims that are not in the list yet, until it would fill an explanation.
+fn add_new(list: &mut Vec<ClaimId>, mut claims: impl Iterator<Item = ClaimId>) {
+    while list.len() < HOLDING_MAX
+        && let Some(claim) = claims.find(|claim| !list.contains(claim))
+    {
+        list.push(claim);
     }
 }
 
 /// A summary of the client's grants.
 struct Grants<'a> {
     claims: &'a Map<ClaimId, ClaimEntry>,
-    /// The sessions that have grants.
-    sessions: HashSet<SessionHandle>,
-    /// How many of the grants that each caller acquired are not tied to a closure.
-    guards: Map<CallerId, usize>,
+    queues: &'a Queues,
+    /// The number of grants of each session.
+    counts: Map<SessionHandle, usize>,
+    /// A grant that a caller has acquired as a guard, for each caller and key.
+    guards: HashMap<(CallerId, &'a QueueId), GrantId>,
+    /// The results of [`Grants::around_parked`].
+    parked: HashMap<&'a QueueId, Vec<ClaimId>>,
 }
 
-impl Grants<'_> {
-    fn new(claims: &Map<ClaimId, ClaimEntry>) -> Grants<'_> {
-        let mut all = Grants { claims, sessions: HashSet::new(), guards: Map::default() };
-        for entry in claims.values().filter(|entry| entry.is_granted()) {
-            let caller = &entry.reporter.caller;
-            all.sessions.insert(entry.session);
-            *all.guards.entry(caller.id).or_default() += usize::from(!caller.has_closure());
+impl<'a> Grants<'a> {
+    fn new(claims: &'a Map<ClaimId, ClaimEntry>, queues: &'a Queues) -> Grants<'a> {
+        let (counts, guards, parked) = Default::default();
+        let mut all = Grants { claims, queues, counts, guards, parked };
+        for (entry, fence) in claims.values().filter_map(|entry| Some((entry, entry.fence.as_ref()?))) {
+            *all.counts.entry(entry.queue.session).or_default() += 1;
+            if !entry.reporter.caller.has_closure {
+                all.guards.insert((entry.reporter.caller.id, &entry.queue), fence.into());
+            }
         }
         all
+    }
+
+    /// The grants that stay held until this caller's wait ends, innermost first.
+    fn around(&self, caller: &'a Caller) -> impl Iterator<Item = ClaimId> {
+        // A blocking closure may drive a runtime, whose other tasks are not part of the closure.
+        let is_own =
+            |claim: &ClaimId| self.claims.get(claim).is_some_and(|it| it.reporter.caller.id == caller.id);
+        caller.enclosing.iter().rev().copied().filter(is_own)
+    }
+
+    /// The same for the callers in the client's own queue, for which the claims in the cluster speak.
+    fn around_parked(&mut self, queue: &'a QueueId) -> &[ClaimId] {
+        if !self.parked.contains_key(queue) {
+            let mut all = Vec::new();
+            add_new(&mut all, self.queues.parked_callers(queue).flat_map(|caller| self.around(caller)));
+            self.parked.insert(queue, all);
+        }
+        &self.parked[queue]
     }
 }
 
@@ -126,8 +163,8 @@ impl Driver {
         if due.is_empty() {
             return false;
         }
-        let grants = Grants::new(&self.claims);
-        let revise = |claim| Some((claim, self.explanations.revise(claim, &grants)?));
+        let mut grants = Grants::new(&self.claims, &self.queues);
+        let revise = |claim| Some((claim, self.explanations.revise(claim, &mut grants)?));
         let changes: Vec<_> = due.into_iter().filter_map(revise).collect();
         let has_work = !changes.is_empty();
         for (claim, holding) in changes {

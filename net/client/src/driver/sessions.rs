@@ -16,14 +16,44 @@ pub(super) struct SessionEntry {
     pub(super) lease: Arc<Lease>,
     lost: LostSender,
     opening: Option<Answer<Opened>>,
-    closing: Option<Answer<()>>,
+    /// Once the session is to be closed: the callers that wait for the confirmation.
+    closing: Option<Vec<Answer<()>>>,
+    /// Why the session makes no new claims.
+    pub(super) stopping: Option<LostReason>,
+    pub(super) unsettled_jobs: usize,
+    /// Its place in [`Driver::renewal_warnings`].
+    warn_at: Time,
     pub(super) ttl: Duration,
     id: Option<SessionId>,
 }
 
 impl SessionEntry {
     pub(super) fn new(tag: Tag, lease: Arc<Lease>, lost: LostSender, reply: Answer<Opened>) -> SessionEntry {
-        SessionEntry { tag, lease, lost, opening: Some(reply), closing: None, ttl: Duration::ZERO, id: None }
+        SessionEntry {
+            tag,
+            lease,
+            lost,
+            opening: Some(reply),
+            closing: None,
+            stopping: None,
+            unsettled_jobs: 0,
+            warn_at: Time::FAR,
+            ttl: Duration::ZERO,
+            id: None,
+        }
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.closing.is_some()
+    }
+
+    /// Tells the handles that the session is over.
+    pub(super) fn end(&self, reason: LostReason) {
+        match reason {
+            LostReason::DeadlinePassed => self.lease.miss(reason.clone()),
+            _ => self.lease.void(reason.clone()),
+        }
+        self.lose(reason);
     }
 
     /// A loss is final: a later reason does not replace an earlier one.
@@ -38,6 +68,11 @@ impl SessionEntry {
 
 impl Driver {
     pub(super) fn open(&mut self, now: Time, spec: SessionSpec, entry: SessionEntry) {
+        if self.is_closed {
+            return drop(
+                entry.opening.map(|reply| reply.send(Err(CallError::SessionLost(LostReason::Closed)))),
+            );
+        }
         // An answer that is dropped says that the client has stopped.
         let Ok(token) = random() else { return };
         let handle = self.router.open_session(now, spec, SessionToken(u128::from_le_bytes(token)));
@@ -46,37 +81,56 @@ impl Driver {
     }
 
     pub(super) fn close(&mut self, now: Time, tag: Tag, reply: Option<Answer<()>>) {
-        let Some(handle) = self.session_tags.get(&tag) else {
+        let Some(&handle) = self.session_tags.get(&tag) else {
             if let Some(reply) = reply {
                 let _ = reply.send(Ok(()));
             }
             return;
         };
-        if let Some(entry) = self.sessions.get_mut(handle) {
-            entry.lease.void();
-            entry.closing = reply.or(entry.closing.take());
+        self.stop(now, handle, &LostReason::Closed);
+        self.withdraw_unused_runs(now, handle);
+        let Some(entry) = self.sessions.get_mut(&handle) else { return };
+        entry.end(LostReason::Closed);
+        entry.closing.get_or_insert_default().extend(reply);
+        match entry.unsettled_jobs {
+            0 => self.router.close_session(now, handle),
+            // The last job to be settled closes the session. The lease limits how long that can take.
+            _ => self.let_expire(now, handle),
         }
-        self.router.close_session(now, *handle);
     }
 
     pub(super) fn session_opened(&mut self, opened: Opened) {
         let handle = opened.handle;
         let Some(entry) = self.sessions.get_mut(&handle) else { return };
         (entry.ttl, entry.id) = (opened.ttl, Some(opened.session));
+        let reply = entry.opening.take();
         if let Some(deadline) = self.router.deadline(handle) {
-            entry.lease.extend(deadline, deadline + margin(entry.ttl));
+            self.session_renewed(handle, deadline);
         }
-        if let Some(reply) = entry.opening.take() {
+        if let Some(reply) = reply {
             // Nobody waits any more? Then the close is already on its way to us.
             let _ = reply.send(Ok(opened));
         }
     }
 
-    pub(super) fn session_renewed(&self, handle: SessionHandle, deadline: Time) {
-        let is_believed =
-            |entry: &&SessionEntry| entry.closing.is_none() && !self.drains.contains_key(&handle);
-        if let Some(entry) = self.sessions.get(&handle).filter(is_believed) {
-            entry.lease.extend(deadline, deadline + margin(entry.ttl));
+    pub(super) fn session_renewed(&mut self, handle: SessionHandle, deadline: Time) {
+        let Some(entry) = self.sessions.get_mut(&handle).filter(|it| !it.lease.is_given_up()) else { return };
+        entry.lease.extend(deadline, deadline + margin(entry.ttl));
+        // A renewal is due while more than half of the TTL is left.
+        self.renewal_warnings.remove(&(entry.warn_at, handle));
+        entry.warn_at = deadline - entry.ttl / 3;
+        self.renewal_warnings.insert((entry.warn_at, handle));
+    }
+
+    pub(super) fn warn_of_late_renewals(&mut self, now: Time) {
+        while let Some(&(_, handle)) = self.renewal_warnings.first().filter(|(at, _)| *at <= now) {
+            self.renewal_warnings.pop_first();
+            if let Some(SessionEntry { id: Some(session), lease, .. }) = self.sessions.get(&handle)
+                && !lease.is_given_up()
+            {
+                let (left, last_problem) = (lease.remaining(), self.links.diagnosis.text());
+                tracing::warn!(%session, ?left, last_problem, "cannot renew a session; retrying");
+            }
         }
     }
 
@@ -96,10 +150,8 @@ impl Driver {
     pub(super) fn session_over(&mut self, handle: SessionHandle, reason: LostReason) {
         let Some(mut entry) = self.sessions.remove(&handle) else { return };
         self.session_tags.remove(&entry.tag);
-        match reason {
-            LostReason::DeadlinePassed => entry.lease.miss(),
-            _ => entry.lease.void(),
-        }
+        self.renewal_warnings.remove(&(entry.warn_at, handle));
+        entry.end(reason.clone());
         if let Some(reply) = entry.opening.take() {
             let error = match &reason {
                 LostReason::Refused(refusal) => CallError::Refused(refusal.clone()),
@@ -107,7 +159,7 @@ impl Driver {
             };
             let _ = reply.send(Err(error));
         }
-        if let Some(reply) = entry.closing.take() {
+        for reply in entry.closing.into_iter().flatten() {
             let _ = reply.send(match &reason {
                 LostReason::Closed => Ok(()),
                 other => Err(CallError::SessionLost(other.clone())),
@@ -116,6 +168,5 @@ impl Driver {
         if let Some(left) = self.drains.remove(&handle) {
             left.send_modify(|drain| drain.over = Some(reason.clone()));
         }
-        entry.lose(reason);
     }
 }

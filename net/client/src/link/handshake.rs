@@ -9,7 +9,6 @@ use palisade_client_core::LinkId;
 use palisade_tls::{ANSWER_START, rustls, server_name};
 use palisade_wire::{ClientHello, Errand, Frames, HelloRefused, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{Connect, TlsConnector};
@@ -17,6 +16,7 @@ use tokio_rustls::{Connect, TlsConnector};
 use super::socket::Stream;
 use super::{LinkEvent, tell};
 use crate::credentials::Loaded;
+use crate::loan::MovableStream;
 use crate::rejections::{AuthenticationCause, AuthenticationError};
 
 /// The handshake, which checks the node's certificate against the host that was dialled.
@@ -71,10 +71,10 @@ pub(super) async fn greet(
 /// Makes the handshake, and tells of the signs of life of a node that has queued it. No more count than a node has, since
 /// it has not proved itself yet.
 pub(super) async fn await_turn(
-    mut handshake: Connect<TcpStream>,
+    mut handshake: Connect<MovableStream>,
     link: LinkId,
     events: &mpsc::Sender<LinkEvent>,
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream<MovableStream>> {
     for _ in ANSWER_START {
         if let Some(stream) = unless_queued(&mut handshake).await? {
             return Ok(stream);
@@ -85,11 +85,13 @@ pub(super) async fn await_turn(
 }
 
 /// Goes on with the handshake until it is complete, or until nothing arrives but bytes that are sent ahead.
-async fn unless_queued(handshake: &mut Connect<TcpStream>) -> io::Result<Option<TlsStream<TcpStream>>> {
+async fn unless_queued(
+    handshake: &mut Connect<MovableStream>,
+) -> io::Result<Option<TlsStream<MovableStream>>> {
     std::future::poll_fn(|context| {
         let mut room = [0; ANSWER_START.len() + 1];
         let mut arrived = ReadBuf::new(&mut room);
-        if let Some(stream) = handshake.get_ref() {
+        if let Some(stream) = handshake.get_ref().and_then(MovableStream::get_ref) {
             // If nothing has arrived, the handshake waits for the same.
             let _ = stream.poll_peek(context, &mut arrived)?;
         }

@@ -4,16 +4,20 @@ use std::io;
 
 use palisade_client_core::Relay;
 use palisade_wire::{Errand, VERSION_RELAYS};
-use tokio::net::TcpStream;
 
 use super::socket::Stream;
 use super::{greet, protect};
 use crate::credentials::Loaded;
 use crate::diagnosis::describe;
+use crate::loan::MovableStream;
 
 /// Has the follower at the other end of `stream` relay it. A failure is only text, so that it is not taken for the
 /// leader's verdict on the credentials.
-pub(super) async fn open(stream: TcpStream, relay: &Relay, shown: &Loaded) -> io::Result<Box<dyn Stream>> {
+pub(super) async fn open(
+    stream: MovableStream,
+    relay: &Relay,
+    shown: &Loaded,
+) -> io::Result<Box<dyn Stream>> {
     let opened = async {
         let mut stream = protect(stream, &relay.follower, shown).await?;
         match greet(&mut stream, shown, Some(Errand::Relay { leader: relay.leader })).await?.version {

@@ -275,7 +275,8 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             let fence = Fence::new(key.clone(), Epoch(9), Epoch(9)).expect("a fence");
             Reply::Granted { session: *session, ticket: *ticket, fence }
         }
-        Request::Campaign { session, ticket, key, .. } => {
+        Request::Campaign { session, ticket, key, .. }
+        | Request::OnceOnOffer { session, ticket, key, .. } => {
             let fence = Fence::new(key.clone(), Epoch(9), Epoch(9)).expect("a fence");
             Reply::Granted { session: *session, ticket: *ticket, fence }
         }
@@ -286,6 +287,9 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
         }
         Request::Release { session, ticket } => {
             Reply::Finished { session: *session, ticket: *ticket, outcome: Outcome::Released }
+        }
+        Request::FinishRun { session, ticket, .. } | Request::StopRun { session, ticket, .. } => {
+            Reply::Finished { session: *session, ticket: *ticket, outcome: Outcome::Done }
         }
         Request::Cancel { session, ticket } => {
             Reply::Finished { session: *session, ticket: *ticket, outcome: Outcome::Cancelled }

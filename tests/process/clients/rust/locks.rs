@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use palisade_client::{Guard, Leadership, SetGuard, blocking};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use super::{Answer, Api, Command, Driver, Failure, Holders, Named};
+use super::{Answer, Api, Command, Driver, Failure, Holders, Named, drop_at};
 
 pub(super) enum Held {
     Lock(Api<Arc<Guard>, Arc<blocking::Guard>>),
@@ -57,6 +58,10 @@ pub(super) fn fence(named: &Named) -> Answer {
 
 impl Driver {
     pub(super) fn acquire(&self, command: &Command, named: &Arc<Named>) -> Answer {
+        if let Api::Async(client) = &self.client {
+            let keys = command.texts("keys").chain(command.0["key"].as_str()).map(|key| (key, resource(key)));
+            self.rehearse(|| client.lock_all_fenced(keys).wait(Duration::from_millis(10)).acquire())?;
+        }
         let held = match command.text("op") {
             "lock" => self.lock(command, named)?,
             "lock_all" => self.lock_all(command, named)?,
@@ -68,11 +73,12 @@ impl Driver {
         Ok(named.held.write().unwrap().insert(held).describe())
     }
 
-    fn unless_cancelled<T>(&self, named: &Named, call: impl Future<Output = T>) -> Answer<T> {
+    pub(super) fn unless_cancelled<T>(&self, named: &Named, call: impl Future<Output = T>) -> Answer<T> {
         self.wait(async {
             tokio::select! {
-                value = call => Ok(value),
+                biased;
                 () = named.until(|it| it.is_cancelled.then_some(())) => Err(Failure::new("cancelled", "dropped")),
+                value = call => Ok(value),
             }
         })?
     }
@@ -87,12 +93,15 @@ impl Driver {
 
     fn lock(&self, command: &Command, named: &Named) -> Answer<Held> {
         let (key, holders) = (command.text("key"), self.holders(command));
-        let mut request = map!(self.session()?, |it| it.fenced(key, resource(key)));
+        let mut request = map!(&self.client, |it| it.fenced(key, resource(key)));
         with!(request.wait(command.time("timeout_ms")));
         with!(request.max_hold(command.time("max_hold_ms")));
         with!(request.of(command.0["of"].as_u64().map(|places| places as u16)));
         if command.0["shared"] == true {
             request = map!(request, |it| it.shared());
+        }
+        if command.0["quarantine"] == true {
+            request = map!(request, |it| it.quarantine());
         }
         let mut holders = holders.lock().unwrap();
         Ok(Held::Lock(match request {
@@ -107,7 +116,7 @@ impl Driver {
         let (common, holders) = (command.0["resource"].as_str(), self.holders(command));
         let locks =
             command.texts("keys").map(|key| (key, common.map_or_else(|| resource(key), str::to_owned)));
-        let mut request = map!(self.session()?, |it| it.lock_all_fenced(locks));
+        let mut request = map!(&self.client, |it| it.lock_all_fenced(locks));
         with!(request.wait(command.time("timeout_ms")));
         with!(request.max_hold(command.time("max_hold_ms")));
         let mut holders = holders.lock().unwrap();
@@ -160,9 +169,12 @@ impl Driver {
     }
 
     fn end(&self, held: Held) -> Answer<()> {
+        let point = self.drop_point().unwrap_or(u64::MAX);
         Ok(match held {
-            Held::Lock(level) => call!(self, level, |it| it.release_level()),
-            Held::Set(set) => call!(self, set, |it| it.release()),
+            Held::Lock(Api::Async(it)) => self.wait(drop_at(point, it.release_level()))?.unwrap_or(Ok(())),
+            Held::Set(Api::Async(it)) => self.wait(drop_at(point, it.release()))?.unwrap_or(Ok(())),
+            Held::Lock(Api::Blocking(it)) => it.release_level(),
+            Held::Set(Api::Blocking(it)) => it.release(),
             Held::Term(term) => call!(self, term, |it| it.resign()),
         }?)
     }

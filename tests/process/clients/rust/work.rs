@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
 
-use palisade_client::{Canceller, Guard};
+use palisade_client::{Canceller, Client, Guard};
 use serde_json::json;
 
 use super::locks::resource;
 use super::{Answer, Api, Command, Driver, Failure, Named};
-
-const CLOSE_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct Progress {
@@ -51,16 +48,8 @@ pub(super) async fn cancel(named: &Named) {
     }
 }
 
-pub(super) async fn stop_candidates(mut names: Vec<Arc<Named>>) {
-    names.retain(|named| cancel_candidate(named));
-    let deadline = tokio::time::Instant::now() + CLOSE_WITHIN;
-    for named in names {
-        let _ = tokio::time::timeout_at(deadline, ended(&named)).await;
-    }
-}
-
-/// Runs the work up to its last step, and returns whether that step is a read.
-async fn steer(command: &Command, named: &Named, guard: &Guard) -> Answer<bool> {
+/// Runs the work up to its last step, and returns which step that is.
+async fn steer(command: &Command, named: &Named, guard: &Guard) -> Answer<String> {
     named.state.send_modify(|state| {
         state.work.fences.push(guard.fence().to_string());
         state.work.how = (command.text("work") == "return").then(|| "return".to_owned());
@@ -76,7 +65,23 @@ async fn steer(command: &Command, named: &Named, guard: &Guard) -> Answer<bool> 
         }
     };
     unfinished.0.take();
-    if how == "fail" { Err(Failure::new("other", "the work has failed")) } else { Ok(how == "read") }
+    named.state.send_modify(|state| state.is_cancelled |= how == "cancel");
+    if let "fail" | "stop" = &*how { Err(Failure::new("other", "the work has failed")) } else { Ok(how) }
+}
+
+async fn last_step(client: &Client, key: &str, how: &str) -> Answer<()> {
+    match how {
+        "read" => _ = client.get(key).await?,
+        "write" => _ = client.default_session().await?.write().set(key, "written").commit().await?,
+        "close" => _ = client.close().await,
+        _ => {}
+    }
+    Ok(())
+}
+
+async fn nest(client: &Client, keys: &[&str]) -> Answer<()> {
+    let [key, rest @ ..] = keys else { return std::future::pending().await };
+    Ok(client.fenced(*key, resource(key)).locked(async |_| Box::pin(nest(client, rest)).await).await?)
 }
 
 impl Driver {
@@ -85,7 +90,7 @@ impl Driver {
         self: Arc<Self>,
         command: Command,
         named: Arc<Named>,
-        call: impl FnOnce(&Driver, &Command, &Named) -> Answer<()> + Send + 'static,
+        call: impl FnOnce(&Arc<Driver>, &Command, &Arc<Named>) -> Answer<()> + Send + 'static,
     ) {
         thread::spawn(move || {
             let end = call(&self, &command, &named);
@@ -94,21 +99,31 @@ impl Driver {
     }
 
     async fn work(&self, command: &Command, named: &Named, guard: &Guard) -> Answer<()> {
-        if let (true, Api::Async(client)) = (steer(command, named, guard).await?, &self.client) {
-            client.get(command.text("key")).await?;
-        }
-        Ok(())
+        let Api::Async(client) = &self.client else { unreachable!("blocking clients run blocking work") };
+        last_step(client, command.text("key"), &steer(command, named, guard).await?).await
     }
 
     fn blocking_work(&self, command: &Command, named: &Named, guard: &Guard) -> Answer<()> {
-        if let (true, Api::Blocking(client)) = (self.wait(steer(command, named, guard))??, &self.client) {
-            client.get(command.text("key"))?;
+        let (key, how) = (command.text("key"), self.wait(steer(command, named, guard))??);
+        match &self.client {
+            Api::Async(client) => self.wait(last_step(client, key, &how))?,
+            Api::Blocking(client) => client.wait_for(async |client| last_step(client, key, &how).await),
         }
-        Ok(())
+    }
+
+    pub(super) fn nest(&self, keys: &[&str], named: &Named) -> Answer<()> {
+        match (&self.client, keys) {
+            (Api::Async(client), _) => self.unless_cancelled(named, nest(client, keys))?,
+            (Api::Blocking(client), [key, rest @ ..]) => {
+                Ok(client.fenced(*key, resource(key)).locked(|_| self.nest(rest, named))?)
+            }
+            (Api::Blocking(_), []) => self.unless_cancelled(named, std::future::pending()),
+        }
     }
 
     pub(super) fn lead(self: Arc<Self>, command: Command, named: Arc<Named>) {
-        let mut candidate = map!(self.builder(), |it| it.lead(command.text("key"), command.text("value")));
+        let mut candidate =
+            map!(&self.client, |it| it.session().lead(command.text("key"), command.text("value")));
         with!(candidate.max_hold(command.time("max_hold_ms")));
         let (Api::Async(canceller) | Api::Blocking(canceller)) = map!(&candidate, |it| it.canceller());
         named.state.send_modify(|state| state.work.canceller = Some(canceller));
@@ -122,19 +137,34 @@ impl Driver {
         });
     }
 
-    pub(super) fn wrap(&self, command: &Command, named: &Named) -> Answer<()> {
+    pub(super) fn wrap(self: &Arc<Self>, command: &Command, named: &Arc<Named>) -> Answer<()> {
         let key = command.text("key");
-        Ok(match map!(self.session()?, |it| it.fenced(key, resource(key))) {
-            Api::Async(it) => self.wait(it.locked(async |guard| self.work(command, named, guard).await))?,
+        let mut request = map!(&self.client, |it| it.fenced(key, resource(key)));
+        if command.0["quarantine"] == true {
+            request = map!(request, |it| it.quarantine());
+        }
+        Ok(match request {
+            Api::Async(it) if command.0["future"] == true => {
+                let (driver, command, own) = (self.clone(), Command(command.0.clone()), named.clone());
+                self.unless_cancelled(
+                    named,
+                    it.locked_blocking(move |guard| driver.blocking_work(&command, &own, guard)),
+                )?
+            }
+            Api::Async(it) => {
+                self.unless_cancelled(named, it.locked(async |guard| self.work(command, named, guard).await))?
+            }
             Api::Blocking(it) => it.locked(|guard| self.blocking_work(command, named, guard)),
         }?)
     }
 
     pub(super) fn job(&self, command: &Command, named: &Named) -> Answer<()> {
-        let mut job = map!(self.session()?, |it| it.job(command.text("key"), command.text("slot")));
+        let mut job = map!(&self.client, |it| it.job(command.text("key"), command.text("slot")));
         with!(job.max_hold(command.time("max_hold_ms")));
         let ran = match job {
-            Api::Async(it) => self.wait(it.run(async |run| self.work(command, named, run).await))?,
+            Api::Async(it) => {
+                self.unless_cancelled(named, it.run(async |run| self.work(command, named, run).await))?
+            }
             Api::Blocking(it) => it.run(|run| self.blocking_work(command, named, run)),
         };
         Ok(ran.map(drop)?)

@@ -88,7 +88,8 @@ impl Victim for Nodes<'_> {
 
 /// Of two clients that do this with one key, one is always queued.
 async fn take_turns(endpoints: &[String], key: &str, pulse: &Pulse) -> Ended {
-    let session = tls::client(endpoints)?.session().owner("failover").open().await?;
+    let session =
+        palisade_client::Client::connect(tls::config(endpoints))?.session().owner("failover").open().await?;
     loop {
         let guard = session.fenced(key, key).acquire().await?;
         pulse.granted().await;
@@ -97,7 +98,7 @@ async fn take_turns(endpoints: &[String], key: &str, pulse: &Pulse) -> Ended {
 }
 
 async fn watch(endpoints: &[String], pulse: &Pulse) -> Ended {
-    let client = tls::client(endpoints)?;
+    let client = palisade_client::Client::connect(tls::config(endpoints))?;
     let mut watch = client.watch(Selector::Key(Name::new(KEY)?)).start();
     loop {
         if let WatchItem::Change { .. } = watch.next().await? {

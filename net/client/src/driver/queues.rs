@@ -1,0 +1,198 @@
+//! Callers of one key queue inside the client. Only the first few are sent to the cluster, where each counts against the
+//! session's limit on keys. The others are *parked* here.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
+
+use foldhash::fast::RandomState;
+use palisade_client_core::{ClaimId, SessionHandle};
+use palisade_types::{HolderInfo, Key, Mode, Name, Time};
+
+use super::{Driver, Map};
+use crate::caller::Caller;
+use crate::claim::{End, Report, Reporter};
+use crate::command::{ClaimSpec, time_of, wait_of};
+use crate::error::AcquireError;
+
+/// With two claims in the cluster's queue, the key passes on without waiting for this client.
+const SENT_EXCLUSIVE: u32 = 2;
+/// Shared locks and pools can grant several claims together.
+const SENT_SHARED: u32 = 16;
+/// Their limit grows to this while no claim has to wait, so that a free key is not slowed down.
+const SENT_SHARED_MAX: u32 = 256;
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct QueueId {
+    pub(super) session: SessionHandle,
+    pub(super) key: Key,
+    /// A slot that is over is answered even while another slot of the job runs.
+    slot: Option<Name>,
+}
+
+impl QueueId {
+    pub(super) fn of(session: SessionHandle, spec: &ClaimSpec) -> QueueId {
+        match spec {
+            ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) => {
+                QueueId { session, key: it.key.clone(), slot: None }
+            }
+            ClaimSpec::Once(it) => QueueId { session, key: it.key.clone(), slot: Some(it.slot.clone()) },
+        }
+    }
+}
+
+#[derive(Default)]
+struct Queue {
+    /// The claims that the router has, and that are not granted yet.
+    sent: u32,
+    /// How many claims in a row were granted without waiting.
+    prompt_grants: u32,
+    parked: BTreeSet<u64>,
+    /// The claim that the cluster has queued last, its position, and the holder.
+    last_queued: Option<(ClaimId, u32, Box<HolderInfo>)>,
+}
+
+impl Queue {
+    fn has_room_for(&self, spec: &ClaimSpec) -> bool {
+        let is_shared = matches!(spec, ClaimSpec::Acquire(it) if it.mode == Mode::Shared);
+        match is_shared || matches!(spec, ClaimSpec::Place(..)) {
+            true => self.sent < SENT_SHARED.saturating_add(self.prompt_grants).min(SENT_SHARED_MAX),
+            false => self.sent < SENT_EXCLUSIVE,
+        }
+    }
+}
+
+struct Parked {
+    queue: QueueId,
+    spec: ClaimSpec,
+    reporter: Reporter,
+    deadline: Time,
+}
+
+#[derive(Default)]
+pub(super) struct Queues {
+    all: HashMap<QueueId, Queue, RandomState>,
+    /// By a number that rises in the order of arrival.
+    parked: Map<u64, Parked>,
+    arrivals: u64,
+    deadlines: BTreeSet<(Time, u64)>,
+    /// Queues that may have room for a parked caller.
+    ready: Vec<QueueId>,
+}
+
+impl Queues {
+    pub(super) fn next_deadline(&self) -> Time {
+        self.deadlines.first().map_or(Time::FAR, |(at, _)| *at)
+    }
+
+    /// Returns the claim if it is to be sent now, and otherwise parks it.
+    pub(super) fn join(
+        &mut self,
+        now: Time,
+        id: &QueueId,
+        spec: ClaimSpec,
+        reporter: Reporter,
+    ) -> Option<(ClaimSpec, Reporter)> {
+        let queue = self.all.entry(id.clone()).or_default();
+        if queue.parked.is_empty() && queue.has_room_for(&spec) {
+            queue.sent += 1;
+            return Some((spec, reporter));
+        }
+        self.arrivals += 1;
+        let (number, deadline) = (*reporter.parked.get_or_init(|| self.arrivals), now + time_of(spec.wait()));
+        queue.parked.insert(number);
+        if let Some((_, place, holder)) = &queue.last_queued {
+            reporter.queue(place.saturating_add(queue.parked.len() as u32), holder.clone());
+        }
+        self.deadlines.insert((deadline, number));
+        self.parked.insert(number, Parked { queue: id.clone(), spec, reporter, deadline });
+        None
+    }
+
+    /// A claim that was sent has been granted, or has ended.
+    pub(super) fn leave(&mut self, id: &QueueId, is_prompt_grant: bool) {
+        let Entry::Occupied(mut entry) = self.all.entry(id.clone()) else { return };
+        let queue = entry.get_mut();
+        queue.sent -= 1;
+        if is_prompt_grant {
+            (queue.prompt_grants, queue.last_queued) = (queue.prompt_grants.saturating_add(1), None);
+        }
+        if !queue.parked.is_empty() {
+            self.ready.push(id.clone());
+        } else if queue.sent == 0 {
+            entry.remove();
+        }
+    }
+
+    /// The cluster has queued a claim. Parked callers that have not heard of a holder yet are told too.
+    pub(super) fn note_queued(&mut self, id: &QueueId, claim: ClaimId, place: u32, holder: &HolderInfo) {
+        let Some(queue) = self.all.get_mut(id) else { return };
+        (queue.prompt_grants, queue.last_queued) = (0, Some((claim, place, Box::new(holder.clone()))));
+        let newest_first =
+            queue.parked.iter().enumerate().rev().map(|(at, number)| (at, &self.parked[number].reporter));
+        for (at, reporter) in newest_first.take_while(|(_, reporter)| !reporter.was_queued()) {
+            reporter.queue(place.saturating_add(at as u32 + 1), Box::new(holder.clone()));
+        }
+    }
+
+    pub(super) fn parked_callers(&self, id: &QueueId) -> impl Iterator<Item = &Caller> {
+        let numbers = self.all.get(id).into_iter().flat_map(|queue| &queue.parked);
+        numbers.map(|number| &self.parked[number].reporter.caller)
+    }
+
+    /// Removes the caller, if it is parked.
+    pub(super) fn withdraw(&mut self, report: &Report) {
+        report.parked.get().and_then(|number| self.unpark(*number));
+    }
+
+    fn unpark(&mut self, number: u64) -> Option<Parked> {
+        let parked = self.parked.remove(&number)?;
+        self.deadlines.remove(&(parked.deadline, number));
+        self.all.get_mut(&parked.queue)?.parked.remove(&number);
+        self.ready.push(parked.queue.clone());
+        Some(parked)
+    }
+
+    fn next_overdue(&mut self, now: Time) -> Option<Parked> {
+        let &(_, number) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
+        self.unpark(number)
+    }
+
+    fn next_to_send(&mut self) -> Option<Parked> {
+        loop {
+            let id = self.ready.pop()?;
+            let Some(queue) = self.all.get_mut(&id) else { continue };
+            match queue.parked.first() {
+                Some(&first) if queue.has_room_for(&self.parked[&first].spec) => {
+                    queue.sent += 1;
+                    return self.unpark(first);
+                }
+                None if queue.sent == 0 => _ = self.all.remove(&id),
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Driver {
+    /// Ends the parked waits that have timed out, and sends those whose turn has come. Returns whether any was sent.
+    pub(super) fn advance_queues(&mut self, now: Time) -> bool {
+        while let Some(Parked { queue, reporter, .. }) = self.queues.next_overdue(now) {
+            let ahead = self.queues.all.get(&queue).and_then(|queue| queue.last_queued.as_ref());
+            let is_held = ahead.is_some_and(|(claim, ..)| self.router.has_leader_for(*claim));
+            reporter.end(if is_held { End::failed(AcquireError::TimedOut) } else { End::Unanswered });
+        }
+        let mut has_sent = false;
+        while let Some(Parked { queue, mut spec, reporter, deadline }) = self.queues.next_to_send() {
+            if let Err(refused) = self.admit(queue.session) {
+                self.queues.leave(&queue, false);
+                reporter.end(End::failed(refused));
+                continue;
+            }
+            // Rounding up keeps it a claim that waits.
+            spec.set_wait(wait_of(deadline.since(now) + std::time::Duration::from_millis(1)));
+            self.send_claim(now, queue, spec, false, reporter);
+            has_sent = true;
+        }
+        has_sent
+    }
+}

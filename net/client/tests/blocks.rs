@@ -1,0 +1,143 @@
+//! The wrappers that run work under a lock.
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::mpsc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use std::{fmt, io, thread};
+
+use palisade_client::{Cause, Client, Guard, LockedError, LostReason, Once, OnceError};
+use palisade_wire::{Push, Request};
+use tokio::sync::oneshot;
+
+use crate::kit::{HELD, Order, SESSION, Server, config};
+
+#[tokio::test]
+async fn no_wrapper_polls_work_after_its_lease_although_the_driver_has_not_run() {
+    let server = Server::start().await;
+    // Blocking this thread then stops the driver too, as a pause of the process does.
+    let mut config = config([&server.endpoint]);
+    (config.uses_callers_runtime, config.ttl) = (true, Some(Duration::from_secs(2)));
+    let [lock, set, job, lead, last] = [(); 5].map(|()| Client::connect(config.clone()).unwrap());
+    let (begun, is_over) = (Cell::new(0), Cell::new(false));
+    let work = async |guard: &Guard| {
+        begun.set(begun.get() + 1);
+        poll_fn(|_| {
+            assert!(!is_over.get() || guard.is_valid(), "{guard:?} was polled after its lease");
+            Poll::<Result<(), ()>>::Pending
+        })
+        .await
+    };
+    let mut all = pin!(async {
+        tokio::join!(
+            lock.advisory("k").locked(work),
+            set.lock_all(["a", "b"]).locked(async |set| work(set.guard("b").unwrap()).await),
+            job.once("job", "slot", async |run| work(run).await),
+            lead.session().lead("election", "").run(async |term| work(term).await),
+        )
+    });
+    poll_fn(|context| {
+        assert!(all.as_mut().poll(context).is_pending());
+        if begun.get() < 4 { Poll::Pending } else { Poll::Ready(()) }
+    })
+    .await;
+    let guard = last.advisory("k").acquire().await.unwrap();
+    while guard.is_valid() {
+        thread::park_timeout(guard.remaining());
+    }
+    is_over.set(true);
+    let context = &mut Context::from_waker(Waker::noop());
+    assert!(all.poll(context).is_pending());
+    assert_eq!(pin!(guard.lost()).poll(context), Poll::Ready(LostReason::DeadlinePassed));
+}
+
+#[tokio::test]
+async fn a_close_renews_while_it_waits_and_all_calls_get_its_outcome() {
+    let mut server = Server::start().await;
+    let session = server.client().session().ttl(Duration::from_secs(2)).open().await.unwrap();
+    let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel());
+    let work = tokio::spawn(session.advisory("k").locked_blocking(move |_| {
+        begin.send(()).unwrap();
+        ended.recv()
+    }));
+    begun.await.unwrap();
+    let closes = [(); 2].map(|()| tokio::spawn(session.clone().close()));
+    let is_telling = |r: &Request| !matches!(r, Request::OpenSession { .. } | Request::Acquire { .. });
+    assert!(matches!(server.sees(is_telling).await, Request::Renew { .. }));
+    end.send(7).unwrap();
+    assert_eq!(work.await.unwrap(), Ok(7));
+    for close in closes {
+        assert_eq!(close.await.unwrap(), Ok(()));
+    }
+}
+
+#[tokio::test]
+async fn work_that_returns_during_a_shutdown_succeeds_only_if_it_has_not_seen_the_signal() {
+    for looks_at in ["nothing", "its guard", "another guard", "its session"] {
+        for is_job in [false, true] {
+            let mut server = Server::start().await;
+            let session = server.client().session().open().await.unwrap();
+            let (other, own) = (session.advisory("other").acquire().await.unwrap(), session.clone());
+            let ((begin, begun), (end, ended), told) = (oneshot::channel(), mpsc::channel(), other.lost());
+            let work = move |guard: &Guard| {
+                begin.send(()).unwrap();
+                ended.recv().map(|()| match looks_at {
+                    "its guard" => {
+                        thread::scope(|threads| threads.spawn(|| guard.is_valid()).join().unwrap())
+                    }
+                    "another guard" => other.is_valid(),
+                    "its session" => own.is_valid(),
+                    _ => true,
+                })
+            };
+            let run = async {
+                if !is_job {
+                    return session.advisory("k").locked_blocking(work).await.is_ok();
+                }
+                let ran = session.job("job", "slot").run_blocking(|run| work(run)).await;
+                let result =
+                    server.sees(|r| matches!(r, Request::FinishRun { .. } | Request::StopRun { .. })).await;
+                match (ran, result) {
+                    (Ok(Once::Ran(_)), Request::FinishRun { status: 0, .. }) => true,
+                    (Err(OnceError::Lost(_)), Request::StopRun { status: 1, .. }) => false,
+                    other => panic!("{other:?}"),
+                }
+            };
+            let stop = async {
+                begun.await.unwrap();
+                session.shut_down(Duration::MAX).await.unwrap();
+            };
+            let (is_success, ..) = tokio::join!(run, stop, async { (told.await, end.send(())) });
+            assert_eq!(is_success, looks_at == "nothing", "{looks_at}, {is_job}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_wait_in_the_default_session_continues_in_a_new_session_after_an_expiry() {
+    let mut server = Server::start().await;
+    let _waiting = tokio::spawn(server.client().advisory(HELD).acquire());
+    server.sees(|r| matches!(r, Request::Acquire { .. })).await;
+    server
+        .order(Order::Push(Push::SessionEnded { session: SESSION, cause: Cause::Expired { silent_ms: 7 } }));
+    server.sees(|r| matches!(r, Request::OpenSession { .. })).await;
+    server.sees(|r| matches!(r, Request::Acquire { .. })).await;
+}
+
+#[test]
+fn an_error_of_the_work_keeps_its_cause() {
+    #[derive(Debug, thiserror::Error)]
+    #[error("cannot load")]
+    struct Load(#[source] io::Error);
+    let boxed = LockedError::Failed(Load(io::Error::other("no such file"))).boxed();
+    assert_eq!(boxed.source().unwrap().to_string(), "no such file");
+
+    // Reports such as anyhow's show their causes in the alternate form.
+    let report = fmt::from_fn(|f| {
+        f.write_str(if f.alternate() { "cannot load: no such file" } else { "cannot load" })
+    });
+    assert_eq!(LockedError::Failed(report).to_string(), "cannot load: no such file");
+}

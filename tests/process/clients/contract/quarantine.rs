@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::row::{Flavour, Row};
+use super::row::Row;
 use crate::clients::http::Answer;
 use crate::clients::meddler::ACQUIRE;
 use crate::clients::scene::HOUR;
 use crate::support::shell::has;
 
-rows!(a_lost_session_leaves_its_locks_in_quarantine, a_release_or_a_close_leaves_no_quarantine);
+rows!(a_lost_session_leaves_its_locks_in_quarantine, a_close_waits_for_a_handle_with_quarantine);
 rows!(http; an_older_server_fails_the_call, a_longest_hold_is_rejected);
 
 fn with_quarantine(mut command: Value) -> Value {
@@ -37,15 +37,18 @@ fn a_lost_session_leaves_its_locks_in_quarantine(row: &Row) {
     }
 }
 
-fn a_release_or_a_close_leaves_no_quarantine(row: &Row) {
+fn a_close_waits_for_a_handle_with_quarantine(row: &Row) {
     let (client, key) = (row.client(), row.key("k"));
-    let lock = || client.ask("lock", with_quarantine(json!({ "key": key }))).done();
-    lock().release();
-    // Java takes such a handle for a block, because it may be in a try-with-resources statement.
-    if row.flavour != Flavour::Java {
-        lock();
-    }
-    client.run("close", json!({}));
+    let lock = client.ask("lock", with_quarantine(json!({ "key": key }))).done();
+    let work = client.begin("wrap", row.stubborn(&row.key("other")));
+    let close = client.ask("close", json!({}));
+    work.until_told();
+    work.finish("return");
+    work.ended().answer();
+    row.until_free(&row.key("other"));
+    assert!(row.is_held(&key), "the close has freed a lock whose work may still run");
+    lock.ask("release", json!({})).answer();
+    close.done();
     assert!(!row.is_held(&key));
 }
 

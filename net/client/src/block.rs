@@ -41,6 +41,15 @@ impl Block {
         Block { shared, id, holds, has_seen_loss: AtomicBool::new(false) }
     }
 
+    /// Makes closing wait for a plain guard, until its grant has ended.
+    pub(crate) fn open_until_released(guard: &Guard) {
+        let (block, report) = (Block::open(std::slice::from_ref(guard)), guard.report());
+        guard.handle().shared.runtime.spawn(async move {
+            let _ = report.released().await;
+            drop(block);
+        });
+    }
+
     pub(crate) fn reason_to_stop(&self) -> Option<LostReason> {
         let now = clock::now();
         self.holds.iter().find_map(|hold| hold.reason_to_stop(now))

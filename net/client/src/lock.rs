@@ -7,6 +7,7 @@ use palisade_client_core::AcquireSpec;
 use palisade_types::{Class, HolderInfo, Mode, OnDeath, SlotRun};
 use palisade_wire::Wait;
 
+use crate::block::Block;
 use crate::caller::Caller;
 use crate::claim::{End, Progress, Report, Reporter};
 use crate::clock;
@@ -108,6 +109,10 @@ impl Request {
         match claimed? {
             Claimed::Granted(mut guard) => {
                 guard.limit_hold(self.max_hold);
+                // No fence would stop work that is still running after a close.
+                if self.on_death == OnDeath::Quarantine && !self.has_closure {
+                    Block::open_until_released(&guard);
+                }
                 Ok(guard)
             }
             Claimed::SlotOver(_) => Err(bad("the node sent a job reply to a lock request".to_owned()).into()),
@@ -313,7 +318,8 @@ macro_rules! request_methods {
             /// released by force.
             ///
             /// Use it for at-most-once work on a resource that cannot check a fence. The drawback is that an operator
-            /// must step in after a crash.
+            /// must step in after a crash. [Closing](crate::Session::close) waits for such a guard as for a closure, so
+            /// release the guard first.
             pub fn quarantine(mut self) -> $name {
                 self.0.on_death = OnDeath::Quarantine;
                 self

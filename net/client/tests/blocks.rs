@@ -117,6 +117,20 @@ async fn work_that_returns_during_a_shutdown_succeeds_only_if_it_has_not_seen_th
 }
 
 #[tokio::test]
+async fn a_close_waits_for_a_guard_with_quarantine() {
+    let mut server = Server::start().await;
+    let client = server.client();
+    let guard = client.advisory("k").quarantine().acquire().await.unwrap();
+    let work = async {
+        guard.lost().await;
+        guard.release().await
+    };
+    assert_eq!(tokio::join!(client.close(), work), (Ok(()), Ok(())));
+    let first = server.sees(|r| matches!(r, Request::Release { .. } | Request::CloseSession { .. })).await;
+    assert!(matches!(first, Request::Release { .. }));
+}
+
+#[tokio::test]
 async fn a_wait_in_the_default_session_continues_in_a_new_session_after_an_expiry() {
     let mut server = Server::start().await;
     let _waiting = tokio::spawn(server.client().advisory(HELD).acquire());

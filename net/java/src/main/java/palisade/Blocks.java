@@ -6,6 +6,8 @@ import java.util.Set;
 
 /** The work that closing waits for: callbacks, runs, terms, and locks that are confined or have quarantine. */
 final class Blocks {
+    /** The threads of blocks whose listeners the close has called. A job inside such a block may stop early too. */
+    final Set<Thread> toldThreads = new HashSet<>();
     /** Runs when closing has one block less to wait for. */
     private final Runnable onProgress;
     private final Set<Open> running = new HashSet<>();

@@ -81,6 +81,9 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                                 "the work under `" + tenure.key + "` must stop: its client or candidate is closing");
                         hub.tell(() -> listener.accept(loss));
                         wasTold = true;
+                        if (hub.closing.isSet() && tenure instanceof Reentry.Level level && level.block != null) {
+                            client.closing.blocks.toldThreads.add(level.block.thread);
+                        }
                         told.set();
                     }
                 };
@@ -94,7 +97,8 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
 
     /** Whether a normal return of the work is a failure. A leader's work is expected to return when it is told. */
     final boolean mayHaveStoppedEarly() {
-        return wasTold && !(this instanceof Leadership);
+        return !(this instanceof Leadership)
+                && (wasTold || client.closing.blocks.toldThreads.contains(Thread.currentThread()));
     }
 
     final LostException stoppedEarly() {

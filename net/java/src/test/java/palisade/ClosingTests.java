@@ -157,6 +157,17 @@ final class ClosingTests {
         }
     }
 
+    void aJobThatStopsForTheListenerOfAnOuterLockIsNotDone() throws Exception {
+        var job = Job.of(Suite.prefix(), "v1");
+        try (var other = client(); var client = lasting()) {
+            fails(LostException.class, () -> client.withLock(Suite.prefix(), ADVISORY, lock -> client.once(job, run -> {
+                client.closing.close(HOUR);
+                lossOf(lock);
+            })));
+            check(other.once(job, run -> { }), "the job counts as done");
+        }
+    }
+
     void nothingIsFreedUntilABlockThatOutlastsClosingEnds() throws Exception {
         try (var other = client()) {
             for (var form : Form.values()) {

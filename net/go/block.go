@@ -53,6 +53,31 @@ func (g *Grant) run(ctx context.Context, work func(context.Context) error) error
 	return err
 }
 
+// asHandle makes a lock with quarantine a block until Unlock, because nothing else shows that its work has ended.
+func (c *Client) asHandle(l *Lock, err error) (*Lock, error) {
+	if err != nil || !l.options.Quarantine {
+		return l, err
+	}
+	b := &block{l.key, func(error) {}} // The lock's context already ends at a close.
+	l.hasBlock.Store(true)
+	c.blocks.addPending(1)
+	if !c.blocks.enter(b) {
+		c.blocks.addPending(-1)
+		return nil, ErrClosed
+	}
+	l.endBlock = sync.OnceFunc(func() {
+		c.blocks.leave(b)
+		c.blocks.addPending(-1)
+	})
+	// A lock that is lost before the close may never be unlocked, and the close cannot free its key.
+	context.AfterFunc(l.ctx, func() {
+		if c.stopping.Err() == nil {
+			l.endBlock()
+		}
+	})
+	return l, nil
+}
+
 // explainStop adds [ErrClosed] to the error of work that Close has told to stop, which is often just "canceled".
 func (c *Client) explainStop(err error) error {
 	if err == nil || c.stopping.Err() == nil || errors.Is(err, ErrClosed) {

@@ -14,7 +14,8 @@ var errLeftToExpire = fmt.Errorf("%w (%w)", ErrLost, ErrClosed)
 // Candidates, waits for keys and new acquisitions end with [ErrClosed] immediately. So do the contexts of the callbacks
 // of [Client.WithLock], [Locked], [Client.Once] and [Client.Lead]. Close waits at most 10 s for these callbacks to
 // return. Meanwhile, all locks stay valid, and a callback can still write under [context.WithoutCancel]. Close does not
-// wait for other work, such as the work under a lock from [Client.Lock], so stop that work first.
+// wait for other work, such as the work under a lock from [Client.Lock], so stop that work first. The exception is a
+// lock with quarantine, which counts as a running callback until [Lock.Unlock].
 //
 // A callback that has used its context may have stopped early. Its call therefore fails with [ErrClosed] even if the
 // callback returns nil, and a job's run counts as stopped.

@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,13 @@ var wrappers = map[string]wrapper{
 	"WithLock": func(c *Client, key string, work func(context.Context, *Grant) error) error {
 		options := LockOptions{Advisory: true, Quarantine: true}
 		return c.WithLock(background, key, options, func(ctx context.Context, l *Lock) error { return work(ctx, l.Grant) })
+	},
+	"handle": func(c *Client, key string, work func(context.Context, *Grant) error) error {
+		l, err := c.Lock(background, key, LockOptions{Advisory: true, Quarantine: true})
+		if err != nil {
+			return err
+		}
+		return cmp.Or(errors.Join(work(l.Context(), l.Grant), l.Unlock(background)), context.Cause(l.Context()))
 	},
 	"nested": func(c *Client, key string, work func(context.Context, *Grant) error) error {
 		locking := Locking[string]{Key: func(key string) (string, LockOptions) { return key, LockOptions{Advisory: true} }}

@@ -17,9 +17,10 @@ type Hold struct {
 	end    context.CancelCauseFunc
 	grants []*Grant // What the caller holds, including this hold's key.
 
-	hasBlock  atomic.Bool // The work under this level is a callback.
+	hasBlock  atomic.Bool // The work under this level is a block.
 	isWatched atomic.Bool // Work under this key has asked a context for Done, or has found it ended.
 	signal    stopSignal
+	endBlock  func() // Nil except for a handle with quarantine.
 }
 
 // init makes h the first level of a key.
@@ -32,8 +33,8 @@ func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
 // Context returns a context that ends when the hold is lost or released. Do your work under this context. After the
 // context has ended, [context.Cause] returns the same error as [Hold.Err].
 //
-// If the hold was passed to a callback, or acquired under a callback's context, this context also ends with [ErrClosed]
-// as soon as [Client.Close] is called. The hold stays valid while Close waits for the callback.
+// If the hold has quarantine, was passed to a callback, or was acquired under a callback's context, this context also
+// ends with [ErrClosed] as soon as [Client.Close] is called. The hold stays valid while Close waits for the work.
 func (h *Hold) Context() context.Context {
 	ctx := h.ctx
 	if h.hasBlock.Load() || anyHasBlock(h.grants) {

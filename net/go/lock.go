@@ -60,13 +60,13 @@ type Lock struct {
 // Like a [sync.Mutex], a lock is not re-entrant by default: a goroutine that locks the same key twice blocks itself.
 // See [LockOptions.Reentrant].
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	return c.lock(ctx, key, options, true)
+	return c.asHandle(c.lock(ctx, key, options, true))
 }
 
 // TryLock acquires the lock on key without joining the key's queue. If the lock cannot be granted immediately, the
 // error is a [*BusyError]. If the cluster does not respond, the error matches [ErrUnavailable].
 func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	return c.lock(ctx, key, options, false)
+	return c.asHandle(c.lock(ctx, key, options, false))
 }
 
 func (c *Client) lock(ctx context.Context, key string, options LockOptions, queues bool) (*Lock, error) {
@@ -128,6 +128,10 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 //
 // The error matches [ErrLost] if the lock was lost before the release. It is safe to call Unlock more than once.
 func (l *Lock) Unlock(ctx context.Context) error {
+	if l.endBlock != nil {
+		l.leave() // First, so that a waiting Close does not turn this release into a loss.
+		l.endBlock()
+	}
 	return l.release(ctx)
 }
 

@@ -46,7 +46,7 @@ class Claim:
     """Whoever makes one calls `abandon` at any exception, so that no interruption leaves a ticket behind."""
 
     max_hold: float | None = None
-    is_reentrant = False
+    is_reentrant = has_quarantine = False
     # A weak reference to the task that has asked.
     task: Callable[[], Any] | None = None
     # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
@@ -221,7 +221,7 @@ class Claim:
         self.levels = holder.levels = holder.levels or [holder]
         ticket = holder.check()
         self.fields, self._names, self._place, self.grant = holder.fields, holder._names, holder._place, holder.grant
-        self.ticket = ticket
+        self.ticket, self.has_quarantine = ticket, ticket.has_quarantine
         self.levels.append(self)
         # Another thread may have begun to release it, and not have seen this hold.
         if holder.is_over:
@@ -475,7 +475,8 @@ class Claim:
         """A grant may have been overtaken by the news of its end."""
         self.grant = grant
         if ticket.remaining() and not self.core.closing.is_set:
-            ticket.holds, ticket.has_quarantine = self.key, "quarantine" in self.fields
+            ticket.holds = self.key
+            ticket.has_quarantine = self.has_quarantine = "quarantine" in self.fields
             self.core.claims.update(dict.fromkeys(self._names, self))
             if "of" in self.fields:
                 self.caller.places[self._names[0]] = None

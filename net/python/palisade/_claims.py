@@ -76,6 +76,7 @@ class Claims(Claim):
         expires = NEVER if self.max_hold is None else now() + self.max_hold
         self.grant = {"state": "granted"}
         for part in self.parts:
+            self.has_quarantine |= part.has_quarantine
             part.listen(self._any_lost.set)
             if expires != NEVER and part.ticket and not part.levels:
                 self.core.max_holds.add(part.ticket, expires)

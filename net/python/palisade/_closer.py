@@ -1,6 +1,7 @@
 """Closes a client without freeing any key while a block is still running.
 
 A block is work that the library brackets: a `with` statement, a decorated function, a job's run or a leader's work.
+A handle with quarantine counts as a block until it is released, because nothing else shows that its work has ended.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Closer:
         self.closed = Signal()
         # The claim of each open block, and the signal of that block's end.
         self.blocks: dict[Claim, Signal] = {}
-        # The callers that have found `lost` set during the close, and the tickets of those grants.
+        # The callers that have found `lost` set or a watch ended during the close, and the tickets of those grants.
         self.noticed: set[object] = set()
         self._proxies = proxies
         self._sessions = sessions
@@ -81,13 +82,13 @@ class Closer:
     async def _finish_even_late(self) -> None:
         if not await self._finish(BLOCKING):
             await _until_set(BLOCKING, list(self.blocks.copy().values()), NEVER)
-            await self._close_sessions(BLOCKING)
+            await self._close_sessions(BLOCKING, self._close_time)
 
     async def _finish(self, io: Io) -> bool:
         """Returns whether all blocks have ended in time."""
         try:
             # A block that is added from now on fails before its work begins.
-            blocks = self.blocks.copy()
+            blocks, began = self.blocks.copy(), now()
             await _until_set(io, list(blocks.values()), self._limit)
             running = sorted({claim.key for claim, ended in blocks.items() if not (ended.is_set or claim.is_over)})
             if not self.closed.is_set:
@@ -97,7 +98,8 @@ class Closer:
                 problem = "the work under %s has not stopped, so the closed client neither renews nor releases its keys"
                 log(WARNING, problem + "; hint: end the work when `lost` is set", keys)
             else:
-                await self._close_sessions(io)
+                # In an outage, the releases of the blocks have already used up the patience.
+                await self._close_sessions(io, max(began + self._close_time - now(), CLOSE_TIME))
             return not running
         finally:
             self._done.set()
@@ -108,14 +110,14 @@ class Closer:
             for session in self._sessions.copy().values():
                 session.stop_renewing()
 
-    async def _close_sessions(self, io: Io) -> None:
-        await close(io, list(self._sessions.values()), now() + self._close_time)
+    async def _close_sessions(self, io: Io, patience: float) -> None:
+        await close(io, list(self._sessions.values()), now() + patience)
         self._proxies.routes.drop_connections()
 
 
 def _needs_caller(claim: Claim, io: Io) -> bool:
     """Whether the caller has entered this block, or blocks the event loop on which it runs."""
-    if claim.lasts_until or claim.thread is not threading.current_thread():
+    if not claim.is_block or claim.lasts_until or claim.thread is not threading.current_thread():
         return False
     return io is BLOCKING or not claim.is_on_loop or claim.task == current_task()
 

@@ -70,8 +70,8 @@ class Core:
 
     def admit(self, claim: Claim) -> None:
         """Call this before the application gets a grant, so that a close either sees the block or prevents it."""
-        if claim.is_block:
-            self.closer.blocks[claim] = Signal()
+        if claim.is_block or claim.has_quarantine:
+            self.closer.blocks.setdefault(claim, Signal())
         self.check_not_closing()
 
     def session(self, shard: int | None, key: str) -> Session:

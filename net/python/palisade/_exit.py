@@ -119,8 +119,8 @@ async def _leave(sessions: list[Session], cores: set[Core], limit: float) -> Non
     while not all(session.sweeper.is_idle for session in sessions) and now() < limit - EXIT_TIME / 2:
         await BLOCKING.wait(Signal(), now() + 0.01)
     kept = {ticket for core in cores for ticket in _relied_on(core, core in closed) if ticket.deletes is None}
-    # Only a release or a close by the application shows that the work under a quarantine has finished.
-    for session in (session for session in sessions if not session.waits_ended.is_set):
+    # Only a release by the application shows that the work under a quarantine has finished.
+    for session in sessions:
         kept.update(ticket for ticket in session.tickets.copy() if ticket.has_quarantine and not ticket.given_up)
     in_use = {ticket.session for ticket in kept}
     free = [ticket for session in sessions for ticket in session.tickets.copy() if ticket not in kept]

@@ -392,7 +392,8 @@ class BaseRun(Granted):
         """The status is the one that the process would end with."""
         status = 130 if isinstance(error, KeyboardInterrupt) else 1
         if isinstance(error, SystemExit):
-            if error.code in (None, 0) and not claim.future:
+            # A signal handler that closes the client and exits has interrupted the work.
+            if error.code in (None, 0) and not (claim.future or claim.core.closing.is_set):
                 return await self._succeed(claim, None)
             status = error.code if isinstance(error.code, int) and 0 < error.code < 256 else 1
         was_asked_to_stop = is_cancelled or status in STOPS or claim.core.closing.is_set

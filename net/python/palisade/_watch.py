@@ -9,6 +9,7 @@ from typing import Protocol, TypeVar
 
 from ._answers import CHANGE, WATCH, Request, error_of, is_problem, parse
 from ._attempt import Attempt
+from ._callers import Caller
 from ._connection import Connection
 from ._core import Core
 from ._errors import Failure, Refused, Unavailable
@@ -76,6 +77,8 @@ class Stream:
                     await self._advance(core, io)
             finally:
                 core.closing.forget(self.close)
+            if core.closing.is_set:
+                core.closer.noticed.add(Caller.current())
         return None if self._closed.is_set else self.events.popleft()
 
     async def _advance(self, core: Core, io: Io) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import sys
 import threading
 import unittest
 from concurrent.futures import Future
@@ -30,6 +31,11 @@ def blocks(client, key):
         with client.lock(name, advisory=True).acquire() as lock:
             work(lock)
 
+    def quarantined(name, work):
+        lock = client.lock(name, advisory=True, quarantine=True).acquire()
+        work(lock)
+        lock.release()
+
     def future(name, work):
         client.locked(name, advisory=True)(lambda: in_thread(work, palisade.current_lock()))().result()
 
@@ -39,7 +45,7 @@ def blocks(client, key):
     def leader(name, work):
         client.lead(name, "v", work)
 
-    return {f"{key}/{way.__name__}": way for way in (statement, stacked, acquired, future, job, leader)}
+    return {f"{key}/{way.__name__}": way for way in (statement, stacked, acquired, quarantined, future, job, leader)}
 
 
 @mock.patch(STOP_TIME, HOUR)
@@ -74,11 +80,15 @@ class Waiting(WithCluster, unittest.TestCase):
         def of_another_lock(_):
             until(plain.lost.is_set)
 
-        for look in (of_the_block, of_another_lock):
+        def of_a_watch(_):
+            list(watches.pop())
+
+        for look in (of_the_block, of_another_lock, of_a_watch):
             client = self.new_client()
             ways, plain = blocks(client, self.key), self.lock(client).acquire()
             del ways[f"{self.key}/leader"]
-            if look is of_another_lock:
+            watches = [client.watch(self.a) for _ in ways]
+            if look is not of_the_block:
                 del ways[f"{self.key}/future"]
             inside = threading.Barrier(len(ways) + 1, timeout=PATIENCE)
             calls = [in_thread(way, key, work) for key, way in ways.items()]
@@ -87,6 +97,10 @@ class Waiting(WithCluster, unittest.TestCase):
             for call in calls:
                 self.assertRaisesRegex(palisade.LockLost, "closed", call.result, PATIENCE)
         self.assertTrue(self.rival.once(f"{self.key}/job", slot="s").run(lambda _: None))
+
+    def test_a_job_that_exits_after_a_close_is_not_done(self):
+        self.assertRaises(SystemExit, self.client.once(self.key, slot="s").run, lambda _: sys.exit(self.client.close()))
+        self.assertTrue(self.rival.once(self.key, slot="s", tries=1).run(lambda _: None))
 
     def test_a_callback_or_a_swallowed_cancellation_counts_as_seeing_the_signal(self):
         async def main(client):
@@ -177,19 +191,20 @@ class GivingUp(WithCluster, unittest.TestCase):
 
 
 class Quarantine(WithCluster, unittest.TestCase):
-    def test_an_exit_releases_it_only_after_a_close(self):
+    def test_neither_an_exit_nor_a_close_releases_it(self):
         source = """
             import palisade
+            palisade._closer.STOP_TIME = 0
             closed = palisade.Client(ttl=3600)
-            closed.lock(KEY + "/closed", advisory=True, quarantine=True).acquire()
+            closed.lock_all([KEY + "/closed"], advisory=True, quarantine=True).acquire()
             closed.close()
             palisade.configure(ttl=3600)
             palisade.lock_all([KEY], advisory=True, quarantine=True).acquire()
             palisade.lock(KEY + "/plain", advisory=True).acquire()
         """
-        self.output(self.script(source))
-        until(lambda: self.claims(self.key + "/closed") == self.claims(self.key + "/plain") == (0, 0))
-        self.assertEqual(self.claims(), (1, 0))
+        self.output(self.script(source), warnings="the work under .* has not stopped.*")
+        until(lambda: self.claims(self.key + "/plain") == (0, 0))
+        self.assertEqual([self.claims(), self.claims(self.key + "/closed")], [(1, 0)] * 2)
 
     def test_it_is_rejected_where_it_would_not_hold(self):
         self.assertRaisesRegex(ValueError, "max_hold", self.lock, quarantine=True, max_hold=1)

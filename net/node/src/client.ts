@@ -6,7 +6,7 @@ import { claim } from "./claim.js";
 import { now } from "./clock.js";
 import { BusyError, GivenUpError, PalisadeError } from "./errors.js";
 import { Grant } from "./grant.js";
-import { Leadership, Lock, Run, type Held, type Registration } from "./held.js";
+import { Leadership, Lock, newestHold, Run, type Held, type Registration } from "./held.js";
 import { encodeValue } from "./json.js";
 import { Keys } from "./keys.js";
 import { leaders } from "./leaders.js";
@@ -65,6 +65,10 @@ export class Client implements AsyncDisposable {
   /** Ends reads and writes, which open blocks can still use while `close` waits. */
   readonly #closed = new Trigger();
   #closeResult?: Promise<void>;
+  /** The holds at the start of the close. A job inside a leader's work, for example, may use the leader's signal. */
+  #aroundJobs: readonly Held[] = [];
+  /** The newest hold at the start of any watch that the close has ended. */
+  #watchedAt = 0;
 
   /**
    * Creates a client without connecting to the cluster.
@@ -399,7 +403,7 @@ export class Client implements AsyncDisposable {
     try {
       this.#checkStart(run);
       value = await this.#asHolder(run, [run], work);
-      run.throwIfCutShort();
+      run.throwIfCutShort(this.#watchedAt, this.#aroundJobs);
     } catch (error) {
       const stopped = (this.#closing.aborted || run.wasAskedToStop || options.signal?.aborted) && options.tries !== 1;
       // The block can outlast the call, so that a close or an exit still waits for the result to be recorded.
@@ -459,7 +463,7 @@ export class Client implements AsyncDisposable {
    */
   async *watch(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
     checkOptions(options, "key", "prefix", "cursor", "signal");
-    for await (const batch of batches(this.#proxies, options, this.#closing)) {
+    for await (const batch of this.#untilClosed(batches(this.#proxies, options, this.#closing))) {
       for (const event of batch) {
         options.signal?.throwIfAborted();
         yield event;
@@ -474,7 +478,7 @@ export class Client implements AsyncDisposable {
    */
   follow(prefix: string, options: types.CallOptions = {}): AsyncGenerator<Map<string, string>, void> {
     checkOptions(options, "signal");
-    return members(this.#proxies, { prefix, signal: options.signal }, this.#closing);
+    return this.#untilClosed(members(this.#proxies, { prefix, signal: options.signal }, this.#closing));
   }
 
   /**
@@ -482,10 +486,11 @@ export class Client implements AsyncDisposable {
    *
    * Waits, candidates and watches end immediately, and the `signal` of every held key aborts. The client then waits at
    * most 10 s for all running callbacks. Meanwhile, the keys stay valid, and reads and writes still work. The client
-   * does not wait for a lock that has no callback, even in an `await using` block.
+   * does not wait for a lock that has no callback, even in an `await using` block, unless the lock has quarantine.
    *
    * A callback that has used its key's `signal` or `ended()` may have stopped early, so its call throws `LostError`.
-   * Other callbacks succeed as usual, and {@link Client.lead} resolves.
+   * So does a callback during which a watch that is still open has started, and a job during which the signal of an
+   * older key was used. Other callbacks succeed as usual, and {@link Client.lead} resolves.
    *
    * If a callback is still running after 10 s, all keys count as lost, and stay held until the last callback ends or
    * the session expires. A callback that awaits `close` always causes this. If the cluster is unavailable, the keys
@@ -507,9 +512,17 @@ export class Client implements AsyncDisposable {
 
   #close(): Promise<void> {
     const reason = new PalisadeError("closed", "the client is closed");
+    this.#aroundJobs = [...this.#sessions.held()].filter((held) => !(held instanceof Run));
     this.#closing.abort(reason);
     // Closing the connection of a tie releases the keys, so the connections must outlast the blocks.
     return this.#sessions.close(() => this.#closed.abort(reason), () => this.#proxies.close());
+  }
+
+  /** A close ends a watch without an error, so work that iterates over the watch can return too early. */
+  async *#untilClosed<T>(watch: AsyncGenerator<T, void>): AsyncGenerator<T, void> {
+    const startedAt = newestHold();
+    yield* watch;
+    this.#watchedAt = Math.max(this.#watchedAt, startedAt);
   }
 
   #checkCaller({ holder, reentrant }: types.LockAllOptions, work: unknown): void {
@@ -535,7 +548,7 @@ export class Client implements AsyncDisposable {
     try {
       this.#checkStart(held);
       result = await work();
-      for (const part of parts) part.throwIfCutShort();
+      for (const part of parts) part.throwIfCutShort(this.#watchedAt);
     } catch (error) {
       await held[Symbol.asyncDispose]().then(endBlock, endBlock);
       throw error;

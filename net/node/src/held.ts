@@ -17,6 +17,13 @@ const RELEASE_MS = 10_000;
 /** If a release fails for these reasons, the lease was still valid at the end of the work. */
 const AFTER_THE_WORK: readonly LostReason[] = ["closed", "deadline_passed"];
 
+let holdCount = 0;
+
+/** @internal The number of the newest hold. Whatever starts now can be part of the work of holds up to this number. */
+export function newestHold(): number {
+  return holdCount;
+}
+
 function unlessAfterTheWork(error: unknown): void {
   if (!(error instanceof LostError && AFTER_THE_WORK.includes(error.reason))) throw error;
 }
@@ -37,8 +44,9 @@ export abstract class Held implements AsyncDisposable {
   #lostBy?: LostError;
   /** Why the work was first asked to stop. The key can still be valid. */
   #stoppedBy?: LostError;
-  /** Whether the application has used `signal` or `ended()`. */
-  #isWatched = false;
+  readonly #number = ++holdCount;
+  /** The newest hold when the application last used `signal` or `ended()`. */
+  #watchedAt = 0;
   /** The controller and the promise are made when the application first asks for them. */
   #lost?: AbortController;
   #ended?: Promise<void>;
@@ -46,6 +54,7 @@ export abstract class Held implements AsyncDisposable {
   readonly #link: Link<Held>;
   readonly #forget: () => void;
   #release?: Promise<void>;
+  #onLeft?: () => void;
   /** Whether its work was told to stop, and its level still counts. */
   #isSteppingDown = false;
 
@@ -80,7 +89,7 @@ export abstract class Held implements AsyncDisposable {
    * signal to your work. Releasing the key does not abort the signal.
    */
   get signal(): AbortSignal {
-    this.#isWatched = true;
+    this.#watchedAt = holdCount;
     return this.ownSignal;
   }
 
@@ -141,7 +150,7 @@ export abstract class Held implements AsyncDisposable {
 
   /** @internal */
   whenEnded(): Promise<void> {
-    this.#isWatched = true;
+    this.#watchedAt = holdCount;
     if (this.#stoppedBy ?? this.#release) return Promise.resolve();
     return (this.#ended ??= new Promise((resolve) => (this.#resolveEnded = resolve)));
   }
@@ -162,9 +171,20 @@ export abstract class Held implements AsyncDisposable {
     return this.#stoppedBy !== undefined;
   }
 
-  /** @internal Work that may have seen the signal of a close can return although it is only half done. */
-  throwIfCutShort(): void {
-    if (this.#stoppedBy && this.#isWatched && !this.#lostBy) throw this.#stoppedBy;
+  /**
+   * @internal Work that may have noticed a close can return although it is only half done. The work may have used its
+   * own signal, the signal of an older hold among `others`, or a watch that started at the hold number `watchedAt`.
+   */
+  throwIfCutShort(watchedAt: number, others: readonly Held[] = []): void {
+    if (!this.#stoppedBy || this.#lostBy) return;
+    const mayHaveUsed = (held: Held): boolean => held.#number <= this.#number && this.#number <= held.#watchedAt;
+    if (mayHaveUsed(this) || this.#number <= watchedAt || others.some(mayHaveUsed)) throw this.#stoppedBy;
+  }
+
+  /** @internal Resolves when the application has released this hold, even after a loss. */
+  whenLeft(): Promise<void> {
+    const earlier = this.#onLeft;
+    return new Promise((resolve) => (this.#onLeft = () => resolve(earlier?.())));
   }
 
   /** @internal Aborts `signal` and resolves `ended()`, but leaves the key valid. */
@@ -192,6 +212,7 @@ export abstract class Held implements AsyncDisposable {
   /** @internal Stops believing in it, and only then tells the cluster. */
   leave(tell: () => Promise<void> = () => this.giveUp()): Promise<void> {
     if (this.#release) return this.#release;
+    this.#onLeft?.();
     if (!this.valid) return (this.#release = Promise.reject(this.#loss()!));
     this.#end();
     const isLast = this.#tenure.leave();

@@ -8,7 +8,7 @@ import { Blocks, STOP_MS } from "./blocks.js";
 import { now } from "./clock.js";
 import { LostError, problemOf, UnavailableError } from "./errors.js";
 import { Explainer } from "./explain.js";
-import type { Held } from "./held.js";
+import { Lock, type Held } from "./held.js";
 import { namesOf } from "./log.js";
 import type { Proxies } from "./proxies.js";
 import { Session } from "./session.js";
@@ -128,6 +128,10 @@ export class Sessions {
    */
   async close(onWaited = ignore, onClosed = ignore): Promise<void> {
     const { blocks } = this;
+    // Any handle may be in an `await using` block, and only its release may lift a quarantine.
+    for (const held of this.held()) {
+      if (held instanceof Lock && held.grant.mode?.quarantine) void held.whenLeft().then(blocks.open([held]));
+    }
     if (!blocks.isIdle) {
       // A block may be waiting for the signal of a key that has no callback.
       const reason = new LostError("closed");
@@ -144,6 +148,8 @@ export class Sessions {
     for (const session of sessions) session.lose("closed");
     const closeLate = (): Promise<unknown> => pending(Promise.all(sessions.map((session) => session.sendClose())));
     void blocks.whenIdle().then(closeLate).then(onClosed);
+    // Node prints a warning in a later tick, and the caller may exit next.
+    await pause(1, []);
   }
 
   /** The secret goes too, because it may have opened a session in a shard that is not on record. */

@@ -92,6 +92,34 @@ describe("with open blocks", { concurrency: true }, () => {
     });
   }
 
+  test("a job that a close stops through its leader's signal or through a watch is not done", async (t) => {
+    for (const [look, status] of [
+      [(client, leader) => leader.ended(), 1],
+      [(client) => client.watch({ key: "k" }).next(), 1],
+      [(client) => client.follow("k").next(), 1],
+      [(client) => client.set("k", "v"), 0],
+    ]) {
+      const { client, proxy } = await scene(t, { watch: silent });
+      await client.lead("leader", {}, async (leader) => {
+        const earlier = [leader.ended(), client.follow("k").next()];
+        await BLOCKS.once(client, async () => Promise.all([look(client, leader), void client.close(), ...earlier]));
+      });
+      assert.equal(proxy.bodies("jobs/finish")[0].status, status);
+    }
+  });
+
+  test("a close frees a handle with quarantine only after its release", async (t) => {
+    for (const isLate of [false, true]) {
+      const { client, proxy, freed } = await scene(t);
+      const lock = await client.lock("mine", { ...ADVISORY, quarantine: true });
+      const closed = client.close();
+      await (isLate ? closed : client.set("k", "v"));
+      assert.deepEqual([lock.signal.aborted, lock.valid, freed()], [true, !isLate, []]);
+      await (isLate ? assert.rejects(lock.release(), { reason: "closed" }) : lock.release());
+      await proxy.until("sessions/close", 1);
+    }
+  });
+
   test("a cancel or a close keeps the success of a job, and a stopped run uses no attempt", async (t) => {
     for (const how of ["cancel", "close"]) {
       for (const [fails, tries, stopped] of [[false, 2, false], [true, 2, true], [true, 1, false]]) {
@@ -146,6 +174,13 @@ describe("with open blocks", { concurrency: true }, () => {
       await program(source, { PALISADE_URL: proxy.url });
       assert.deepEqual(freed(), expected);
     }
+  });
+
+  test("a close that gives up prints its warning before the caller can exit", async (t) => {
+    const { proxy } = await scene(t);
+    const source = `${START} await client.lock("k", { advisory: true },
+      async () => process.exit(await client.close()));`;
+    assert.match((await program(source, { PALISADE_URL: proxy.url })).stderr, /the work for k has not ended/);
   });
 
   test("a signal handler that the leader has installed can exit after the close", async (t) => {

@@ -101,6 +101,8 @@ async function term(
     cancelWarning = after(STOP_MS, () => log.warn(`${problem}; hint: end the work when \`leader.signal\` aborts`));
     leader.stepDown(new LostError("cancelled"));
   });
+  // The work may loop on `valid` or `fence`, and never use the signal.
+  const forgetClose = onAbort([closing], () => leader.stepDown(new LostError("closed")));
   const failures: unknown[] = [];
   const began = now();
   const endBlock = blocks.open([leader]);
@@ -110,6 +112,7 @@ async function term(
     failures.push(error);
   }
   forget();
+  forgetClose();
   cancelWarning();
   // The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
   const ending: unknown = (await resign()) ?? leader.signal.reason;

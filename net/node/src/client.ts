@@ -487,6 +487,7 @@ export class Client implements AsyncDisposable {
    * Waits, candidates and watches end immediately, and the `signal` of every held key aborts. The client then waits at
    * most 10 s for all running callbacks. Meanwhile, the keys stay valid, and reads and writes still work. The client
    * does not wait for a lock that has no callback, even in an `await using` block, unless the lock has quarantine.
+   * The leadership of {@link Client.lead} is invalid immediately, but stays held until its work ends.
    *
    * A callback that has used its key's `signal` or `ended()` may have stopped early, so its call throws `LostError`.
    * So does a callback during which a watch that is still open has started, and a job during which the signal of an

@@ -45,7 +45,7 @@ export abstract class Held implements AsyncDisposable {
   /** Why the work was first asked to stop. The key can still be valid. */
   #stoppedBy?: LostError;
   readonly #number = ++holdCount;
-  /** The newest hold when the application last used `signal` or `ended()`. */
+  /** The newest hold when the application last used `signal` or `ended()`, or found the hold stepping down. */
   #watchedAt = 0;
   /** The controller and the promise are made when the application first asks for them. */
   #lost?: AbortController;
@@ -76,6 +76,7 @@ export abstract class Held implements AsyncDisposable {
    * on every read, and is 0 after a loss or a release.
    */
   get remainingMs(): number {
+    if (this.#isSteppingDown) this.#watchedAt = holdCount;
     return this.#release || this.#lostBy ? 0 : this.#tenure.remainingMs();
   }
 

@@ -50,7 +50,7 @@ describe("with open blocks", { concurrency: true }, () => {
         await Promise.all([held.ended(), plain.ended()]);
         await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
         await client.update("other", () => "saved", { ifHeld: plain });
-        assert.deepEqual([held.valid, freed()], [true, []]);
+        assert.deepEqual([held.valid, freed()], [name !== "lead", []]);
       });
       // The work has seen the signal, so it may be only half done.
       await (name === "lead" ? call : assert.rejects(call, { reason: "closed" }));
@@ -95,6 +95,7 @@ describe("with open blocks", { concurrency: true }, () => {
   test("a job that a close stops through its leader's signal or through a watch is not done", async (t) => {
     for (const [look, status] of [
       [(client, leader) => leader.ended(), 1],
+      [(client, leader) => client.set("k", "v").then(() => leader.valid), 1],
       [(client) => client.watch({ key: "k" }).next(), 1],
       [(client) => client.follow("k").next(), 1],
       [(client) => client.set("k", "v"), 0],
@@ -178,9 +179,9 @@ describe("with open blocks", { concurrency: true }, () => {
 
   test("a close that gives up prints its warning before the caller can exit", async (t) => {
     const { proxy } = await scene(t);
-    const source = `${START} await client.lock("k", { advisory: true },
-      async () => process.exit(await client.close()));`;
-    assert.match((await program(source, { PALISADE_URL: proxy.url })).stderr, /the work for k has not ended/);
+    const source = `${START} process.on("warning", ({ message }) => console.log(message));
+      await client.lock("k", { advisory: true }, async () => process.exit(await client.close()));`;
+    assert.match(await program(source, { PALISADE_URL: proxy.url }), /the work for k has not ended/);
   });
 
   test("a signal handler that the leader has installed can exit after the close", async (t) => {

@@ -49,7 +49,8 @@ class Candidate:
             await self._core.closer.wait(self._io)
         return not self._core.closing.is_set
 
-    def check(self) -> None:
+    def begin_term(self, leadership: Handle) -> None:
+        leadership._claim().is_term = True
         if self._leader_error:
             raise self._leader_error
 

@@ -47,6 +47,8 @@ class Claim:
 
     max_hold: float | None = None
     is_reentrant = has_quarantine = False
+    # A candidate's leadership is invalid as soon as a close begins, because its work may loop on `valid` or `fence`.
+    is_term = False
     # A weak reference to the task that has asked.
     task: Callable[[], Any] | None = None
     # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
@@ -128,6 +130,8 @@ class Claim:
         self.signal.listen(on_loss)
 
     def remaining(self) -> float:
+        if self.is_term and self.signal.is_set:
+            return 0.0
         return self.ticket.remaining() if self.ticket and self.grant else 0.0
 
     def why_lost(self) -> str:
@@ -136,7 +140,7 @@ class Claim:
     def check(self) -> Ticket:
         if self.ticket and self.remaining():
             return self.ticket
-        raise self._lost(self.why_lost() or "it was released")
+        raise self._lost(self.why_lost() or (CLOSED if self.is_term and self.must_stop else "it was released"))
 
     def read_lost(self) -> bool:
         """What the application sees as `lost`."""

@@ -150,7 +150,9 @@ class Handle:
     def remaining(self) -> float:
         """How many seconds the key stays held if no further renewal succeeds, or 0 if the key is not held."""
         claim = self._grants.find(must_be_sure=False)
-        return claim.remaining() if claim else 0.0
+        left = claim.remaining() if claim else 0.0
+        # A job inside a leader's work may stop for this answer, so the close must know who has seen it.
+        return 0.0 if claim and claim.is_term and claim.read_lost() else left
 
     @property
     def valid(self) -> bool:

@@ -492,7 +492,7 @@ class Client(BaseClient):
                     if run(candidate.must_start_observer()):
                         spawn_for_application("on-leader", lambda: run(candidate.observe()))
                     with election as leadership:
-                        candidate.check()
+                        candidate.begin_term(leadership)
                         finished(leadership._claim(), on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:
                     failure = error

@@ -509,7 +509,7 @@ class Client(BaseClient):
                     if await candidate.must_start_observer():
                         observer = asyncio.create_task(candidate.observe())
                     async with election as leadership:
-                        candidate.check()
+                        candidate.begin_term(leadership)
                         claim = leadership._claim()
                         await awaited(self._io, claim, on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:

@@ -56,7 +56,7 @@ class Waiting(WithCluster, unittest.TestCase):
             elsewhere(plain.lost.wait)
             self.assertRaises(palisade.Closed, self.client.lock(self.a, advisory=True).acquire)
             self.client.update(self.b, lambda old: (old or "") + "x")
-            self.assertTrue(held.valid and plain.valid)
+            self.assertEqual((held.valid, plain.valid), (not held.key.endswith("leader"), True))
 
         ways, plain = blocks(self.client, self.key), self.lock().acquire()
         inside = threading.Barrier(len(ways) + 1, timeout=PATIENCE)
@@ -97,6 +97,16 @@ class Waiting(WithCluster, unittest.TestCase):
             for call in calls:
                 self.assertRaisesRegex(palisade.LockLost, "closed", call.result, PATIENCE)
         self.assertTrue(self.rival.once(f"{self.key}/job", slot="s").run(lambda _: None))
+
+    def test_a_leadership_is_invalid_but_held_and_a_job_that_stops_for_it_is_not_done(self):
+        def job(_, leadership):
+            self.client.close()
+            self.assertRaisesRegex(palisade.LockLost, "closed", lambda: leadership.fence)
+            self.assertEqual((leadership.valid, self.claims()), (False, (1, 0)))
+
+        self.client.lead(self.key, "v", lambda leadership: self.client.once(self.a, slot="s").run(job, leadership))
+        self.until_claims(0, 0)
+        self.assertTrue(self.rival.once(self.a, slot="s").run(lambda _: None))
 
     def test_a_job_that_exits_after_a_close_is_not_done(self):
         self.assertRaises(SystemExit, self.client.once(self.key, slot="s").run, lambda _: sys.exit(self.client.close()))

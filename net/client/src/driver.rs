@@ -37,6 +37,8 @@ use sessions::SessionEntry;
 
 /// Commands taken in one turn before the router's actions are carried out.
 const TURN: usize = 256;
+/// With more waiting commands than this, the task yields after each turn.
+const BACKLOG: usize = 8 * TURN;
 /// How long the task goes on, once nobody holds a handle, to bring closes and releases home.
 const LINGER: Duration = Duration::from_secs(5);
 
@@ -121,6 +123,10 @@ impl Driver {
             if let Err(error) = self.turn().await {
                 // Without a clock nothing can be promised, so every guard is lost with this task.
                 return tracing::error!(%error, "the timer failed; the client stops");
+            }
+            // The runtime notices replies and alarms only between polls, and renewals need both.
+            if self.orders.len() > BACKLOG {
+                tokio::task::yield_now().await;
             }
         }
         let goodbye = async { while !self.router.is_idle() && self.turn().await.is_ok() {} };

@@ -211,7 +211,7 @@ impl Driver {
         self.job_answered(now, claim, false);
         if let Some(entry) = self.claims.get_mut(&claim) {
             entry.was_answered = true;
-            self.queues.note_queued(&entry.queue, claim, place, &holder);
+            self.queues.note_queued(&entry.queue, place, &holder);
             entry.reporter.queue(place, holder);
             if !entry.is_campaign {
                 self.explanations.add(now, claim);

@@ -5,7 +5,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::RandomState;
-use palisade_client_core::{ClaimId, SessionHandle};
+use palisade_client_core::SessionHandle;
 use palisade_types::{HolderInfo, Key, Mode, Name, Time};
 
 use super::{Driver, Map};
@@ -47,8 +47,8 @@ struct Queue {
     /// How many claims in a row were granted without waiting.
     prompt_grants: u32,
     parked: BTreeSet<u64>,
-    /// The claim that the cluster has queued last, its position, and the holder.
-    last_queued: Option<(ClaimId, u32, Box<HolderInfo>)>,
+    /// The position and the holder that the cluster has reported last.
+    last_queued: Option<(u32, Box<HolderInfo>)>,
 }
 
 impl Queue {
@@ -100,7 +100,7 @@ impl Queues {
         self.arrivals += 1;
         let (number, deadline) = (*reporter.parked.get_or_init(|| self.arrivals), now + time_of(spec.wait()));
         queue.parked.insert(number);
-        if let Some((_, place, holder)) = &queue.last_queued {
+        if let Some((place, holder)) = &queue.last_queued {
             reporter.queue(place.saturating_add(queue.parked.len() as u32), holder.clone());
         }
         self.deadlines.insert((deadline, number));
@@ -124,9 +124,9 @@ impl Queues {
     }
 
     /// The cluster has queued a claim. Parked callers that have not heard of a holder yet are told too.
-    pub(super) fn note_queued(&mut self, id: &QueueId, claim: ClaimId, place: u32, holder: &HolderInfo) {
+    pub(super) fn note_queued(&mut self, id: &QueueId, place: u32, holder: &HolderInfo) {
         let Some(queue) = self.all.get_mut(id) else { return };
-        (queue.prompt_grants, queue.last_queued) = (0, Some((claim, place, Box::new(holder.clone()))));
+        (queue.prompt_grants, queue.last_queued) = (0, Some((place, Box::new(holder.clone()))));
         let newest_first =
             queue.parked.iter().enumerate().rev().map(|(at, number)| (at, &self.parked[number].reporter));
         for (at, reporter) in newest_first.take_while(|(_, reporter)| !reporter.was_queued()) {
@@ -178,7 +178,10 @@ impl Driver {
     pub(super) fn advance_queues(&mut self, now: Time) -> bool {
         while let Some(Parked { queue, reporter, .. }) = self.queues.next_overdue(now) {
             let ahead = self.queues.all.get(&queue).and_then(|queue| queue.last_queued.as_ref());
-            let is_held = ahead.is_some_and(|(claim, ..)| self.router.has_leader_for(*claim));
+            // Any other caller asks the cluster once more, which a crowd that times out together must not do.
+            let is_held = ahead.is_some_and(|(_, holder)| {
+                self.router.leaders().any(|(shard, _)| shard == holder.session.shard)
+            });
             reporter.end(if is_held { End::failed(AcquireError::TimedOut) } else { End::Unanswered });
         }
         let mut has_sent = false;

@@ -284,6 +284,9 @@ impl Driver {
         // The router reports the session after its claims, but a holder on another thread may look immediately.
         if let Some(over) = self.sessions.get(&session).filter(|_| ends_session && !reason.spares_session()) {
             over.end(reason.clone());
+            if let Some(draining) = self.drains.get(&session) {
+                draining.send_modify(|drain| drain.over = Some(reason.clone()));
+            }
         }
         let holder = entry.reporter.holder.get().copied();
         self.end_claim(claim, End::failed(CallError::SessionLost(reason.clone())));

@@ -25,8 +25,10 @@ use crate::clock;
 
 /// A loan lapses this long after the borrower's last read. The shortest lease has a safety margin of 50 ms.
 const TERM: Duration = Duration::from_millis(20);
-/// A task is busy after this many polls in a row that are less than a term apart.
+/// A task is busy after this many polls in a row that are less than [`BUSY_GAP`] apart.
 const BUSY_AFTER: u32 = 16;
+/// Under heavy load, replies come in batches that can be more than a term apart.
+const BUSY_GAP: Duration = Duration::from_millis(250);
 
 thread_local! {
     /// Set while a borrower polls the task. TLS hides the sockets, so this cannot be passed to them as an argument.
@@ -44,6 +46,8 @@ struct State {
     task: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// `None` once that runtime has refused a socket.
     application: Option<Handle>,
+    /// The borrower has read a reply during the latest loan.
+    was_used: bool,
 }
 
 impl State {
@@ -68,7 +72,8 @@ struct Loan {
 
 /// Runs `task` on the current runtime, and lends it to `application` while it is busy.
 pub(crate) async fn run(task: impl Future<Output = ()> + Send + 'static, application: Handle) {
-    let state = Mutex::new(State { task: Some(Box::pin(task)), application: Some(application) });
+    let state =
+        Mutex::new(State { task: Some(Box::pin(task)), application: Some(application), was_used: false });
     let loan =
         Arc::new(Loan { state, until: AtomicU64::new(0), taken: Notify::new(), home: Handle::current() });
     loop {
@@ -96,7 +101,9 @@ impl Loan {
     }
 
     async fn run_at_home(self: &Arc<Loan>, offer: &mut JoinSet<()>) {
-        let (mut polls, mut last_poll) = (0, Time::ZERO);
+        // A borrower that has done its work gets the task again at the first poll after the one that takes it home.
+        let was_used = std::mem::take(&mut self.lock().was_used);
+        let (mut polls, mut last_poll) = (if was_used { BUSY_AFTER - 2 } else { 0 }, clock::now());
         poll_fn(|context| {
             let mut state = self.lock();
             if self.until() != Time::ZERO {
@@ -104,7 +111,7 @@ impl Loan {
             }
             if let Some(application) = state.application.as_ref().filter(|_| offer.is_empty()) {
                 let now = clock::now();
-                (polls, last_poll) = (if now.since(last_poll) < TERM { polls + 1 } else { 0 }, now);
+                (polls, last_poll) = (if now.since(last_poll) < BUSY_GAP { polls + 1 } else { 0 }, now);
                 if polls == BUSY_AFTER {
                     offer.spawn_on(Arc::clone(self).run_borrowed(), application);
                 }
@@ -132,6 +139,7 @@ impl Loan {
             if let Some(Borrower { runtime, has_read, has_failed: false }) = BORROWER.take() {
                 state.application = Some(runtime);
                 if has_read {
+                    state.was_used = true;
                     self.extend();
                 }
             }

@@ -117,7 +117,7 @@ impl Lead {
         self.roll.ages = if has_past { Ages::Owed } else { Ages::Due(self.roll.next_ages(replica, now)) };
     }
 
-    /// Renewals have arrived. They join the next round of confirmation once all their sessions were heard.
+    /// Renewals have arrived. They wait for a round of confirmation, or for the entry that says that they were heard.
     pub(crate) fn hear(&mut self, replica: &Replica, item: Item) {
         let by_tokens = matches!(item, Item::RenewWithTokens(_));
         if replica.config.mutants.has(if by_tokens {

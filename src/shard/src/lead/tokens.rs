@@ -1,7 +1,7 @@
 //! Requests that carry their session's token, and attach nothing: how a proxy without state acts for its callers.
 //!
 //! A token that the applied state knows is good at once: what it asks for still has to pass the log or a round. Any other
-//! is *in doubt*, because this node may be behind or deposed. It is judged after a round of confirmation.
+//! is *in doubt*, because this node may be behind or deposed. It is judged after a round of confirmation or a commit.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};

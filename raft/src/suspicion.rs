@@ -8,10 +8,11 @@
 //! All followers suspect at the same moment, so chance cannot keep them from splitting the vote. Three rules do:
 //! - They take turns, a tenth of a heartbeat apart, beginning with the next id behind the leader. Clients try that node
 //!   first, too. Who would make a poor leader comes after all others.
-//! - Who grants a pre-vote *backs* that node for half a heartbeat: it gives up its own, and grants no other. That
-//!   time quadruples with each term that brings no leader, because the network or the other's disk may be slower.
+//! - Who grants a pre-vote *backs* that node for half a heartbeat: it gives up its own, and grants no other.
 //! - Of two that ask each other with equal logs, the one whose turn came first *insists*. It does so for a heartbeat,
 //!   because it may be unable to win.
+//!
+//! Both times quadruple with each term that brings no leader, because the network or the other's disk may be slower.
 //!
 //! A candidate that has written its vote expects the voters to take as long, and waits for the outcome: it neither stands
 //! nor grants a pre-vote. That wait is at most one election timeout. `election.rs` says what happens on slower disks.
@@ -25,7 +26,7 @@ use crate::node::{Raft, State};
 
 /// The turns of a heartbeat.
 const TURNS: u32 = 10;
-/// How often the time for which a node is backed can quadruple.
+/// How often the times of backing and insisting can quadruple.
 const GROWTHS_MAX: u64 = 2;
 /// For so many shortest election timeouts a delay makes a follower more patient.
 const PATIENT_FOR: u32 = 30;
@@ -166,7 +167,7 @@ impl Raft {
         }
         let (Some(suspicion), Some(ballot)) = (self.vigil.suspicion, &self.pre_vote) else { return false };
         let own = self.log.last();
-        self.now < ballot.began + self.config.heartbeat
+        self.now < ballot.began + self.round_time(suspicion)
             && last == (own.term, own.index)
             && comes_before(self.config.id, asker, suspicion.leader)
             && !self.is_reluctant()
@@ -178,9 +179,14 @@ impl Raft {
         self.pre_vote = None;
         // One that asks again and again without winning must not hold this node for ever.
         if self.vigil.backed.is_none_or(|(node, _)| node != to) {
-            let failed_terms = (self.term.0 - suspicion.term.0).min(GROWTHS_MAX) as u32;
-            self.vigil.backed = Some((to, self.now + self.config.heartbeat / 2 * 4_u32.pow(failed_terms)));
+            self.vigil.backed = Some((to, self.now + self.round_time(suspicion) / 2));
         }
+    }
+
+    /// The time that a round of pre-votes is given.
+    fn round_time(&self, suspicion: Suspicion) -> Duration {
+        let failed_terms = (self.term.0 - suspicion.term.0).min(GROWTHS_MAX) as u32;
+        self.config.heartbeat * 4_u32.pow(failed_terms)
     }
 
     /// Term and vote have become durable after so long, and only now do the others hear of them; or the candidacy is

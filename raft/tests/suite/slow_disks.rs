@@ -32,13 +32,15 @@ fn a_slow_voter_is_waited_for_by_quick_ones() {
 
 #[test]
 fn survivors_on_a_slow_network_do_not_split_the_vote_again_and_again() {
-    for seed in 0..140 {
+    for seed in 0..231 {
         let mut timed = Timed::led_by(1, 3, seed, |_| ());
-        timed.latency = ms(50 + seed % 5 * 50);
-        timed.sync.insert(2 + seed as u32 % 2, ms(seed % 7 * 100 + 1));
+        timed.latency = ms(50 + seed % 11 * 20);
+        // Equal disks keep the two in step.
+        let slow = [&[2][..], &[3], &[2, 3]][seed as usize % 3];
+        timed.sync.extend(slow.iter().map(|&id| (id, ms(seed % 7 * 100 + 1))));
         timed.kill(1);
         let term = timed.fail_over(ms(60_000)).map(|(_, term, _)| term);
-        assert!(term.is_some_and(|term| term <= 5), "seed {seed}: {term:?}");
+        assert!(term.is_some_and(|term| term <= 4), "seed {seed}: {term:?}");
     }
 }
 

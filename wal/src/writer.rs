@@ -222,7 +222,9 @@ impl Wal {
             assert!(block.first() == end.last.next() && block.term() >= end.term, "blocks continue the log");
             assert!(end.chain.is_none_or(|c| c == block.prev_chain()), "blocks continue the chain");
             (end.last, end.chain, end.term) = (block.last(), Some(block.chain()), block.term());
-            self.snapshots.logged(block.bytes().len());
+            // Small blocks fill the disk with padding, which counts half, as it does toward the next snapshot.
+            let bytes = block.bytes().len();
+            self.snapshots.logged(bytes.max(batch_span(bytes) as usize / 2));
         }
         self.committed = self.committed.max(commit_hint);
         let blocks = blocks.into();

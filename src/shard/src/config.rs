@@ -107,9 +107,9 @@ impl ShardConfig {
         self.snapshot_bytes.max(state_bytes / 2).min(self.log_bytes_max / INTERVALS_OF_LOG)
     }
 
-    /// The same on disk, with padding. Padding is cheap to replay, so it is not worth the snapshot of a large state.
+    /// The same on disk, with padding. Padding needs no replay, but a start must read it, so it only doubles the limit.
     pub(crate) fn snapshot_span(&self, state_bytes: u64) -> u64 {
-        self.snapshot_bytes.max(2 * state_bytes).min(self.log_bytes_max / INTERVALS_OF_LOG)
+        self.snapshot_bytes.max(state_bytes).min(self.log_bytes_max / INTERVALS_OF_LOG)
     }
 
     /// A configuration with the defaults.

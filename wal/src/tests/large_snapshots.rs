@@ -121,6 +121,22 @@ fn a_snapshot_takes_small_steps_unless_the_log_outruns_it() {
 }
 
 #[test]
+fn a_routine_snapshot_keeps_up_with_a_log_that_is_mostly_padding() {
+    let mut run = Run::fresh_of(32 << 20);
+    begin(&mut run);
+    run.wal.snapshot_is_routine(1 << 20, 1 << 20);
+    (0..16).for_each(|n| run.wal.snapshot_push(Bytes::from(vec![n; 64 << 10])));
+    run.wal.snapshot_finish();
+    // No time passes, so only the growth of the log moves the snapshot on.
+    let pages = (0..2_000).find(|_| {
+        run.append(1, 10);
+        run.settle();
+        !run.wal.is_writing_snapshot()
+    });
+    assert!(pages.is_some_and(|pages| pages > 1_000), "{pages:?}");
+}
+
+#[test]
 fn chunks_for_peers_are_read_concurrently_and_come_in_order() {
     let mut run = with_free_file();
     let id = hand(&mut run, 12);

@@ -203,6 +203,7 @@ fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way
         c.nodes[leader].shard.counters().snapshots_taken - before
     };
     let old = taken(ClusterVersion::BUDGETS, 1 << 30);
-    assert!((old / 5..=old / 3).contains(&taken(ClusterVersion::PACKING, 1 << 30)) && old >= 10, "{old}");
+    let new = taken(ClusterVersion::PACKING, 1 << 30);
+    assert!(new.abs_diff(old / 2) <= 1 && old >= 10, "a start reads twice as much: {new} against {old}");
     assert!(taken(ClusterVersion::PACKING, 1 << 20) >= old - 1, "a small log still gets its snapshots");
 }

@@ -495,7 +495,7 @@ class Claim:
         holder = holder_of(answer["holder"]) if answer.get("holder") else None
         problem = f"{self.key!r} is held by {holder or answer.get('owner') or 'another session'}"
         if holder and holder.standing == "quarantined":
-            problem += ", in quarantine; hint: once that holder has stopped, run `palisade force-release`"
+            problem += ", in quarantine; hint: once that holder has stopped, run `palisade report-dead`"
         busy = Busy(problem)
         busy.holder = holder
         return busy

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 use std::{io, process, thread};
@@ -25,6 +26,7 @@ pub(crate) struct Runtime(Arc<Inner>);
 struct Inner {
     handle: AssertUnwindSafe<Handle>,
     process: u32,
+    was_missing: AtomicBool,
     /// Dropping this ends the thread. It is `None` if the runtime belongs to the application.
     thread: AssertUnwindSafe<Option<oneshot::Sender<()>>>,
 }
@@ -54,7 +56,7 @@ impl Runtime {
 
     fn new(handle: Handle, thread: Option<oneshot::Sender<()>>) -> Runtime {
         let (handle, thread) = (AssertUnwindSafe(handle), AssertUnwindSafe(thread));
-        Runtime(Arc::new(Inner { handle, process: process::id(), thread }))
+        Runtime(Arc::new(Inner { handle, process: process::id(), was_missing: false.into(), thread }))
     }
 
     fn share(&self) {
@@ -63,7 +65,15 @@ impl Runtime {
 
     /// Whether this process is a forked child, which does not have the thread.
     pub(crate) fn is_missing(&self) -> bool {
-        process::id() != self.0.process
+        if process::id() != self.0.process {
+            self.0.was_missing.store(true, Ordering::Relaxed);
+        }
+        self.was_missing()
+    }
+
+    /// The result of the last check. Each blocking call checks, but a system call is too costly for each async request.
+    pub(crate) fn was_missing(&self) -> bool {
+        self.0.was_missing.load(Ordering::Relaxed)
     }
 
     pub(crate) fn enter(&self) -> EnterGuard<'_> {
@@ -71,6 +81,7 @@ impl Runtime {
     }
 
     pub(crate) fn block_on<T>(&self, call: impl Future<Output = T>) -> T {
+        self.is_missing();
         self.0.handle.block_on(call)
     }
 

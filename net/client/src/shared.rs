@@ -106,7 +106,7 @@ impl Shared {
     }
 
     pub(crate) fn send(&self, command: Command) -> Result<(), CallError> {
-        if self.runtime.is_missing() {
+        if self.runtime.was_missing() {
             return Err(CallError::Stopped);
         }
         self.commands.send(command).map_err(|_| CallError::Stopped)

@@ -37,9 +37,6 @@ impl DefaultSession {
 
     /// Returns the session, and opens one first if there is no valid one. Concurrent callers share one attempt.
     pub(crate) async fn get(&self) -> Result<Session, CallError> {
-        if self.shared.runtime.is_missing() {
-            return Err(CallError::Stopped);
-        }
         let mut opening = {
             let mut latest = self.lock();
             match latest.as_ref().map(|opening| (opening, opening.borrow().clone())) {
@@ -49,6 +46,7 @@ impl DefaultSession {
                 {
                     return Ok(session);
                 }
+                _ if self.shared.runtime.is_missing() => return Err(CallError::Stopped),
                 Some((opening, None)) => opening.clone(),
                 _ => latest.insert(self.open()).clone(),
             }

@@ -1,7 +1,6 @@
 //! Callers of one key queue inside the client. Only the first few are sent to the cluster, where each counts against the
 //! session's limit on keys. The others are *parked* here.
 
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::RandomState;
@@ -110,16 +109,17 @@ impl Queues {
 
     /// A claim that was sent has been granted, or has ended.
     pub(super) fn leave(&mut self, id: &QueueId, is_prompt_grant: bool) {
-        let Entry::Occupied(mut entry) = self.all.entry(id.clone()) else { return };
-        let queue = entry.get_mut();
+        let Some((id, mut queue)) = self.all.remove_entry(id) else { return };
         queue.sent -= 1;
         if is_prompt_grant {
             (queue.prompt_grants, queue.last_queued) = (queue.prompt_grants.saturating_add(1), None);
         }
         if !queue.parked.is_empty() {
             self.ready.push(id.clone());
-        } else if queue.sent == 0 {
-            entry.remove();
+        }
+        // Most keys have only one caller, so removing first saves a lookup or a clone.
+        if queue.sent > 0 || !queue.parked.is_empty() {
+            self.all.insert(id, queue);
         }
     }
 

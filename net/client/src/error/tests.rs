@@ -86,6 +86,7 @@ fn reasons() -> Vec<LostReason> {
         LostReason::Finished(Outcome::Forced),
         LostReason::Stopped,
         LostReason::MaxHold,
+        LostReason::Released,
         LostReason::ClusterReset,
     ];
     refused.chain(others).collect()
@@ -101,6 +102,7 @@ fn side_of_reason(reason: &LostReason) -> bool {
         | LostReason::Finished(_)
         | LostReason::Stopped
         | LostReason::MaxHold
+        | LostReason::Released
         | LostReason::ClusterReset => FINAL,
     }
 }
@@ -116,6 +118,7 @@ fn calls() -> Vec<CallError> {
         CallError::Name { what: "key", error: NameError::Empty },
         CallError::Beyond { asked: LogIndex(2), end: LogIndex(1) },
         CallError::Stopped,
+        CallError::StillRunning { keys: vec!["k".to_owned()] },
         CallError::Authentication(rejected()),
     ];
     let lost = reasons().into_iter().map(CallError::SessionLost);
@@ -124,6 +127,7 @@ fn calls() -> Vec<CallError> {
 
 fn side_of_call(error: &CallError) -> bool {
     match error {
+        CallError::StillRunning { .. } => MAYBE_LATER,
         CallError::Unavailable { .. } => MAYBE_LATER,
         CallError::Refused(refusal) => side_of_refusal(refusal),
         CallError::SessionLost(reason) => side_of_reason(reason),

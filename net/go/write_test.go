@@ -231,7 +231,8 @@ func TestAWriteChangesAllItsKeysOrNone(t *testing.T) {
 	check(t, client.Close())
 	for members, err := range other.Follow(background, prefix) {
 		check(t, err)
-		if len(members) == 1 {
+		// A node that is behind may still show the first write.
+		if _, isOld := members[b]; !isOld && len(members) == 1 {
 			equal(t, members[a], "\xff")
 			break
 		}

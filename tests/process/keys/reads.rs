@@ -122,7 +122,11 @@ fn every_verb_that_looks_asks_any_node_or_trusts_the_lease_where_it_is_told_to()
         assert_eq!(value.stdout, "here", "the value and nothing else");
     }
     for (how, consistency) in [(&["--stale"][..], "stale"), (&[], "linearizable")] {
-        let seen = inside(&[&["get", "svc/a", "--json"][..], how].concat()).stdout;
+        let seen = until("the node has it", || {
+            let end = inside(&[&["get", "svc/a", "--json"][..], how].concat());
+            // Only a stale read may miss the put.
+            (consistency != "stale" || end.code == Some(0)).then_some(end.stdout)
+        });
         let seen: Value = serde_json::from_str(&seen).expect("JSON");
         assert_eq!((&seen["value"], &seen["consistency"]), (&"here".into(), &consistency.into()));
         assert!(seen["revision"].as_u64() >= seen["modified"].as_u64(), "{seen}");

@@ -96,6 +96,7 @@ fn reads_watches_the_audit_and_the_limits_tell_lasting_keys_from_ephemeral_ones(
     cluster.prints("palisade limits set lasting-keys=1");
     cluster.ends("palisade set k/more v", 69, "lasting keys");
 
+    cluster.until_applied("");
     let [mut text, mut objects] =
         ["", "--json"].map(|form| cluster.spawn(&format!("palisade {form} watch k/mode")));
     assert!(line_with(&mut text, "lasting k/mode").ends_with(&format!("revision {revision}: safe")));

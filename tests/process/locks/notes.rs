@@ -63,6 +63,7 @@ fn notes_are_shown_escaped_and_with_their_epoch() {
     assert_eq!(cluster.object("describe k")["note"]["hex"], "610a1bff");
     let plain = cluster.object("describe plain");
     assert!(plain.get("note").is_none() && plain.get("slots").is_none(), "{plain}");
+    cluster.until_applied("");
     let (mut text, mut objects) =
         (cluster.spawn("palisade watch k"), cluster.spawn("palisade --json watch k"));
     has(&line_with(&mut text, "k note: epoch 1"), escaped);

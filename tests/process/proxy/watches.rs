@@ -131,6 +131,7 @@ fn a_watch_lists_follows_and_goes_on_at_another_proxy_and_another_node() {
     let put = early.next("change");
     assert_eq!((&put["what"], &put["value"]), (&json!("put"), &json!("a\n\nevent: b")));
 
+    cluster.until_applied("");
     let mut stream = first.watch("", &api);
     stream.next("listing");
     let row = stream.next("row");
@@ -250,6 +251,7 @@ fn each_token_sees_what_it_may_and_a_right_that_is_taken_away_relists_or_ends() 
         );
     }
     bob.sees_a_turn_at("k/b2");
+    cluster.until_applied("--token-file bob");
     assert_eq!(proxy.refusal(&bearer("alice"), &all), (403, json!("not_allowed")));
 }
 

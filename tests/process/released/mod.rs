@@ -455,6 +455,7 @@ fn old_commands_work_on_noted_keys(cluster: &Cluster) {
     let lock = "lock --advisory noted --";
     cluster
         .prints(&format!("palisade {lock} palisade note set one; palisade once j --slot s -- ./old check"));
+    cluster.until_applied("");
     let mut watch = cluster.spawn("./old watch noted");
     line_with(&mut watch, "changes:");
     cluster.prints(&format!("palisade {lock} palisade note set two; ./old {lock} palisade check"));

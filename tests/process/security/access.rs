@@ -154,6 +154,7 @@ fn a_document_is_checked_tested_and_applied(cluster: &Cluster) {
     let revision = &cluster.object("--credentials root access apply access.toml 2>&1")["revision"];
     let again = cluster.prints("./as access access show | ./as root access apply -");
     assert_eq!(again, format!("unchanged: access document of revision {revision}"));
+    cluster.until_applied("--credentials read");
     has(&cluster.prints("./as read status"), &format!("access document of revision {revision}"));
     has(&cluster.prints("./as access access test --as cn:x --as cn:put put a/1"), "allowed by rule 4");
     let denied = finish(&mut cluster.shell("palisade access test --as cn:put put b/1 --file access.toml"));
@@ -245,6 +246,7 @@ fn names_are_shown_and_rights_are_taken_away(cluster: &Cluster) {
         has(&cluster.prints(line), ", as cn:lock");
         has(&cluster.prints(&format!("{line} --json")), r#""name":"cn:lock""#);
     }
+    cluster.until_applied("--credentials read");
     let row = line_with(&mut cluster.spawn("./as read --json watch --key a/k"), "held");
     assert_eq!(objects(&row)[0]["name"], "cn:lock");
     has(&row, r#""from":"127.0.0.1:"#);

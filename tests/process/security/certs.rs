@@ -191,6 +191,7 @@ fn a_holder_a_waiter_and_a_watch_outlast_bad_files_and_move_to_a_renewed_certifi
     until("a waiter", || {
         finish(&mut client(&cluster, "--credentials good describe k")).stdout.contains("second").then_some(())
     });
+    cluster.until_applied("--credentials good");
     let mut watch = start("watch", "watch --json --key k");
     while !watch.line().contains("listed") {}
 

@@ -44,6 +44,21 @@ impl Cluster {
         has(&end.stderr, words);
     }
 
+    /// Waits until all three nodes of an idle cluster have applied every confirmed write. Before that, a new watch may
+    /// begin at a follower that lacks the write. `credentials` are options for `palisade status`.
+    pub(crate) fn until_applied(&self, credentials: &str) {
+        until("all nodes have applied the same log", || {
+            let status = self.prints(&format!("palisade {credentials} --json status || true"));
+            let applied: Vec<u64> = status
+                .lines()
+                .filter_map(|line| serde_json::from_str::<Value>(line).ok()?["applied"].as_u64())
+                .collect();
+            // The lines are sorted by shard.
+            let are_equal = applied.chunks(3).all(|shard| shard.iter().all(|index| *index == shard[0]));
+            (applied.len() == 3 * usize::from(self.shards) && are_equal).then_some(())
+        });
+    }
+
     pub(crate) fn until_waiting(&self, key: &str, count: u32) {
         until("the queue", || (self.object(&format!("describe {key}"))["waiting"] == count).then_some(()));
     }

@@ -76,13 +76,8 @@ class _Asyncio:
     """The `Io` of whichever loop is running."""
 
     loop = staticmethod(asyncio.get_running_loop)
-
-    def bell(self, loop: Any) -> Bell:
-        return _Bell(loop)
-
-    def sleep(self, bell: Any, until: float) -> Awaitable[None]:
-        sleeping: Awaitable[None] = bell.sleep(until)
-        return sleeping
+    bell: Callable[..., Bell] = _Bell
+    sleep: Callable[..., Awaitable[None]] = staticmethod(_Bell.sleep)
 
     async def wait(self, signal: Signal, until: float, sockets: Sockets = ()) -> None:
         bell = _Bell(asyncio.get_running_loop())

@@ -9,7 +9,7 @@ import functools
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextvars import ContextVar
 from types import FrameType
 from typing import Any, TypeVar, cast
@@ -23,15 +23,13 @@ _probe: ContextVar[object] = ContextVar("palisade.probe")
 _entering: ContextVar[weakref.ref[Block] | None] = ContextVar("palisade.entering", default=None)
 
 
-def _stack() -> Iterator[FrameType]:
+def modules_on_stack() -> set[object]:
+    modules: set[object] = set()
     frame: FrameType | None = sys._getframe(1)
     while frame:
-        yield frame
+        modules.add(frame.f_globals.get("__name__"))
         frame = frame.f_back
-
-
-def modules_on_stack() -> set[object]:
-    return {frame.f_globals.get("__name__") for frame in _stack()}
+    return modules
 
 
 def _work_item() -> object:
@@ -39,8 +37,13 @@ def _work_item() -> object:
     executor = sys.modules.get("concurrent.futures.thread")
     if not executor or threading.current_thread() is threading.main_thread():
         return None
-    runs = [frame for frame in _stack() if frame.f_globals is executor.__dict__ and frame.f_code.co_name == "run"]
-    return runs[-1].f_locals.get("self") if runs else None
+    module, outermost = executor.__dict__, None
+    frame: FrameType | None = sys._getframe(1)
+    while frame:
+        if frame.f_globals is module and frame.f_code.co_name == "run":
+            outermost = frame
+        frame = frame.f_back
+    return outermost.f_locals.get("self") if outermost else None
 
 
 def is_on_loop() -> bool:

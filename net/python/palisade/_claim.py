@@ -86,7 +86,7 @@ class Claim:
         # Returns the object through which it can be released, unless the application has dropped that.
         self._user = user
         self.path = path
-        self._names: list[tuple[object, bool, str]] = []
+        self._names: tuple[tuple[object, bool, str], ...] = ()
         self.fields: Json = {}
         self._queued: Json = {}
         self._place: Place | None = None
@@ -189,7 +189,7 @@ class Claim:
         self.is_on_loop = loop is not None or is_on_loop()
         # One caller may hold several places.
         own = (self if "of" in fields else self.caller, is_put, self.key)
-        self._names = [own] if "of" in fields else [own, (self.thread, is_put, self.key)]
+        self._names = (own,) if "of" in fields else (own, (self.thread, is_put, self.key))
         self.fields = fields
         if self.is_on_loop:
             self.task = current_task()
@@ -286,7 +286,7 @@ class Claim:
             self._place = None
 
     def _would_wait_for_itself(self, io: Io, timeout: float | None) -> bool:
-        own, of_thread = map(self.core.claims.get, self._names)
+        own, of_thread = self.core.claims.get(self._names[0]), self.core.claims.get(self._names[1])
         if own and own.ticket and own.ticket.remaining():
             return True
         if not (of_thread and of_thread.ticket and of_thread.ticket.remaining()) or timeout == 0:
@@ -379,16 +379,20 @@ class Claim:
         return None
 
     async def _queue(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
+        session, sent, answer = ticket.session, now(), None
+        lane = session.lanes.of(io, session.shard)
         try:
-            if (sent := now()) >= self._deadline:
-                answer = await ticket.send(io, self.path, fields, self._terms(ticket.session.waits_ended))
-            else:
-                answer = await self._ask(io, ticket, fields)
+            if sent < self._deadline:
+                fields = {**fields, "wait_ms": 1}
+                # In a crowd, a batch is cheaper unless the claim is likely to wait.
+                if self._is_behind or not lane.is_busy:
+                    answer = await self._poll(io, ticket, fields, SHORT_WAIT)
+            answer = answer or await lane.send(ticket.call(self.path, fields, self._terms(session.waits_ended)))
             while answer["state"] == "queued":
                 self._queued = answer
                 if now() >= self._deadline:
                     try:
-                        await ticket.withdraw(io, ticket.session.terms(now(), now() + HURRY))
+                        await ticket.withdraw(io, session.terms(now(), now() + HURRY))
                     except Error:
                         ticket.abandon()
                     raise self._busy(answer)
@@ -400,7 +404,6 @@ class Claim:
             ticket.finish()
             raise self._busy(error.problem) from None
         if answer["state"] == "granted":
-            session = ticket.session
             # If a persistent session is overdue, the key may have passed to another holder since this answer.
             is_ready = session.is_ready or await session.until_ready(io, self._terms(session.waits_ended))
             if not is_ready and session.remaining():
@@ -409,17 +412,9 @@ class Claim:
         ticket.finish()
         return answer
 
-    async def _ask(self, io: Io, ticket: Ticket, fields: Json) -> Json:
-        """The first request. In a crowd, a batch is cheaper unless the claim is likely to wait."""
-        session = ticket.session
-        lane = session.lanes.of(io, session.shard)
-        if (self._is_behind or not lane.is_busy) and (answer := await self._poll(io, ticket, fields, SHORT_WAIT)):
-            return answer
-        return await lane.send(ticket.call(self.path, {**fields, "wait_ms": 1}, self._terms(session.waits_ended)))
-
     async def _wait(self, io: Io, ticket: Ticket, fields: Json) -> Json:
         """Returns the next answer of a queued claim. At the deadline it asks again, to name the present holder."""
-        session, fields = ticket.session, {**fields, "wait_ms": 1}
+        session = ticket.session
         if not session.proxies.is_plain:
             claim = Request(self.path, {"ticket": ticket.number, **fields})
             if grant := await session.waits.wait(io, session, claim, self._deadline, self._abandon_if_orphaned):
@@ -481,7 +476,8 @@ class Claim:
         if ticket.remaining() and not self.core.closing.is_set:
             ticket.holds = self.key
             ticket.has_quarantine = self.has_quarantine = "quarantine" in self.fields
-            self.core.claims.update(dict.fromkeys(self._names, self))
+            for name in self._names:
+                self.core.claims[name] = self
             if "of" in self.fields:
                 self.caller.places[self._names[0]] = None
             return grant
@@ -589,16 +585,16 @@ class Claim:
         await self._write_under(io, held, "/v1/jobs/finish", fields, patience)
         held.finish()
 
-    async def release(self, io: Io) -> None:
-        """Raises `LockLost` if the claim did not last until now, or a close has stopped its work."""
-        has_stopped = self.may_have_stopped_early
-        await self._release(io)
-        if has_stopped or self.why_lost():
-            raise self.stop_error()
+    async def release(self, io: Io, has_raised: bool = False) -> None:
+        """Raises `LockLost` if the claim did not last until now, or a close has stopped its work.
 
-    async def _release(self, io: Io) -> None:
+        If its block has raised, that exception says more than the loss.
+        """
+        has_stopped = self.may_have_stopped_early
         if self.end():
             await self.send_release(io, *self._release_times())
+        if (has_stopped or self.why_lost()) and not has_raised:
+            raise self.stop_error()
 
     def end(self) -> bool:
         """Ends the work under this hold, so that a later outage is not a loss. Says whether to send a release."""

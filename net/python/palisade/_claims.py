@@ -66,11 +66,11 @@ class Claims(Claim):
                 why = await self._take_each(io, fields, deadline)
             except Busy:
                 # The caller may turn to other keys next, or tell others that these are free.
-                await self._release_each(io)
+                await self.send_release(io, *self._release_times())
                 raise
             if not why:
                 break
-            await self._release_each(io)
+            await self.send_release(io, *self._release_times())
             if now() >= deadline:
                 raise Busy(f"timed out before all keys were held together: {why}")
         expires = NEVER if self.max_hold is None else now() + self.max_hold
@@ -101,18 +101,17 @@ class Claims(Claim):
             part.listen(partial(_interrupt_last, parts))
         return _first_loss(parts)
 
-    async def _release_each(self, io: Io) -> None:
+    async def send_release(self, io: Io, patience: float, limit: float) -> None:
         """In an outage only one release waits, and the others go on in the background."""
-        patience, limit = self._release_times()
         unreleased = [part for part in self.parts if part.end()]
         for part in reversed(self.parts):
             if part in unreleased and now() < limit:
                 await part.send_release(io, patience, limit)
             part.abandon()
 
-    async def _release(self, io: Io) -> None:
+    def end(self) -> bool:
         self.ended_at = min(self.ended_at, now())
-        await self._release_each(io)
+        return True
 
     def _tickets(self) -> list[Ticket | None]:
         return [part.ticket for part in self.parts]

@@ -33,8 +33,10 @@ class Closer:
         self.closing = Signal()
         # Ends reads and writes too.
         self.closed = Signal()
-        # The claim of each open block, and the signal of that block's end.
-        self.blocks: dict[Claim, Signal] = {}
+        # The claim of each open block.
+        self.blocks: set[Claim] = set()
+        # Signals the end of each block that a close is waiting for.
+        self._awaited: dict[Claim, Signal] = {}
         # The callers that have found `lost` set or a watch ended during the close, and the tickets of those grants.
         self.noticed: set[object] = set()
         self._proxies = proxies
@@ -46,9 +48,18 @@ class Closer:
         self._done = Signal()
 
     def end_block(self, claim: Claim) -> None:
-        if ended := self.blocks.get(claim):
+        self.blocks.discard(claim)
+        if ended := self._awaited.get(claim):
             ended.set()
-            self.blocks.pop(claim, None)
+            self._awaited.pop(claim, None)
+
+    async def _until_ended(self, io: Io, blocks: set[Claim], limit: float) -> None:
+        for claim in blocks:
+            while claim in self.blocks and now() < limit:
+                ended = self._awaited.setdefault(claim, Signal())
+                # The block may have ended before it could see the signal.
+                if claim in self.blocks:
+                    await io.wait(ended, limit)
 
     async def close(self, io: Io) -> None:
         """A thread does the work, because the caller may be inside a block, or be cancelled while it waits."""
@@ -71,9 +82,9 @@ class Closer:
         if not self._has_started:
             return
         blocks = self.blocks.copy()
-        others = [ended for claim, ended in blocks.items() if not _needs_caller(claim, io)]
+        others = {claim for claim in blocks if not _needs_caller(claim, io)}
         if len(others) < len(blocks):
-            await _until_set(io, others, self._limit)
+            await self._until_ended(io, others, self._limit)
         if len(others) == len(blocks) or now() >= self._limit:
             # A signal handler may have interrupted code that holds a mutex which the thread needs.
             await io.wait(self._done, self._limit + self._close_time + ANSWER_TIME)
@@ -81,7 +92,7 @@ class Closer:
 
     async def _finish_even_late(self) -> None:
         if not await self._finish(BLOCKING):
-            await _until_set(BLOCKING, list(self.blocks.copy().values()), NEVER)
+            await self._until_ended(BLOCKING, self.blocks.copy(), NEVER)
             await self._close_sessions(BLOCKING, self._close_time)
 
     async def _finish(self, io: Io) -> bool:
@@ -89,8 +100,8 @@ class Closer:
         try:
             # A block that is added from now on fails before its work begins.
             blocks, began = self.blocks.copy(), now()
-            await _until_set(io, list(blocks.values()), self._limit)
-            running = sorted({claim.key for claim, ended in blocks.items() if not (ended.is_set or claim.is_over)})
+            await self._until_ended(io, blocks, self._limit)
+            running = sorted({claim.key for claim in blocks if claim in self.blocks and not claim.is_over})
             if not self.closed.is_set:
                 self._stop_renewing()
             if running:
@@ -120,12 +131,6 @@ def _needs_caller(claim: Claim, io: Io) -> bool:
     if not claim.is_block or claim.lasts_until or claim.thread is not threading.current_thread():
         return False
     return io is BLOCKING or not claim.is_on_loop or claim.task == current_task()
-
-
-async def _until_set(io: Io, signals: list[Signal], limit: float) -> None:
-    for signal in signals:
-        while not signal.is_set and now() < limit:
-            await io.wait(signal, limit)
 
 
 async def until_logged(io: Io) -> None:

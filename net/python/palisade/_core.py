@@ -14,7 +14,7 @@ from ._closer import Closer
 from ._errors import Closed
 from ._exit import Exit
 from ._explain import Explainer
-from ._io import BLOCKING, Io, Signal, now, run
+from ._io import BLOCKING, Io, now, run
 from ._lanes import LISTS, Call
 from ._local_queue import LocalQueues
 from ._max_hold import MaxHolds
@@ -71,7 +71,7 @@ class Core:
     def admit(self, claim: Claim) -> None:
         """Call this before the application gets a grant, so that a close either sees the block or prevents it."""
         if claim.is_block or claim.has_quarantine:
-            self.closer.blocks.setdefault(claim, Signal())
+            self.closer.blocks.add(claim)
         self.check_not_closing()
 
     def session(self, shard: int | None, key: str) -> Session:

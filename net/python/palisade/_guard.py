@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import sys
 import weakref
 from contextvars import Context
@@ -41,12 +40,13 @@ class Guard:
         self._claim = claim
         self._is_armed = True
         self._has_fired = False
+        self._loop = task.get_loop()
         self._guard(task)
-        claim.listen(functools.partial(call_from_anywhere, task.get_loop(), self._fire))
+        claim.listen(self._fire_from_anywhere)
         self._set_alarm(claim.remaining())
 
     def _set_alarm(self, left: float) -> None:
-        loop = self._task.get_loop()
+        loop = self._loop
         name = id(loop), int((loop.time() + left) * TICKS_PER_SECOND)
         if (guards := _alarms.get(name)) is None:
             guards = _alarms[name] = set()
@@ -79,6 +79,9 @@ class Guard:
                 return
         problem = f"the task that acquired {self._claim.key!r} has ended, so losing the key will not cancel any task"
         log(WARNING, "%s; hint: check `lost` to detect a loss", problem)
+
+    def _fire_from_anywhere(self) -> None:
+        call_from_anywhere(self._loop, self._fire)
 
     def _fire(self) -> None:
         if self._is_armed and not self._has_fired:

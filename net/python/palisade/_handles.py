@@ -15,7 +15,7 @@ from ._claim import Claim
 from ._claims import Claims
 from ._core import Core, PerProcess
 from ._credentials import Path
-from ._errors import Closed, Error, GivenUp, LockLost, NotRecorded
+from ._errors import Closed, Error, GivenUp, NotRecorded
 from ._functions import Deferred
 from ._grants import Grants
 from ._io import NEVER, Io, now
@@ -237,17 +237,6 @@ class Handle:
             await claim.release(self._io)
         finally:
             claim.abandon()
-
-    async def _leave(self, claim: Claim, error: BaseException | None) -> None:
-        """The block's own exception says more than the loss."""
-        claim.is_cut_short = error is not None
-        if claim.is_unfinished:
-            return
-        try:
-            await claim.release(self._io)
-        except LockLost:
-            if error is None:
-                raise
 
     async def _set(self, path: str, value: str | bytes) -> None:
         claim, field = self._claim(), value_field(value)

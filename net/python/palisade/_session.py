@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import _thread
+import itertools
 import os
 from collections.abc import Awaitable, Callable
 from typing import Protocol
@@ -204,8 +204,7 @@ class Session:
         self._owner = owner
         self._on_open = on_open
         self._pid = os.getpid()
-        self._last_ticket = 0
-        self._drawing = _thread.RLock()
+        self._numbers = itertools.count(1)
         self._ttl = proxies.settings.ttl
         self._renewed = now()
         self._error: Error | None = None
@@ -225,9 +224,8 @@ class Session:
         return self.lanes.of(io, self.shard).send(call)
 
     def draw(self, ticket: Ticket) -> Ticket:
-        with self._drawing:
-            ticket.number = self._last_ticket = self._last_ticket + 1
-            self.tickets.add(ticket)
+        ticket.number = next(self._numbers)
+        self.tickets.add(ticket)
         return ticket
 
     def _deadline(self) -> float:

@@ -133,7 +133,9 @@ class _Held(_Handle):
     ) -> None:
         claim = self._claim_of(_block)
         try:
-            run(self._leave(claim, error))
+            claim.is_cut_short = error is not None
+            if not claim.is_unfinished:
+                run(claim.release(self._io, has_raised=claim.is_cut_short))
             self._drop(claim)
         except BaseException:
             self._drop(claim)

@@ -178,8 +178,8 @@ class _Held(_Handle):
             claim.is_cut_short = error is not None
             if claim.guard:
                 claim.guard.end(error)
-            if not isinstance(error, GeneratorExit):
-                await self._leave(claim, error)
+            if not (isinstance(error, GeneratorExit) or claim.is_unfinished):
+                await claim.release(self._io, has_raised=claim.is_cut_short)
         finally:
             self._drop(claim)
 

@@ -45,7 +45,7 @@ impl Block {
     pub(crate) fn open_until_released(guard: &Guard) {
         let (block, report) = (Block::open(std::slice::from_ref(guard)), guard.report());
         guard.handle().shared.runtime.spawn(async move {
-            let _ = report.released().await;
+            report.ended().await;
             drop(block);
         });
     }

@@ -2,8 +2,10 @@
 //! watchers share this state in one allocation.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Poll, Waker};
 
 use palisade_client_core::{ClaimId, Conflict};
 use palisade_types::{Fence, HolderInfo, Note, SessionId, Signature, SlotRun};
@@ -68,6 +70,10 @@ struct State {
     was_seen: bool,
     was_queued: bool,
     end: Option<End>,
+    /// The acquire or the release that waits. Only one can, so it is spared the cost of [`Report::changed`].
+    owner: Option<Waker>,
+    /// Somebody else has waited for a change.
+    is_watched: bool,
 }
 
 impl State {
@@ -115,8 +121,14 @@ impl Report {
     }
 
     fn tell(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state());
-        self.changed.notify_waiters();
+        let mut state = self.state();
+        change(&mut state);
+        let (owner, is_watched) = (state.owner.take(), state.is_watched);
+        drop(state);
+        owner.into_iter().for_each(Waker::wake);
+        if is_watched {
+            self.changed.notify_waiters();
+        }
     }
 
     /// A loss is final: a later reason does not replace an earlier one.
@@ -145,7 +157,19 @@ impl Report {
         self.state().grant.is_some()
     }
 
+    fn wait_as_owner<T>(&self, find: impl Fn(&mut State) -> Option<T>) -> impl Future<Output = T> {
+        poll_fn(move |context| {
+            let mut state = self.state();
+            if let Some(found) = find(&mut state) {
+                return Poll::Ready(found);
+            }
+            state.owner = Some(context.waker().clone());
+            Poll::Pending
+        })
+    }
+
     async fn wait_for<T>(&self, mut find: impl FnMut(&mut State) -> Option<T>) -> T {
+        self.state().is_watched = true;
         loop {
             // From here on no change is missed.
             let changed = self.changed.notified();
@@ -158,7 +182,7 @@ impl Report {
 
     /// The next thing that the acquire has not learnt, in the order in which they happen.
     pub(crate) fn progress(&self) -> impl Future<Output = Progress> {
-        self.wait_for(|state| {
+        self.wait_as_owner(|state| {
             if !state.places.is_empty() {
                 let (place, holder) = state.places.remove(0);
                 return Some(Progress::Queued { place, holder });
@@ -168,9 +192,13 @@ impl Report {
         })
     }
 
-    /// Waits for the end of a claim that was granted, and is being released.
+    pub(crate) async fn ended(&self) {
+        self.wait_for(|state| state.end.is_some().then_some(())).await;
+    }
+
+    /// Waits for the result of a release. Only the caller that has given up the guard may do so.
     pub(crate) async fn released(&self) -> Result<(), CallError> {
-        match self.wait_for(|state| state.end.clone()).await {
+        match self.wait_as_owner(|state| state.end.clone()).await {
             End::Released | End::SlotOver(_) | End::Unanswered => Ok(()),
             End::Failed(error) => match *error {
                 AcquireError::Call(error) => Err(error),

@@ -9,7 +9,7 @@ use palisade_client_core::{Layout, LinkError};
 use palisade_types::address::ADMIN_PORT_OFFSET;
 use palisade_types::{ClusterId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use crate::clock;
 use crate::error::{ANSWERS_IN_HTTP, CallError, IS_FULL};
@@ -34,7 +34,7 @@ struct Inner {
     notes: Mutex<Notes>,
     endpoints: Vec<String>,
     /// Told whenever each endpoint has answered in HTTP, or authentication has failed. Then no waiting helps.
-    mistaken: watch::Sender<Option<AuthenticationError>>,
+    mistaken: Notify,
 }
 
 #[derive(Default)]
@@ -56,11 +56,13 @@ struct Notes {
     outage: Option<Time>,
     /// Why authentication has failed, until a node lets the client in again.
     rejection: Option<AuthenticationError>,
+    /// Why [`Inner::mistaken`] was last told. `None` stands for answers in HTTP.
+    mistake: Option<AuthenticationError>,
 }
 
 impl Diagnosis {
     pub(crate) fn new(endpoints: Vec<String>) -> Diagnosis {
-        Diagnosis(Arc::new(Inner { notes: Mutex::default(), endpoints, mistaken: watch::Sender::default() }))
+        Diagnosis(Arc::new(Inner { notes: Mutex::default(), endpoints, mistaken: Notify::new() }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Notes> {
@@ -110,17 +112,20 @@ impl Diagnosis {
         notes.web.insert(endpoint.to_owned());
         if self.0.endpoints.iter().all(|endpoint| notes.web.contains(endpoint)) {
             notes.web.clear();
-            self.0.mistaken.send_replace(None);
+            notes.mistake = None;
+            drop(notes);
+            self.0.mistaken.notify_waiters();
         }
     }
 
     /// Fails the calls that wait.
     pub(crate) fn reject(&self, error: AuthenticationError) {
-        if self.0.mistaken.borrow().as_ref().is_none_or(|before| before.cause != error.cause) {
+        let before = self.lock().mistake.replace(error.clone());
+        if before.is_none_or(|before| before.cause != error.cause) {
             tracing::warn!(%error, "authentication failed");
         }
-        self.lock().rejection = Some(error.clone());
-        self.0.mistaken.send_replace(Some(error));
+        self.lock().rejection = Some(error);
+        self.0.mistaken.notify_waiters();
     }
 
     pub(crate) fn rejection(&self) -> Option<AuthenticationError> {
@@ -129,10 +134,8 @@ impl Diagnosis {
 
     /// Completes when from now on every endpoint has answered in HTTP, or with the error when authentication fails.
     pub(crate) async fn mistaken(&self) -> Option<AuthenticationError> {
-        if self.0.mistaken.subscribe().changed().await.is_err() {
-            std::future::pending().await
-        }
-        self.0.mistaken.borrow().clone()
+        self.0.mistaken.notified().await;
+        self.lock().mistake.clone()
     }
 
     /// Warns of a node of another cluster, once.

@@ -27,6 +27,26 @@ pub(crate) struct Claim {
     pub(crate) is_settled: bool,
 }
 
+impl Claim {
+    /// It keeps its handle to the end: the last handle of a session closes it.
+    async fn release_within(mut self, time: Duration) -> Result<(), CallError> {
+        let (shared, began) = (&self.handle.shared, clock::now());
+        let had_lease = self.handle.lease.covers(began) && self.report.lapse().is_none();
+        shared.send(Command::Release(self.report.clone()))?;
+        self.is_settled = true;
+        match shared.limit_from(began, time, self.report.released()).await {
+            // The lock was held until the release, so only the confirmation is missing.
+            Err(CallError::SessionLost(reason)) if had_lease && reason.is_expiry() => {
+                Err(shared.diagnosis.unavailable(clock::now().since(began)))
+            }
+            Err(CallError::SessionLost(reason)) => {
+                Err(CallError::SessionLost(self.report.lost_now().unwrap_or(reason)))
+            }
+            end => end,
+        }
+    }
+}
+
 impl Drop for Claim {
     fn drop(&mut self) {
         if !self.is_settled {
@@ -327,32 +347,13 @@ impl Guard {
     /// - [`CallError::SessionLost`] if the lock was already lost. Another client may have held it in the meantime.
     /// - [`CallError::Unavailable`] if the cluster did not confirm in time. The client keeps trying to release the
     ///   lock, and the key becomes free when the session ends at the latest.
-    pub async fn release(self) -> Result<(), CallError> {
-        self.release_within(Duration::MAX).await
-    }
-
-    async fn release_within(self, time: Duration) -> Result<(), CallError> {
-        // It keeps its handle to the end: the last handle of a session closes it.
-        let Guard { mut claim, .. } = self;
-        let (shared, began) = (&claim.handle.shared, clock::now());
-        let had_lease = claim.handle.lease.covers(began) && claim.report.lapse().is_none();
-        shared.send(Command::Release(claim.report.clone()))?;
-        claim.is_settled = true;
-        match shared.limit(time, claim.report.released()).await {
-            // The lock was held until the release, so only the confirmation is missing.
-            Err(CallError::SessionLost(reason)) if had_lease && reason.is_expiry() => {
-                Err(shared.diagnosis.unavailable(clock::now().since(began)))
-            }
-            Err(CallError::SessionLost(reason)) => {
-                Err(CallError::SessionLost(claim.report.lost_now().unwrap_or(reason)))
-            }
-            end => end,
-        }
+    pub fn release(self) -> impl Future<Output = Result<(), CallError>> {
+        self.claim.release_within(Duration::MAX)
     }
 
     /// Releases after the work has ended, and returns a loss that only the release has revealed.
     pub(crate) async fn release_after_work(self) -> Option<LostReason> {
-        match self.release_within(RELEASE_WITHIN).await {
+        match self.claim.release_within(RELEASE_WITHIN).await {
             // This process causes these losses, so they came after the work.
             Err(CallError::SessionLost(
                 LostReason::MaxHold | LostReason::Closed | LostReason::ShuttingDown,

@@ -149,37 +149,14 @@ impl Request {
     }
 
     async fn claim_in(&mut self, handle: Arc<Handle>, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
-        let timed = matches!(spec.wait(), Wait::Millis(_)).then(|| (handle.clone(), spec.clone()));
-        if let Some(claimed) = self.attempt(handle, spec, false).await? {
-            return Ok(claimed);
-        }
-        // A timeout limits only the wait for a holder, and no holder is known yet.
-        let (handle, mut spec) = timed.ok_or(AcquireError::TimedOut)?;
-        spec.set_wait(Wait::No);
-        match self.attempt(handle, spec, true).await {
-            Err(AcquireError::Held { .. }) => Err(AcquireError::TimedOut),
-            result => result?.ok_or(AcquireError::TimedOut),
-        }
-    }
-
-    /// Returns `None` for [`End::Unanswered`].
-    async fn attempt(
-        &mut self,
-        handle: Arc<Handle>,
-        spec: ClaimSpec,
-        is_late: bool,
-    ) -> Result<Option<Claimed>, AcquireError> {
         let (class, mode, on_death) = (self.class, self.mode, self.on_death);
         let names_resource =
             matches!(&spec, ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) if it.resource.is_some());
         let is_place = matches!(spec, ClaimSpec::Place(..));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
-        let report = Arc::new(Report::new(Caller::current(self.has_closure)));
-        let reporter = Reporter::of(report.clone());
-        handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;
-        // Dropping the future from here on abandons the claim, also one that is granted meanwhile.
-        let mut claim = Claim { handle, report, is_settled: false };
+        let (mut timed, mut is_late) = (matches!(spec.wait(), Wait::Millis(_)).then(|| spec.clone()), false);
+        let mut claim = self.send(handle, spec, is_late)?;
         let end = loop {
             match claim.report.progress().await {
                 Progress::Queued { place, holder } => {
@@ -200,19 +177,36 @@ impl Request {
                         is_place,
                         until: None,
                     };
-                    return Ok(Some(Claimed::Granted(guard)));
+                    return Ok(Claimed::Granted(guard));
+                }
+                // A timeout limits only the wait for a holder, and no holder is known yet.
+                Progress::Over(End::Unanswered) => {
+                    (claim.is_settled, is_late) = (true, true);
+                    let mut spec = timed.take().ok_or(AcquireError::TimedOut)?;
+                    spec.set_wait(Wait::No);
+                    claim = self.send(claim.handle.clone(), spec, is_late)?;
                 }
                 Progress::Over(end) => break end,
             }
         };
         claim.is_settled = true;
         match end {
-            End::SlotOver(run) => Ok(Some(Claimed::SlotOver(run))),
-            End::Unanswered => Ok(None),
-            End::Failed(error) => Err(explain(*error, &claim.handle)),
-            End::Released => Err(AcquireError::TimedOut),
+            End::SlotOver(run) => Ok(Claimed::SlotOver(run)),
+            End::Failed(error) => Err(match *error {
+                AcquireError::Held { .. } if is_late => AcquireError::TimedOut,
+                error => explain(error, &claim.handle),
+            }),
+            End::Released | End::Unanswered => Err(AcquireError::TimedOut),
             End::Stopped => Err(CallError::Stopped.into()),
         }
+    }
+
+    /// Dropping the result abandons the claim, also one that is granted meanwhile.
+    fn send(&self, handle: Arc<Handle>, spec: ClaimSpec, is_late: bool) -> Result<Claim, CallError> {
+        let report = Arc::new(Report::new(Caller::current(self.has_closure)));
+        let reporter = Reporter::of(report.clone());
+        handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;
+        Ok(Claim { handle, report, is_settled: false })
     }
 }
 
@@ -352,8 +346,8 @@ macro_rules! request_methods {
             /// lowered. A request beyond this limit is rejected immediately with `SessionFull`, because only the
             /// session's owner can free capacity. A request beyond a limit in the access policy is rejected immediately
             /// with `QuotaExceeded`.
-            pub async fn acquire(self) -> Result<Guard, AcquireError> {
-                self.0.acquire().await
+            pub fn acquire(self) -> impl Future<Output = Result<Guard, AcquireError>> {
+                self.0.acquire()
             }
 
             /// Acquires the lock without waiting. Returns `None` if the lock is not available, or if an operator

@@ -1,6 +1,7 @@
 //! What all handles of one client share, including their way to the background task.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -138,7 +139,17 @@ impl Shared {
         time: Duration,
         answer: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let (waited, began) = (time.min(self.given.call_timeout), clock::now());
+        self.limit_from(clock::now(), time, pin!(answer)).await
+    }
+
+    /// The same for a caller that has just read the clock.
+    pub(crate) async fn limit_from<T>(
+        &self,
+        began: Time,
+        time: Duration,
+        answer: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let waited = time.min(self.given.call_timeout);
         let unavailable = |waited| Err(self.diagnosis.unavailable(waited));
         tokio::select! {
             biased;

@@ -119,7 +119,8 @@ export class Attempts<T> {
     const { signals, until = Infinity } = repeat;
     throwIfAborted(signals);
     this.#lane = repeat.lane ?? "calls";
-    this.#open = repeat.open ?? [];
+    // V8 would allocate a literal in the old generation, as batches.ts explains.
+    this.#open = repeat.open ?? Array.of();
     this.result = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;

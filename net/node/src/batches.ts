@@ -186,7 +186,9 @@ export class Batches {
 
   async #sendBatch(flight: Flight): Promise<void> {
     const { riders, route } = flight;
-    const text = `{"calls":[${riders.map(({ path, text }) => `{"path":"${path}","body":${text}}`).join()}]}`;
+    let calls = "";
+    for (const { path, text } of riders) calls += `${calls && ","}{"path":"${path}","body":${text}}`;
+    const text = `{"calls":[${calls}]}`;
     const [request, { key }] = [{ calls: riders }, riders[0]!.call];
     const { answers } = await this.proxies.send<{ answers: Answered[] }>(flight, BATCH, request, key, text);
     riders.forEach(({ call, attempt }, index) => {

@@ -1,6 +1,7 @@
 // Asks for a lock, a leadership or a job, and waits for it.
 
 import type { Answer } from "./answers.js";
+import type { Repeat } from "./attempts.js";
 import { now } from "./clock.js";
 import { BusyError, LostError, problemOf, RefusedError, UnavailableError } from "./errors.js";
 import { Wait, type Explainer } from "./explain.js";
@@ -62,6 +63,24 @@ interface Wish {
   queuedIn?: Session;
 }
 
+// These two and a claim's signals are not literals, which V8 would allocate in the old generation. See batches.ts.
+class ClaimRequest {
+  constructor(
+    readonly session: string | undefined,
+    readonly ticket: number,
+    readonly wait_ms: number,
+  ) {}
+}
+
+class ClaimRepeat implements Repeat {
+  constructor(
+    readonly signals: Signals,
+    readonly until: number,
+    readonly needsUpgrade?: boolean,
+    readonly waitMs?: () => number,
+  ) {}
+}
+
 /** A claim that is granted, or that of a job whose slot is over. Any other leaves nothing behind. */
 export async function claim<F extends Fields>(
   sessions: Sessions,
@@ -113,7 +132,7 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
   const { key } = fields;
   const { queues } = session;
   const taken = new Trigger();
-  const signals = [caller, wish.closed, taken, session.lost];
+  const signals = Array.of<Signals[number]>(caller, wish.closed, taken, session.lost);
   const position = queues.enter(key, !fields.shared && !fields.of, wish.queues);
   const { queue } = position;
   const wasBehind = position.state === "behind";
@@ -192,13 +211,14 @@ async function wait(
 ): Promise<Answer> {
   const { path, fields, deadline } = wish;
   const { proxies } = session;
-  const request = { session: session.handle, ticket, wait_ms: state === "aside" ? 0 : 1, ...fields };
+  const request = Object.assign(new ClaimRequest(session.handle, ticket, state === "aside" ? 0 : 1), fields);
   const needsUpgrade = fields.quarantine;
   const gather = (until: number): Promise<Answer> =>
-    session.call(path, () => request, { signals, until, needsUpgrade });
+    session.call(path, () => request, new ClaimRepeat(signals, until, needsUpgrade));
   const poll = (until: number, longestMs = Infinity): Promise<Answer> => {
     const waitMs = (): number => Math.floor(Math.max(Math.min(deadline - now(), session.waitMs, longestMs), 1));
-    return session.call(path, () => ({ ...request, wait_ms: waitMs() }), { signals, until, waitMs, needsUpgrade });
+    const repeat = new ClaimRepeat(signals, until, needsUpgrade, waitMs);
+    return session.call(path, () => ({ ...request, wait_ms: waitMs() }), repeat);
   };
   let answer: Answer;
   const sentAt = now();

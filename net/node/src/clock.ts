@@ -7,6 +7,7 @@ import timers from "node:timers";
 /** The uptime is a file. It is read this often, and whenever the wall clock has moved by `STEP_MS` on its own. */
 const UPTIME_EVERY_MS = 1000;
 const STEP_MS = 10;
+const IS_LINUX = process.platform === "linux";
 
 export const { setTimeout, clearTimeout, setInterval, clearInterval, setImmediate, clearImmediate } = timers;
 /** Sinon and the mocks of `node:test` replace even these, if they are installed before the client is loaded. */
@@ -19,7 +20,7 @@ let uptimeLead: number | undefined;
 /** Milliseconds that never go back, and go on while the machine sleeps. */
 export function now(): number {
   const awake = monotonic();
-  if (process.platform !== "linux") return awake;
+  if (!IS_LINUX) return awake;
   // On Linux the monotonic clock stops in a suspend. The wall clock hints at one, and the uptime measures it.
   const lead = Date.now() - awake;
   if (awake - readAt > UPTIME_EVERY_MS || Math.abs(lead - wallLead) > STEP_MS) {

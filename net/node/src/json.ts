@@ -72,6 +72,8 @@ function convert(given: Fields): Fields {
       result[camel] = Array.isArray(value) ? value.map(nested) : nested(value);
     }
   }
-  const needsHelp = "epoch" in result || "revision" in result || "modified" in result || "bytes" in result;
+  // A grant is the most frequent record, and the application sees only its fields.
+  if (result.state === "granted" && result.ticket !== undefined) return result;
+  const needsHelp = (result.epoch ?? result.revision ?? result.modified ?? result.bytes) !== undefined;
   return needsHelp ? serializable(result) : result;
 }

@@ -47,8 +47,11 @@ export class Session {
   /** How many claims have had no answer yet. */
   asking = 0;
 
-  /** The claims that are held or awaited, each with what to abort when an operator takes it. */
-  readonly #claims = new Map<number, Trigger>();
+  /**
+   * The claims that are held or awaited, each with what to abort when an operator takes it. A busy `Map` would keep its
+   * former values alive until the next full garbage collection.
+   */
+  readonly #claims: Record<number, Trigger> = {};
   /** The lost tickets that are being released. Each renewal names them again. */
   readonly #forced = new Set<number>();
   readonly #releasing: Repeat = { signals: [this.lost], lane: "releases", stubborn: true };
@@ -127,7 +130,7 @@ export class Session {
 
   /** A ticket for a claim. `taken` aborts when an operator takes the claim. End it by `release` or `forget`. */
   draw(taken: Trigger): number {
-    this.#claims.set(++this.#tickets, taken);
+    this.#claims[++this.#tickets] = taken;
     return this.#tickets;
   }
 
@@ -138,7 +141,7 @@ export class Session {
 
   /** The cluster has finished this ticket. */
   forget(ticket: number): void {
-    this.#claims.delete(ticket);
+    delete this.#claims[ticket];
   }
 
   /** Finishes a ticket. It fails only with the session, and need not be awaited. */
@@ -230,7 +233,7 @@ export class Session {
     for (const ticket of lostTickets) {
       if (this.#forced.has(ticket)) continue;
       this.#forced.add(ticket);
-      this.#claims.get(ticket)?.abort(new LostError("forced"));
+      this.#claims[ticket]?.abort(new LostError("forced"));
       this.release(ticket).then(() => this.#forced.delete(ticket), ignore);
     }
     if (this.remainingMs() === 0) return;

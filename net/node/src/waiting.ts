@@ -145,16 +145,16 @@ export function backoff(rounds: number, jitter = Math.random()): number {
 /** Waits for the work, but no longer than this, and only for a moment after the signal has aborted. */
 export function atMost(ms: number, work: Promise<unknown>, signal?: AbortSignal): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const end = (settle: typeof reject, value?: unknown): void => {
-      for (const cancel of cancels) cancel();
+    const end = (value?: unknown, settle = resolve): void => {
+      cancelLimit();
+      cancelMoment();
+      forget();
       settle(value);
     };
-    const cancels = [after(signal?.aborted ? MOMENT_MS : ms, () => end(resolve))];
-    if (signal) cancels.push(onAbort([signal], () => cancels.push(after(MOMENT_MS, () => end(resolve)))));
-    work.then(
-      (value) => end(resolve, value),
-      (error) => end(reject, error),
-    );
+    const cancelLimit = after(signal?.aborted ? MOMENT_MS : ms, end);
+    let cancelMoment = ignore;
+    const forget = signal ? onAbort([signal], () => (cancelMoment = after(MOMENT_MS, end))) : ignore;
+    work.then(end, (error) => end(error, reject));
   });
 }
 

@@ -90,7 +90,7 @@ func newProxies(config Config) (*proxies, error) {
 	}
 	for _, a := range addresses {
 		if !a.private && ps.token.get() != "" {
-			return nil, fmt.Errorf("palisade: cannot send the token unencrypted to %v; hint: use https:// or unix:", a)
+			return nil, fmt.Errorf("palisade: cannot send the token unencrypted to %v; hint: use an https:// or unix: URL", a)
 		}
 		if !a.private && ps.authorities.file != "" {
 			ps.output().Warn("palisade: a CA file is set, but a URL is not encrypted; hint: use https://",

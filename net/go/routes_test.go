@@ -193,7 +193,8 @@ func TestAWaitGoesOnInANewSession(t *testing.T) {
 	m := newMock(t)
 	m.will("/v1/locks/acquire", problem(410, "session_ended", ""), problem(409, "other_shard", ""))
 	check(t, lock(t, connect(t, Config{URL: m.URL}), "k").Err())
-	equal(t, <-m.got(openPath) == <-m.got(openPath), false)
+	first, second := <-m.got(openPath), <-m.got(openPath)
+	equal(t, first == second, false)
 	equal(t, len(m.got("/v1/keys/shard")), 2)
 }
 
@@ -201,7 +202,8 @@ func TestASessionInAnUnexpectedShardIsNotUsed(t *testing.T) {
 	m := newMock(t)
 	m.will("/v1/keys/shard", respond(200, `{"shard":1,"shards":2}`))
 	lock(t, connect(t, Config{URL: m.URL}), "k")
-	equal(t, <-m.got(openPath) == <-m.got(openPath), false)
+	first, second := <-m.got(openPath), <-m.got(openPath)
+	equal(t, first == second, false)
 }
 
 func TestTheResultOfAJobOutlastsItsCallerAndIsRecordedBeforeTheClose(t *testing.T) {

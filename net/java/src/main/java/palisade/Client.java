@@ -6,6 +6,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Collection;
+import java.util.Deque;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -13,6 +14,7 @@ import java.util.Optional;
 import java.util.SortedMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import javax.net.ssl.SSLContext;
@@ -40,6 +42,8 @@ public final class Client extends Reads implements AutoCloseable {
 
     final Closing closing = new Closing(sessions);
     final Reentry reentry = new Reentry(hub, closing.blocks);
+    /** The levels that each thread holds through the views of each key, the innermost first. */
+    final Map<Map.Entry<Thread, String>, Deque<Lock>> viewLevels = new ConcurrentHashMap<>();
 
     private Client(Sessions sessions) {
         super(sessions, Consistency.LINEARIZABLE);

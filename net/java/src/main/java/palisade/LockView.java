@@ -5,13 +5,12 @@ import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.Map;
 import java.util.Objects;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 
 /**
  * A re-entrant {@link java.util.concurrent.locks.Lock} for one key, which {@link Client#lockView} creates. Threads can
- * share a view. Each thread must unlock through the view that it has locked.
+ * share a view. A thread can unlock through any of the client's views of the key, so views need no cache.
  *
  * <p>Unlike a lock of the JDK, this lock can be lost. Use {@link #grant} to check the lock and to get its fence. The
  * locking methods throw {@link UnavailableException} in the same cases as {@link Client#lock}. They throw
@@ -21,8 +20,6 @@ public final class LockView implements java.util.concurrent.locks.Lock {
     private final Client client;
     private final String key;
     private final LockOptions options;
-    /** The levels of each thread that has some, the innermost first. */
-    private final Map<Thread, Deque<Lock>> levels = new ConcurrentHashMap<>();
 
     LockView(Client client, String key, LockOptions options) {
         this.client = client;
@@ -53,14 +50,18 @@ public final class LockView implements java.util.concurrent.locks.Lock {
         return lock.isPresent();
     }
 
+    private Map.Entry<Thread, String> holder() {
+        return Map.entry(Thread.currentThread(), key);
+    }
+
     private void push(Lock lock) {
-        levels.computeIfAbsent(Thread.currentThread(), unused -> new ArrayDeque<>()).push(lock);
+        client.viewLevels.computeIfAbsent(holder(), unused -> new ArrayDeque<>()).push(lock);
     }
 
     private Deque<Lock> ofThisThread() {
-        var own = levels.get(Thread.currentThread());
+        var own = client.viewLevels.get(holder());
         if (own == null) {
-            throw new IllegalMonitorStateException("this thread does not hold `" + key + "` through this view");
+            throw new IllegalMonitorStateException("this thread does not hold `" + key + "` through a view");
         }
         return own;
     }
@@ -69,14 +70,14 @@ public final class LockView implements java.util.concurrent.locks.Lock {
      * Ends this thread's innermost hold, as {@link Lock#close} does.
      *
      * @throws LostException if the lock was already lost, so your work may have overlapped with another holder's
-     * @throws IllegalMonitorStateException if this thread has not locked this view
+     * @throws IllegalMonitorStateException if this thread has not locked a view of the key
      */
     @Override
     public void unlock() {
         var own = ofThisThread();
         var lock = own.pop();
         if (own.isEmpty()) {
-            levels.remove(Thread.currentThread());
+            client.viewLevels.remove(holder());
         }
         lock.close();
     }
@@ -84,7 +85,7 @@ public final class LockView implements java.util.concurrent.locks.Lock {
     /**
      * {@return this thread's grant, which has the fencing token}
      *
-     * @throws IllegalMonitorStateException if this thread has not locked this view
+     * @throws IllegalMonitorStateException if this thread has not locked a view of the key
      */
     public Grant grant() {
         return ofThisThread().element();

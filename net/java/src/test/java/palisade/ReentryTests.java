@@ -95,6 +95,19 @@ final class ReentryTests {
         }
     }
 
+    void viewsOfAKeyShareTheirHoldsAndLeaveNothingBehind() throws Exception {
+        try (var client = client(); var other = client()) {
+            client.lockView(key, REENTRANT).lock();
+            client.lockView(key, REENTRANT).lock();
+            fails(IllegalMonitorStateException.class, other.lockView(key, REENTRANT)::unlock);
+            fails(IllegalMonitorStateException.class, client.lockView(key + "/other", REENTRANT)::unlock);
+            client.lockView(key, REENTRANT).unlock();
+            client.lockView(key, REENTRANT).grant().check();
+            client.lockView(key, REENTRANT).unlock();
+            check(!client.isLocked(key) && client.viewLevels.isEmpty(), "the key is free and forgotten");
+        }
+    }
+
     void aViewAndAWrapperReportALockThatHasRunOut() throws Exception {
         try (var client = client()) {
             var brief = REENTRANT.maxHold(Duration.ofMillis(1));

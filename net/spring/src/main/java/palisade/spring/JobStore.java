@@ -1,0 +1,80 @@
+package palisade.spring;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.time.format.DateTimeParseException;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.support.LockException;
+import palisade.Client;
+import palisade.ConflictException;
+import palisade.Item;
+import palisade.UnavailableException;
+import palisade.Write;
+
+/** Stores each ShedLock lock as a lasting key, whose value is the lock's deadline and its holder's unique token. */
+final class JobStore {
+    private static final Duration WRITE_TIME = Duration.ofSeconds(10);
+    /** How long an expired key stays, so that a caller whose request was delayed still sees that the job has run. */
+    private static final Duration RETENTION = Duration.ofMinutes(1);
+
+    private final Client client;
+
+    record Row(String key, Instant until, String token, long revision) {
+        static Optional<Row> parse(Item item) {
+            String[] words = item.value().split(" ");
+            try {
+                return words.length < 2 ? Optional.empty()
+                        : Optional.of(new Row(item.key(), Instant.parse(words[0]), words[1], item.modified()));
+            } catch (DateTimeParseException e) {
+                return Optional.empty();
+            }
+        }
+    }
+
+    JobStore(Client client) {
+        this.client = client;
+    }
+
+    /** A missing key reads as a lock that expired long ago. */
+    Row read(String key) throws InterruptedException {
+        return client.get(key).map(item -> Row.parse(item).orElseThrow(() -> new LockException(
+                "the value of `" + key + "` is not a ShedLock lock; hint: delete the key, or change palisade.prefix")))
+                .orElseGet(() -> new Row(key, Instant.MIN, "", 0));
+    }
+
+    /** Returns false if the caller must read again, because the row has changed or the outcome is unknown. */
+    boolean replace(Row row, Instant until, String token) throws InterruptedException {
+        return write(row, new Write().set(row.key, until + " " + token));
+    }
+
+    /** The result means the same as for {@link #replace}. */
+    boolean delete(Row row) throws InterruptedException {
+        return write(row, new Write().delete(row.key));
+    }
+
+    private boolean write(Row row, Write change) throws InterruptedException {
+        try {
+            client.write(change.ifRevision(row.key, row.revision).timeout(WRITE_TIME));
+            return true;
+        } catch (ConflictException e) {
+            return false;
+        } catch (UnavailableException e) {
+            if (Write.mayHaveBeenApplied(e) && read(row.key).revision != row.revision) {
+                return false;
+            }
+            throw e;
+        }
+    }
+
+    /** Deletes the keys that a minimum hold or a crash has left behind. */
+    void sweep(String prefix) throws InterruptedException {
+        var cutoff = ClockProvider.now().minus(RETENTION);
+        for (var item : client.list(prefix)) {
+            var expired = Row.parse(item).filter(row -> row.until.isBefore(cutoff));
+            if (expired.isPresent()) {
+                delete(expired.get());
+            }
+        }
+    }
+}

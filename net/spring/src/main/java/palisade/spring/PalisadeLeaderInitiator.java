@@ -1,0 +1,145 @@
+package palisade.spring;
+
+import java.util.Optional;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.context.ApplicationEventPublisher;
+import org.springframework.context.ApplicationEventPublisherAware;
+import org.springframework.context.SmartLifecycle;
+import org.springframework.integration.leader.Candidate;
+import org.springframework.integration.leader.Context;
+import org.springframework.integration.leader.DefaultCandidate;
+import org.springframework.integration.leader.event.DefaultLeaderEventPublisher;
+import org.springframework.integration.leader.event.LeaderEventPublisher;
+import palisade.Grant;
+
+/**
+ * Elects one leader for a role. It replaces {@code LockRegistryLeaderInitiator}, and takes the same lock, so the two
+ * exclude each other during a rolling deploy.
+ *
+ * <p>When a term ends, {@code isLeader()} becomes false, and an {@code onGranted} that still runs is interrupted. Then
+ * {@code onRevoked} and the listeners of the revoked event run. The lock is released only after they have returned. No
+ * failure of a callback or of the cluster stops the campaign.
+ */
+public final class PalisadeLeaderInitiator implements SmartLifecycle, DisposableBean, ApplicationEventPublisherAware {
+    private final PalisadeLock lock;
+    private final Candidate candidate;
+    private LeaderEventPublisher events;
+    private boolean isAutoStartup = true;
+    /** The same phase as Spring's initiator has. */
+    private int phase = Integer.MAX_VALUE - 1000;
+    /** The latest campaign, or null before the first start. */
+    private volatile Campaign campaign;
+
+    /** Creates an initiator for the role {@code leader}, which only publishes events. */
+    public PalisadeLeaderInitiator(PalisadeLockRegistry registry) {
+        this(registry, new DefaultCandidate());
+    }
+
+    /** Creates an initiator for the candidate's role. */
+    public PalisadeLeaderInitiator(PalisadeLockRegistry registry, Candidate candidate) {
+        lock = registry.obtain(candidate.getRole());
+        this.candidate = candidate;
+    }
+
+    /** Returns a context that follows all terms. A context that a callback receives stands for one term only. */
+    public Context getContext() {
+        return new Context() {
+            @Override
+            public boolean isLeader() {
+                return term().isPresent();
+            }
+
+            @Override
+            public void yield() {
+                term().ifPresent(Context::yield);
+            }
+
+            @Override
+            public String getRole() {
+                return candidate.getRole();
+            }
+        };
+    }
+
+    /** {@return the current term's grant, which has the fencing token, or empty if this instance is not the leader} */
+    public Optional<Grant> grant() {
+        return term().map(term -> term.grant);
+    }
+
+    private Optional<Campaign.Term> term() {
+        return Optional.ofNullable(campaign).map(Campaign::term).filter(Context::isLeader);
+    }
+
+    @Override
+    public synchronized void start() {
+        if (!isRunning()) {
+            campaign = new Campaign(this, lock, candidate, events != null ? events : new DefaultLeaderEventPublisher());
+            campaign.start();
+        }
+    }
+
+    /** Ends the campaign, and waits at most 10 s for the revocation. A slower revocation keeps the lock meanwhile. */
+    @Override
+    public void stop() {
+        var stopping = campaign;
+        if (stopping != null) {
+            var ended = stopping.stop();
+            if (!stopping.isCallingThread()) {
+                Threads.awaitAtShutdown(ended);
+            }
+        }
+    }
+
+    @Override
+    public void stop(Runnable callback) {
+        if (campaign == null) {
+            callback.run();
+        } else {
+            campaign.stop().thenRun(callback);
+        }
+    }
+
+    @Override
+    public void destroy() {
+        if (isRunning()) {
+            stop();
+        }
+    }
+
+    @Override
+    public boolean isRunning() {
+        return campaign != null && !campaign.isStopped();
+    }
+
+    @Override
+    public boolean isAutoStartup() {
+        return isAutoStartup;
+    }
+
+    /** Sets whether the campaign starts with the application context. The default is true. */
+    public void setAutoStartup(boolean autoStartup) {
+        isAutoStartup = autoStartup;
+    }
+
+    @Override
+    public int getPhase() {
+        return phase;
+    }
+
+    /** Sets the lifecycle phase. */
+    public void setPhase(int phase) {
+        this.phase = phase;
+    }
+
+    /** Sets where the granted and revoked events go. The default is the application context. */
+    public synchronized void setLeaderEventPublisher(LeaderEventPublisher publisher) {
+        events = publisher;
+    }
+
+    @Override
+    public synchronized void setApplicationEventPublisher(ApplicationEventPublisher publisher) {
+        if (events == null) {
+            events = new DefaultLeaderEventPublisher(publisher);
+        }
+    }
+}

@@ -1,0 +1,42 @@
+package palisade.spring;
+
+import java.time.Duration;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Lock;
+import palisade.Grant;
+
+/**
+ * A re-entrant lock from a {@link PalisadeLockRegistry}. All objects for one name stand for the same lock.
+ *
+ * <p>The exceptions are those of the JDBC registry. Locking throws {@code CannotAcquireLockException} if the cluster is
+ * unavailable or rejects the request, or if the thread re-enters a lock that it has lost. The last {@code unlock} of a
+ * lost lock throws {@link java.util.ConcurrentModificationException}.
+ */
+public interface PalisadeLock extends Lock {
+    /**
+     * {@return this thread's grant, which tells whether the lock is still valid}
+     *
+     * @throws IllegalMonitorStateException if this thread does not hold the lock
+     */
+    Grant grant();
+
+    /**
+     * {@return the fencing token to send with every write to the protected resource}
+     *
+     * @throws palisade.LostException if the lock was lost
+     * @throws IllegalMonitorStateException if this thread does not hold the lock
+     */
+    default String fence() {
+        return grant().checkedFence();
+    }
+
+    /** Does the same as {@link #lock()}. The TTL is ignored, because the client renews the lock. */
+    default void lock(Duration ttl) {
+        lock();
+    }
+
+    /** Does the same as {@link #tryLock(long, TimeUnit)}. The TTL is ignored, because the client renews the lock. */
+    default boolean tryLock(Duration waitTime, Duration ttl) throws InterruptedException {
+        return tryLock(TimeUnit.NANOSECONDS.convert(waitTime), TimeUnit.NANOSECONDS);
+    }
+}

@@ -1,0 +1,231 @@
+package palisade.spring;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import net.javacrumbs.shedlock.core.AbstractSimpleLock;
+import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.LockException;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import palisade.Client;
+import palisade.PalisadeException;
+
+/**
+ * A ShedLock provider. A lock is a lasting key with a deadline, so it outlives its process and any outage, like a row
+ * in a database. The deadlines use the clocks of the application's hosts, and count from the moment of locking.
+ *
+ * <p>Locking and extending throw {@link LockException} if the cluster is unavailable. A failed unlock is logged, and
+ * retried in the background.
+ */
+public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoCloseable {
+    private static final Log LOG = LogFactory.getLog(PalisadeLockProvider.class);
+    /** A lock whose write took longer than this is written again, so that the task gets its full time. */
+    private static final Duration SLOW_WRITE = Duration.ofSeconds(1);
+
+    private final JobStore store;
+    private final Keys keys;
+    private final TransactionWarning transactions = new TransactionWarning(
+            "lock outside the transaction, for example with @EnableSchedulerLock(order = 0)");
+    /** The locks that may still need a release. */
+    private final Set<Holder> holders = ConcurrentHashMap.newKeySet();
+    private final AtomicBoolean isSweeping = new AtomicBoolean();
+    /** Has two threads, so that a long sweep does not delay a release. */
+    private final ScheduledExecutorService background = new ScheduledThreadPoolExecutor(2,
+            work -> Threads.daemon("shedlock", work), new ThreadPoolExecutor.DiscardPolicy());
+
+    /**
+     * Creates a provider, without contacting the cluster.
+     *
+     * @param prefix the start of all keys, such as {@code "spring/"}. Providers with the same prefix share their locks
+     */
+    public PalisadeLockProvider(Client client, String prefix) {
+        store = new JobStore(Objects.requireNonNull(client, "client"));
+        keys = new Keys(prefix, "job/");
+    }
+
+    @Override
+    public Optional<SimpleLock> lock(LockConfiguration configuration) {
+        if (!isSweeping.getAndSet(true)) {
+            background.scheduleWithFixedDelay(this::sweep, 0, 1, TimeUnit.MINUTES);
+        }
+        var holder = new Holder(keys.of(configuration.getName()));
+        try {
+            return holder.call("lock", () -> holder.take(configuration, true));
+        } catch (LockException e) {
+            // The write may have been applied, and would then block a job that nobody runs.
+            holder.releaseLater(null);
+            throw e;
+        }
+    }
+
+    void sweep() {
+        holders.stream().filter(Holder::isExpired).forEach(Holder::forget);
+        try {
+            store.sweep(keys.prefix);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        } catch (PalisadeException e) {
+            LOG.warn("cannot delete the expired keys in `" + keys.prefix + "`: " + e.getMessage());
+        }
+    }
+
+    /**
+     * Waits at most 10 s for running tasks to unlock. The lock of a task that is still running then stays until its
+     * deadline. The client stays open.
+     */
+    @Override
+    public void close() {
+        holders.stream().filter(Holder::isExpired).forEach(Holder::forget);
+        var ends = holders.stream().map(holder -> holder.ended).toArray(CompletableFuture<?>[]::new);
+        if (!Threads.awaitAtShutdown(CompletableFuture.allOf(ends))) {
+            LOG.warn("these locks were not released before the shutdown, and stay until lockAtMostFor has passed: "
+                    + holders.stream().map(holder -> holder.key).limit(20).toList());
+        }
+        background.shutdownNow();
+    }
+
+    private interface Operation<T> {
+        T run() throws InterruptedException;
+    }
+
+    /** One acquisition, with all its extensions. */
+    private final class Holder {
+        final String key;
+        final CompletableFuture<Void> ended = new CompletableFuture<>();
+        private final String token = UUID.randomUUID().toString();
+        /** The latest deadline that may have been written. */
+        private volatile Instant deadline = Instant.MIN;
+
+        Holder(String key) {
+            this.key = key;
+        }
+
+        boolean isExpired() {
+            return !deadline.isAfter(ClockProvider.now());
+        }
+
+        void forget() {
+            holders.remove(this);
+            ended.complete(null);
+        }
+
+        <T> T call(String verb, Operation<T> operation) {
+            return Threads.despiteInterrupt(() -> {
+                try {
+                    return operation.run();
+                } catch (InterruptedException e) {
+                    Thread.currentThread().interrupt();
+                    throw new LockException("cannot " + verb + " `" + key + "`: the thread was interrupted", e);
+                } catch (PalisadeException | IllegalStateException e) {
+                    throw new LockException("cannot " + verb + " `" + key + "`: " + e.getMessage(), e);
+                }
+            });
+        }
+
+        /** Acquires or extends the lock. */
+        Optional<SimpleLock> take(LockConfiguration configuration, boolean isNew) throws InterruptedException {
+            // Expiry is checked against this time, so a delayed caller does not repeat a run that ended meanwhile.
+            var asked = ClockProvider.now();
+            boolean hasWritten = false;
+            while (true) {
+                var row = store.read(key);
+                boolean isOwn = row.token().equals(token);
+                boolean isHeld = row.until().isAfter(asked);
+                boolean mayWrite = hasWritten ? isOwn : isNew ? isOwn || !isHeld : isOwn && isHeld;
+                if (!mayWrite) {
+                    forget();
+                    return Optional.empty();
+                }
+                var start = ClockProvider.now();
+                var until = later(configuration.getLockAtMostUntil(), start.plus(configuration.getLockAtMostFor()));
+                deadline = later(deadline, until);
+                holders.add(this);
+                if (!store.replace(row, until, token)) {
+                    continue;
+                }
+                var now = ClockProvider.now();
+                if (hasWritten || (now.isBefore(until) && now.isBefore(start.plus(SLOW_WRITE)))) {
+                    if (!now.isBefore(until)) {
+                        LOG.warn("`" + key + "` expired before its task could start; hint: raise lockAtMostFor");
+                    }
+                    return Optional.of(new Handle(this, configuration, start));
+                }
+                hasWritten = true;
+            }
+        }
+
+        /** Shortens the lock to the given time, or deletes the key for null. Never changes a successor's lock. */
+        void release(Instant freeAt) {
+            call("unlock", () -> {
+                var row = store.read(key);
+                while (row.token().equals(token)
+                        && !(freeAt == null ? store.delete(row) : store.replace(row, freeAt, token))) {
+                    row = store.read(key);
+                }
+                return null;
+            });
+            forget();
+        }
+
+        void releaseLater(Instant freeAt) {
+            if (isExpired()) {
+                forget();
+                return;
+            }
+            background.schedule(() -> {
+                try {
+                    release(freeAt);
+                } catch (LockException e) {
+                    releaseLater(freeAt);
+                }
+            }, 500, TimeUnit.MILLISECONDS);
+        }
+    }
+
+    private final class Handle extends AbstractSimpleLock {
+        private final Holder holder;
+        private final Instant start;
+
+        Handle(Holder holder, LockConfiguration configuration, Instant start) {
+            super(configuration);
+            this.holder = holder;
+            this.start = start;
+        }
+
+        @Override
+        protected void doUnlock() {
+            transactions.onRelease(holder.key);
+            var minimum = lockConfiguration.getLockAtLeastFor();
+            var freeAt = minimum.isZero() ? null : later(lockConfiguration.getUnlockTime(), start.plus(minimum));
+            try {
+                holder.release(freeAt);
+            } catch (LockException e) {
+                LOG.warn(e.getMessage() + "; retrying in the background");
+                holder.releaseLater(freeAt);
+            }
+        }
+
+        @Override
+        protected Optional<SimpleLock> doExtend(LockConfiguration configuration) {
+            return holder.call("extend", () -> holder.take(configuration, false));
+        }
+    }
+
+    private static Instant later(Instant first, Instant second) {
+        return first.isAfter(second) ? first : second;
+    }
+}

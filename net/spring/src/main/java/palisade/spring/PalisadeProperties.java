@@ -1,0 +1,51 @@
+package palisade.spring;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.util.Assert;
+import org.springframework.util.StringUtils;
+import palisade.Client;
+
+/**
+ * The {@code palisade.*} properties.
+ *
+ * @param url the URLs of the cluster's HTTP API, separated by commas
+ * @param prefix the start of all keys. Applications with the same prefix share their locks
+ * @param ttl how long registry locks and leaderships last after the last renewal
+ * @param owner the name that other clients see for this instance
+ * @param clusterId the ID of the only cluster that the client may use
+ * @param token the bearer token, unless there is a token file
+ * @param tokenFile the path of a file that contains the bearer token
+ * @param authorities the path of a CA file in PEM format
+ * @param tied whether a proxy on this host frees the locks as soon as the process ends
+ */
+@ConfigurationProperties("palisade")
+public record PalisadeProperties(String url, @DefaultValue("spring/") String prefix, @DefaultValue("10s") Duration ttl,
+        String owner, String clusterId, String token, String tokenFile, String authorities, boolean tied) {
+    /** Returns a new builder with these settings. */
+    public Client.Builder builder() {
+        // The client would fall back to a development cluster on this host.
+        Assert.hasText(url, "palisade.url is empty; hint: set it to the URL of the cluster's HTTP API");
+        var builder = Client.builder().url(url).ttl(ttl).clusterId(clusterId).tied(tied);
+        if (StringUtils.hasText(owner)) {
+            builder.owner(owner);
+        }
+        if (StringUtils.hasText(tokenFile)) {
+            builder.tokenFile(Path.of(tokenFile));
+        } else if (StringUtils.hasText(token)) {
+            builder.token(token);
+        }
+        if (StringUtils.hasText(authorities)) {
+            builder.authorities(Path.of(authorities));
+        }
+        return builder;
+    }
+
+    /** Leaves out the token. */
+    @Override
+    public String toString() {
+        return "PalisadeProperties[url=" + url + ", prefix=" + prefix + "]";
+    }
+}

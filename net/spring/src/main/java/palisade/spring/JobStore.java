@@ -43,12 +43,22 @@ final class JobStore {
                 .orElseGet(() -> new Row(key, Instant.MIN, "", 0));
     }
 
-    /** Returns false if the caller must read again, because the row has changed or the outcome is unknown. */
+    /** Returns false if another writer has changed the row. */
     boolean replace(Row row, Instant until, String token) throws InterruptedException {
-        return write(row, new Write().set(row.key, until + " " + token));
+        try {
+            return write(row, new Write().set(row.key, until + " " + token));
+        } catch (UnavailableException e) {
+            if (Write.mayHaveBeenApplied(e)) {
+                var stored = read(row.key);
+                if (stored.revision != row.revision) {
+                    return stored.token.equals(token) && stored.until.equals(until);
+                }
+            }
+            throw e;
+        }
     }
 
-    /** The result means the same as for {@link #replace}. */
+    /** Returns false if another writer has changed the row. */
     boolean delete(Row row) throws InterruptedException {
         return write(row, new Write().delete(row.key));
     }
@@ -59,11 +69,6 @@ final class JobStore {
             return true;
         } catch (ConflictException e) {
             return false;
-        } catch (UnavailableException e) {
-            if (Write.mayHaveBeenApplied(e) && read(row.key).revision != row.revision) {
-                return false;
-            }
-            throw e;
         }
     }
 

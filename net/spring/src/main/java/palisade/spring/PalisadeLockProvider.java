@@ -145,7 +145,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
                 var row = store.read(key);
                 boolean isOwn = row.token().equals(token);
                 boolean isHeld = row.until().isAfter(asked);
-                boolean mayWrite = hasWritten ? isOwn : isNew ? isOwn || !isHeld : isOwn && isHeld;
+                boolean mayWrite = hasWritten ? isOwn : isNew ? !isHeld : isOwn && isHeld;
                 if (!mayWrite) {
                     forget();
                     return Optional.empty();

@@ -1,0 +1,141 @@
+package palisade.spring;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.ConcurrentModificationException;
+import java.util.List;
+import java.util.UUID;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.Lock;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.springframework.dao.CannotAcquireLockException;
+import org.springframework.integration.jdbc.lock.JdbcLockRegistry;
+import org.springframework.integration.support.locks.RenewableLockRegistry;
+import palisade.LostException;
+
+final class RegistryTest extends NodeTest {
+    private final PalisadeLockRegistry first = registry();
+    private final PalisadeLockRegistry second = registry();
+
+    @Test
+    void aHeldLockSurvivesAnyNumberOfOtherKeysAndAnExpiryOfUnusedLocks() throws Exception {
+        first.obtain("held").lock();
+        String fence = first.obtain("held").fence();
+        IntStream.range(0, 110_000).forEach(first::obtain);
+        first.expireUnusedOlderThan(0);
+        assertFalse(isFree(first.obtain("held")));
+        assertEquals(fence, first.executeLocked("held", () -> first.obtain("held").fence()));
+        assertFalse(isFree(second.obtain("held")));
+        assertEquals(first.obtain("held"), first.obtain("held"));
+        first.obtain("held").unlock();
+        assertNotEquals(fence, second.executeLocked("held", HOUR, () -> second.obtain("held").fence()));
+    }
+
+    @Test
+    void unrelatedKeysNeverBlockEachOtherEvenBeyondTheLimitOfOneClient() throws Exception {
+        var allHeld = new CountDownLatch(50);
+        var workers = IntStream.range(0, 50).mapToObj(worker -> aside(() -> {
+            var locks = IntStream.range(0, 22).mapToObj(order -> first.obtain(worker + "/" + order)).toList();
+            try {
+                locks.forEach(lock -> assertTrue(lock.tryLock()));
+            } finally {
+                allHeld.countDown();
+            }
+            allHeld.await();
+            locks.forEach(Lock::unlock);
+            return null;
+        })).toList();
+        for (var worker : workers) {
+            worker.get();
+        }
+        assertEquals(0, first.table.size());
+        assertEquals(List.of(), client.list(prefix));
+    }
+
+    @Test
+    void aFailedAttemptLeavesNothingBehind() throws Exception {
+        second.obtain("a").lock();
+        var lock = first.obtain("a");
+        assertFalse(lock.tryLock());
+        assertFalse(lock.tryLock(Long.MIN_VALUE, TimeUnit.DAYS));
+        assertThrows(TimeoutException.class, () -> first.executeLocked("a", Duration.ofMillis(10), () -> { }));
+        assertThrows(IllegalMonitorStateException.class, lock::unlock);
+        assertThrows(IllegalMonitorStateException.class, lock::fence);
+        until(() -> client.describe(lockKey("a")).waiting() == 0);
+        var waiter = aside(() -> lock.tryLock(Long.MAX_VALUE, TimeUnit.DAYS));
+        until(() -> client.describe(lockKey("a")).waiting() == 1);
+        waiter.cancel(true);
+        until(() -> first.table.size() == 0);
+        second.obtain("a").unlock();
+    }
+
+    @Test
+    void anInterruptedThreadLocksAndUnlocks() throws Exception {
+        var lock = first.obtain("a");
+        Thread.currentThread().interrupt();
+        lock.lock();
+        lock.unlock();
+        assertThrows(InterruptedException.class, lock::lockInterruptibly);
+        assertTrue(isFree(second.obtain("a")));
+    }
+
+    @Test
+    void aLostLockIsReportedAndStillExcludesThisProcess() throws Exception {
+        var lock = first.obtain("a");
+        lock.lock();
+        lock.lock();
+        first.renewLock("a");
+        cluster.revoke(lockKey("a"));
+        assertFalse(isFree(lock));
+        assertThrows(LostException.class, lock::fence);
+        assertThrows(IllegalStateException.class, () -> first.renewLock("a"));
+        assertThrows(CannotAcquireLockException.class, lock::lock);
+        lock.unlock();
+        assertThrows(ConcurrentModificationException.class, lock::unlock);
+        assertEquals(0, first.table.size());
+        first.executeLocked("a", () -> lock.grant().check());
+    }
+
+    @Test
+    void everyNameHasItsOwnLock() throws Exception {
+        var keys = new Keys(prefix, "lock/");
+        var names = List.<Object>of("", " ", "a#1", "{a}@1/1", "Aa", "BB", "\n", "\0", "\u202e", "\ud800", "\ud801",
+                "?", "\ud83d\ude00", "\u00e9".repeat(230), "\u00e9".repeat(300), 7L, UUID.randomUUID(), Path.of("/a b"),
+                keys.of("\n").substring(keys.prefix.length()));
+        assertEquals(names.size(), names.stream().map(keys::of).distinct().count());
+        for (var name : names) {
+            assertFalse(first.executeLocked(name, () -> isFree(second.obtain(name.toString()))));
+        }
+        for (var name : Arrays.asList(null, new Object(), new byte[1])) {
+            assertThrows(IllegalArgumentException.class, () -> first.obtain(name));
+        }
+        assertThrows(IllegalArgumentException.class, () -> new PalisadeLockRegistry(client, "\n"));
+        var otherApplication = new PalisadeLockRegistry(client, prefix + "other/");
+        assertTrue(first.executeLocked("a", () -> isFree(otherApplication.obtain("a"))));
+    }
+
+    @Test
+    void aLockHasTheTypeAndMethodsOfThisVersionsJdbcLock() throws Exception {
+        var type = JdbcLockRegistry.class.getMethod("obtain", Object.class).getReturnType();
+        var lock = first.obtain("a");
+        assertInstanceOf(type, lock);
+        if (type != Lock.class) {
+            type.getMethod("lock", Duration.class).invoke(lock, HOUR);
+            assertEquals(true, type.getMethod("tryLock", Duration.class, Duration.class).invoke(lock, HOUR, HOUR));
+            RenewableLockRegistry.class.getMethod("renewLock", Object.class, Duration.class).invoke(first, "a", HOUR);
+            lock.unlock();
+            lock.unlock();
+        }
+    }
+}

@@ -1,0 +1,78 @@
+package palisade.spring;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.net.URI;
+import java.nio.charset.StandardCharsets;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Predicate;
+import palisade.Client;
+
+/** Forwards connections to the node, and lets a test delay or drop the responses. */
+final class Relay implements AutoCloseable {
+    /** Text that only a write contains. */
+    static final String WRITE = "\"changes\"";
+
+    volatile boolean isDown;
+    /** Gets each request that the node has answered. For false, the connection breaks instead of responding. */
+    volatile Predicate<String> responds = request -> true;
+    private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
+
+    Relay() throws IOException {
+        var node = URI.create(NodeTest.cluster.url());
+        NodeTest.aside(() -> {
+            while (true) {
+                var front = listener.accept();
+                var back = new Socket(node.getHost(), node.getPort());
+                var request = new AtomicReference<>("");
+                forward(front, back, bytes -> {
+                    request.accumulateAndGet(bytes, String::concat);
+                    return !isDown;
+                });
+                forward(back, front, bytes -> responds.test(request.getAndSet("")));
+            }
+        });
+    }
+
+    private static void forward(Socket from, Socket to, Predicate<String> passes) {
+        NodeTest.aside(() -> {
+            try (from; to) {
+                byte[] buffer = new byte[65_536];
+                while (true) {
+                    int count = from.getInputStream().read(buffer);
+                    if (count < 0 || !passes.test(new String(buffer, 0, count, StandardCharsets.ISO_8859_1))) {
+                        return null;
+                    }
+                    to.getOutputStream().write(buffer, 0, count);
+                }
+            }
+        });
+    }
+
+    /** Runs the action once, before the response to the next request that contains the text. */
+    void beforeResponseTo(String text, Runnable action) {
+        var isDone = new AtomicBoolean();
+        responds = request -> {
+            if (request.contains(text) && !isDone.getAndSet(true)) {
+                action.run();
+            }
+            return true;
+        };
+    }
+
+    String url() {
+        return "http://127.0.0.1:" + listener.getLocalPort();
+    }
+
+    Client.Builder builder() {
+        return NodeTest.cluster.builder().url(url());
+    }
+
+    @Override
+    public void close() throws IOException {
+        listener.close();
+    }
+}

@@ -54,6 +54,9 @@ final class ManualTest extends NodeTest {
         var source = new StringBuilder(PACKAGES.replaceAll("\\S+", "import $0.*;")).append(REST);
         Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("../../docs/clients/spring.md")))
                 .results().forEach(block -> source.append(block.group(1)));
+        // Applications name the registry's type differently in the two versions of Spring Integration.
+        source.append(LockRegistry.class.getTypeParameters().length == 0 ? "record Typed(LockRegistry plain) { }"
+                : "record Typed(LockRegistry<?> any, ExpirableLockRegistry<DistributedLock> jdbc) { }");
         var file = Files.writeString(folder.resolve("Guide.java"), source);
         assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-proc:none", file.toString()));
         guide = new URLClassLoader(new URL[] {folder.toUri().toURL()});
@@ -68,7 +71,7 @@ final class ManualTest extends NodeTest {
 
     @Test
     void theExamplesTakeTheirLocks() throws Exception {
-        var application = applicationOf("Jobs", "Orders", "Leader", "Shipping", "Caller");
+        var application = applicationOf("Jobs", "Orders", "Leader", "Shipping", "Caller", "Typed");
         application.refresh();
         assertTrue(application.getBean(Callable.class).call().toString().startsWith(lockKey("order/7@")));
         assertTrue(client.get(prefix + "job/report").isPresent());

@@ -11,7 +11,6 @@ import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
-import java.util.concurrent.FutureTask;
 import java.util.concurrent.locks.Lock;
 import java.util.logging.Level;
 import java.util.logging.LogRecord;
@@ -27,6 +26,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Timeout;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.env.MapPropertySource;
+import org.springframework.core.task.SimpleAsyncTaskExecutor;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import palisade.Client;
 import palisade.TestCluster;
@@ -135,10 +135,12 @@ abstract class NodeTest {
         ClockProvider.setClock(Clock.fixed(ClockProvider.now().plus(time), ZoneOffset.UTC));
     }
 
+    /** Uses a virtual thread if the JVM has them. */
     static <T> Future<T> aside(Callable<T> work) {
-        var task = new FutureTask<>(work);
-        Threads.daemon("test", task).start();
-        return task;
+        var executor = new SimpleAsyncTaskExecutor();
+        executor.setDaemon(true);
+        executor.setVirtualThreads(Runtime.version().feature() >= 21);
+        return executor.submit(work);
     }
 
     static void until(Callable<Boolean> condition) throws Exception {

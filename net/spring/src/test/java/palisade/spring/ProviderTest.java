@@ -133,7 +133,7 @@ final class ProviderTest extends NodeTest {
     @Test
     void aFailedUnlockIsFinishedInTheBackground() throws Exception {
         var lock = first.lock(job()).orElseThrow();
-        relay.beforeResponseTo("/keys/get", Thread.currentThread()::interrupt);
+        relay.interruptAt("/keys/get");
         lock.unlock();
         assertTrue(Thread.interrupted());
         until(() -> second.lock(job()).isPresent());
@@ -203,7 +203,7 @@ final class ProviderTest extends NodeTest {
 
     @Test
     void aLockThatWasWrittenButNotReturnedIsReleased() throws Exception {
-        relay.beforeResponseTo(Relay.WRITE, Thread.currentThread()::interrupt);
+        relay.interruptAt(Relay.WRITE);
         assertThrows(LockException.class, () -> first.lock(job()));
         assertTrue(Thread.interrupted());
         until(() -> second.lock(job()).isPresent());

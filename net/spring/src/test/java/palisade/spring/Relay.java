@@ -63,6 +63,19 @@ final class Relay implements AutoCloseable {
         };
     }
 
+    /** Interrupts this thread instead of responding to the next request that contains the text. */
+    void interruptAt(String text) {
+        var caller = Thread.currentThread();
+        var isDone = new AtomicBoolean();
+        responds = request -> {
+            boolean interrupts = request.contains(text) && !isDone.getAndSet(true);
+            if (interrupts) {
+                caller.interrupt();
+            }
+            return !interrupts;
+        };
+    }
+
     String url() {
         return "http://127.0.0.1:" + listener.getLocalPort();
     }

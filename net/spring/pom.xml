@@ -107,6 +107,10 @@
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.14.1</version>
+        <configuration>
+          <!-- Spring's own classes refer to annotations that are not on the class path. -->
+          <compilerArgs><arg>-Xlint:all,-classfile</arg></compilerArgs>
+        </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>

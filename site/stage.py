@@ -32,6 +32,7 @@ REFERENCES = {
     "net/go/palisadetest": "api/go/palisadetest.html",
     "net/kubernetes": "api/go/palisadelock.html",
     "net/java/src/main/java": "api/java/palisade/package-summary.html",
+    "net/spring/src/main/java": "api/java/spring/palisade/spring/package-summary.html",
     "net/client": "api/rust/palisade_client/index.html",
     "net/fence": "api/rust/palisade_fence/index.html",
     "net/proxy/src/routes": "api/http/index.html",
@@ -42,8 +43,6 @@ LINK = re.compile(
     r"^[ >]*(?P<fence>`{3,})[^`\n]*\n.*?^[ >]*(?P=fence)|(?P<ticks>`+).+?(?P=ticks)|\]\((?P<link>[^)\s]+)\)",
     re.MULTILINE | re.DOTALL,
 )
-# The placeholder in commands. Text about the variable itself stays: `REPOSITORY_URL`, $REPOSITORY_URL, REPOSITORY_URL=.
-PLACEHOLDER = re.compile(r"(?<![`$])REPOSITORY_URL(?!=)|(?<=`)REPOSITORY_URL(?![`=])")
 PLAIN_PAGE = """<!DOCTYPE html>
 <html lang="en">
 <meta charset="utf-8">
@@ -95,8 +94,6 @@ class Stage:
             return f"]({self.rewrite_link(page, match['link'])})" if match["link"] else match[0]
 
         text = (ROOT / page).read_text("utf-8")
-        if self.repository_url:
-            text = PLACEHOLDER.sub(lambda _: self.repository_url, text)
         self.output(site_path(page)).write_text(LINK.sub(rewrite, text), "utf-8")
 
     def rewrite_link(self, page: str, link: str) -> str:

@@ -49,6 +49,13 @@ jobs:
         with:
           path: ~/.cache/palisade-ci
           key: tools-${{ env.SCRIPT }}-${{ hashFiles('.ci/prepare', 'net/**/requirements*.txt', 'site/requirements.txt') }}
+      - name: Cache the Maven artifacts and Go modules
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.m2/repository
+            ~/go/pkg/mod/cache/download
+          key: libraries-${{ env.SCRIPT }}-${{ hashFiles('**/pom.xml', '**/go.sum') }}
       - name: Cache the compiled dependencies
         uses: actions/cache@v4
         with:

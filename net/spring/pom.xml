@@ -166,6 +166,8 @@
             <configuration>
               <doclint>all,-missing</doclint>
               <detectOfflineLinks>false</detectOfflineLinks>
+              <!-- Keeps the name of the automatic module out of the paths of the pages. -->
+              <legacyMode>true</legacyMode>
               <bottom>Licensed under MIT or Apache-2.0.</bottom>
             </configuration>
             <executions>

@@ -69,11 +69,17 @@ final class Attempt {
         return next != null;
     }
 
+    /** Returns a pooled connection for {@link #send}, or null. The sending thread then does not need the lock. */
+    Connection takeIdle() {
+        return !isFresh && !over.isSet() && use(route.take(request)) ? connection : null;
+    }
+
     /** Under the lock, {@code then} gets a success of the client's own cluster or a failure. It must cancel later. */
     void start(BiConsumer<Reply, Failure> then) {
+        var idle = takeIdle();
         hub.spawn(() -> {
             try {
-                var reply = send();
+                var reply = send(idle);
                 // A failed check would close the connection of a tie, which releases the locks.
                 boolean isSettled = reply.refusal == null ? !request.path.equals(Request.TIE) : reply.refusal.isFinal();
                 if (reply.cluster.isEmpty() && !reply.isEchoed && isSettled) {
@@ -127,8 +133,8 @@ final class Attempt {
     }
 
     /** Fails unless it gets a real answer. It runs without the lock, as do the methods below. */
-    Reply send() throws IOException {
-        var response = post();
+    Reply send(Connection idle) throws IOException {
+        var response = post(idle);
         // Proxies of the previous release send neither header.
         var reply = new Reply(response.has("palisade-answer"));
         reply.attempt = this;
@@ -180,8 +186,7 @@ final class Attempt {
         return body;
     }
 
-    private Response post() throws IOException {
-        var idle = hub.get(() -> !isFresh && !over.isSet() && use(route.take(request)) ? connection : null);
+    private Response post(Connection idle) throws IOException {
         if (idle != null) {
             // A server may close an idle connection, and some say 408 first. That is not a failure of the route.
             try {
@@ -259,14 +264,14 @@ final class Attempt {
         byte[] random = new byte[16];
         ThreadLocalRandom.current().nextBytes(random);
         id = HexFormat.of().formatHex(random);
-        byte[] body = request.writeBody(new StringBuilder()).toString().getBytes(StandardCharsets.UTF_8);
+        byte[] body = request.writeBody(new StringBuilder(request.size())).toString().getBytes(StandardCharsets.UTF_8);
         var address = route.endpoint.address;
-        var head = new StringBuilder("POST ").append(address.prefix()).append(request.path)
+        var head = new StringBuilder(512).append("POST ").append(address.prefix()).append(request.path)
                 .append(" HTTP/1.1\r\nHost: ").append(address.authority())
                 .append("\r\nUser-Agent: palisade-java\r\nAccept-Encoding: identity")
                 .append("\r\nContent-Type: application/json\r\nContent-Length: ")
                 .append(body.length).append("\r\nPalisade-Request: ").append(id);
-        String cluster = hub.get(proxies.identity::name);
+        String cluster = proxies.identity.name();
         if (!cluster.isEmpty()) {
             head.append("\r\nPalisade-Cluster: ").append(cluster);
         }

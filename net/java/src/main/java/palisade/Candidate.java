@@ -154,14 +154,13 @@ public final class Candidate implements AutoCloseable {
 
     private void observe(Consumer<Optional<Leader>> onLeader) throws InterruptedException {
         try (var leaders = client.observe(key)) {
-            Runnable close = leaders::close;
-            hub.run(() -> stopped.listen(close));
+            var closer = hub.get(() -> stopped.listen(leaders::close));
             while (true) {
                 Optional<Leader> leader;
                 try {
                     leader = leaders.next();
                 } catch (UnavailableException outage) {
-                    hub.run(() -> stopped.unlisten(close));
+                    hub.run(closer::cancel);
                     waitOut(outage);
                     return;
                 }

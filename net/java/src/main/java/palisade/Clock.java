@@ -47,6 +47,11 @@ final class Clock {
         return monotonic + steps;
     }
 
+    /** Whether this time has come. Most deadlines are {@link #NEVER}, which needs no reading of the clock. */
+    static boolean hasReached(long time) {
+        return time != NEVER && now() >= time;
+    }
+
     /** The end of a span that begins now. A null span never ends. */
     static long after(Duration span) {
         return span == null || span.compareTo(LONGEST) > 0 ? NEVER : now() + span.toNanos();

@@ -34,6 +34,12 @@ final class Connection {
             super(in);
         }
 
+        /** Headers are read byte by byte and by one thread, and the inherited method takes a lock for each byte. */
+        @Override
+        public int read() throws IOException {
+            return isEmpty() ? super.read() : buf[pos++] & 0xff;
+        }
+
         boolean isEmpty() {
             return pos == count;
         }

@@ -108,16 +108,23 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
 
     /** Ends all tenures before it waits for any. An interrupt ends only that wait. */
     final void release() {
-        var releases = new ArrayList<Signal>();
-        boolean isCutShort = hub.get(() -> {
+        hub.run(() -> {
+            var releases = new ArrayList<Signal>(tenures.size());
             tenures.forEach(tenure -> releases.add(tenure.stop(Failure.RELEASED)));
             for (var tenure : tenures) {
                 if (tenure.over.cause() != Failure.RELEASED) {
                     throw tenure.loss();
                 }
             }
-            return mayHaveStoppedEarly();
+            boolean isCutShort = mayHaveStoppedEarly();
+            awaitConfirmation(releases);
+            if (isCutShort) {
+                throw stoppedEarly();
+            }
         });
+    }
+
+    private void awaitConfirmation(List<Signal> releases) {
         try {
             hub.perform(() -> {
                 long end = Clock.now() + RELEASE_TIME;
@@ -131,9 +138,6 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
             });
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
-        }
-        if (isCutShort) {
-            throw stoppedEarly();
         }
     }
 }

@@ -1,6 +1,7 @@
 package palisade;
 
 import java.lang.System.Logger;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
@@ -18,8 +19,8 @@ final class Hub {
     /** Set when the open blocks have ended too, or have had their time. It ends all calls and holds. */
     final Signal closed = new Signal();
 
-    final Threads threads = new Threads();
     private final Mutex lock = new Mutex();
+    final Threads threads = new Threads(lock);
     private final Timer timer = new Timer(this);
     private final AtomicInteger records = new AtomicInteger();
     private final Logger logger;
@@ -122,12 +123,17 @@ final class Hub {
     /** Gives up the lock until a signal is set or the time has come. It may return earlier. */
     void park(long until, List<Signal> signals) throws InterruptedException {
         var wake = lock.new Sleeper();
-        signals.forEach(signal -> signal.listen(wake));
+        var listeners = new ArrayList<Signal.Listener>(signals.size());
         try {
-            wake.sleep(until - Clock.now());
+            for (var signal : signals) {
+                listeners.add(signal.listen(wake));
+            }
+            wake.sleep(until);
             checkInterrupt();
         } finally {
-            signals.forEach(signal -> signal.unlisten(wake));
+            for (var listener : listeners) {
+                listener.cancel();
+            }
         }
     }
 

@@ -17,7 +17,7 @@ final class Identity {
     Runnable onMove;
 
     private final Proxies proxies;
-    private String id;
+    private volatile String id;
     private long heardAt;
     private boolean hasWarned;
 
@@ -32,10 +32,14 @@ final class Identity {
     }
 
     static boolean isId(String text) {
-        return text.length() == 16 && text.chars().allMatch(HexFormat::isHexDigit);
+        boolean isId = text.length() == 16;
+        for (int i = 0; isId && i < text.length(); i++) {
+            isId = HexFormat.isHexDigit(text.charAt(i));
+        }
+        return isId;
     }
 
-    /** What requests name as their cluster. */
+    /** What requests name as their cluster. It needs no lock. */
     String name() {
         return pin.isEmpty() ? id : pin;
     }
@@ -152,7 +156,7 @@ final class Identity {
         var request = new Request(Request.WATCH, Json.members("key", beside.request.key));
         var watch = proxies.hub.get(() -> new Attempt(proxies, beside.route, request, beside.over));
         try {
-            var reply = watch.send();
+            var reply = watch.send(proxies.hub.get(watch::takeIdle));
             if (!reply.cluster.isEmpty()) {
                 return reply.cluster;
             } else if (reply.refusal != null) {

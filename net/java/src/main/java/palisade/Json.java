@@ -136,7 +136,7 @@ record Json(Object value) {
 
     /** Writes names and values as members, each followed by a comma. Null values are left out. */
     static String members(Object... pairs) {
-        var out = new StringBuilder();
+        var out = new StringBuilder(96);
         for (int i = 0; i < pairs.length; i += 2) {
             if (pairs[i + 1] != null) {
                 write(write(out, pairs[i]).append(':'), pairs[i + 1]).append(',');
@@ -168,8 +168,22 @@ record Json(Object value) {
         return out.append(bracket);
     }
 
+    /** The index of the next character that needs an escape or a check, or the length if there is none. */
+    private static int plainEnd(String text, int from) {
+        for (int at = from; at < text.length(); at++) {
+            char c = text.charAt(at);
+            if (c < ' ' || c == '"' || c == '\\' || Character.isSurrogate(c)) {
+                return at;
+            }
+        }
+        return text.length();
+    }
+
     private static StringBuilder quote(StringBuilder out, String text) {
         out.append('"');
+        if (plainEnd(text, 0) == text.length()) {
+            return out.append(text).append('"');
+        }
         for (int at = 0; at < text.length();) {
             int c = text.codePointAt(at);
             if (c >= Character.MIN_SURROGATE && c <= Character.MAX_SURROGATE) {
@@ -194,9 +208,14 @@ record Json(Object value) {
             this.text = text;
         }
 
+        /** The next character, or -1 at the end. */
+        private int peek() {
+            return at < text.length() ? text.charAt(at) : -1;
+        }
+
         void skipSpace() {
-            while (takeOneOf(" \t\r\n")) {
-                continue;
+            for (int c = peek(); c == ' ' || c == '\t' || c == '\r' || c == '\n'; c = peek()) {
+                at++;
             }
         }
 
@@ -206,8 +225,14 @@ record Json(Object value) {
             return isNext;
         }
 
-        private boolean take(String token) {
+        private boolean take(char token) {
             skipSpace();
+            boolean isNext = peek() == token;
+            at += isNext ? 1 : 0;
+            return isNext;
+        }
+
+        private boolean take(String token) {
             boolean isNext = text.startsWith(token, at);
             at += isNext ? token.length() : 0;
             return isNext;
@@ -220,21 +245,21 @@ record Json(Object value) {
 
         Object value(int depth) {
             require(depth <= DEPTH_MAX);
-            if (take("\"")) {
+            if (take('"')) {
                 return string();
-            } else if (take("{")) {
+            } else if (take('{')) {
                 var members = new LinkedHashMap<String, Object>();
-                while (!take("}")) {
-                    require((members.isEmpty() || take(",")) && take("\""));
+                while (!take('}')) {
+                    require((members.isEmpty() || take(',')) && take('"'));
                     String name = string();
-                    require(take(":"));
+                    require(take(':'));
                     members.put(name, value(depth + 1));
                 }
                 return members;
-            } else if (take("[")) {
+            } else if (take('[')) {
                 var items = new ArrayList<>();
-                while (!take("]")) {
-                    require(items.isEmpty() || take(","));
+                while (!take(']')) {
+                    require(items.isEmpty() || take(','));
                     items.add(value(depth + 1));
                 }
                 return items;
@@ -247,7 +272,12 @@ record Json(Object value) {
         }
 
         private String string() {
-            var out = new StringBuilder();
+            int start = at;
+            at = plainEnd(text, start);
+            if (peek() == '"') {
+                return text.substring(start, at++);
+            }
+            var out = new StringBuilder().append(text, start, at);
             for (char c = next(); c != '"'; c = next()) {
                 require(c >= ' ');
                 out.append(c == '\\' ? escaped() : c);
@@ -290,8 +320,8 @@ record Json(Object value) {
 
         private void digits() {
             int start = at;
-            while (takeOneOf("0123456789")) {
-                continue;
+            while (peek() >= '0' && peek() <= '9') {
+                at++;
             }
             require(at > start);
         }

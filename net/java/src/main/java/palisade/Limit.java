@@ -22,7 +22,7 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
     }
 
     Limit until(long end) {
-        return new Limit(proxies, Math.min(deadline, end), patience, firstContact, stops);
+        return end >= deadline ? this : new Limit(proxies, end, patience, firstContact, stops);
     }
 
     /** Moves the deadline to this time if it is earlier. */
@@ -46,7 +46,7 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
      * that waits, it does so only if the cluster has never answered.
      */
     Limit patient(boolean waits) {
-        if (deadline != Clock.NEVER) {
+        if (deadline != Clock.NEVER || (waits && proxies.isReached)) {
             return this;
         }
         long end = Clock.now() + proxies.patience();
@@ -68,11 +68,11 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
     }
 
     boolean isOver() {
-        return firstSet(stops) != null || Clock.now() >= end();
+        return firstSet(stops) != null || Clock.hasReached(end());
     }
 
     boolean hasTimedOut() {
-        return firstSet(stops) == null && Clock.now() >= deadline;
+        return firstSet(stops) == null && Clock.hasReached(deadline);
     }
 
     /** Why the limit is over. */
@@ -85,7 +85,7 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
     /** Tells whether one of the signals was set before the limit was over or the time had come. */
     boolean awaitUntil(long time, Signal... any) throws InterruptedException {
         while (firstSet(List.of(any)) == null) {
-            if (isOver() || Clock.now() >= time) {
+            if (isOver() || Clock.hasReached(time)) {
                 return false;
             }
             var all = new ArrayList<>(stops);

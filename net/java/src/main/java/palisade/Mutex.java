@@ -10,6 +10,9 @@ import java.util.concurrent.locks.ReentrantLock;
  * ReentrantLock would then wake a thread that cannot run, and all other threads would stay queued behind that thread.
  */
 final class Mutex {
+    /** The holder is about to finish or has lost its CPU. In both cases, a yield costs less than a sleep. */
+    private static final int YIELDS_MAX = 4;
+
     private final ReentrantLock lock = new ReentrantLock();
     /** The sleepers to unpark when the mutex is free. Before that, they would only have to queue. */
     private Sleeper firstWoken;
@@ -34,15 +37,28 @@ final class Mutex {
             isWoken = true;
         }
 
-        /** Gives up the mutex, and the carrier too. It may return early. */
-        void sleep(long nanos) {
+        /** Ends a sleep ahead of all others. It may be called without the mutex, but only once. */
+        void wakeFirst() {
+            if (lock.isHeldByCurrentThread()) {
+                next = firstWoken;
+                firstWoken = this;
+                lastWoken = next == null ? this : lastWoken;
+            } else {
+                LockSupport.unpark(thread);
+            }
+        }
+
+        /** Gives up the mutex, and the carrier too, until this time. It may return early. */
+        void sleep(long until) {
             int holds = lock.getHoldCount();
             try {
                 while (lock.isHeldByCurrentThread()) {
                     unlock();
                 }
-                if (!isWoken) {
-                    LockSupport.parkNanos(this, nanos);
+                if (!isWoken && until == Clock.NEVER) {
+                    LockSupport.park(this); // A timeout would cost a timer, in the kernel or in the JDK.
+                } else if (!isWoken) {
+                    LockSupport.parkNanos(this, until - Clock.now());
                 }
             } finally {
                 while (lock.getHoldCount() < holds) {
@@ -53,7 +69,11 @@ final class Mutex {
     }
 
     void lock() {
-        while (!lock.tryLock()) {
+        for (int tries = 0; !lock.tryLock(); tries++) {
+            if (tries < YIELDS_MAX && !isVirtualThread()) {
+                Thread.yield();
+                continue;
+            }
             // The monitor keeps a virtual thread on its carrier while the thread is in the queue.
             synchronized (this) {
                 try {
@@ -64,6 +84,11 @@ final class Mutex {
                 }
             }
         }
+    }
+
+    /** A virtual thread that yields may not get a carrier again. Java 17 lacks {@code Thread.isVirtual}. */
+    private static boolean isVirtualThread() {
+        return Thread.currentThread().getClass().getName().equals("java.lang.VirtualThread");
     }
 
     void unlock() {

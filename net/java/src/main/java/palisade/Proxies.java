@@ -170,7 +170,7 @@ final class Proxies {
     }
 
     int batchBytesMax() {
-        return Clock.now() < batchBytesUntil ? batchBytes : Lane.BYTES_MAX;
+        return batchBytesUntil != 0 && Clock.now() < batchBytesUntil ? batchBytes : Lane.BYTES_MAX;
     }
 
     /** Whether each call and each wait needs a request of its own. */

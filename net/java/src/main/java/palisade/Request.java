@@ -77,8 +77,16 @@ class Request {
     }
 
     StringBuilder writeBody(StringBuilder out) {
-        out.append('{').append(members).append(Json.members("session", session == null ? null : session.handle,
-                "ticket", ticket == 0 ? null : ticket, "wait_ms", wait == 0 ? null : wait / Clock.MILLISECOND));
+        out.append('{').append(members);
+        if (session != null) {
+            Json.write(out.append("\"session\":"), session.handle).append(',');
+        }
+        if (ticket != 0) {
+            out.append("\"ticket\":").append(ticket).append(',');
+        }
+        if (wait != 0) {
+            out.append("\"wait_ms\":").append(wait / Clock.MILLISECOND).append(',');
+        }
         if (isOverheld) {
             isOverheld = false;
             out.append(Json.members("overheld", true));

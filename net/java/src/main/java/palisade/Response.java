@@ -71,7 +71,11 @@ final class Response extends InputStream {
     }
 
     private static long number(String digits, int radix) throws IOException {
-        if (digits.isEmpty() || digits.length() > 15 || digits.chars().anyMatch(c -> Character.digit(c, radix) < 0)) {
+        boolean isNumber = !digits.isEmpty() && digits.length() <= 15;
+        for (int i = 0; isNumber && i < digits.length(); i++) {
+            isNumber = Character.digit(digits.charAt(i), radix) >= 0;
+        }
+        if (!isNumber) {
             throw new IOException("the response has a malformed number");
         }
         return Long.parseLong(digits, radix);
@@ -154,6 +158,12 @@ final class Response extends InputStream {
         }
         left -= count;
         return count;
+    }
+
+    /** With a known length, this avoids the default buffer, which is far larger than most bodies. */
+    @Override
+    public byte[] readNBytes(int most) throws IOException {
+        return super.readNBytes(isChunked || left < 0 ? most : (int) Math.min(most, left));
     }
 
     private void beginChunk() throws IOException {

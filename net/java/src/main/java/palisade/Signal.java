@@ -1,16 +1,36 @@
 package palisade;
 
 import java.util.HashSet;
-import java.util.LinkedHashSet;
 import java.util.List;
-import java.util.Set;
 
 /** Something that happens once, perhaps with a failure as its cause. It is used under the lock of a {@link Hub}. */
 final class Signal {
-    /** The listeners that have not run to their end, or null if there are none. */
-    private Set<Runnable> listeners;
+    /** The ends of the list of listeners that have not run to their end. */
+    private Listener first;
+    private Listener last;
     private boolean isSet;
     private Failure cause;
+
+    /** An entry in the list. A lock cycle adds many, so they are removed without hashing or searching. */
+    final class Listener {
+        private final Runnable work;
+        private Listener previous;
+        private Listener next;
+
+        private Listener(Runnable work) {
+            this.work = work;
+        }
+
+        /** Has no effect once the signal is set, or when it is repeated. */
+        void cancel() {
+            if (isSet || (previous == null && first != this)) {
+                return;
+            }
+            link(previous, next);
+            previous = null;
+            next = null;
+        }
+    }
 
     static Signal past() {
         var signal = new Signal();
@@ -54,41 +74,50 @@ final class Signal {
 
     /** If the signal is set, runs the listeners that are left. An error such as a full heap can leave some. */
     void resume() {
-        if (!isSet || listeners == null) {
+        if (!isSet) {
             return;
         }
-        var left = listeners;
-        listeners = null;
+        // The list is detached, because a listener may set this signal again.
+        var left = first;
+        link(null, null);
         try {
-            for (var each = left.iterator(); each.hasNext(); each.remove()) {
-                each.next().run();
+            for (; left != null; left = left.next) {
+                left.work.run();
             }
         } finally {
-            listeners = left.isEmpty() ? null : left;
+            first = left;
         }
     }
 
-    /** Runs the listener when the signal is set, or now if it is. */
-    void listen(Runnable listener) {
+    /** Runs the work when the signal is set, or now if it is. */
+    Listener listen(Runnable work) {
+        var listener = new Listener(work);
         if (isSet) {
-            listener.run();
-            return;
-        } else if (listeners == null) {
-            listeners = new LinkedHashSet<>();
+            work.run();
+        } else {
+            link(last, listener);
+            last = listener;
         }
-        listeners.add(listener);
+        return listener;
     }
 
-    void unlisten(Runnable listener) {
-        if (!isSet && listeners != null) {
-            listeners.remove(listener);
+    /** Makes two listeners neighbors. Null stands for an end of the list. */
+    private void link(Listener before, Listener after) {
+        if (before == null) {
+            first = after;
+        } else {
+            before.next = after;
+        }
+        if (after == null) {
+            last = before;
+        } else {
+            after.previous = before;
         }
     }
 
     /** Listens only until another signal is set, so that a long-lived signal does not collect listeners. */
     void listenUntil(Signal end, Runnable listener) {
-        listen(listener);
-        end.listen(() -> unlisten(listener));
+        end.listen(listen(listener)::cancel);
     }
 
     /** A signal that is set with this one at the latest, and then has the same cause. */

@@ -1,19 +1,68 @@
 package palisade;
 
+import java.util.Deque;
+import java.util.LinkedList;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.SynchronousQueue;
-import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 
-/** The threads of one client. */
+/**
+ * The threads of one client. The JDK's pools would wake a worker while the caller holds the {@link Mutex}. The worker
+ * then often takes the caller's CPU, and all other threads queue for the mutex.
+ */
 final class Threads {
     /** A callback of the application or a DNS lookup can block for any length of time. */
     private static final long JOIN_TIME = Clock.SECOND;
+    private static final long IDLE_TIME = Clock.MINUTE;
 
     private final Set<Thread> running = ConcurrentHashMap.newKeySet();
-    private final ThreadPoolExecutor workers = new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES,
-            new SynchronousQueue<>(), work -> create("worker", work), new ThreadPoolExecutor.DiscardPolicy());
+    /** The longest idle first. Unlike an ArrayDeque, the list stays intact if the heap is full. */
+    private final Deque<Worker> idle = new LinkedList<>();
+    private final Mutex mutex;
+    private volatile boolean isStopped;
+
+    private final class Worker implements Runnable {
+        private volatile Runnable work;
+        private Mutex.Sleeper sleeper;
+
+        Worker(Runnable first) {
+            work = first;
+        }
+
+        @Override
+        public void run() {
+            do {
+                work.run();
+                work = null;
+            } while (awaitWork());
+        }
+
+        /** Returns false if the thread should end. */
+        private boolean awaitWork() {
+            synchronized (Threads.this) {
+                sleeper = mutex.new Sleeper();
+                idle.add(this);
+            }
+            long end = System.nanoTime() + IDLE_TIME;
+            for (long left = IDLE_TIME;; left = end - System.nanoTime()) {
+                Thread.interrupted(); // A listener's interrupt would close the connection of the next work.
+                if (work != null) {
+                    return true;
+                } else if (isStopped || left <= 0) {
+                    synchronized (Threads.this) {
+                        idle.remove(this);
+                        return work != null;
+                    }
+                }
+                LockSupport.parkNanos(this, left);
+            }
+        }
+    }
+
+    Threads(Mutex mutex) {
+        this.mutex = mutex;
+    }
 
     /** Creates a thread that {@link #join} waits for. */
     Thread create(String name, Runnable work) {
@@ -21,7 +70,7 @@ final class Threads {
             try {
                 work.run();
             } finally {
-                if (!workers.isShutdown()) {
+                if (!isStopped) {
                     running.remove(Thread.currentThread());
                 }
             }
@@ -30,17 +79,26 @@ final class Threads {
         return thread;
     }
 
-    /**
-     * Returns false after {@link #stop}. The monitor keeps a virtual thread on its carrier inside the pool's own locks,
-     * because the thread may hold the {@link Mutex}.
-     */
+    /** Runs the work in an idle or a new thread. Returns false, and runs nothing, after {@link #stop}. */
     synchronized boolean spawn(Runnable work) {
-        workers.execute(work);
-        return !workers.isShutdown();
+        if (isStopped) {
+            return false;
+        }
+        var worker = idle.pollLast();
+        if (worker == null) {
+            create("worker", new Worker(work)).start();
+        } else {
+            worker.work = work;
+            worker.sleeper.wakeFirst();
+        }
+        return true;
     }
 
     synchronized void stop() {
-        workers.shutdown();
+        isStopped = true;
+        while (!idle.isEmpty()) {
+            idle.remove().sleeper.wakeFirst();
+        }
     }
 
     /** Waits until stopped threads have ended, because a servlet container reports remaining threads as leaks. */
@@ -48,7 +106,7 @@ final class Threads {
         long end = Clock.now() + JOIN_TIME;
         Hub.uninterruptibly(() -> {
             for (var thread : running) {
-                if (workers.isShutdown() && thread != Thread.currentThread()) {
+                if (isStopped && thread != Thread.currentThread()) {
                     TimeUnit.NANOSECONDS.timedJoin(thread, end - Clock.now());
                 }
             }

@@ -70,6 +70,57 @@ final class RuntimeTests {
         }
     }
 
+    void listenersRunOnceAndInOrderUnlessTheyAreCancelled() {
+        var random = Suite.random();
+        for (int round = 0; round < 200; round++) {
+            var signal = new Signal();
+            var listeners = new ArrayList<Signal.Listener>();
+            var expected = new ArrayList<Integer>();
+            var ran = new ArrayList<Integer>();
+            while (listeners.size() < 6) {
+                int number = listeners.size();
+                expected.add(number);
+                listeners.add(signal.listen(() -> {
+                    ran.add(number);
+                    listeners.forEach(Signal.Listener::cancel);
+                    signal.set();
+                }));
+                while (random.nextBoolean()) {
+                    Integer cancelled = random.nextInt(listeners.size());
+                    listeners.get(cancelled).cancel();
+                    expected.remove(cancelled);
+                }
+            }
+            signal.set();
+            signal.resume();
+            equal(ran, expected);
+        }
+    }
+
+    void aWorkerIsReusedWithoutItsInterruptAndEndsWithTheClient() throws Exception {
+        var hub = new Hub(null);
+        var first = new CompletableFuture<Thread>();
+        hub.spawn(() -> first.complete(Thread.currentThread()));
+        var worker = first.get();
+        for (boolean isLocked : List.of(true, false, true)) {
+            until(() -> worker.getState() == Thread.State.TIMED_WAITING);
+            var isClean = new CompletableFuture<Boolean>();
+            Runnable work = () -> {
+                isClean.complete(Thread.currentThread() == worker && !worker.isInterrupted());
+                worker.interrupt();
+            };
+            if (isLocked) {
+                hub.run(() -> hub.spawn(work));
+            } else {
+                hub.spawn(work);
+            }
+            equal(isClean.get(), true);
+        }
+        hub.run(hub::stop);
+        worker.join();
+        equal(hub.threads.spawn(() -> { }), false);
+    }
+
     void aLossIsToldAlthoughItsWatcherMeetsErrors() throws Exception {
         for (boolean hasMaxHold : List.of(true, false)) {
             try (var proxy = new FakeProxy(); var client = proxy.builder().ttl(Duration.ofSeconds(6)).build()) {

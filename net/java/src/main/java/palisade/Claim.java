@@ -13,6 +13,7 @@ final class Claim extends Tenure {
     ClaimAnswer answer;
     /** Null for no limit. */
     MaxHold maxHold;
+    boolean hasQuarantine;
 
     /** Null for a ticket that the client had finished before it heard of the loss. */
     private final LocalQueue.Turn turn;
@@ -41,6 +42,11 @@ final class Claim extends Tenure {
         var release = session.release(ticket, session.over, maxHold != null && maxHold.isExceeded());
         leave();
         release.done.listen(() -> {
+            // Work that was cut short by a loss may need the operator's attention that quarantine asks for.
+            boolean keepsQuarantine = hasQuarantine && isGiven && over.cause() != Failure.RELEASED;
+            if (release.done.cause() != null && release.done.cause().kind == Failure.Kind.LAPSED && !keepsQuarantine) {
+                session.releaseAfterLapse(ticket);
+            }
             forget();
             boolean wasForced = release.done.cause() == null && release.reply.result().equals("forced");
             released.set(wasForced ? Failure.FORCED : release.done.cause());

@@ -226,6 +226,14 @@ final class Session {
         return proxies.start(release, lane, life);
     }
 
+    /**
+     * Finishes a ticket in the background, although the lease has run out. After an outage, the cluster gives every
+     * session a full TTL again, during which the ticket would block its key.
+     */
+    void releaseAfterLapse(long ticket) {
+        release(ticket, abandonedWrites.over);
+    }
+
     /** Sends a write under a new ticket, and sets the signal when the write can no longer take effect. */
     Reply write(Call write, Limit limit, Signal finished) throws InterruptedException {
         try {

@@ -68,6 +68,7 @@ final class Wish {
                 return inquire(session, turn);
             }
             claim = new Claim(session, key, session.nextTicket(), turn);
+            claim.hasQuarantine = hasQuarantine;
             claim.answer = pursue(claim, turn, queues, wasInLine);
             if (claim.answer.state != ClaimAnswer.State.GRANTED) {
                 claim.forget();

@@ -29,6 +29,48 @@ final class FaultTests {
                 + "data: {'space':'lasting','what':'put','key':'" + key + "','value':'v'}\n\n";
     }
 
+    /** Ends the lease in the client only, as an outage does. */
+    private static void lapse(Grant grant) {
+        grant.hub.run(() -> grant.claim.session.end(Failure.LAPSED));
+    }
+
+    void aReleaseOutlastsTheLease() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            proxy.script("/v1/locks/acquire", FakeProxy.GRANTED);
+            proxy.script(Request.RELEASE, problem(503, "unavailable", ""));
+            var lock = client.lock("k", LockOptions.advisory());
+            var closing = CompletableFuture.runAsync(lock::close);
+            until(() -> !proxy.sent(Request.RELEASE, "ticket").isEmpty());
+            lapse(lock);
+            closing.get();
+            int before = proxy.sent(Request.RELEASE, "ticket").size();
+            until(() -> proxy.sent(Request.RELEASE, "ticket").size() > before + 1);
+        }
+    }
+
+    void aLapsedSessionKeepsOnlyOpenAndQuarantinedLocks() throws Exception {
+        Suite.need("PALISADE_URL");
+        String prefix = Suite.prefix();
+        var plain = LockOptions.advisory();
+        try (var client = Client.builder().ttl(Duration.ofHours(1)).build(); var rival = Suite.client()) {
+            var open = client.lock(prefix + "open", plain);
+            var quarantined = client.lock(prefix + "quarantined", plain.quarantine());
+            var closed = client.lock(prefix + "closed", plain);
+            var awaited = rival.lock(prefix + "awaited", plain);
+            var waiter = new Suite.Aside<>(() -> client.lock(awaited.key(), plain));
+            until(() -> rival.describe(awaited.key()).waiting() == 1);
+            lapse(open);
+            fails(LostException.class, quarantined::close);
+            fails(LostException.class, closed::close);
+            awaited.close();
+            waiter.get().close();
+            rival.lock(closed.key(), plain).close();
+            check(rival.tryLock(open.key(), plain).isEmpty(), "its work may still be stopping");
+            check(rival.tryLock(quarantined.key(), plain).isEmpty(), "the quarantine was lifted");
+            Suite.lose(open);
+        }
+    }
+
     void aWriteGetsANewTicketOnlyIfItHasChangedNothing() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
             proxy.script(Request.WRITE, "502 <html>", "200 {}", finished("refused"), WRITTEN);

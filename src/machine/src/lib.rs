@@ -93,6 +93,7 @@ pub use containers::garbage::Garbage;
 pub use containers::index::Index;
 pub use containers::steps::Steps;
 pub use handlers::access::{Deed, Named, Tie};
+pub use handlers::timings::{ClaimKind, Phase, Timing};
 pub use machine::{
     Applied, ApplyError, ClaimView, Counts, Effect, LastingCounts, Machine, NoteAndJobCounts, SessionView,
 };

@@ -44,6 +44,7 @@ mod shared;
 mod snapshot;
 mod snapshot_damage;
 mod tickets;
+mod timings;
 mod values;
 mod waits;
 mod writes;
@@ -133,6 +134,7 @@ impl World {
         assert_eq!(effects, models, "machine and model disagree on {:?} at {}", command(), self.index);
         assert_eq!(effects, twins, "the hash seed shows at {}", self.index);
         self.compare_trailers(&effects);
+        self.compare_timings();
         self.log.push((at, bytes));
         effects
     }

@@ -1,15 +1,19 @@
 //! The metrics of each shard. The shard's threads write them, and the admin thread reads them without locks.
 //! `admin/scrape.rs` declares the metrics that a node works out during a scrape.
 
+mod timings;
+
 use std::fmt::Display;
 use std::sync::Arc;
 
 use palisade_listener::families;
 use palisade_listener::metrics::{Family, Metric, Reading, Series, each};
+use palisade_shard::timings::Phase;
 use palisade_shard::{Shard, Unfit};
 use palisade_types::overview::Overview;
 use palisade_types::{ShardId, Time};
 
+use self::timings::{TimingMetrics, durations, grants};
 use crate::turns::{BOUNDS_US, CAUSES, TurnMetrics};
 
 /// The running shards of a node. The number of a shard is the label `core`.
@@ -34,6 +38,7 @@ macro_rules! stored {
             /// Where an operation spends its time.
             pub(crate) stages: [StageMetrics; STAGES.len()],
             pub(crate) turn_times: TurnMetrics,
+            pub(crate) timings: TimingMetrics,
             /// In the order of [`Unfit::ALL`].
             pub(crate) unfit_hand_overs: [Metric; Unfit::ALL.len()],
         }
@@ -300,6 +305,17 @@ stored! {
 
 /// The metrics that show a field in a second unit, or that have several series for each shard.
 pub(crate) const DERIVED: &[Family<Shards>] = families! {
+    /// Grants that this node made as the leader.
+    ///
+    /// See [Waits and holds](../operate/monitoring.md#waits-and-holds).
+    counter "palisade_grants_total" {core, kind} in state = grants;
+    /// Time in the queue before each grant, which is 0 if the key was free. Counted by the leader.
+    histogram "palisade_wait_seconds" {core, kind, le} in state = |shards| durations(shards, Phase::GrantedWait);
+    /// Time in the queue of requests that left without a grant, for example after a timeout. Counted by the leader.
+    histogram "palisade_ungranted_wait_seconds" {core, kind, le} in state =
+        |shards| durations(shards, Phase::UngrantedWait);
+    /// Time from each grant until it was released or taken away. Counted by the leader.
+    histogram "palisade_hold_seconds" {core, kind, le} in state = |shards| durations(shards, Phase::Hold);
     /// Time by which the most overdue session has outlived its lease. Reported by the leader.
     gauge "palisade_expiry_lag_seconds" {core} in state =
         |shards| per_shard(shards, |it| it.expiry_lag_ms.get() as f64 / 1e3);
@@ -348,22 +364,24 @@ fn per_cause(shards: &Shards, values: fn(&TurnMetrics) -> &[Metric], divisor: f6
 }
 
 fn turn_histogram(shards: &Shards) -> Reading {
-    let mut series = Vec::new();
-    for (shard, metrics) in shards {
-        let (core, turns, mut count) = (&*shard.to_string(), &metrics.turn_times, 0);
-        let bounds = BOUNDS_US.iter().map(|us| (*us as f64 / 1e6).to_string()).chain(["+Inf".to_owned()]);
-        for (bound, bucket) in bounds.zip(&turns.buckets) {
-            count += bucket.get();
-            series.push(Series::new("_bucket", &[core, &bound], count));
-        }
-        series.push(Series::new(
-            "_sum",
-            &[core],
-            turns.work_ns.iter().map(Metric::get).sum::<u64>() as f64 / 1e9,
-        ));
-        series.push(Series::new("_count", &[core], count));
+    let bounds = BOUNDS_US.map(|us| us as f64 / 1e6);
+    let series = shards.iter().flat_map(|(shard, metrics)| {
+        let turns = &metrics.turn_times;
+        let sum = turns.work_ns.iter().map(Metric::get).sum::<u64>() as f64 / 1e9;
+        histogram(&[shard.to_string()], &bounds, &turns.buckets, sum)
+    });
+    Some(series.collect())
+}
+
+/// The series of one histogram. `buckets` are not cumulative, and the last one has no bound.
+fn histogram(labels: &[String], bounds: &[f64], buckets: &[Metric], sum: f64) -> Vec<Series> {
+    let (mut series, mut count) = (Vec::new(), 0);
+    for (bound, bucket) in bounds.iter().map(f64::to_string).chain(["+Inf".to_owned()]).zip(buckets) {
+        count += bucket.get();
+        series.push(Series::new("_bucket", &[labels, &[bound]].concat(), count));
     }
-    Some(series)
+    series.extend([Series::new("_sum", labels, sum), Series::new("_count", labels, count)]);
+    series
 }
 
 /// The stages of an operation, in order.

@@ -109,6 +109,7 @@ impl Shard {
                 lead.act_on_effect(&mut self.replica, now, origin, effect, out);
             }
             if let Some(origin) = origin {
+                self.replica.timings.record(self.replica.machine.timings());
                 lead.on_applied(&self.replica, now, origin);
             }
         }

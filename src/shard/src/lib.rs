@@ -54,6 +54,7 @@ mod shard;
 pub mod starts;
 mod status;
 mod table;
+pub mod timings;
 mod turn;
 mod watch;
 

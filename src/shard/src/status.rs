@@ -17,6 +17,7 @@ use crate::counters::Counters;
 use crate::lead::Lead;
 use crate::replica::fitness::Unfit;
 use crate::shard::Shard;
+use crate::timings::Timings;
 use crate::watch::WatchCounters;
 
 impl Shard {
@@ -136,6 +137,11 @@ impl Shard {
     /// Counts since the start.
     pub fn counters(&self) -> Counters {
         self.replica.counters
+    }
+
+    /// Wait and hold times since the start.
+    pub fn timings(&self) -> &Timings {
+        &self.replica.timings
     }
 
     /// Counts of watches since the start.

@@ -6,3 +6,4 @@ mod history_kept;
 pub(crate) mod on_call;
 mod page;
 mod record;
+mod timings;

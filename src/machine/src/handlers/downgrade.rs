@@ -11,6 +11,7 @@ use palisade_types::{
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::acquire::tickets_full;
 use crate::handlers::repeats::Purpose;
+use crate::handlers::timings::Phase;
 use crate::machine::{Applied, Effect, Machine};
 use crate::queries::news::of_grant;
 use crate::records::claims::flag;
@@ -58,9 +59,10 @@ impl Machine {
     /// holds for the moment.
     fn convert(&mut self, at: Applied, owner: Slot, claim: Slot, ticket: Ticket) {
         let (epoch, barrier) = self.tenure_of(claim);
+        self.end_phase(claim, Phase::Hold);
         let record = &mut self.claims.records[claim];
         let (before, lock, granted) = (record.ticket, record.lock, record.since);
-        record.ticket = ticket;
+        (record.ticket, record.since) = (ticket, at.when());
         record.flags |= flag::SHARED | flag::DOWNGRADED;
         self.locks.records[lock].holder = NONE;
         if self.mutants.has(Mutant::DowngradeKeepsEpoch) {

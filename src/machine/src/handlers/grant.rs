@@ -8,6 +8,7 @@ use palisade_types::{
 };
 
 use crate::containers::slab::{NONE, Slot};
+use crate::handlers::timings::Phase;
 use crate::machine::{Applied, Effect, Machine};
 use crate::queries::news::of_grant;
 use crate::records::claims::{Claim, State, flag};
@@ -21,6 +22,7 @@ impl Machine {
     /// Makes a claim a holder of a key that nobody holds, or of one that is shared and that it shares:
     /// one epoch higher than the grant before. Returns its fence.
     pub(crate) fn grant(&mut self, at: Applied, lock: Slot, claim: Slot) -> Fence {
+        self.end_phase(claim, Phase::GrantedWait);
         let record = &mut self.claims.records[claim];
         let by = record.session;
         let owner = &mut self.sessions.records[by];
@@ -283,9 +285,11 @@ impl Machine {
 
     /// Removes a claim's record, and the value or bid that came with it.
     pub(crate) fn remove_claim(&mut self, claim: Slot) -> Claim {
+        let is_queued = self.claims.records[claim].state == State::Queued;
+        self.end_phase(claim, if is_queued { Phase::UngrantedWait } else { Phase::Hold });
         let record = self.claims.remove(claim);
         self.count_claim(record.session, record.lock, Use::Key, -1);
-        if record.state == State::Queued {
+        if is_queued {
             self.count_claim(record.session, record.lock, Use::Waiter, -1);
         }
         let lock = &self.locks.records[record.lock];

@@ -29,6 +29,7 @@ impl Group {
         metrics.history_stopped.set(self.history.stop().is_some().into());
         let State::Running(shard) = &self.state else { return };
         metrics.copy_from(shard, now);
+        metrics.timings.copy_from(shard.timings());
         for (metric, count) in metrics.unfit_hand_overs.iter().zip(shard.counters().unfit_hand_overs) {
             metric.set(count);
         }

@@ -39,6 +39,7 @@ use crate::config::ShardConfig;
 use crate::counters::Counters;
 use crate::input::DrainId;
 use crate::overview::Overviews;
+use crate::timings::Timings;
 
 /// Sessions that may expire in a second, which leaves the nodes most of their time for the living.
 const EXPIRIES_PER_SECOND: u64 = 20_000;
@@ -67,6 +68,7 @@ pub(crate) struct Replica {
     /// What this replica may have lost, until a leader has repaired it.
     pub(crate) repair: Option<Repair>,
     pub(crate) counters: Counters,
+    pub(crate) timings: Timings,
     /// The latest time that the driver has handed in.
     pub(crate) seen: Time,
     /// When this node last heard a leader, or heard a follower while it served. An outage is timed from here.
@@ -138,6 +140,7 @@ impl Replica {
             rates: Rates::default(),
             repair: recovered.repair,
             counters: Counters::default(),
+            timings: Timings::default(),
             seen: now,
             served_at: None,
             written_ms: None,

@@ -18,12 +18,18 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-const kubeconfig = `
+// kubeconfig returns the path of a new kubeconfig for the API server at this URL.
+func kubeconfig(t *testing.T, url string) string {
+	const text = `
 current-context: test
 contexts: [{name: test, context: {cluster: test, user: test}}]
-clusters: [{name: test, cluster: {server: "https://$HOST:$API", insecure-skip-tls-verify: true}}]
+clusters: [{name: test, cluster: {server: %q, insecure-skip-tls-verify: true}}]
 users: [{name: test, user: {token: test}}]
 `
+	path := filepath.Join(t.TempDir(), "config")
+	check(t, os.WriteFile(path, fmt.Appendf(nil, text, url), 0o600))
+	return path
+}
 
 // until fails shortly before the tests' time limit, so that the servers' logs are printed.
 func until(t *testing.T, what string, condition func() bool) {
@@ -51,8 +57,7 @@ func startKubernetes(t *testing.T) (typed.CoreV1Interface, []string) {
 	}()
 	expand := func(text string) string { return os.Expand(text, func(name string) string { return values[name] }) }
 	serve := func(program, options string) { spawn(t, nil, program, strings.Fields(expand(options))...) }
-	path := filepath.Join(folder, "config")
-	check(t, os.WriteFile(path, []byte(expand(kubeconfig)), 0o600))
+	path := kubeconfig(t, expand("https://$HOST:$API"))
 	check(t, os.WriteFile(expand("$DIR/tokens"), []byte("test,admin,1,system:masters\n"), 0o600))
 	execute(t, nil, "openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", expand("$DIR/key"))
 
@@ -71,8 +76,8 @@ func startKubernetes(t *testing.T) (typed.CoreV1Interface, []string) {
 		_, err := api.Namespaces().Get(background, "default", meta.GetOptions{})
 		return err == nil && api.RESTClient().Get().AbsPath("/readyz").Do(background).Error() == nil
 	})
-	serve("kube-controller-manager", `--kubeconfig $DIR/config --controllers deployment,replicaset --secure-port 0
-		--leader-elect=false`)
+	serve("kube-controller-manager", `--controllers deployment,replicaset --secure-port 0
+		--leader-elect=false --kubeconfig `+path)
 	return api, []string{"KUBECONFIG=" + path, expand("KUBECACHEDIR=$DIR/cache")}
 }
 

@@ -28,6 +28,21 @@ func (w withLease) Identity() string { return w.lock.identity }
 
 func (w withLease) Describe() string { return w.Interface.Describe() + " and " + w.lock.Describe() }
 
+func (w withLease) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	w.lock.mu.Lock()
+	t := w.lock.term
+	isGivingUp := t.isGivingUp(ctx)
+	w.lock.mu.Unlock()
+	// Newer electors read the Lease before a release, and skip the release if the read fails. The work would then still
+	// run when the Lease expires.
+	if isGivingUp {
+		if err := t.release(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	return w.Interface.Get(ctx)
+}
+
 func (w withLease) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	return w.hold(ctx, record, func() error { return w.Interface.Create(ctx, record) })
 }
@@ -61,6 +76,7 @@ func (w withLease) hold(ctx context.Context, record resourcelock.LeaderElectionR
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	t.renewal = ctx
 	if err == nil {
 		return t.renew(ctx, record)
 	}

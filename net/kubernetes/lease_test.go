@@ -6,17 +6,27 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"palisade.invalid/palisade"
 )
 
 var errConflict = errors.New("another replica has written the Lease")
 
-// A fakeLease rejects writes while err is set.
+// A fakeLease rejects reads and writes while err is set.
 type fakeLease struct {
 	resourcelock.Interface
 	holder string
 	err    error
+}
+
+func (f *fakeLease) Describe() string { return "fake" }
+
+func (f *fakeLease) RecordEvent(string) {}
+
+func (f *fakeLease) Get(context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	record := heldBy(f.holder)
+	return &record, []byte(f.holder), f.err
 }
 
 func (f *fakeLease) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
@@ -68,6 +78,9 @@ func TestWithALeaseARenewalNeedsBoth(t *testing.T) {
 		t.Fatal("without the Lease:", err)
 	}
 	lease.err = nil
+	if _, _, err := both.Get(renewal); err != nil || leading.Err() != nil {
+		t.Fatal("the renewal cannot be retried:", err, leading.Err())
+	}
 	if both.Update(background, heldBy("")) == nil || lease.holder != "a" {
 		t.Fatal("the Lease is freed while the work may still run")
 	}
@@ -75,4 +88,20 @@ func TestWithALeaseARenewalNeedsBoth(t *testing.T) {
 	if err := both.Update(renewal, heldBy("a")); !errors.Is(err, palisade.ErrLost) {
 		t.Fatal("without the election:", err)
 	}
+}
+
+// A vanishingLease becomes unreachable as soon as the elector reports that it leads.
+type vanishingLease struct{ fakeLease }
+
+func (v *vanishingLease) RecordEvent(string) { v.err = errors.New("the API server is down") }
+
+func TestAnElectorThatGivesUpOnAnUnreachableLeaseHasLost(t *testing.T) {
+	lock, config := newLock(t, start(t), "a"), patient
+	config.Lock, config.ReleaseOnCancel, config.RenewDeadline = lock.WithLease(&vanishingLease{}), true, time.Second
+	config.RetryPeriod = hasty.RetryPeriod
+	config.Callbacks.OnStartedLeading, config.Callbacks.OnStoppedLeading = func(context.Context) {}, func() {}
+	leading, cancel := lock.Context(background)
+	defer cancel()
+	leaderelection.RunOrDie(background, config)
+	isLost(t, leading)
 }

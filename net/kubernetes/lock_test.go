@@ -152,6 +152,38 @@ func TestAnElectorThatStopsWithoutAReleaseLeadsOnlyForItsLeaseDuration(t *testin
 	isLost(t, leading)
 }
 
+func TestClosingTheClientEndsTheContextAndPassesTheLeadOn(t *testing.T) {
+	cluster := start(t)
+	// Inside a callback, the context must end while Close still waits and the leadership is valid.
+	for _, inCallback := range []bool{false, true} {
+		lock, closed := newLock(t, cluster, "a"), make(chan error)
+		leading, cancel := lock.Context(background)
+		defer cancel()
+		lead := func(ctx context.Context, _ *palisade.Lock) error {
+			_, _, err := lock.Get(ctx)
+			check(t, err)
+			check(t, lock.Update(ctx, heldBy("a")))
+			ended := leading.Done()
+			go func() { closed <- lock.client.Close() }()
+			<-ended
+			return context.Cause(leading)
+		}
+		var err error
+		if inCallback {
+			err = lock.client.WithLock(background, "{operator}/outer", palisade.LockOptions{Advisory: true}, lead)
+		} else {
+			err = lead(background, nil)
+		}
+		if !errors.Is(err, palisade.ErrClosed) || errors.Is(err, palisade.ErrLost) {
+			t.Fatal("in a callback:", inCallback, "cause:", err)
+		}
+		check(t, <-closed)
+		next, err := cluster.Client.TryCampaign(background, key, "next")
+		check(t, err)
+		check(t, next.Resign(background))
+	}
+}
+
 func TestALostLeaderStopsBeforeItLeadsAgain(t *testing.T) {
 	cluster := start(t)
 	first := run(t, newLock(t, cluster, "a"), hasty)

@@ -1,19 +1,24 @@
 package palisadelock
 
 import (
-	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
 	"palisade.invalid/palisade/palisadetest"
+)
+
+const (
+	manual      = "../../docs/clients/kubernetes.md"
+	withElector = "With client-go"
+	withManager = "With controller-runtime"
 )
 
 func read(t *testing.T, path string) string {
@@ -24,7 +29,7 @@ func read(t *testing.T, path string) string {
 
 // snippets returns the code blocks of one section of the manual.
 func snippets(t *testing.T, heading, language string) (blocks []string) {
-	_, section, _ := strings.Cut(read(t, "../../docs/clients/kubernetes.md"), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(read(t, manual), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, match[1])
@@ -34,10 +39,7 @@ func snippets(t *testing.T, heading, language string) (blocks []string) {
 
 // manualProgram leaves it to another file to define the work.
 func manualProgram(t *testing.T, heading string) string {
-	return strings.NewReplacer(
-		"func work(", "func manualWork(",
-		"sigs.k8s.io/controller-runtime", "palisade.invalid/palisadelock/testdata/ctrl",
-	).Replace(snippets(t, heading, "go")[0])
+	return strings.Replace(snippets(t, heading, "go")[0], "func work(", "func manualWork(", 1)
 }
 
 func execute(t *testing.T, env []string, program string, arguments ...string) {
@@ -50,19 +52,6 @@ func execute(t *testing.T, env []string, program string, arguments ...string) {
 	}
 }
 
-func build(t *testing.T, sources ...string) string {
-	// Imports with a major version resolve only below a go.mod.
-	folder, err := os.MkdirTemp(".", "build")
-	check(t, err)
-	defer os.RemoveAll(folder)
-	for i, source := range sources {
-		check(t, os.WriteFile(fmt.Sprintf("%s/%d.go", folder, i), []byte(source), 0o600))
-	}
-	binary := filepath.Join(t.TempDir(), "controller")
-	execute(t, nil, "go", "build", "-ldflags=-s -w", "-o", binary, "./"+folder)
-	return binary
-}
-
 // A trial is one run of a program of the manual, which reaches its cluster through a gateway.
 type trial struct {
 	*process
@@ -70,14 +59,20 @@ type trial struct {
 	gateway *httptest.Server
 }
 
-func startTrial(t *testing.T, binary, fault string) trial {
+func startTrial(t *testing.T, fault, program string, arguments ...string) trial {
 	t.Parallel()
 	cluster := start(t)
 	target, err := url.Parse(cluster.URL)
 	check(t, err)
 	gateway := httptest.NewServer(httputil.NewSingleHostReverseProxy(target))
 	t.Cleanup(gateway.Close)
-	p := spawn(t, []string{"PALISADE_URL=" + gateway.URL, "FAULT=" + fault}, binary)
+	// A manager needs a kubeconfig, but its election must not need the API server.
+	api := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) {
+		t.Error("the program has asked Kubernetes for", request.URL)
+	}))
+	t.Cleanup(api.Close)
+	env := append(os.Environ(), "PALISADE_URL="+gateway.URL, "FAULT="+fault, "KUBECONFIG="+kubeconfig(t, api.URL))
+	p := spawn(t, env, program, arguments...)
 	if fault != "fails" {
 		p.says(t, "leading with fence {operator}/leader@")
 	}
@@ -102,39 +97,53 @@ func (r trial) evict(t *testing.T) {
 	execute(t, nil, program(), "--endpoints", r.cluster.Endpoints, "evict", leader.SessionID, "--reason", "a test")
 }
 
-func TestTheManualsElector(t *testing.T) { testProgram(t, "With client-go") }
+func TestTheManualsElector(t *testing.T) { testProgram(t, withElector) }
 
-func TestTheManualsManager(t *testing.T) { testProgram(t, "With controller-runtime") }
+func TestTheManualsManager(t *testing.T) { testProgram(t, withManager) }
 
 func testProgram(t *testing.T, heading string) {
-	const lost = "stopped leading: .*(no longer held|evicted)|leader election lost"
-	binary := build(t, manualProgram(t, heading), read(t, "testdata/faulty.go"))
+	// A manager also logs "leader election lost" in quotes at every graceful stop.
+	const lost = "stopped leading: .*(no longer held|evicted)|leader election lost\n"
+	binary := build(t, manualProgram(t, heading)+"var work = WithFault(manualWork)", read(t, "testdata/faulty.go"))
 	t.Parallel()
+	t.Run("installs and runs as written", func(t *testing.T) {
+		r := startTrial(t, "", "sh", "-ec", installAndRun(t), newProject(t, snippets(t, heading, "go")[0]))
+		r.evict(t)
+		r.exits(t, 1, lost)
+	})
 	t.Run("resigns at a signal", func(t *testing.T) {
-		r := startTrial(t, binary, "")
+		r := startTrial(t, "", binary)
 		check(t, r.Process.Signal(syscall.SIGTERM))
 		r.exits(t, 0, "")
 		r.hasResigned(t)
 	})
 	t.Run("reports failed work", func(t *testing.T) {
-		r := startTrial(t, binary, "fails")
+		r := startTrial(t, "fails", binary)
 		r.exits(t, 1, "the work has failed")
 		r.hasResigned(t)
 	})
 	t.Run("reports a loss", func(t *testing.T) {
-		r := startTrial(t, binary, "")
+		r := startTrial(t, "", binary)
 		r.evict(t)
 		r.exits(t, 1, lost)
 	})
 	t.Run("waits for slow work only until a loss", func(t *testing.T) {
-		r := startTrial(t, binary, "lingers")
+		r := startTrial(t, "lingers", binary)
 		check(t, r.Process.Signal(syscall.SIGTERM))
 		r.says(t, "lingers")
 		r.evict(t)
 		r.exits(t, 1, lost)
 	})
+	if heading == withManager {
+		t.Run("waits for slow work only for the grace period", func(t *testing.T) {
+			r := startTrial(t, "lingers", binary)
+			check(t, r.Process.Signal(syscall.SIGTERM))
+			r.exits(t, 1, "grace period of 30s")
+			r.hasResigned(t)
+		})
+	}
 	t.Run("exits in an outage", func(t *testing.T) {
-		r := startTrial(t, binary, "lingers")
+		r := startTrial(t, "lingers", binary)
 		check(t, r.gateway.Config.Close())
 		r.exits(t, 1, lost)
 	})

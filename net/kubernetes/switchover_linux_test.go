@@ -11,6 +11,14 @@ import (
 )
 
 func TestTheManualsSwitchOverAndBackNeverHasTwoLeaders(t *testing.T) {
+	testSwitchOver(t, withElector)
+}
+
+func TestTheManualsSwitchOverAndBackNeverHasTwoLeadingManagers(t *testing.T) {
+	testSwitchOver(t, withManager)
+}
+
+func testSwitchOver(t *testing.T, programHeading string) {
 	const heading = "Switch over from a Lease"
 	cluster := start(t)
 	api, env := startKubernetes(t)
@@ -18,8 +26,9 @@ func TestTheManualsSwitchOverAndBackNeverHasTwoLeaders(t *testing.T) {
 	check(t, os.WriteFile(witness, nil, 0o600))
 	controller := strings.NewReplacer(
 		"Lock: lock", "Lock: withLease(lock)",
+		"LockInterface: lock", "LockInterface: withLease(lock)",
 		"os.Hostname()", `os.Getenv("POD"), error(nil)`, // The pods share a host.
-	).Replace(manualProgram(t, "With client-go"))
+	).Replace(manualProgram(t, programHeading))
 	images := map[string]string{
 		"operator:lease":    build(t, writer, read(t, "testdata/leaseonly.go")),
 		"operator:palisade": build(t, writer, controller, snippets(t, heading, "go")[0]),

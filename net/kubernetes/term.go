@@ -21,8 +21,9 @@ type term struct {
 
 	// Under the lock's mutex.
 	record    resourcelock.LeaderElectionRecord
-	abandoned *time.Timer  // Resigns for an elector that has stopped, whose session the client would go on renewing.
-	canceled  *atomic.Bool // If the elector runs under a context of this term: whether the program has canceled it.
+	renewal   context.Context // The elector's context in the latest renewal of a Lease.
+	abandoned *time.Timer     // Resigns for an elector that has stopped, whose session the client would go on renewing.
+	canceled  *atomic.Bool    // If the elector runs under a context of this term: whether the program has canceled it.
 }
 
 func newTerm() *term {
@@ -98,11 +99,23 @@ func (t *term) leads(elector context.Context) (bool, error) {
 		return false, context.Cause(elector)
 	}
 	err := t.err()
-	// Only a renewal has so near a deadline. If it won a new leadership, the elector would not restart its work.
-	if deadline, has := elector.Deadline(); has && time.Until(deadline) <= t.patience() {
+	// If a renewal won a new leadership, the elector would not restart its work.
+	if t.isRenewalOrRelease(elector) {
 		return err == nil, err
 	}
 	return err == nil, nil
+}
+
+// isRenewalOrRelease tells these calls from a campaign by their deadline, which is the elector's RenewDeadline.
+func (t *term) isRenewalOrRelease(elector context.Context) bool {
+	deadline, has := elector.Deadline()
+	return has && time.Until(deadline) <= t.patience()
+}
+
+// isGivingUp tells whether a call begins the release that follows a failed renewal of a Lease.
+func (t *term) isGivingUp(elector context.Context) bool {
+	hasFailed := t.failure.Load() != nil && t.renewal != nil && t.renewal.Err() != nil
+	return hasFailed && t.err() == nil && elector.Err() == nil && t.isRenewalOrRelease(elector)
 }
 
 // isFinished tells whether the term has ended, and the program has no further use for it.

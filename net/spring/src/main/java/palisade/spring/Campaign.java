@@ -23,7 +23,7 @@ final class Campaign {
     private final PalisadeLock lock;
     private final Candidate candidate;
     private final LeaderEventPublisher events;
-    private final Thread thread = Threads.daemon("leader", this::run);
+    private final Thread thread = new Thread(this::run, "palisade-leader");
     private final CompletableFuture<Void> ended = new CompletableFuture<>();
     private volatile boolean isStopped;
     /** Null unless the thread has the lock. */
@@ -66,10 +66,15 @@ final class Campaign {
     }
 
     void start() {
+        // As with Spring's initiator, this may be the only thread that keeps a standby's JVM running.
+        thread.setDaemon(false);
         thread.start();
     }
 
-    /** The result completes after the revocation and the release. */
+    /**
+     * The result completes after the revocation and the release. It is already complete for a callback and after a
+     * loss, because a callback may be waiting for the shutdown that is meant to end the leader's work.
+     */
     synchronized CompletableFuture<Void> stop() {
         isStopped = true;
         var current = term;
@@ -78,15 +83,12 @@ final class Campaign {
         } else {
             thread.interrupt();
         }
-        return ended;
+        boolean mustWait = Thread.currentThread() != thread && (current == null || current.grant.isValid());
+        return mustWait ? ended : CompletableFuture.completedFuture(null);
     }
 
     boolean isStopped() {
         return isStopped;
-    }
-
-    boolean isCallingThread() {
-        return Thread.currentThread() == thread;
     }
 
     Term term() {

@@ -4,6 +4,8 @@ import java.time.Duration;
 import java.time.Instant;
 import java.time.format.DateTimeParseException;
 import java.util.Optional;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executors;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.support.LockException;
 import palisade.Client;
@@ -17,6 +19,8 @@ final class JobStore {
     private static final Duration WRITE_TIME = Duration.ofSeconds(10);
     /** How long an expired key stays, so that a caller whose request was delayed still sees that the job has run. */
     private static final Duration RETENTION = Duration.ofMinutes(1);
+    /** Many threads can create keys, so one deletion at a time would fall behind until the cluster is full. */
+    private static final int SWEEPERS = 32;
 
     private final Client client;
 
@@ -73,13 +77,17 @@ final class JobStore {
     }
 
     /** Deletes the keys that a minimum hold or a crash has left behind. */
-    void sweep(String prefix) throws InterruptedException {
+    void sweep(String prefix) throws InterruptedException, ExecutionException {
         var cutoff = ClockProvider.now().minus(RETENTION);
-        for (var item : client.list(prefix)) {
-            var expired = Row.parse(item).filter(row -> row.until.isBefore(cutoff));
-            if (expired.isPresent()) {
-                delete(expired.get());
+        var expired = client.list(prefix).stream().flatMap(item -> Row.parse(item).stream())
+                .filter(row -> row.until.isBefore(cutoff));
+        var sweepers = Executors.newFixedThreadPool(SWEEPERS, work -> Threads.daemon("sweep", work));
+        try {
+            for (var deletion : expired.map(row -> sweepers.submit(() -> delete(row))).toList()) {
+                deletion.get();
             }
+        } finally {
+            sweepers.shutdownNow();
         }
     }
 }

@@ -81,12 +81,8 @@ public final class PalisadeLeaderInitiator implements SmartLifecycle, Disposable
     /** Ends the campaign, and waits at most 10 s for the revocation. A slower revocation keeps the lock meanwhile. */
     @Override
     public void stop() {
-        var stopping = campaign;
-        if (stopping != null) {
-            var ended = stopping.stop();
-            if (!stopping.isCallingThread()) {
-                Threads.awaitAtShutdown(ended);
-            }
+        if (campaign != null) {
+            Threads.awaitAtShutdown(campaign.stop());
         }
     }
 

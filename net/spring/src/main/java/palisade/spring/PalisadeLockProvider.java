@@ -8,6 +8,7 @@ import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -33,8 +34,8 @@ import palisade.PalisadeException;
  */
 public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoCloseable {
     private static final Log LOG = LogFactory.getLog(PalisadeLockProvider.class);
-    /** A lock whose write took longer than this is written again, so that the task gets its full time. */
-    private static final Duration SLOW_WRITE = Duration.ofSeconds(1);
+    /** If locking takes longer than this, other instances' attempts at the same run are probably delayed too. */
+    private static final Duration STALL = Duration.ofMillis(250);
 
     private final JobStore store;
     private final Keys keys;
@@ -78,7 +79,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             store.sweep(keys.prefix);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
-        } catch (PalisadeException e) {
+        } catch (PalisadeException | ExecutionException e) {
             LOG.warn("cannot delete the expired keys in `" + keys.prefix + "`: " + e.getMessage());
         }
     }
@@ -109,6 +110,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         private final String token = UUID.randomUUID().toString();
         /** The latest deadline that may have been written. */
         private volatile Instant deadline = Instant.MIN;
+        /** The key then stays after the unlock, to show delayed callers that the job has run. */
+        volatile boolean hasStalled;
 
         Holder(String key) {
             this.key = key;
@@ -147,18 +150,23 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
                 boolean isHeld = row.until().isAfter(asked);
                 boolean mayWrite = hasWritten ? isOwn : isNew ? !isHeld : isOwn && isHeld;
                 if (!mayWrite) {
-                    forget();
-                    return Optional.empty();
+                    break;
                 }
                 var start = ClockProvider.now();
                 var until = later(configuration.getLockAtMostUntil(), start.plus(configuration.getLockAtMostFor()));
                 deadline = later(deadline, until);
                 holders.add(this);
                 if (!store.replace(row, until, token)) {
+                    // Only a rival creates a key, and may have run the job by now. A deletion can be a sweep's.
+                    if (row.revision() == 0) {
+                        break;
+                    }
                     continue;
                 }
                 var now = ClockProvider.now();
-                if (hasWritten || (now.isBefore(until) && now.isBefore(start.plus(SLOW_WRITE)))) {
+                hasStalled |= now.isAfter(asked.plus(STALL));
+                // A second write gives the task its full time. It can fail and cost the run, so it must be worth it.
+                if (hasWritten || now.isBefore(start.plus(configuration.getLockAtMostFor().dividedBy(10)))) {
                     if (!now.isBefore(until)) {
                         LOG.warn("`" + key + "` expired before its task could start; hint: raise lockAtMostFor");
                     }
@@ -166,6 +174,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
                 }
                 hasWritten = true;
             }
+            forget();
+            return Optional.empty();
         }
 
         /** Shortens the lock to the given time, or deletes the key for null. Never changes a successor's lock. */
@@ -210,7 +220,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         protected void doUnlock() {
             transactions.onRelease(holder.key);
             var minimum = lockConfiguration.getLockAtLeastFor();
-            var freeAt = minimum.isZero() ? null : later(lockConfiguration.getUnlockTime(), start.plus(minimum));
+            var freeAt = minimum.isZero() && !holder.hasStalled ? null
+                    : later(lockConfiguration.getUnlockTime(), start.plus(minimum));
             try {
                 holder.release(freeAt);
             } catch (LockException e) {

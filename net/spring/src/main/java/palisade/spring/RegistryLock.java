@@ -1,64 +1,81 @@
 package palisade.spring;
 
+import java.time.Duration;
 import java.util.ConcurrentModificationException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
-import java.util.concurrent.locks.Lock;
 import org.springframework.dao.CannotAcquireLockException;
 import palisade.Grant;
+import palisade.LockOptions;
 import palisade.LostException;
 import palisade.PalisadeException;
 
 /** Takes a key's local lock and then the cluster's lock. All state is in the table. */
 record RegistryLock(String key, LockTable table, TransactionWarning transactions) implements PalisadeLock {
-    private interface Attempt<E extends Exception> {
-        boolean on(Lock lock) throws E;
-    }
+    private static final LockOptions OPTIONS = LockOptions.resourceOf(key -> key).reentrant().confined();
 
     @Override
     public void lock() {
-        acquire(lock -> {
-            lock.lock();
-            return true;
-        });
+        acquireUninterruptibly(null);
     }
 
     @Override
     public void lockInterruptibly() throws InterruptedException {
-        acquire(lock -> {
-            lock.lockInterruptibly();
-            return true;
-        });
+        acquire(null);
     }
 
     @Override
     public boolean tryLock() {
-        return acquire(Lock::tryLock);
+        return acquireUninterruptibly(0L);
     }
 
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
-        long began = System.nanoTime();
-        long wait = Math.max(unit.toNanos(time), 0);
-        return acquire(lock -> lock.tryLock(wait - (System.nanoTime() - began), TimeUnit.NANOSECONDS));
+        return acquire(Math.max(unit.toNanos(time), 0));
     }
 
-    private <E extends Exception> boolean acquire(Attempt<E> attempt) throws E {
+    private boolean acquireUninterruptibly(Long nanos) {
+        boolean wasInterrupted = false;
+        try {
+            while (true) {
+                try {
+                    return acquire(nanos);
+                } catch (InterruptedException e) {
+                    wasInterrupted = true;
+                }
+            }
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    /** Waits without a limit for null. */
+    private boolean acquire(Long nanos) throws InterruptedException {
+        long began = System.nanoTime();
         var entry = table.enter(key);
         boolean hasLocal = false;
         boolean hasBoth = false;
         try {
-            hasLocal = attempt.on(entry.local);
-            hasBoth = hasLocal && attempt.on(entry.remote);
+            hasLocal = entry.holder == Thread.currentThread()
+                    || entry.local.tryAcquire(nanos == null ? Long.MAX_VALUE : nanos, TimeUnit.NANOSECONDS);
+            if (!hasLocal) {
+                return false;
+            }
+            var hold = nanos == null ? entry.client.lock(key, OPTIONS) : entry.client.tryLock(key,
+                    OPTIONS.timeout(Duration.ofNanos(Math.max(nanos - (System.nanoTime() - began), 0)))).orElse(null);
+            if (hold != null) {
+                entry.holds.push(hold);
+                entry.holder = Thread.currentThread();
+                hasBoth = true;
+            }
             return hasBoth;
         } catch (PalisadeException | IllegalStateException e) {
             throw new CannotAcquireLockException("cannot lock `" + key + "`: " + e.getMessage(), e);
         } finally {
             if (!hasBoth) {
-                if (hasLocal) {
-                    entry.local.unlock();
-                }
-                table.leave(key);
+                table.leave(entry, hasLocal);
             }
         }
     }
@@ -66,10 +83,10 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
     @Override
     public void unlock() {
         var entry = table.heldByThisThread(key);
-        boolean isLast = entry.local.getHoldCount() == 1;
+        boolean isLast = entry.holds.size() == 1;
         try {
             Threads.despiteInterrupt(() -> {
-                entry.remote.unlock();
+                entry.holds.pop().close();
                 return null;
             });
         } catch (LostException e) {
@@ -77,8 +94,7 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
                 throw new ConcurrentModificationException(e.getMessage(), e);
             }
         } finally {
-            entry.local.unlock();
-            table.leave(key);
+            table.leave(entry, true);
         }
         if (isLast) {
             transactions.onRelease(key);
@@ -87,7 +103,7 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
 
     @Override
     public Grant grant() {
-        return table.heldByThisThread(key).remote.grant();
+        return table.heldByThisThread(key).holds.element();
     }
 
     @Override

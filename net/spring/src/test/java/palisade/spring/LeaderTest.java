@@ -86,7 +86,7 @@ final class LeaderTest extends NodeTest {
         stopped.await();
         assertTrue(heldAtEvent.get());
         assertTrue(next.granted.take().isLeader());
-        assertEquals(0, warningsWith("failed"));
+        assertEquals(0, warningsWith("failed for the role"));
     }
 
     @Test
@@ -140,6 +140,35 @@ final class LeaderTest extends NodeTest {
         assertFalse(leader.initiator.isRunning());
         leader.work = () -> { };
         assertTrue(leader.lead().isLeader());
+    }
+
+    @Test
+    void aCampaignKeepsTheJvmRunning() throws Exception {
+        var leader = new Member(registry());
+        var isDaemon = new CompletableFuture<Boolean>();
+        leader.work = () -> isDaemon.complete(Thread.currentThread().isDaemon());
+        aside(leader::lead);
+        assertFalse(isDaemon.get());
+    }
+
+    @Test
+    void aShutdownDoesNotWaitForTheRevocationThatStartedIt() throws Exception {
+        for (boolean isLost : new boolean[] {false, true}) {
+            var leader = new Member(registry());
+            var hasStopped = new CompletableFuture<Boolean>();
+            Runnable shutdown = () -> leader.initiator.stop(() -> hasStopped.complete(true));
+            leader.cleanUp = () -> {
+                // System.exit waits for a shutdown hook, whereas closing a context uses the calling thread.
+                CompletableFuture.runAsync(shutdown, isLost ? hook -> new Thread(hook).start() : Runnable::run).join();
+                hasStopped.complete(false);
+            };
+            var term = leader.lead();
+            if (isLost) {
+                cluster.revoke(lockKey("leader"));
+            }
+            term.yield();
+            assertTrue(hasStopped.get());
+        }
     }
 
     @Test

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import net.javacrumbs.shedlock.support.LockException;
 import org.junit.jupiter.api.BeforeEach;
@@ -192,6 +193,45 @@ final class ProviderTest extends NodeTest {
             second.sweep();
         });
         assertTrue(first.lock(job("job", HOUR, TICK)).isEmpty());
+    }
+
+    @Test
+    void aStallOfAllInstancesDoesNotRepeatAJobWithoutAMinimum() throws Exception {
+        var otherRelay = closing(new Relay());
+        var other = provider(closing(otherRelay.builder().build()));
+        otherRelay.beforeResponseTo("/keys/get", () -> pass(Duration.ofSeconds(1)));
+        relay.beforeResponseTo("/keys/get", () -> other.lock(job()).orElseThrow().unlock());
+        assertTrue(first.lock(job()).isEmpty());
+        assertTrue(first.lock(job()).isPresent());
+    }
+
+    @Test
+    void theLoserOfARaceDoesNotRepeatAJobWithoutAMinimum() {
+        relay.beforeResponseTo("/keys/get",
+                () -> relay.beforeResponseTo(Relay.WRITE, second.lock(job()).orElseThrow()::unlock));
+        assertTrue(first.lock(job()).isEmpty());
+    }
+
+    @Test
+    void aSlowWriteIsNotRepeatedIfMostOfTheTimeRemains() {
+        relay.beforeResponseTo(Relay.WRITE, () -> pass(MINUTE));
+        first.lock(job()).orElseThrow();
+        assertHeldForExactly(HOUR.minus(MINUTE));
+    }
+
+    @Test
+    void aSweepDoesNotNeedARoundTripForEachKey() throws Exception {
+        for (int order = 0; order < 100; order++) {
+            client.set(prefix + "job/" + order, "2000-01-01T00:00:00Z token");
+        }
+        var roundTrips = new AtomicInteger();
+        relay.responds = request -> {
+            roundTrips.addAndGet(request.contains(Relay.WRITE) ? 1 : 0);
+            return true;
+        };
+        first.sweep();
+        assertEquals(List.of(), client.list(prefix));
+        assertTrue(roundTrips.get() < 100);
     }
 
     @Test

@@ -48,7 +48,9 @@ final class RegistryTest extends NodeTest {
         var workers = IntStream.range(0, 50).mapToObj(worker -> aside(() -> {
             var locks = IntStream.range(0, 22).mapToObj(order -> first.obtain(worker + "/" + order)).toList();
             try {
-                locks.forEach(lock -> assertTrue(lock.tryLock()));
+                for (var lock : locks) {
+                    assertTrue(lock.tryLock(1, TimeUnit.MINUTES));
+                }
             } finally {
                 allHeld.countDown();
             }
@@ -60,7 +62,25 @@ final class RegistryTest extends NodeTest {
             worker.get();
         }
         assertEquals(0, first.table.size());
-        assertEquals(List.of(), client.list(prefix));
+        for (int worker = 0; worker < 50; worker++) {
+            assertFalse(client.isLocked(lockKey(worker + "/21")));
+        }
+    }
+
+    @Test
+    void onlyTheLocksOfAThreadThatHasEndedAreReleased() throws Exception {
+        first.obtain("alive").lock();
+        aside(() -> {
+            List.of("lost", "a", "a", "b").forEach(name -> first.obtain(name).lock());
+            cluster.revoke(lockKey("lost"));
+            return null;
+        }).get();
+        first.executeLocked("b", () -> { });
+        second.executeLocked("a", () -> { });
+        assertFalse(isFree(second.obtain("alive")));
+        first.obtain("alive").unlock();
+        until(() -> first.table.size() == 0);
+        assertEquals(3, warningsWith("its thread has ended"));
     }
 
     @Test

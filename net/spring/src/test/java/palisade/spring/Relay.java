@@ -6,6 +6,7 @@ import java.net.ServerSocket;
 import java.net.Socket;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Predicate;
@@ -52,14 +53,16 @@ final class Relay implements AutoCloseable {
         });
     }
 
-    /** Runs the action once, before the response to the next request that contains the text. */
+    /** Runs the action once, before the response to the next request that contains the text, or to a retry of it. */
     void beforeResponseTo(String text, Runnable action) {
-        var isDone = new AtomicBoolean();
+        var isStarted = new AtomicBoolean();
+        var done = new CompletableFuture<Boolean>();
         responds = request -> {
-            if (request.contains(text) && !isDone.getAndSet(true)) {
+            if (request.contains(text) && !isStarted.getAndSet(true)) {
                 action.run();
+                done.complete(true);
             }
-            return true;
+            return !request.contains(text) || done.join();
         };
     }
 

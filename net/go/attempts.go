@@ -30,9 +30,8 @@ type attempt struct {
 // No timer ends an attempt: one that is slow stays open while the next is made, so no answer is discarded for being
 // late. A flight has no goroutine of its own. Whoever has news for it takes its next step.
 type flight struct {
-	ps      *proxies
-	lane    *lane // If set, the flight returns its calls to this lane for a pause, and so frees its place.
-	isBatch bool  // It began with several calls.
+	ps   *proxies
+	lane *lane // If set, the flight returns its calls to this lane for a pause, and so frees its place.
 
 	mu      sync.Mutex
 	calls   []*call       // Empty once the flight has ended.
@@ -44,7 +43,7 @@ type flight struct {
 }
 
 func newFlight(ps *proxies, in *lane, calls []*call) *flight {
-	return &flight{ps: ps, lane: in, isBatch: len(calls) > 1, calls: calls}
+	return &flight{ps: ps, lane: in, calls: calls}
 }
 
 func (f *flight) fly() {

@@ -16,6 +16,8 @@ const (
 	batchAnswerBytesMax = 8 * listBytesMax
 	// How long the client goes by the refusal of a batch or a wait. A proxy or a balancer may change.
 	adaptTime = time.Minute
+	// The longest that an answered batch keeps its place. Only a process that is short of CPU time needs all of it.
+	resumeTime = 10 * time.Millisecond
 )
 
 // errFallback ends a wait for many claims, each of which then has to wait on a request of its own.
@@ -23,14 +25,17 @@ var errFallback = errors.New("the proxy cannot wait for several keys in one requ
 
 // A lane gathers calls that depend on the same shard, while it has no place for another flight.
 type lane struct {
-	ps *proxies
+	ps         *proxies
+	resumeTime time.Duration
 
 	mu               sync.Mutex
-	flights          map[*flight]bool
-	releases, others []*call // Some may be over.
+	flights          map[*flight][]*call // With the calls that each began with.
+	releases, others []*call             // Some may be over.
 }
 
-func newLane(ps *proxies) *lane { return &lane{ps: ps, flights: map[*flight]bool{}} }
+func newLane(ps *proxies) *lane {
+	return &lane{ps: ps, resumeTime: resumeTime, flights: map[*flight][]*call{}}
+}
 
 func (l *lane) add(calls ...*call) {
 	l.mu.Lock()
@@ -55,6 +60,28 @@ func (l *lane) landed(f *flight, left []*call, pause time.Duration) {
 		time.AfterFunc(pause, func() { l.add(left...) })
 	}
 	l.mu.Lock()
+	calls, isNextFull := l.flights[f], len(l.releases)+len(l.others) >= batchCallsMax
+	l.mu.Unlock()
+	if len(calls) == 1 || isNextFull || !l.ps.routines.spawn(func() { l.freeWhenResumed(f, calls) }) {
+		l.free(f)
+	}
+}
+
+// freeWhenResumed lets the callers of a batch run first, as one turn of an event loop would. Many of them make their
+// next call immediately. If the first such call took the place, the others would wait for a whole round trip.
+func (l *lane) freeWhenResumed(f *flight, calls []*call) {
+	defer time.AfterFunc(l.resumeTime, func() { l.free(f) }).Stop()
+	// Callers run roughly in the order in which they were woken, so going backwards blocks least often.
+	for _, c := range slices.Backward(calls) {
+		if c.isOver() {
+			c.awaitResumed()
+		}
+	}
+	l.free(f)
+}
+
+func (l *lane) free(f *flight) {
+	l.mu.Lock()
 	delete(l.flights, f)
 	l.dispatchAndUnlock()
 }
@@ -73,12 +100,15 @@ func (l *lane) hurry() {
 func (l *lane) isCrowded() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for f := range l.flights {
-		if f.isBatch {
+	if len(l.releases)+len(l.others) > 0 {
+		return true
+	}
+	for _, calls := range l.flights {
+		if len(calls) > 1 {
 			return true
 		}
 	}
-	return len(l.releases)+len(l.others) > 0
+	return false
 }
 
 // dispatchAndUnlock fills the free places. Plain requests need none.
@@ -86,7 +116,7 @@ func (l *lane) dispatchAndUnlock() {
 	for len(l.releases)+len(l.others) > 0 && (len(l.flights) < flightsMax || l.ps.isPlain()) {
 		if calls := l.takeLocked(l.ps.batchSize()); len(calls) > 0 {
 			f := newFlight(l.ps, l, calls)
-			l.flights[f] = true
+			l.flights[f] = slices.Clone(calls)
 			l.mu.Unlock()
 			f.fly()
 			l.mu.Lock()
@@ -97,7 +127,7 @@ func (l *lane) dispatchAndUnlock() {
 
 // takeLocked returns the calls of the next flight. The first call may have any size, because it can go alone.
 func (l *lane) takeLocked(sizeMax int) []*call {
-	var calls []*call
+	calls := make([]*call, 0, min(len(l.releases)+len(l.others), batchCallsMax))
 	size, answerSize := 0, 0
 	for _, queue := range []*[]*call{&l.releases, &l.others} {
 		for ; len(*queue) > 0; (*queue)[0], *queue = nil, (*queue)[1:] {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -112,6 +113,38 @@ func TestGatheredCallsShareABatchWithReleasesFirst(t *testing.T) {
 	has(t, first, `{"calls":[{"path":"/v1/release"`)
 	equal(t, strings.Count(first, `"path"`), batchCallsMax)
 	equal(t, strings.Count(<-j.got(batchPath), `"path"`), 2)
+}
+
+// answerBatchWithSleeper has a batch answered, one of whose callers gets no CPU time until resume is called.
+func (j *jam) answerBatchWithSleeper(t *testing.T, resumeTime time.Duration) (resume func()) {
+	all, l := j.tryMany(2), j.held.session.lane
+	l.mu.Lock()
+	l.resumeTime = resumeTime
+	sleepers := &l.others[0].sleepers
+	l.mu.Unlock()
+	sleepers.RLock()
+	resume = sync.OnceFunc(sleepers.RUnlock)
+	t.Cleanup(resume)
+	j.open()
+	succeed(t, all...)
+	<-j.got(batchPath)
+	return resume
+}
+
+func TestCallsMadeWhileTheCallersOfABatchResumeShareTheNextBatch(t *testing.T) {
+	j := newJam(t)
+	resume := j.answerBatchWithSleeper(t, time.Hour)
+	all := j.tryMany(3)
+	resume()
+	succeed(t, all...)
+	equal(t, strings.Count(<-j.got(batchPath), `"path"`), 3)
+}
+
+func TestACallerThatDoesNotResumeHoldsUpNoOtherCall(t *testing.T) {
+	j := newJam(t)
+	j.answerBatchWithSleeper(t, resumeTime)
+	_, err := j.client.TryLock(j.patient, "next", fenced)
+	check(t, err)
 }
 
 func TestEachCallOfABatchHasItsOwnOutcome(t *testing.T) {

@@ -3,14 +3,22 @@ package palisade
 import (
 	"cmp"
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
 // A task is work for the cluster that goes on whether or not its caller still waits.
 type task struct {
-	done chan struct{}
-	err  error // Set before done is closed.
+	done     chan struct{}
+	err      error        // Set before done is closed.
+	sleepers sync.RWMutex // A caller holds a read lock while it waits for done.
+}
+
+// awaitResumed is for a task that has ended. It returns when the callers that were blocked are running again.
+func (t *task) awaitResumed() {
+	t.sleepers.Lock()
+	defer t.sleepers.Unlock()
 }
 
 // A call is a request on its way to its answer.
@@ -70,15 +78,19 @@ func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, er
 	if c.isClaim {
 		closing = c.session.client.stopping.Done()
 	}
+	c.sleepers.RLock()
 	if ctx.Err() == nil && life.Err() == nil && !isClosed(closing) {
 		ps.start(in, c)
 	}
 	select {
 	case <-c.done:
-		return &c.answer, c.err
 	case <-closing:
 	case <-life.Done():
 	case <-ctx.Done():
+	}
+	c.sleepers.RUnlock()
+	if isClosed(c.done) {
+		return &c.answer, c.err
 	}
 	if ctx.Err() == nil {
 		c.abandon(cmp.Or(context.Cause(life), ErrClosed))
@@ -124,4 +136,28 @@ func (ps *proxies) await(ctx context.Context, t *task) error {
 	case <-ctx.Done():
 		return ps.unanswered(ctx, began)
 	}
+}
+
+// awaitWithin waits for a task, for at most the limit. It returns false if ctx ends first.
+func (ps *proxies) awaitWithin(ctx context.Context, t *task, limit time.Duration) bool {
+	timer, isReused := ps.timers.Get().(*time.Timer)
+	if isReused {
+		timer.Reset(limit)
+	} else {
+		timer = time.NewTimer(limit)
+	}
+	defer func() {
+		if timer.Stop() {
+			ps.timers.Put(timer)
+		}
+	}()
+	t.sleepers.RLock()
+	defer t.sleepers.RUnlock()
+	select {
+	case <-t.done:
+	case <-timer.C:
+	case <-ctx.Done():
+		return false
+	}
+	return true
 }

@@ -77,12 +77,7 @@ func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) error {
 		return nil
 	}
 	s, ps, began := h.session, h.session.client.proxies, time.Now()
-	enough := time.NewTimer(limit)
-	defer enough.Stop()
-	select {
-	case <-told.done:
-	case <-enough.C:
-	case <-ctx.Done():
+	if !ps.awaitWithin(ctx, told, limit) {
 		return ps.unanswered(ctx, began)
 	}
 	if isClosed(told.done) {

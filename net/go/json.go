@@ -23,7 +23,7 @@ type fields struct {
 // with adds a string, a bool, an integer or a list of objects.
 func (f fields) with(name string, content any) fields {
 	if f.text == nil {
-		f.text = make([]byte, 0, 96)
+		f.text = make([]byte, 0, 128)
 	}
 	f.text = append(appendText(f.text, name), ':')
 	switch v := content.(type) {
@@ -70,17 +70,17 @@ func (f fields) withValue(value string) fields {
 
 func appendText(to []byte, text string) []byte {
 	to = append(to, '"')
+	copied := 0
 	for i := range len(text) {
 		switch c := text[i]; {
 		case c == '"' || c == '\\':
-			to = append(to, '\\', c)
+			to, copied = append(append(to, text[copied:i]...), '\\', c), i+1
 		case c < ' ':
+			to, copied = append(to, text[copied:i]...), i+1
 			to = hex.AppendEncode(append(to, `\u00`...), []byte{c})
-		default:
-			to = append(to, c)
 		}
 	}
-	return append(to, '"')
+	return append(append(to, text[copied:]...), '"')
 }
 
 // closeWith ends an object or a list whose members are each followed by a comma.

@@ -19,6 +19,11 @@ final class Workload {
         AutoCloseable lock(String key) throws Exception;
     }
 
+    /** One client of a system, which all callers share. */
+    interface Service {
+        Locker newLocker() throws Exception;
+    }
+
     private static final class Round {
         private final long end;
         private final AtomicLong cycles = new AtomicLong();
@@ -58,17 +63,18 @@ final class Workload {
         }
     }
 
-    static String randomDigits() {
+    private static String randomDigits() {
         return HexFormat.of().toHexDigits(ThreadLocalRandom.current().nextLong());
     }
 
-    /** Returns what makes a caller's locker. */
-    private static Callable<Locker> connect(String system, String address) {
+    private static Service connect(String system, String address, int callers) throws ReflectiveOperationException {
         if (system.equals("palisade")) {
             Client client = Client.create();
             return () -> key -> client.lock(key, LockOptions.resource(key));
         }
-        return () -> system.equals("redis") ? new Peers.Redis(address) : new Peers.Etcd(address);
+        // By name, so that this file compiles without the peers' libraries.
+        var peer = Class.forName(Character.toUpperCase(system.charAt(0)) + system.substring(1));
+        return (Service) peer.getDeclaredConstructor(String.class, int.class).newInstance(address, callers);
     }
 
     public static void main(String[] args) throws Exception {
@@ -77,12 +83,10 @@ final class Workload {
             error.printStackTrace();
             System.exit(1);
         });
-        // By default, HttpURLConnection keeps only five idle connections.
-        System.setProperty("http.maxConnections", args[2]);
-        var newLocker = connect(args[0], args[1]);
         var lockers = new Locker[Integer.parseInt(args[2])];
+        Service service = connect(args[0], args[1], lockers.length);
         for (int n = 0; n < lockers.length; n++) {
-            lockers[n] = newLocker.call();
+            lockers[n] = service.newLocker();
         }
         var pool = Executors.newFixedThreadPool(lockers.length);
         var input = new BufferedReader(new InputStreamReader(System.in));

@@ -3,11 +3,11 @@
 package main
 
 import (
-	crypto "crypto/rand"
-	"encoding/base64"
-	"math/rand"
+	"math"
 	"time"
 
+	"github.com/go-redsync/redsync/v4"
+	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 	etcd "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -19,24 +19,28 @@ const ttl = 30 * time.Second
 const etcdTTLSeconds = 3600
 
 func init() {
-	systems["redis"], systems["etcd"] = redisLockers, etcdLockers
+	systems["redis"], systems["redis-pipelined"], systems["etcd"] = redisLockers, pipelinedLockers, etcdLockers
 }
 
-// The lock of the Redis manual, with redsync's pause of 50 to 250 ms between attempts. Debian has no redsync.
 func redisLockers(address string, callers int) func() locker {
 	// With a connection for each caller, Redis covers the most commands with one sync.
-	client := redis.NewClient(&redis.Options{Addr: address, PoolSize: callers})
-	release := redis.NewScript(`if redis.call("GET", KEYS[1]) ~= ARGV[1] then return 0 end
-		return redis.call("DEL", KEYS[1])`)
+	return redsyncLockers(redis.NewClient(&redis.Options{Addr: address, PoolSize: callers}))
+}
+
+// go-redis calls this mode experimental. It batches concurrent commands, as Palisade's client does.
+func pipelinedLockers(address string, _ int) func() locker {
+	return redsyncLockers(must(redis.NewClient(&redis.Options{Addr: address}).AutoPipeline()))
+}
+
+func redsyncLockers(client redis.UniversalClient) func() locker {
+	locks := redsync.New(goredis.NewPool(client))
+	// By default, a waiter gives up after 32 attempts.
+	options := []redsync.Option{redsync.WithExpiry(ttl), redsync.WithTries(math.MaxInt)}
 	return func() locker {
 		return func(key string) func() {
-			var random [16]byte
-			must(crypto.Read(random[:]))
-			token := base64.StdEncoding.EncodeToString(random[:])
-			for !must(client.SetNX(ctx, key, token, ttl).Result()) {
-				time.Sleep(time.Duration(50+rand.Intn(200)) * time.Millisecond)
-			}
-			return func() { check(release.Run(ctx, client, []string{key}, token).Err()) }
+			mutex := locks.NewMutex(key, options...)
+			check(mutex.Lock())
+			return func() { must(mutex.Unlock()) }
 		}
 	}
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the clients for Python, Node, Go and Java beside Redis and etcd, and prints Markdown tables.
+"""Measures the clients for Python, Node, Go and Java beside Redis, etcd and ZooKeeper, and prints Markdown tables.
 
 Each language has a workload program. It reads a number of seconds from stdin, lets its callers acquire and release
 for so long, each at least once, and prints a line of JSON: `cycles`, `handovers` and `worst_ms`. CPU time is read
@@ -20,8 +20,8 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
-from dataclasses import dataclass
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -30,15 +30,22 @@ ROOT = HERE.parent.parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 PATIENCE_S = 120
 # Node and Java optimise a function only after many calls. Until then, their compilers are what gets measured.
-JIT_WARM_CYCLES = {1: 3_000, 256: 20_000}
-# For each language: its name, its Redis library and its etcd library.
-LANGUAGES = {
-    "threads": ("Python threads", "redis-py", "etcd3gw"),
-    "asyncio": ("Python asyncio", "redis-py", "aetcd"),
-    "node": ("Node", "redlock", "etcd3"),
-    "go": ("Go", "go-redis", "clientv3"),
-    "java": ("Java", "plain sockets", "JSON gateway"),
+JIT_WARM_CYCLES = {"node": {1: 3_000, 256: 20_000}, "java": {1: 10_000, 32: 10_000, 256: 100_000}}
+# A JVM is warm when its compilers have had work for less than this share of three rounds in a row.
+JVM_COMPILING_MAX = 0.05
+LANGUAGES = {"threads": "Python threads", "asyncio": "Python asyncio", "node": "Node", "go": "Go", "java": "Java"}
+PEERS = ["redis", "etcd", "zookeeper"]
+# A peer is measured in the languages for which it has a library here.
+LIBRARIES = {
+    "redis": {"threads": "redis-py", "asyncio": "redis-py", "node": "redlock", "go": "redsync", "java": "Redisson"},
+    "redis-pipelined": {"go": "redsync"},
+    "etcd": {"threads": "etcd3gw", "asyncio": "aetcd", "node": "etcd3", "go": "clientv3", "java": "jetcd"},
+    "zookeeper": {"java": "Curator"},
 }
+ZOOKEEPER_JARS = (
+    "zookeeper zookeeper-jute slf4j-api slf4j-simple netty-all metrics-core commons-cli commons-io snappy-java"
+)
+JAVA = ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
 
 T = TypeVar("T")
 Figures = dict[str, float]
@@ -78,10 +85,27 @@ class Column:
     checkout: Path
     built: Path
 
+    def label(self, language: str) -> str | None:
+        """None if the system is not measured in this language."""
+        if self.servers.system not in LIBRARIES:
+            return self.name
+        library = LIBRARIES[self.servers.system].get(language)
+        return library and f"{self.name}, {library}"
+
 
 def cpu_seconds(pids: Sequence[int]) -> float:
     # The clock that clock_getcpuclockid(3) returns on Linux. /proc counts only in steps of 10 ms.
     return sum(time.clock_gettime((~pid << 3) | 2) for pid in pids)
+
+
+def compiler_seconds(pids: Sequence[int]) -> dict[Path, float]:
+    """How long each compiler thread of these JVMs has run, or has waited for a CPU."""
+    seconds = {}
+    for thread in (thread for pid in pids for thread in Path(f"/proc/{pid}/task").iterdir()):
+        with suppress(FileNotFoundError, ProcessLookupError):  # The thread has ended.
+            if "CompilerThre" in (thread / "comm").read_text():
+                seconds[thread] = sum(map(int, (thread / "schedstat").read_text().split()[:2])) / 1e9
+    return seconds
 
 
 def post(url: str) -> Any:
@@ -173,6 +197,30 @@ class Stage:
         leader = self.wait_for("etcd", lambda: next(port for port, _ in ports.values() if leads(port)))
         return Servers("etcd", f"127.0.0.1:{leader}", pids)
 
+    def zookeeper(self, jars: Path) -> Servers:
+        ports = {n: [self.port + first + n for first in (20, 23, 26)] for n in (1, 2, 3)}
+        settings = ["tickTime=2000", "initLimit=10", "syncLimit=5", "clientPortAddress=127.0.0.1"]
+        settings += ["admin.enableServer=false", "4lw.commands.whitelist=srvr"]
+        settings += [f"server.{n}=127.0.0.1:{quorum}:{election}" for n, (_, quorum, election) in ports.items()]
+        java = [*JAVA, "-Xms512m", "-Xmx512m", "-cp", ":".join(f"{jars}/{jar}.jar" for jar in ZOOKEEPER_JARS.split())]
+        # Curator leaves an empty node for each key. Deleting those would take commits in the rounds of other systems.
+        java.append("-Dznode.container.checkIntervalMs=86400000")
+        pids = []
+        for n, own in ports.items():
+            data = self.folder / f"zookeeper{n}"
+            data.mkdir()
+            (data / "myid").write_text(f"{n}\n")
+            (data / "zoo.cfg").write_text("\n".join([*settings, f"dataDir={data}", f"clientPort={own[0]}"]))
+            pids.append(self.start(own, *java, "org.apache.zookeeper.server.quorum.QuorumPeerMain", data / "zoo.cfg"))
+
+        def leads(port: int) -> bool:
+            with socket.create_connection(("127.0.0.1", port), 5) as connection, connection.makefile() as answer:
+                connection.sendall(b"srvr")
+                return "Mode: leader" in answer.read()
+
+        leader = self.wait_for("ZooKeeper", lambda: next(port for port, *_ in ports.values() if leads(port)))
+        return Servers("zookeeper", f"127.0.0.1:{leader}", pids)
+
 
 def build(checkout: Path, built: Path, languages: set[str], peers: Path | None) -> None:
     """Compiles this checkout's clients, and writes nothing into it."""
@@ -186,15 +234,19 @@ def build(checkout: Path, built: Path, languages: set[str], peers: Path | None) 
         subprocess.run(tsc, stdout=sys.stderr, check=True)
         (built / "package.json").write_text('{"type": "module"}')
     if "go" in languages:
-        shutil.copytree(checkout / "net/go", built / "src/palisade.invalid/palisade")
-        shutil.copytree(HERE, built / "src/palisade.invalid/workload")
-        path = f"{built}:{peers}/root-go/usr/share/gocode" if peers else f"{built}"
-        go = ["go", "build", "-trimpath", f"-tags={'peers' if peers else ''}", "palisade.invalid/workload"]
-        env = {**os.environ, "GO111MODULE": "off", "GOPATH": path, "CGO_ENABLED": "0"}
-        subprocess.run(go, cwd=built, env=env, stdout=sys.stderr, check=True)
+        module = f"-modfile={shutil.copy(HERE / 'go.mod', built)}"
+        shutil.copy(HERE / "go.sum", built)
+        for go in (
+            ["mod", "edit", module, f"-replace=palisade.invalid/palisade={checkout}/net/go"],
+            ["build", module, "-buildvcs=false", f"-tags={'peers' if peers else ''}", "-o", f"{built}/workload"],
+        ):
+            subprocess.run(["go", *go], cwd=HERE, env={**os.environ, "CGO_ENABLED": "0"}, stdout=sys.stderr, check=True)
     if "java" in languages:
         javac = ["javac", "-d", f"{built}", "-sourcepath", f"{checkout}/net/java/src/main/java"]
-        subprocess.run([*javac, *HERE.glob("*.java")], stdout=sys.stderr, check=True)
+        if peers:
+            javac += ["-proc:none", "-cp", ":".join(f"{peers}/java/{peer}/*" for peer in PEERS)]
+            javac += map(str, HERE.glob("peers/*.java"))
+        subprocess.run([*javac, HERE / "Workload.java"], stdout=sys.stderr, check=True)
 
 
 class Workload:
@@ -204,10 +256,11 @@ class Workload:
         self.name, self.servers = f"{row} with {column.name}", column.servers
         words = [column.servers.system, column.servers.address, str(row.callers), row.keys]
         python = f"{peers}/python/bin/python" if peers else sys.executable
+        classes = f"{column.built}:{peers}/java/{column.servers.system}/*" if peers else f"{column.built}"
         command = {
             "node": ["node", f"{HERE}/workload.mjs", *words, f"{column.built}/index.js"],
             "go": [f"{column.built}/workload", *words],
-            "java": ["java", "-cp", f"{column.built}", "Workload", *words],
+            "java": [*JAVA, "-cp", classes, "Workload", *words],
         }.get(row.language, [python, f"{HERE}/workload.py", *words, row.language])
         env = {name: value for name, value in os.environ.items() if not name.startswith("PALISADE_")}
         env |= {"PALISADE_URL": column.servers.address, "PYTHONPATH": f"{column.checkout}/net/python", "no_proxy": "*"}
@@ -239,14 +292,20 @@ class Workload:
         }
 
     def warm_up(self, cycles: int, seconds_max: float) -> bool:
-        """Whether it made so many cycles in time. The first round only loads the libraries and connects."""
-        done = self.run(0.001)["cycles"]
+        """Whether it made so many cycles in time, and all its JVMs are warm, including those of the servers."""
+        # The first round only loads the libraries and connects.
+        done, calm_rounds = self.run(0.001)["cycles"], 0
+        pids = [self.process.pid, *self.servers.pids]
         end = time.monotonic() + seconds_max
-        while (left := end - time.monotonic()) > 0:
-            done += self.run(min(left, 0.5))["cycles"]
-            if done >= cycles:
-                break
-        return done >= cycles
+        while (began := time.monotonic()) < end:
+            before = compiler_seconds(pids)
+            done += self.run(min(end - began, 0.5))["cycles"]
+            busy = [seconds - before.get(thread, 0) for thread, seconds in compiler_seconds(pids).items()]
+            is_calm = max(busy, default=0) < JVM_COMPILING_MAX * (time.monotonic() - began)
+            calm_rounds = calm_rounds + 1 if is_calm else 0
+            if done >= cycles and (not busy or calm_rounds >= 3):
+                return True
+        return cycles == 0
 
 
 def number(value: float) -> str:
@@ -255,11 +314,13 @@ def number(value: float) -> str:
 
 def measure(row: Row, columns: list[Column], options: argparse.Namespace, peers: Path | None) -> list[str]:
     """The lines of a row in its table, one for each column."""
-    rounds: dict[str, list[Figures]] = {column.name: [] for column in columns}
+    labels = {column.name: label for column in columns if (label := column.label(row.language))}
+    rounds: dict[str, list[Figures]] = {name: [] for name in labels}
     with ExitStack() as stack:
-        turns = [(column.name, Workload(stack, row, column, peers)) for column in columns]
-        cycles = JIT_WARM_CYCLES.get(row.callers, 0) if row.language in ("node", "java") else 0
-        is_warm = {name: workload.warm_up(cycles, options.warmup) for name, workload in turns}
+        turns = [(column.name, Workload(stack, row, column, peers)) for column in columns if column.name in labels]
+        cycles = JIT_WARM_CYCLES.get(row.language, {}).get(row.callers, 0)
+        seconds_max = options.warmup * (12 if row.language == "java" else 1)
+        is_warm = {name: workload.warm_up(cycles, seconds_max) for name, workload in turns}
         for _ in range(options.rounds):
             for name, workload in turns:
                 rounds[name].append(workload.run(options.duration))
@@ -273,11 +334,10 @@ def measure(row: Row, columns: list[Column], options: argparse.Namespace, peers:
         pairs = zip(rounds[name], rounds["Redis"], strict=True)
         return f"{text} ({number(statistics.median(ours[figure] / theirs[figure] for ours, theirs in pairs))})"
 
-    language, redis, etcd = LANGUAGES[row.language]
-    libraries = {"Redis": f"Redis, {redis}", "etcd": f"etcd, {etcd}"}
+    language = LANGUAGES[row.language]
     shown = ["handovers", "worst_ms"] * (row.keys == "one") + ["rate", "client", "servers"]
     return [
-        f"| {f'{language}, {row.callers}' if nth == 0 else ''} | {libraries.get(name, name)}"
+        f"| {f'{language}, {row.callers}' if nth == 0 else ''} | {labels[name]}"
         f"{'' if is_warm[name] else ' †'} | {' | '.join(cell(name, figure) for figure in shown)} |"
         for nth, name in enumerate(rounds)
     ]
@@ -305,7 +365,7 @@ def print_tables(rows: list[Row], columns: list[Column], options: argparse.Names
     if "redis" in options.peers:
         print("Brackets hold the ratio to Redis.")
     if has_cold:
-        print("† Too few cycles in the warm-up for the JIT compiler, so the client's CPU time may be too high.")
+        print("† The warm-up was too short for a JIT compiler, so the CPU time may be too high.")
     return failures
 
 
@@ -318,13 +378,13 @@ def parse() -> argparse.Namespace:
     add("rows", nargs="*", metavar="ROW", help=f"measure only rows that contain this: {', '.join(map(str, ROWS))}")
     add("--palisade", type=path, default=ROOT / "target/release/palisade", help="run this server (%(default)s)")
     add("--against", type=path, metavar="CHECKOUT", help="also measure the clients of this checkout")
-    add("--peers", default="redis,etcd", help="compare with these; may be empty (%(default)s)")
+    add("--peers", default=",".join(PEERS), help="compare with these; may be empty (%(default)s)")
     add("--peers-dir", type=path, default=CACHE / "palisade-peers", help="install the peers here (%(default)s)")
     add("--dir", type=path, default=CACHE, help="keep the servers' data below this, on a disk (%(default)s)")
     add("--port", type=int, default=7900, help="listen on the 303 ports after this one (%(default)s)")
     add("--rounds", type=int, default=3, help="measure each system so often (%(default)s)")
     add("--duration", type=float, default=1.5, help="count so many seconds in each round (%(default)s)")
-    add("--warmup", type=float, default=10, help="warm each system up for at most so many seconds (%(default)s)")
+    add("--warmup", type=float, default=10, help="limit a warm-up to so many seconds, times 12 in Java (%(default)s)")
     options = parser.parse_args()
     options.peers = set(options.peers.split(",")) - {""}
     options.rows = [row for row in ROWS if any(word in str(row) for word in options.rows or [""])]
@@ -332,7 +392,7 @@ def parse() -> argparse.Namespace:
     options.fills = options.warmup > 0 and any(row.keys == "new" for row in options.rows)
     for is_wrong, message in [
         (not options.rows, "no row has such a name; --help lists the rows"),
-        (options.peers - {"redis", "etcd"}, "--peers takes redis, etcd, both or nothing"),
+        (options.peers - set(PEERS), f"--peers takes any of {', '.join(PEERS)}, or nothing"),
         (options.rounds < 1 or options.duration <= 0, "--rounds and --duration must be above 0"),
         (not options.palisade.is_file(), f"{options.palisade} is missing; run `cargo build --release`"),
         (options.fills and not options.generator.is_file(), f"{options.generator} is missing; see bench/peers.md"),
@@ -365,10 +425,15 @@ def main() -> int:
         if options.against:
             columns.append(Column("Palisade, other checkout", palisade, options.against, folder / "other"))
         if "redis" in options.peers:
-            columns.append(Column("Redis", stage.redis(), ROOT, folder / "ours"))
+            redis = stage.redis()
+            columns.append(Column("Redis", redis, ROOT, folder / "ours"))
+            columns.append(Column("Redis, pipelined", replace(redis, system="redis-pipelined"), ROOT, folder / "ours"))
         if "etcd" in options.peers:
             etcd = stage.etcd(options.peers_dir / "root-etcd-server/usr/bin/etcd")
             columns.append(Column("etcd", etcd, ROOT, folder / "ours"))
+        if "zookeeper" in options.peers and languages & set(LIBRARIES["zookeeper"]):
+            zookeeper = stage.zookeeper(options.peers_dir / "root-zk/usr/share/java")
+            columns.append(Column("ZooKeeper", zookeeper, ROOT, folder / "ours"))
         return 1 if print_tables(options.rows, columns, options, peers) else 0
 
 

@@ -1,6 +1,3 @@
-// A build without modules would otherwise get the timers of Go 1.20.
-//go:debug default=go1.23
-
 // The callers in Go: workload SYSTEM ADDRESS CALLERS new|own|one. run.py has the protocol.
 package main
 

@@ -10,9 +10,9 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
-import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Fallback;
 import org.springframework.integration.support.locks.LockRegistry;
@@ -25,19 +25,20 @@ import palisade.Client;
  * takes precedence and can wrap them.
  */
 @AutoConfiguration
-@ConditionalOnProperty("palisade.url")
 @EnableConfigurationProperties(PalisadeProperties.class)
 public final class PalisadeAutoConfiguration {
     PalisadeAutoConfiguration() { }
 
     /** An application's own client may use another cluster, so the registry then gets no builder from here. */
     @Bean
+    @Conditional(UrlIsSet.class)
     @ConditionalOnMissingBean({Client.class, Client.Builder.class})
     Client.Builder palisadeClientBuilder(PalisadeProperties properties) {
         return properties.builder();
     }
 
     @Bean
+    @Conditional(UrlIsSet.class)
     @ConditionalOnMissingBean
     Client palisadeClient(Client.Builder builder) {
         return builder.build();
@@ -45,6 +46,7 @@ public final class PalisadeAutoConfiguration {
 
     /** An executor can wait for its tasks while it is destroyed. Their locks must work until then. */
     @Bean
+    @Conditional(UrlIsSet.class)
     SmartInitializingSingleton palisadeShutdownOrder(ConfigurableListableBeanFactory beans) {
         return () -> {
             var needed = new ArrayList<>(List.of("palisadeLockProvider", "palisadeLockRegistry"));
@@ -61,6 +63,7 @@ public final class PalisadeAutoConfiguration {
     @ConditionalOnClass(ExtensibleLockProvider.class)
     static class ShedLock {
         @Bean
+        @Conditional(UrlIsSet.class)
         @Fallback
         @ConditionalOnMissingBean
         PalisadeLockProvider palisadeLockProvider(Client client, PalisadeProperties properties) {
@@ -72,6 +75,7 @@ public final class PalisadeAutoConfiguration {
     @ConditionalOnClass(LockRegistry.class)
     static class Integration {
         @Bean
+        @Conditional(UrlIsSet.class)
         @Fallback
         @ConditionalOnMissingBean
         PalisadeLockRegistry palisadeLockRegistry(Client client, PalisadeProperties properties,

@@ -2,18 +2,22 @@ package palisade.spring;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.List;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.boot.convert.DurationUnit;
 import org.springframework.util.Assert;
 import org.springframework.util.StringUtils;
 import palisade.Client;
 
 /**
- * The {@code palisade.*} properties.
+ * The {@code palisade.*} properties. An unknown property is an error, because an instance with a misspelled prefix
+ * property would not exclude the other instances.
  *
- * @param url the URLs of the cluster's HTTP API, separated by commas
+ * @param url the URLs of the cluster's HTTP API, as a list or separated by commas
  * @param prefix the start of all keys. Applications with the same prefix share their locks
- * @param ttl how long registry locks and leaderships last after the last renewal
+ * @param ttl how long registry locks and leaderships last after the last renewal. The default unit is seconds
  * @param owner the name that other clients see for this instance
  * @param clusterId the ID of the only cluster that the client may use
  * @param token the bearer token, unless there is a token file
@@ -21,14 +25,16 @@ import palisade.Client;
  * @param authorities the path of a CA file in PEM format
  * @param tied whether a proxy on this host frees the locks as soon as the process ends
  */
-@ConfigurationProperties("palisade")
-public record PalisadeProperties(String url, @DefaultValue("spring/") String prefix, @DefaultValue("10s") Duration ttl,
+@ConfigurationProperties(prefix = "palisade", ignoreUnknownFields = false)
+public record PalisadeProperties(@DefaultValue List<String> url, @DefaultValue("spring/") String prefix,
+        @DefaultValue("10s") @DurationUnit(ChronoUnit.SECONDS) Duration ttl,
         String owner, String clusterId, String token, String tokenFile, String authorities, boolean tied) {
     /** Returns a new builder with these settings. */
     public Client.Builder builder() {
+        String urls = String.join(",", url);
         // The client would fall back to a development cluster on this host.
-        Assert.hasText(url, "palisade.url is empty; hint: set it to the URL of the cluster's HTTP API");
-        var builder = Client.builder().url(url).ttl(ttl).clusterId(clusterId).tied(tied);
+        Assert.hasText(urls, "palisade.url is empty; hint: set it to the URL of the cluster's HTTP API");
+        var builder = Client.builder().url(urls).ttl(ttl).clusterId(clusterId).tied(tied);
         if (StringUtils.hasText(owner)) {
             builder.owner(owner);
         }

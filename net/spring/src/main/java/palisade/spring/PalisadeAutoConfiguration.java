@@ -25,20 +25,19 @@ import palisade.Client;
  * takes precedence and can wrap them.
  */
 @AutoConfiguration
+@Conditional(UrlIsSet.class)
 @EnableConfigurationProperties(PalisadeProperties.class)
 public final class PalisadeAutoConfiguration {
     PalisadeAutoConfiguration() { }
 
     /** An application's own client may use another cluster, so the registry then gets no builder from here. */
     @Bean
-    @Conditional(UrlIsSet.class)
     @ConditionalOnMissingBean({Client.class, Client.Builder.class})
     Client.Builder palisadeClientBuilder(PalisadeProperties properties) {
         return properties.builder();
     }
 
     @Bean
-    @Conditional(UrlIsSet.class)
     @ConditionalOnMissingBean
     Client palisadeClient(Client.Builder builder) {
         return builder.build();
@@ -46,7 +45,6 @@ public final class PalisadeAutoConfiguration {
 
     /** An executor can wait for its tasks while it is destroyed. Their locks must work until then. */
     @Bean
-    @Conditional(UrlIsSet.class)
     SmartInitializingSingleton palisadeShutdownOrder(ConfigurableListableBeanFactory beans) {
         return () -> {
             var needed = new ArrayList<>(List.of("palisadeLockProvider", "palisadeLockRegistry"));
@@ -63,7 +61,6 @@ public final class PalisadeAutoConfiguration {
     @ConditionalOnClass(ExtensibleLockProvider.class)
     static class ShedLock {
         @Bean
-        @Conditional(UrlIsSet.class)
         @Fallback
         @ConditionalOnMissingBean
         PalisadeLockProvider palisadeLockProvider(Client client, PalisadeProperties properties) {
@@ -75,7 +72,6 @@ public final class PalisadeAutoConfiguration {
     @ConditionalOnClass(LockRegistry.class)
     static class Integration {
         @Bean
-        @Conditional(UrlIsSet.class)
         @Fallback
         @ConditionalOnMissingBean
         PalisadeLockRegistry palisadeLockRegistry(Client client, PalisadeProperties properties,

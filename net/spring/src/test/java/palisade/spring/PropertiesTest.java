@@ -8,7 +8,6 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
-import org.springframework.boot.autoconfigure.condition.ConditionEvaluationReport;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 
@@ -44,23 +43,14 @@ final class PropertiesTest extends NodeTest {
 
     @Test
     void aMisspelledPropertyStopsTheStart() {
-        Map<String, Map<String, Object>> mistakes = Map.of("palisade.urls", Map.of("palisade.urls", url),
-                "palisade.prefx", Map.of("palisade.url", url, "palisade.prefx", prefix));
-        mistakes.forEach((name, file) -> {
-            var failure = assertThrows(RuntimeException.class, application(file)::refresh);
-            assertTrue(NestedExceptionUtils.getMostSpecificCause(failure).getMessage().contains(name));
-        });
+        var application = application(Map.of("palisade.url", url, "palisade.prefx", prefix));
+        var failure = assertThrows(RuntimeException.class, application::refresh);
+        assertTrue(NestedExceptionUtils.getMostSpecificCause(failure).getMessage().contains("palisade.prefx"));
     }
 
     @Test
-    void aMissingUrlIsReportedForEachBean() {
-        var application = application(Map.of());
-        application.refresh();
-        var report = ConditionEvaluationReport.get(application.getBeanFactory()).getConditionAndOutcomesBySource();
-        for (String bean : List.of("#palisadeClient", "$ShedLock#palisadeLockProvider",
-                "$Integration#palisadeLockRegistry")) {
-            assertTrue(report.get(PalisadeAutoConfiguration.class.getName() + bean).stream()
-                    .anyMatch(entry -> "palisade.url is not set".equals(entry.getOutcome().getMessage())));
-        }
+    void aMissingUrlIsLogged() {
+        application(Map.of("palisade.urls", url)).refresh();
+        assertEquals(1, warningsWith("palisade.url is not set"));
     }
 }

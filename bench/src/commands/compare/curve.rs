@@ -56,7 +56,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let curve = measure(&options, system.as_ref(), dir.below(&format!("curve-{}", std::process::id())));
         curves.push((system.name(), curve?));
     }
-    curves.push(("Floor", options.rates.iter().map(|rate| (*rate, floor.clone())).collect()));
     let panels =
         [("Median time to acquire, ms", 0.5), ("99th percentile, ms", 0.99)].map(|(title, quantile)| {
             let point =

@@ -109,6 +109,9 @@ pub(crate) struct Options {
     /// Seconds of each workload that are counted.
     #[arg(long, default_value = "8", value_parser = counted_seconds)]
     pub(super) duration: Duration,
+    /// The same for workloads on new keys [default: --duration].
+    #[arg(long, value_parser = counted_seconds)]
+    pub(super) new_keys_duration: Option<Duration>,
     /// How often the workload failover kills the leader, and how often it stops it.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) faults: u32,
@@ -195,7 +198,8 @@ impl<'a> Comparison<'a> {
             if *brief && preset.only_adds_a_fence() && system.peer().is_some() {
                 continue;
             }
-            let task = preset.task(*warmup, *duration);
+            let duration = self.options.new_keys_duration.filter(|_| preset.new_keys).unwrap_or(*duration);
+            let task = preset.task(*warmup, duration);
             let plan = preset.plan(system.peer());
             for &at in plan.inspect_err(|why| println!("  {:<20} skipped: {why}", preset.name)).unwrap_or(&[])
             {

@@ -100,7 +100,8 @@ pub(crate) const PRESETS: [Preset; 16] = [
 ];
 
 /// Those that run only if they are named.
-const MORE: [Preset; 4] = [
+const MORE: [Preset; 5] = [
+    new_keys("new-1", 1, 1),
     Preset { client: true, ..preset("write-32x1", Mix::Write, 32, 1) },
     preset("session-32", Mix::Session, 32, 32),
     preset("renew-256", Mix::Renew, 256, 256),
@@ -272,13 +273,23 @@ mod tests {
             "solo",
             "new-1000",
             "client-new-1000x1",
+            "new-1",
             "session-32",
             "failover",
         ];
         assert_eq!(does(Peer::Zookeeper), own_connections);
         assert_eq!(
             does(Peer::Redis),
-            ["cycle-1000x4", "cycle-1000x16", "cycle-1000", "cycle-64", "solo", "new-1000x4", "new-1000"]
+            [
+                "cycle-1000x4",
+                "cycle-1000x16",
+                "cycle-1000",
+                "cycle-64",
+                "solo",
+                "new-1000x4",
+                "new-1000",
+                "new-1"
+            ]
         );
     }
 

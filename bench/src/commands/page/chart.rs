@@ -1,4 +1,4 @@
-//! The rates beside the peers, as SVG: a panel of bars for each workload, with a scale of its own. It has no
+//! The rates on new keys, as SVG: a panel of bars for each workload, with a scale of its own. It has no
 //! background, and its colours can be read on white and on black.
 
 use super::rounds::{Lines, RATE, Rounds};
@@ -20,28 +20,23 @@ type Bar<'a> = (&'static str, Rounds<'a>);
 
 pub(super) fn render(lines: &Lines) -> String {
     let bars = |work: &'static Work| {
-        let all = SYSTEMS.into_iter().map(|system| (system, work.rounds(lines, system)));
+        let all = SYSTEMS.into_iter().map(|system| (system, lines.of(work.name, system)));
         let bars: Vec<Bar<'_>> = all.filter(|(_, rounds)| rounds.median(RATE).is_some()).collect();
-        (work.figure == RATE && !bars.is_empty()).then_some((work.label, bars))
+        (!bars.is_empty()).then_some((work.label, bars))
     };
-    let panels: Vec<_> = WORKS.iter().filter_map(bars).collect();
-    let (mut body, mut top) = (String::new(), 0);
-    for row in panels.chunks(COLUMNS) {
-        for (column, (label, bars)) in row.iter().enumerate() {
-            body += &format!(
-                "<g transform='translate({} {top})'>\n{}</g>\n",
-                column * PANEL_WIDTH,
-                panel(label, bars)
-            );
-        }
-        top += LINE * (2 + row.iter().map(|(_, bars)| bars.len()).max().unwrap_or(0));
+    let panels: Vec<_> = WORKS.iter().take(COLUMNS).filter_map(bars).collect();
+    let mut body = String::new();
+    for (column, (label, bars)) in panels.iter().enumerate() {
+        body +=
+            &format!("<g transform='translate({} 0)'>\n{}</g>\n", column * PANEL_WIDTH, panel(label, bars));
     }
+    let top = LINE * (2 + panels.iter().map(|(_, bars)| bars.len()).max().unwrap_or(0));
     let (width, height) = (COLUMNS * PANEL_WIDTH, top + LINE);
     format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' viewBox='0 0 {width} {height}' \
          role='img' font-family='sans-serif' font-size='12' fill='{TEXT}'>\n\
          <title>Operations a second of Palisade and its peers</title>\n{body}\
-         <text y='{}'>Medians; longer is better. Each panel has its own scale. \
+         <text y='{}'>A cycle is one lock and unlock. Each panel has its own scale. \
          Redis is one node, and the others are three.</text>\n</svg>\n",
         top + LINE / 2
     )

@@ -43,7 +43,7 @@ pub(super) const TLS: [Setup; 4] = [
 ];
 
 /// The first is the base of the others.
-pub(super) const GROWTH: [Setup; 7] = [
+pub(super) const GROWTH: [Setup; 5] = [
     setup("1,000 sessions over 4 connections, 8,000 keys, 3 nodes", ""),
     setup(
         "10,000 busy sessions over 100 connections, a key each",
@@ -56,8 +56,6 @@ pub(super) const GROWTH: [Setup; 7] = [
             "--sessions 100000 --connections 100 --keys 100000",
         )
     },
-    setup("1,000 sessions beside 100,000 idle holders", "--idle 100000"),
-    Setup { warmups: 3, ..setup("100,000 keys", "--keys 100000") },
     Setup { warmups: 14, ..setup("1,000,000 keys", "--keys 1000000") },
     setup("5 nodes", "--nodes 5"),
 ];

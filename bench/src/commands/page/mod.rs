@@ -56,11 +56,14 @@ pub(crate) struct Options {
     /// Seconds of each workload that are counted.
     #[arg(long, default_value = "2", value_parser = counted_seconds)]
     duration: Duration,
+    /// The same for the headline workloads, which use new keys.
+    #[arg(long, default_value = "20", value_parser = counted_seconds)]
+    new_keys_duration: Duration,
     /// How often each system's leader is killed, and how often it is stopped.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     faults: u32,
     /// No measurement begins in the last 20 seconds of so many minutes. What is left out is named.
-    #[arg(long, default_value_t = 14, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
     /// Measures nothing, and makes the tables and the chart anew from rounds.jsonl.
     #[arg(long)]
@@ -138,12 +141,13 @@ fn setting(options: &Options) -> Result<Report> {
         "rounds": options.rounds,
         "warmup": options.warmup.as_secs_f64(),
         "duration": options.duration.as_secs_f64(),
+        "new_keys_duration": options.new_keys_duration.as_secs_f64(),
         "faults": options.faults,
     }))
 }
 
 fn beside_peers(options: &Options, works: &[&str], journal: &mut Journal) -> Result<()> {
-    let Options { rounds, warmup, duration, faults, .. } = *options;
+    let Options { rounds, warmup, duration, new_keys_duration, faults, .. } = *options;
     let works = works.iter().map(|name| compare::preset(name)).collect::<Result<_, _>>();
     let (stage, works) = (options.stage.clone(), works.map_err(BenchError::Usage)?);
     let options = compare::Options {
@@ -152,6 +156,7 @@ fn beside_peers(options: &Options, works: &[&str], journal: &mut Journal) -> Res
         rounds,
         warmup,
         duration,
+        new_keys_duration: Some(new_keys_duration),
         faults,
         brief: true,
         tls: false,

@@ -15,49 +15,32 @@ const CONSENSUS_CPU: &str = "consensus_cpu_us_per_op";
 pub(super) struct Work {
     pub(super) name: &'static str,
     pub(super) label: &'static str,
-    /// The workload that stands for it at etcd and ZooKeeper, whose every lock has a number that can be a fence.
-    twin: &'static str,
     /// The figure that is compared.
     pub(super) figure: &'static str,
 }
 
 const fn work(name: &'static str, label: &'static str) -> Work {
-    Work { name, label, twin: name, figure: RATE }
-}
-
-impl Work {
-    pub(super) fn rounds<'a>(&self, lines: &'a Lines, system: &str) -> Rounds<'a> {
-        lines.of(if SYSTEMS[1..3].contains(&system) { self.twin } else { self.name }, system)
-    }
+    Work { name, label, figure: RATE }
 }
 
 pub(super) const WATCH: &str = "watch-2000x20";
 
-pub(super) const WORKS: [Work; 11] = [
-    work("new-1000x4", "New keys, fenced, 1,000 sessions, cycles/s"),
-    work("client-new-1000x1", "New keys, fenced, 1,000 tasks on one client, cycles/s"),
-    work("cycle-1000x4", "1,000 sessions over 4 connections, cycles/s"),
-    Work { twin: "cycle-1000x4", ..work("fenced-1000x4", "The same with fenced locks, cycles/s") },
-    work("cycle-1000", "1,000 sessions, a connection each, cycles/s"),
-    work("cycle-64", "64 sessions, a connection each, cycles/s"),
-    work("client-1000x1", "1,000 tasks on one Rust client, cycles/s"),
-    Work { twin: "client-1000x1", ..work("client-fenced-1000x1", "The same with fenced locks, cycles/s") },
+pub(super) const WORKS: [Work; 8] = [
+    work("new-1000x4", "New keys, 1,000 sessions, cycles/s"),
+    work("client-new-1000x1", "New keys, 1,000 tasks on one Rust client, cycles/s"),
+    Work { figure: "p50_us", ..work("new-1", "New keys, one session, median acquire in ms") },
+    work("cycle-1000x4", "Reused keys, 1,000 sessions, cycles/s"),
+    work("cycle-1000", "The same with a connection each, cycles/s"),
     work("contend-32", "32 waiters for one key, hand-overs/s"),
     work("read-256", "256 readers, a connection each, reads/s"),
-    Work { figure: "p50_us", ..work("solo", "One session, median acquire in ms") },
+    work("write-1000x1", "Compare-and-set, 1,000 tasks on one Rust client, writes/s"),
 ];
 
 /// A work and a system.
 type Side = (&'static str, &'static str);
 
 /// What is compared, by which figure, and the two sides.
-const COSTS: [(&str, &str, Side, Side); 15] = [
-    (
-        "New keys and 8,000 reused keys, fenced: cycles/s",
-        RATE,
-        ("new-1000x4", PALISADE),
-        ("fenced-1000x4", PALISADE),
-    ),
+const COSTS: [(&str, &str, Side, Side); 14] = [
     (
         "100 busy sessions, with idle ones and without: cycles/s",
         RATE,
@@ -147,8 +130,8 @@ fn machine(lines: &Lines) -> String {
          disturbed {}.\n- Cores stolen by the hypervisor: {} in the median, {} at most.\n\n",
         setting.text("- {date}: {host}.\n- {palisade}, commit `{commit}`"),
         setting.text(
-            "- Medians of {rounds} rounds by turns, each {duration:.1} s after a warm-up of {warmup:.1} s, beside {idle} \
-             idle sessions.\n"
+            "- Medians of {rounds} rounds by turns, each {duration:.1} s ({new_keys_duration:.1} s on new keys) after a \
+             warm-up of {warmup:.1} s, beside {idle} idle sessions.\n"
         ),
         last.get("at_s"),
         count(true),
@@ -160,7 +143,7 @@ fn machine(lines: &Lines) -> String {
 
 fn peers(lines: &Lines) -> String {
     let row = |work: &Work| {
-        let (&Work { label, figure, .. }, all) = (work, SYSTEMS.map(|system| work.rounds(lines, system)));
+        let (&Work { label, figure, .. }, all) = (work, SYSTEMS.map(|system| lines.of(work.name, system)));
         let medians = Spread::of(all.iter().filter_map(|rounds| rounds.median(figure)))?;
         let best = if figure == RATE { medians.max } else { medians.min };
         let cell = |rounds: &Rounds<'_>| {
@@ -181,14 +164,9 @@ fn peers(lines: &Lines) -> String {
 }
 
 fn clients(lines: &Lines) -> String {
-    let sides = [
-        ("`palisade-client`, advisory", "client-1000x1", PALISADE),
-        ("`palisade-client`, fenced", "client-fenced-1000x1", PALISADE),
-        ("`etcd-client`", "client-1000x1", SYSTEMS[1]),
-        ("`zookeeper-client`", "client-1000x1", SYSTEMS[2]),
-    ];
     let figures = ["generator_cpu_us_per_op", "allocations_per_op", "allocated_bytes_per_op"];
-    let rows = sides.iter().filter_map(|(label, work, system)| row(label, &lines.of(work, system), &figures));
+    let rows =
+        SYSTEMS.iter().filter_map(|system| row(system, &lines.of("client-new-1000x1", system), &figures));
     table("What a cycle costs the client", "1,000 tasks on one thread | CPU, us | Allocations | Bytes", rows)
 }
 
@@ -270,10 +248,10 @@ mod tests {
             report! { "work": work, "system": system, "round": 1, RATE: rate, "p50_us": p50, "p99_us": 4000, SERVER_CPU: 7 }
         };
         let lines = [
-            ("cycle-64", PALISADE, 3000, 1),
-            ("cycle-64", "etcd", 1000, 1),
-            ("solo", PALISADE, 9, 500),
-            ("solo", "Redis", 1, 250),
+            ("cycle-1000", PALISADE, 3000, 1),
+            ("cycle-1000", "etcd", 1000, 1),
+            ("new-1", PALISADE, 9, 500),
+            ("new-1", "Redis", 1, 250),
         ];
         let text = render(&Lines(lines.map(line).to_vec()));
         assert!(text.contains("| **3,000** (4.0; 7.0) | 1,000 (4.0; 7.0) | – | – | 3.0 × etcd |"), "{text}");

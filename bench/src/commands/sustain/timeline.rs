@@ -76,13 +76,8 @@ impl Timeline {
         let line = |(name, figure)| {
             (name, self.seconds.iter().filter_map(|it| it.number("second").zip(it.number(figure))).collect())
         };
-        let latency = [
-            ("Median", "p50_ms"),
-            ("p99", "p99_ms"),
-            ("Worst", "max_ms"),
-            ("Floor, p99", "floor_p99_ms"),
-            ("Machine's pause", "pause_ms"),
-        ];
+        let latency = [("Median", "p50_ms"), ("99th percentile", "p99_ms")];
+        let machine = [("Floor, p99", "floor_p99_ms"), ("Longest pause", "pause_ms")];
         let snapshots = self.seconds.iter().filter(|it| it.get("snapshot") == true);
         let shaded = snapshots.filter_map(|it| it.number("second")).map(|at| (at - 0.5, at + 0.5)).collect();
         let memory = [("Largest node", "largest_mib"), ("Smallest node", "smallest_mib")];
@@ -92,6 +87,12 @@ impl Timeline {
                 scale: Scale::Log,
                 lines: latency.map(line).into(),
                 shaded,
+            },
+            Panel {
+                title: "The machine's own delays, ms",
+                scale: Scale::Log,
+                lines: machine.map(line).into(),
+                shaded: Vec::new(),
             },
             Panel {
                 title: "Resident memory, MiB",

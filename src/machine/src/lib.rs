@@ -87,13 +87,13 @@ mod restored;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+pub mod timings;
 
 pub use command::{Command, CommandRef};
 pub use containers::garbage::Garbage;
 pub use containers::index::Index;
 pub use containers::steps::Steps;
 pub use handlers::access::{Deed, Named, Tie};
-pub use handlers::timings::{ClaimKind, Phase, Timing};
 pub use machine::{
     Applied, ApplyError, ClaimView, Counts, Effect, LastingCounts, Machine, NoteAndJobCounts, SessionView,
 };

@@ -246,10 +246,7 @@ pub struct Machine {
     pub(crate) news: Vec<Event>,
     /// The grants that it has ended, for the history.
     pub(crate) releases: Vec<crate::records::history::Release>,
-    /// The waits and holds that it has ended, for metrics.
-    pub(crate) timings: Vec<crate::handlers::timings::Timing>,
-    /// Its time, as records are stamped.
-    pub(crate) applied_stamp: u64,
+    pub(crate) stopwatch: crate::timings::Stopwatch,
     /// How the sessions ended that still hold keys, for the history.
     pub(crate) deaths: BTreeMap<LogIndex, Death>,
     /// The last change of a note. It is news only at its own revision, so no other command has to clear it.
@@ -298,8 +295,7 @@ impl Machine {
             members: None,
             news: Vec::new(),
             releases: Vec::new(),
-            timings: Vec::new(),
-            applied_stamp: 0,
+            stopwatch: crate::timings::Stopwatch::default(),
             deaths: BTreeMap::new(),
             noted: None,
             frozen: None,
@@ -323,7 +319,7 @@ impl Machine {
         assert!(at.index > self.applied, "commands are applied once, in order");
         self.applied = at.index;
         let at = Applied { clock_ms: self.stamp(at.clock_ms), ..at };
-        self.applied_stamp = at.clock_ms;
+        self.stopwatch.now = at.clock_ms;
         self.shared_grants = 0;
         self.clear_news();
         if command.is_empty() {

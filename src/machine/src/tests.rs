@@ -56,6 +56,8 @@ pub(crate) struct World {
     twin: Machine,
     model: Model,
     watcher: news::Watcher,
+    /// Of the last command.
+    timings: Option<alloc::boxed::Box<crate::timings::Timings>>,
     pub(crate) index: u64,
     pub(crate) clock_ms: u64,
     log: Vec<(Applied, Vec<u8>)>,
@@ -86,6 +88,7 @@ impl World {
             twin: Machine::new(limits, SHARD, 0xfeed, Mutants::NONE),
             model: Model::new(limits, SHARD),
             watcher: news::Watcher::default(),
+            timings: None,
             index: 0,
             clock_ms: 1_000,
             log: Vec::new(),
@@ -123,7 +126,9 @@ impl World {
         let (mut effects, mut twins, mut models) = (Vec::new(), Vec::new(), Vec::new());
         // The twin is not warmed: warming changes nothing.
         self.machine.warm(&mut core::iter::once(&bytes[..]));
+        self.machine.swap_timings(&mut Some(Default::default()));
         self.machine.apply(at, &bytes, &mut effects).unwrap();
+        self.machine.swap_timings(&mut self.timings);
         self.twin.apply(at, &bytes, &mut twins).unwrap();
         self.watcher.learn(self.index, self.machine.news());
         assert_eq!(self.machine.news(), self.twin.news());

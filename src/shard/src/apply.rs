@@ -64,6 +64,11 @@ impl Shard {
             .as_mut()
             .and_then(|lead| lead.origins_of(&self.replica, block, out))
             .unwrap_or_default();
+        // Only the proposer times a block. A replay thus counts nothing, and the nodes' counts can be added up.
+        let is_timed = !origins.is_empty();
+        if is_timed {
+            self.replica.machine.swap_timings(&mut self.replica.timings);
+        }
         let mut effects = core::mem::take(&mut self.effects);
         // What the next commands will touch is fetched together, not one by one when each is applied.
         let (mut ahead, mut warmed) = (block.commands(), 0);
@@ -109,11 +114,13 @@ impl Shard {
                 lead.act_on_effect(&mut self.replica, now, origin, effect, out);
             }
             if let Some(origin) = origin {
-                self.replica.timings.record(self.replica.machine.timings());
                 lead.on_applied(&self.replica, now, origin);
             }
         }
         self.effects = effects;
+        if is_timed {
+            self.replica.machine.swap_timings(&mut self.replica.timings);
+        }
         let (version, supports) = (self.replica.machine.version(), self.replica.config.supports);
         if version > supports {
             out.stop.get_or_insert(Stop::Version { version, supports });

@@ -54,7 +54,6 @@ mod shard;
 pub mod starts;
 mod status;
 mod table;
-pub mod timings;
 mod turn;
 mod watch;
 
@@ -64,7 +63,7 @@ pub use config::{Founding, ShardConfig};
 pub use counters::Counters;
 pub use formation::{Formation, PeerDecision, Stranger};
 pub use input::{CoreId, DrainId, Input, SLOT_BITS};
-pub use palisade_machine::{Machine, Restored};
+pub use palisade_machine::{Machine, Restored, timings};
 pub use pins::PinMessage;
 pub use rejoin::RejoinTokens;
 pub use replica::access::REVOKED_WITHIN;

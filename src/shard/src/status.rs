@@ -141,7 +141,7 @@ impl Shard {
 
     /// Wait and hold times since the start.
     pub fn timings(&self) -> &Timings {
-        &self.replica.timings
+        self.replica.timings.as_ref().expect("they are lent only while a block is applied")
     }
 
     /// Counts of watches since the start.

@@ -11,12 +11,12 @@ use palisade_types::{
 use crate::containers::slab::{NONE, Slot};
 use crate::handlers::acquire::tickets_full;
 use crate::handlers::repeats::Purpose;
-use crate::handlers::timings::Phase;
 use crate::machine::{Applied, Effect, Machine};
 use crate::queries::news::of_grant;
 use crate::records::claims::flag;
 use crate::records::history::Release;
 use crate::records::past::Tenure;
+use crate::timings::Phase;
 
 impl Machine {
     /// Turns the grant of one ticket into a new grant under another, and lets in whoever can share the
@@ -59,9 +59,9 @@ impl Machine {
     /// holds for the moment.
     fn convert(&mut self, at: Applied, owner: Slot, claim: Slot, ticket: Ticket) {
         let (epoch, barrier) = self.tenure_of(claim);
-        self.end_phase(claim, Phase::Hold);
         let record = &mut self.claims.records[claim];
         let (before, lock, granted) = (record.ticket, record.lock, record.since);
+        self.stopwatch.stop(Phase::Hold, record, &self.locks.records[lock], &self.calendar);
         (record.ticket, record.since) = (ticket, at.when());
         record.flags |= flag::SHARED | flag::DOWNGRADED;
         self.locks.records[lock].holder = NONE;

@@ -8,7 +8,6 @@ use palisade_types::{
 };
 
 use crate::containers::slab::{NONE, Slot};
-use crate::handlers::timings::Phase;
 use crate::machine::{Applied, Effect, Machine};
 use crate::queries::news::of_grant;
 use crate::records::claims::{Claim, State, flag};
@@ -17,12 +16,12 @@ use crate::records::idle::{NOTABLE_MS, Rank};
 use crate::records::locks::{Role, mark};
 use crate::records::past::Tenure;
 use crate::records::tally::Use;
+use crate::timings::Phase;
 
 impl Machine {
     /// Makes a claim a holder of a key that nobody holds, or of one that is shared and that it shares:
     /// one epoch higher than the grant before. Returns its fence.
     pub(crate) fn grant(&mut self, at: Applied, lock: Slot, claim: Slot) -> Fence {
-        self.end_phase(claim, Phase::GrantedWait);
         let record = &mut self.claims.records[claim];
         let by = record.session;
         let owner = &mut self.sessions.records[by];
@@ -32,8 +31,9 @@ impl Machine {
         );
         owner.open.held += 1;
         record.state = State::Held;
-        record.since = at.when();
         let held = &mut self.locks.records[lock];
+        self.stopwatch.stop(Phase::GrantedWait, record, held, &self.calendar);
+        record.since = at.when();
         assert!(held.epoch < Epoch::MAX, "epochs stay below 2^63");
         held.epoch.0 += 1;
         let epoch = held.epoch;
@@ -106,6 +106,7 @@ impl Machine {
         let (epoch, barrier) = self.tenure_of(claim);
         let ended = self.remove_claim(claim);
         let lock = &self.locks.records[ended.lock];
+        self.stopwatch.stop(Phase::Hold, &ended, lock, &self.calendar);
         let is_kept = lock.is_kept();
         let is_ordinary = how == TransitionKind::Released && !is_kept && lock.class != Class::Election;
         let details = if is_ordinary { None } else { self.final_details(&ended) };
@@ -285,12 +286,16 @@ impl Machine {
 
     /// Removes a claim's record, and the value or bid that came with it.
     pub(crate) fn remove_claim(&mut self, claim: Slot) -> Claim {
-        let is_queued = self.claims.records[claim].state == State::Queued;
-        self.end_phase(claim, if is_queued { Phase::UngrantedWait } else { Phase::Hold });
         let record = self.claims.remove(claim);
         self.count_claim(record.session, record.lock, Use::Key, -1);
-        if is_queued {
+        if record.state == State::Queued {
             self.count_claim(record.session, record.lock, Use::Waiter, -1);
+            self.stopwatch.stop(
+                Phase::UngrantedWait,
+                &record,
+                &self.locks.records[record.lock],
+                &self.calendar,
+            );
         }
         let lock = &self.locks.records[record.lock];
         if lock.class == Class::Election {

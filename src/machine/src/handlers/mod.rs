@@ -25,6 +25,5 @@ pub(crate) mod resources;
 pub(crate) mod roll;
 pub(crate) mod service;
 pub(crate) mod service_acts;
-pub(crate) mod timings;
 pub(crate) mod wish;
 pub(crate) mod write;

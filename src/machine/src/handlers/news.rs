@@ -12,7 +12,6 @@ impl Machine {
     pub(crate) fn clear_news(&mut self) {
         self.news.clear();
         self.releases.clear();
-        self.timings.clear();
         self.access.trailers.clear();
     }
 

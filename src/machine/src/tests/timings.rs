@@ -1,16 +1,41 @@
 //! The waits and holds that commands report for metrics.
 
 use super::*;
-use crate::Phase::{GrantedWait, Hold, UngrantedWait};
-use crate::{ClaimKind, Phase};
+use crate::timings::Phase::{GrantedWait, Hold, UngrantedWait};
+use crate::timings::{ClaimKind, Histogram, Phase};
 
+const KINDS: [ClaimKind; 4] = [ClaimKind::Lock, ClaimKind::Place, ClaimKind::Job, ClaimKind::Election];
+
+fn histogram(w: &World, kind: ClaimKind, phase: Phase) -> &Histogram {
+    w.timings.as_ref().unwrap().of(kind, phase)
+}
+
+/// An entry for each phase that the last command has ended, with the total time of such phases.
 fn reported(w: &World) -> Vec<(ClaimKind, Phase, u64)> {
-    w.machine.timings().iter().map(|it| (it.kind, it.phase, it.ms)).collect()
+    let all =
+        KINDS.into_iter().flat_map(|kind| [Hold, GrantedWait, UngrantedWait].map(|phase| (kind, phase)));
+    let entries = |(kind, phase)| {
+        let Histogram { buckets, sum_ms } = *histogram(w, kind, phase);
+        (0..buckets.iter().sum::<u64>()).map(move |_| (kind, phase, sum_ms))
+    };
+    all.flat_map(entries).collect()
+}
+
+#[test]
+fn a_bucket_includes_its_upper_bound() {
+    let mut w = World::new();
+    let session = w.open(1);
+    for (ticket, (ms, bucket)) in (1..).zip([(0, 0), (1, 0), (2, 1), (3_600_000, 12), (3_600_001, 13)]) {
+        w.take(session, ticket, "k");
+        w.clock_ms += ms;
+        w.release(session, ticket);
+        assert_eq!(histogram(&w, ClaimKind::Lock, Hold).buckets[bucket], 1, "{ms}");
+    }
 }
 
 #[test]
 fn each_kind_of_claim_reports_its_wait_and_its_hold_once() {
-    for kind in [ClaimKind::Lock, ClaimKind::Place, ClaimKind::Job, ClaimKind::Election] {
+    for kind in KINDS {
         let claim = |session| match kind {
             ClaimKind::Lock => acquire(session, 1, "k", true),
             ClaimKind::Place => pools::claim(session, 1, "k", 1),
@@ -58,7 +83,7 @@ impl World {
     pub(super) fn compare_timings(&self) {
         let events =
             |is_it: fn(&Happened) -> bool| self.model.news().iter().filter(|it| is_it(&it.what)).count();
-        let timed = |phase| self.machine.timings().iter().filter(|it| it.phase == phase).count();
+        let timed = |phase| reported(self).iter().filter(|it| it.1 == phase).count();
         assert_eq!(
             timed(GrantedWait),
             events(|it| matches!(it, Happened::Granted { .. } | Happened::Elected { .. }))

@@ -18,6 +18,8 @@ pub(crate) mod queries;
 pub(crate) mod snapshot;
 pub(crate) mod versions;
 
+use alloc::boxed::Box;
+
 use palisade_machine::Machine;
 use palisade_raft::{ConfigError, InDoubt, Raft, Restored};
 use palisade_types::{Edge, LogIndex, NodeId, Term, Time};
@@ -68,7 +70,8 @@ pub(crate) struct Replica {
     /// What this replica may have lost, until a leader has repaired it.
     pub(crate) repair: Option<Repair>,
     pub(crate) counters: Counters,
-    pub(crate) timings: Timings,
+    /// Lent to the state machine while it applies a block that this node proposed.
+    pub(crate) timings: Option<Box<Timings>>,
     /// The latest time that the driver has handed in.
     pub(crate) seen: Time,
     /// When this node last heard a leader, or heard a follower while it served. An outage is timed from here.
@@ -140,7 +143,7 @@ impl Replica {
             rates: Rates::default(),
             repair: recovered.repair,
             counters: Counters::default(),
-            timings: Timings::default(),
+            timings: Some(Box::default()),
             seen: now,
             served_at: None,
             written_ms: None,

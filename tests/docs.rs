@@ -124,8 +124,9 @@ fn every_source_file_that_a_page_names_is_there_with_the_item_named_after_it() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Pages in docs/ that only forward a path that released programs print.
-const FORWARDING: [&str; 6] = ["cli", "containers", "fencing", "http", "monitoring", "tuning"];
+/// Pages in docs/ that only forward a path that a release prints or links to.
+const FORWARDING: [&str; 7] =
+    ["cli", "clients/write-a-client", "containers", "fencing", "http", "monitoring", "tuning"];
 
 #[test]
 fn every_page_is_in_the_table_of_contents() {

@@ -73,7 +73,12 @@ fn parts_of_the_page() -> [Vec<Example>; 4] {
         let first = rest.iter().position(|example| example.introduction.contains(heading));
         rest.split_off(first.expect(heading))
     });
-    [rest, examples("docs/operate/upgrade.md", &["sh"]), remove, by_hand]
+    let mut upgrade = examples("docs/operate/upgrade.md", &["sh"]);
+    // A second revision of the same package stands in for the new release.
+    for example in &mut upgrade {
+        example.command = example.command.replace("VERSION-1", "*-2");
+    }
+    [rest, upgrade, remove, by_hand]
 }
 
 fn package(revision: &str, out: &Path) -> PathBuf {

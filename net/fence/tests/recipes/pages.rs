@@ -137,7 +137,7 @@ fn the_page_for_sqlite_refuses_a_zombie_that_types_it() {
     }
     let [row, write, once] = &pieces(page, "sh")[..] else { panic!("the page has other pieces") };
     let [tables] = &pieces(page, "sql")[..] else { panic!("the page has other pieces") };
-    let upgrade = include_str!("../../../../docs/operate/upgrade.md");
+    let upgrade = include_str!("../../../../docs/operate/upgrade-older.md");
     let [renewed] = &pieces(upgrade, "sql")[..] else { panic!("the page has other pieces") };
     assert!(tables.contains(sql::SQLITE_TABLES.trim()));
     // From a file, at a prompt, and from a file without `.bail on`.

@@ -14,12 +14,13 @@ import (
 type abandonedWrites struct {
 	mu       sync.Mutex
 	releases map[*call]bool
-	settled  chan struct{} // Closed when the last release is answered. Nil while there are no releases.
+	settled  chan struct{}  // Closed when the last release is answered. Nil while there are no releases.
+	lapsed   map[*call]bool // Releases of claims, for which no write waits. Nil after a close or a move.
 }
 
 func (c *Client) abandonedLocked(at shard) *abandonedWrites {
 	if c.abandoned[at.Number] == nil {
-		c.abandoned[at.Number] = &abandonedWrites{releases: map[*call]bool{}}
+		c.abandoned[at.Number] = &abandonedWrites{releases: map[*call]bool{}, lapsed: map[*call]bool{}}
 	}
 	return c.abandoned[at.Number]
 }
@@ -28,7 +29,8 @@ func (c *Client) abandonedLocked(at shard) *abandonedWrites {
 func (c *Client) dropAbandonedLocked() {
 	for _, a := range c.abandoned {
 		a.mu.Lock()
-		releases := slices.Collect(maps.Keys(a.releases))
+		releases := slices.AppendSeq(slices.Collect(maps.Keys(a.releases)), maps.Keys(a.lapsed))
+		a.lapsed = nil
 		a.mu.Unlock()
 		for _, release := range releases {
 			release.abandon(ErrClosed)
@@ -48,6 +50,25 @@ func (a *abandonedWrites) add(s *session, ticket uint64) {
 	if a.releases[release] = true; a.settled == nil {
 		a.settled = make(chan struct{})
 	}
+	a.mu.Unlock()
+	s.lane.add(release)
+}
+
+// releaseAfterLapse releases a claim although its lease has run out. After an outage, the cluster gives every session a
+// full TTL again, during which the claim would block its key.
+func (a *abandonedWrites) releaseAfterLapse(s *session, ticket uint64) {
+	release := s.newRelease(ticket)
+	release.then = func(*call) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.lapsed, release)
+	}
+	a.mu.Lock()
+	if a.lapsed == nil {
+		a.mu.Unlock()
+		return
+	}
+	a.lapsed[release] = true
 	a.mu.Unlock()
 	s.lane.add(release)
 }

@@ -91,6 +91,7 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 // claim waits for its turn, asks under a new ticket, and finishes that ticket unless it returns a grant.
 func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, error) {
 	c := &claim{turn: turn{isShared: w.isShared || w.isPool, deadline: w.end(ctx)}}
+	c.hasQuarantine = w.hasQuarantine
 	s.queues.join(&c.turn, w.key, queues)
 	if c.admitted != nil {
 		w.explain(ctx, s, c, time.Now())

@@ -48,6 +48,9 @@ func TestEveryQuestionSeesASuspendBeforeAnyTimerDoes(t *testing.T) {
 
 			check(t, lock(t, client, "k").Err())
 			equal(t, len(m.got("/v1/sessions/open")), 2)
+			if name == "Unlock" {
+				<-m.got("/v1/release")
+			}
 			equal(t, len(m.got("/v1/sessions/close"))+len(m.got("/v1/release")), 0)
 		})
 	}

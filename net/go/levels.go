@@ -20,10 +20,11 @@ type levels struct {
 	limit    atomic.Pointer[maxHold] // Nil without a longest hold.
 	first    *Hold
 
-	mu      sync.Mutex
-	inner   map[*Hold]bool // The other levels that have not been released.
-	cause   error          // Set when all levels have ended.
-	writing chan struct{}  // Full during a write. Made by the first write.
+	mu           sync.Mutex
+	inner        map[*Hold]bool // The other levels that have not been released.
+	hasLeftFirst bool           // The application has ended the first level, which a loss does not do.
+	cause        error          // Set when all levels have ended.
+	writing      chan struct{}  // Full during a write. Made by the first write.
 }
 
 // ended returns why the key is no longer held at any level, or nil. It does not read the clock.
@@ -66,7 +67,8 @@ func (h *Hold) leave() *task {
 	h.mu.Lock()
 	h.end(cmp.Or(h.endedLocked(), ErrReleased))
 	delete(h.inner, h)
-	isLast := len(h.inner) == 0 && h.first.ctx.Err() != nil
+	h.hasLeftFirst = h.hasLeftFirst || h == h.first
+	isLast := len(h.inner) == 0 && h.hasLeftFirst
 	if isLast {
 		h.endAllLocked(ErrReleased)
 	}
@@ -106,7 +108,11 @@ func (ls *levels) stop(cause error) {
 
 // lose gives up a key that is lost while its session lives on.
 func (ls *levels) lose(cause error) {
-	if ls.session.remaining(); ls.ended() == nil && ls.key != "" {
+	if ls.session.remaining() == 0 {
+		ls.endAll(cause) // The work may still be stopping, so the release is left to the application.
+		return
+	}
+	if ls.ended() == nil && ls.key != "" {
 		ls.session.client.proxies.log(slog.LevelWarn, "lost a key", "key", ls.key, "error", cause)
 	}
 	ls.stop(cause)

@@ -153,6 +153,7 @@ func (e *givenUp) Unwrap() error { return ErrGivenUp }
 // record waits for the result of a run to be recorded, but not for much longer than ctx lasts.
 func (c *Client) record(ctx context.Context, g *Grant, status int, stopped bool) error {
 	if err := g.Err(); err != nil {
+		g.giveUp()
 		return err
 	}
 	c.blocks.addPending(1) // The result can outlast its caller. If the task cannot start, Close no longer waits.
@@ -174,6 +175,7 @@ func (g *Grant) finish(status int, stopped bool) error {
 	g.check()
 	g.endAll(ErrReleased)
 	if err := g.Err(); !errors.Is(err, ErrReleased) {
+		g.giveUp()
 		return err
 	}
 	content := fields{}.with("holds", g.ticket).with("status", status).with("stopped", stopped)

@@ -27,3 +27,26 @@ func TestQuarantineIsNeverIgnored(t *testing.T) {
 		has(t, <-m.got(acquirePath), `"quarantine":true`)
 	}
 }
+
+func TestALapsedSessionKeepsOnlyOpenAndQuarantinedLocks(t *testing.T) {
+	rival, key := cluster(t)
+	key = "{" + key + "}"
+	client := connect(t, Config{TTL: time.Hour})
+	suspend := suspender(client)
+	open, ended := lock(t, client, key+"open"), lock(t, client, key+"ended")
+	inner, err := client.Lock(open.Context(), open.Key, LockOptions{Resource: "test://" + open.Key, Reentrant: true})
+	check(t, err)
+	quarantined, err := client.Lock(background, key, LockOptions{Resource: "test://" + key, Quarantine: true})
+	check(t, err)
+	suspend(time.Hour)
+	for _, held := range []*Lock{inner, quarantined, ended} {
+		is(t, held.Unlock(background), ErrLost)
+	}
+	lock(t, rival, ended.Key)
+	for _, kept := range []*Lock{open, quarantined} {
+		_, err = rival.TryLock(background, kept.Key, LockOptions{Resource: "test://" + kept.Key})
+		is(t, err, ErrBusy)
+	}
+	is(t, open.Unlock(background), ErrLost)
+	lock(t, rival, open.Key)
+}

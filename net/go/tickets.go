@@ -28,6 +28,8 @@ type claim struct {
 	shared    levels // What Hold points to, in the same allocation.
 	ticket    uint64
 	releasing *call // Under the session's mutex.
+
+	hasQuarantine bool
 }
 
 // record gives a claim its ticket. It is on record before it is sent, so a loss can overtake the grant.
@@ -90,7 +92,19 @@ func released(release *call) {
 	if release.answer.isForced {
 		release.err = errForced
 	}
-	release.session.forget(release.ticket)
+	s := release.session
+	if _, hasLapsed := release.err.(*lapse); hasLapsed && !s.keepsQuarantine(release.ticket) {
+		s.abandoned.releaseAfterLapse(s, release.ticket)
+	}
+	s.forget(release.ticket)
+}
+
+// keepsQuarantine tells whether a loss has cut short the work under a lock with quarantine.
+func (s *session) keepsQuarantine(ticket uint64) bool {
+	s.mu.Lock()
+	c := s.claims[ticket]
+	s.mu.Unlock()
+	return c != nil && c.hasQuarantine && c.isGiven.Load() && c.ended() != ErrReleased
 }
 
 // dropClaims is for a session that has ended.

@@ -15,16 +15,21 @@ export class AbandonedWrites {
     return this.#count === 0;
   }
 
-  /** The release goes on after the client has given the session up, because the cluster may still keep it. */
-  async add({ batches, proxies, handle, key, heed }: Session, ticket: number): Promise<void> {
+  async add(session: Session, ticket: number): Promise<void> {
     this.#count++;
+    await this.release(session, ticket);
+    if (--this.#count === 0) for (let wake; (wake = this.#waiters.shift()); ) wake();
+  }
+
+  /** The release goes on after the client has given the session up, because the cluster may still keep it. */
+  async release({ batches, proxies, handle, key, heed }: Session, ticket: number): Promise<void> {
+    if (this.moved.aborted || proxies.closed.aborted) return;
     try {
       const repeat = { signals: [this.moved, proxies.closed], lane: "releases" as const, stubborn: true };
       await batches.call("/v1/release", () => ({ session: handle, ticket }), repeat, key).catch(heed);
     } catch {
       // The session, the cluster or the client has ended.
     }
-    if (--this.#count === 0) for (let wake; (wake = this.#waiters.shift()); ) wake();
   }
 
   async settle(signals: Signals): Promise<void> {

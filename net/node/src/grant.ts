@@ -13,6 +13,8 @@ const NO_WRITES = Promise.resolve();
 export class Tenure {
   /** The latest write of any level. It never rejects. */
   writes: Promise<unknown> = NO_WRITES;
+  /** How many levels the application has not ended. A loss does not change this. */
+  inUse = 0;
   #levels = 0;
 
   constructor(
@@ -33,6 +35,7 @@ export class Tenure {
 
   /** Returns whether this level is the first. */
   enter(): boolean {
+    this.inUse++;
     return this.#levels++ === 0;
   }
 
@@ -40,6 +43,9 @@ export class Tenure {
   leave(): boolean {
     return --this.#levels === 0;
   }
+
+  /** The application has ended the last level after a loss. */
+  endLost?(): void;
 }
 
 /** How a lock was asked for. */
@@ -85,6 +91,11 @@ export class Grant extends Tenure {
     // A lost session names all its keys in one warning of its own.
     if (taken.aborted) session.proxies.log.warn(lossOf(key, taken.reason as LostError));
     return true;
+  }
+
+  override endLost(): void {
+    // Work that was cut short may need the operator's attention that quarantine asks for.
+    if (!this.mode?.quarantine && !this.taken.aborted) this.session.releaseAfterLapse(this.claim.ticket);
   }
 
   startMaxHold(maxHoldMs?: number): void {

@@ -212,9 +212,12 @@ export abstract class Held implements AsyncDisposable {
 
   /** @internal Stops believing in it, and only then tells the cluster. */
   leave(tell: () => Promise<void> = () => this.giveUp()): Promise<void> {
+    // Reading the clock can run a listener that releases this hold.
+    const isValid = this.valid;
     if (this.#release) return this.#release;
     this.#onLeft?.();
-    if (!this.valid) return (this.#release = Promise.reject(this.#loss()!));
+    if (--this.#tenure.inUse === 0 && !isValid) this.#tenure.endLost?.();
+    if (!isValid) return (this.#release = Promise.reject(this.#loss()!));
     this.#end();
     const isLast = this.#tenure.leave();
     return (this.#release = isLast ? this.#tenure.writes.then(tell).catch(unlessAfterTheWork) : Promise.resolve());

@@ -149,8 +149,14 @@ export class Session {
     this.forget(ticket);
     const body = { session: this.handle, ticket };
     const release = this.call<Released>("/v1/release", () => body, this.#releasing);
-    release.catch(ignore);
+    release.catch(() => this.releaseAfterLapse(ticket));
     return release;
+  }
+
+  /** After an outage, the cluster gives every session a full TTL again, during which a ticket would block its key. */
+  releaseAfterLapse(ticket: number): void {
+    const loss = this.lost.reason as LostError | undefined;
+    if (loss?.reason === "deadline_passed") void this.abandonedWrites.release(this, ticket);
   }
 
   /** Releases a grant whose maximum hold time is over. An older proxy rejects the field, and gets a plain release. */

@@ -22,3 +22,30 @@ test("a callback does not start if another task has used up the lease since the 
   const calls = [client.lock("a", options, () => suspend(60)), client.lock("b", options, () => assert.fail())];
   await Promise.all(calls.map((call) => assert.rejects(call, { reason: "deadline_passed" })));
 });
+
+test("a lapsed session keeps only open and quarantined locks", SUSPENDS, async (t) => {
+  const proxy = await mock(t);
+  const client = clientOf(t, { url: proxy.url, logger: recorder() });
+  const options = { ...ADVISORY, holder: client.holder() };
+  const [outer, inner] = [await client.lock("open", options), await client.lock("open", options)];
+  const quarantined = await client.lock("quarantined", { ...ADVISORY, quarantine: true });
+  const ended = await client.lock("ended", ADVISORY);
+  suspend(60);
+  for (const lock of [inner, quarantined, ended]) await assert.rejects(lock.release(), { reason: "deadline_passed" });
+  await proxy.until("release", 1);
+  await assert.rejects(outer.release());
+  await proxy.until("release", 2);
+  assert.deepEqual(proxy.bodies("release").map(({ ticket }) => ticket), [3, 1]);
+});
+
+test("a release outlasts the lease", SUSPENDS, async (t) => {
+  const proxy = await mock(t, { release: () => ({ status: 503, code: "unavailable" }) });
+  const client = clientOf(t, { url: proxy.url, logger: recorder() });
+  const [open, ended] = [await client.lock("open", ADVISORY), await client.lock("ended", ADVISORY)];
+  const released = ended.release();
+  await proxy.until("release", 1);
+  suspend(60);
+  assert.ok(!open.valid);
+  await released;
+  await proxy.until("release", proxy.bodies("release").length + 2);
+});

@@ -69,8 +69,9 @@ test("a suspend is known at the first question, and a later call opens a new ses
   assert.throws(() => lock.fence, { name: "LostError" });
   await assert.rejects(lock[Symbol.asyncDispose](), { reason: "deadline_passed" });
   assert.ok((await client.lock("k", ADVISORY)).valid);
+  await proxy.until("release", 1);
   assert.deepEqual(
-    proxy.seen.map(({ path }) => path),
+    proxy.seen.map(({ path }) => path).filter((path) => path !== "release"),
     ["keys/shard", "sessions/open", "locks/acquire", "sessions/open", "locks/acquire"],
   );
 });

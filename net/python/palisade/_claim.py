@@ -148,6 +148,11 @@ class Claim:
             self.core.closer.noticed.update((Caller.current(), *self._tickets()))
         return must_stop
 
+    def leave_to_expire(self) -> None:
+        """For lost work whose end the client may not see."""
+        for ticket in filter(None, self._tickets()):
+            ticket.outlasts_lease = False
+
     def _tickets(self) -> list[Ticket | None]:
         return [self.ticket]
 
@@ -367,6 +372,7 @@ class Claim:
             if not (rival and rival.is_open and rival.session.remaining()):
                 session = core.session(shard, self.key)
                 self.ticket = ticket = Ticket(session, self.key if self.path == PUT else None)
+                ticket.outlasts_lease = self.path != PUT
                 session.tickets.add(ticket)
                 if self.path == PUT:
                     core.registered[self.key] = ticket

@@ -78,6 +78,7 @@ class ReturnedFuture:
             if not (is_from_client and self.done.is_set and not self.last.cancelled()):
                 raise
         if not self.done.is_set:
+            claim.leave_to_expire()
             # A close that has given up would take a cancelled future as the end of the work, and free the keys.
             if not claim.core.closed.is_set:
                 self.last.cancel()

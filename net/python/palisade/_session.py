@@ -21,6 +21,7 @@ FORCED = "an operator released the lock by force" + _WHO
 FORKED = "this process was forked, and the session belongs to the parent process"
 CLOSED = "the client was closed"
 OVERHELD = "the maximum hold time was exceeded; hint: finish the work sooner, or raise max_hold"
+LAPSED = "the session was not renewed in time"
 RESET = "the cluster was restored or replaced"
 # The message for each cause of a session's end that the HTTP API reports.
 _ENDINGS = {
@@ -52,6 +53,7 @@ class Ticket:
         "loss",
         "lost",
         "number",
+        "outlasts_lease",
         "session",
         "updates",
     )
@@ -63,6 +65,8 @@ class Ticket:
         # The key, once the application has been told that it holds it.
         self.holds = ""
         self.given_up = self.is_swept = self.has_quarantine = False
+        # Whether it is a claim that still needs a release if the lease runs out.
+        self.outlasts_lease = False
         # When its longest hold ends.
         self.expires = NEVER
         self.loss = ""
@@ -118,7 +122,18 @@ class Ticket:
             call.wake = lambda: self.finish() if isinstance(call.outcome, dict) else session.sweeper.add(self._sweep)
             if self.deletes is not None or not session.lanes.of(BLOCKING, session.shard).post(call):
                 session.sweeper.add(self._sweep)
-            self.is_swept = True
+        self.is_swept = bool(self.number)
+        self.release_after_lapse()
+
+    def release_after_lapse(self) -> None:
+        """After an outage, the cluster gives every session a full TTL again, during which a claim blocks its key."""
+        session, keeps_quarantine = self.session, self.has_quarantine and self.loss
+        if self.is_swept and self.outlasts_lease and self.is_open and session.may_live_on and not keeps_quarantine:
+            self.outlasts_lease = False
+            call = Call(
+                RELEASE, {"session": session.handle, "ticket": self.number}, Terms(session.detached, NEVER, NEVER)
+            )
+            session.lanes.of(BLOCKING, session.shard).post(call)
 
     def _sweep(self) -> None:
         while self.is_open and self.session.remaining():
@@ -180,7 +195,10 @@ class Session:
         shard: int | None,
         owner: Callable[[], Owner | None],
         on_open: Callable[[Session], object],
+        detached: Signal | None = None,
     ) -> None:
+        # Is set when the client is closed, or has moved to another cluster.
+        self.detached = detached or Signal()
         self.proxies = proxies
         self.lanes = lanes
         # None if the cluster has only one.
@@ -243,7 +261,7 @@ class Session:
             return left
         advice = "; hint: if this process was paused or the cluster was slow, use a longer TTL"
         cause = f" because {self.proxies.unavailable(self._race.failures)}" if self._race.failures else advice
-        self.end(f"the session was not renewed in time{cause}", has_lapsed=True)
+        self.end(LAPSED + cause, has_lapsed=True)
         return 0.0
 
     @property
@@ -253,6 +271,11 @@ class Session:
     @property
     def has_run_out(self) -> bool:
         return self.has_lapsed and now() >= self._deadline()
+
+    @property
+    def may_live_on(self) -> bool:
+        """Whether only this process's clock has ended the session, and the client still uses the same cluster."""
+        return self.end_reason.startswith(LAPSED) and not self.detached.is_set and self._pid == os.getpid()
 
     @property
     def lapsed_at(self) -> float | None:
@@ -269,6 +292,7 @@ class Session:
             self.has_lapsed, self.end_reason = has_lapsed, why
         for ticket in self.tickets.copy():
             ticket.lose(self.end_reason)
+            ticket.release_after_lapse()
         self.ended.set()
         self.waits_ended.set()
         self.ready.set()
@@ -284,6 +308,7 @@ class Session:
         """A session that was already lost is never closed, because that would lift its quarantines."""
         if self.remaining():
             self.needs_close = True
+        self.detached.set()
         self.end(CLOSED)
 
     def fail(self, error: Error) -> None:

@@ -97,8 +97,10 @@ class Locks(WithCluster, unittest.TestCase):
             sessions = client._core().shards.sessions
             ((shard, first),) = sessions.items()
             first._renewed -= HOUR
-            until(lambda: sessions[shard] is not first and self.claims() == (1, 2))
-            operate("evict", sessions[shard].handle.partition(".")[0])
+            until(lambda: sessions[shard] is not first and sessions[shard].handle)
+            second = sessions[shard].handle.partition(".")[0]
+            until(lambda: [each.session_id for each in self.rival.describe(self.key).waiters] == [second])
+            operate("evict", second)
             self.assertRaisesRegex(palisade.LockLost, "evicted", waiter.result, PATIENCE)
 
     def test_close_ends_locks_waits_and_watches(self):

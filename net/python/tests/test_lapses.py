@@ -1,0 +1,34 @@
+"""What a client releases after its lease has run out, while the cluster still has the session."""
+
+import unittest
+
+import palisade
+
+from .support import HOUR, PATIENCE, WithCluster, in_thread, until
+
+
+def lapse(client):
+    for session in list(client._core().shards.sessions.values()):
+        session._renewed -= HOUR
+        session.remaining()
+
+
+class Lapses(WithCluster, unittest.TestCase):
+    def test_only_open_and_quarantined_locks_stay(self):
+        outer, inner = (self.client.lock(self.a, advisory=True, reentrant=True).acquire() for _ in range(2))
+        quarantined = self.client.lock(self.b, advisory=True, quarantine=True).acquire()
+        ended = self.client.lock(self.c, advisory=True).acquire()
+        lapse(self.client)
+        for held in (inner, quarantined, ended):
+            self.assertRaises(palisade.LockLost, held.release)
+        until(lambda: self.claims(self.c) == (0, 0))
+        self.assertEqual([self.claims(self.a), self.claims(self.b)], [(1, 0)] * 2)
+        self.assertRaises(palisade.LockLost, outer.release)
+        until(lambda: self.claims(self.a) == (0, 0))
+
+    def test_a_waiter_does_not_wait_behind_its_former_claim(self):
+        with self.lock(self.rival):
+            waiter = in_thread(lambda: self.lock().acquire().release())
+            self.until_claims(1, 1)
+            lapse(self.client)
+        waiter.result(PATIENCE)

@@ -64,6 +64,7 @@ public final class Run extends Grant {
     private void record(int status, boolean isStopped) {
         var recorded = hub.get(() -> {
             if (claim.cause() != null) {
+                claim.stop(Failure.RELEASED);
                 level.block.end(Signal.past());
                 throw claim.loss();
             }

@@ -71,6 +71,15 @@ final class FaultTests {
         }
     }
 
+    void aRunThatEndsAfterItsLeaseFreesTheJob() throws Exception {
+        Suite.need("PALISADE_URL");
+        var job = Job.of(Suite.prefix() + "job", "v1").tries(2);
+        try (var client = Client.builder().ttl(Duration.ofHours(1)).build(); var rival = Suite.client()) {
+            fails(LostException.class, () -> client.once(job, FaultTests::lapse));
+            check(rival.once(job, run -> { }), "the slot can still run");
+        }
+    }
+
     void aWriteGetsANewTicketOnlyIfItHasChangedNothing() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
             proxy.script(Request.WRITE, "502 <html>", "200 {}", finished("refused"), WRITTEN);

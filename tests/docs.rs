@@ -1,6 +1,9 @@
 //! The manual says what is so: it names every key of the configuration, every metric and every exit status, its links lead
 //! somewhere, and its pages can be read on a screen.
 
+#[path = "docs/features.rs"]
+mod features;
+
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs;

@@ -266,7 +266,7 @@ impl<const MIN: u64, const MAX: u64> JsonSchema for Whole<MIN, MAX> {
     }
 }
 
-/// A struct that must come as an object. By itself it would also take an array of its fields.
+/// A value that must be a JSON object. An array of its fields is rejected.
 #[derive(JsonSchema)]
 #[schemars(transparent)]
 pub(crate) struct Object<T>(pub(crate) T);

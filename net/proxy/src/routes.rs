@@ -10,6 +10,8 @@ mod guarded;
 mod health;
 mod hints;
 mod history;
+#[cfg(test)]
+mod manual;
 mod overview;
 mod parts;
 mod reads;

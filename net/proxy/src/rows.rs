@@ -27,8 +27,17 @@ pub(crate) struct Standing(
     pub(crate) palisade_types::Standing,
 );
 
-/// How a ticket finished. `unknown` means that the ticket finished so long ago that the cluster no longer remembers the
-/// outcome.
+/// How a ticket finished.
+///
+/// - `released`: The holder released the lock.
+/// - `cancelled`: The request was canceled before it was granted, or before it arrived.
+/// - `timed_out`: The wait timed out.
+/// - `denied`: The key was held, and the request did not ask to wait.
+/// - `refused`: The request was rejected for another reason, such as a limit or the wrong class.
+/// - `forced`: An operator force-released the key.
+/// - `downgraded`: The exclusive lock became a shared lock, which has a new ticket.
+/// - `done`: A request that does not acquire a key was completed.
+/// - `unknown`: The ticket finished too long ago for the cluster to remember.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Outcome {
@@ -64,10 +73,13 @@ impl From<palisade_types::Outcome> for Outcome {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(crate) struct Holder {
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// The incarnation tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<Name>,
+    /// The epoch of the grant.
     epoch: Digits,
     /// Whether the lock is held in shared mode.
     shared: bool,
@@ -108,7 +120,9 @@ impl From<palisade_types::Note> for Note {
 /// The latest run of one of a job's slots.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Run {
+    /// The key.
     key: Name,
+    /// The name of the slot.
     slot: Name,
     /// The state of the run. `lost` means that the run ended without a result.
     #[schemars(extend("enum" = ["running", "done", "failed", "lost"]))]
@@ -118,12 +132,14 @@ pub(crate) struct Run {
     status: Option<u8>,
     /// The number of attempts that the slot has used.
     tries: u16,
+    /// The epoch of the grant.
     epoch: Digits,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     /// Milliseconds since the run ended, or since it started if it is still running.
     ago_ms: u64,
-    /// The same moment as a UTC timestamp, such as 2026-10-25T04:00:07Z.
+    /// The moment of `ago_ms` as a UTC timestamp, such as 2026-10-25T04:00:07Z.
     time: String,
 }
 
@@ -145,7 +161,7 @@ pub struct OutOfService {
     reason: Name,
     /// Milliseconds since the action.
     ago_ms: u64,
-    /// The same moment as a UTC timestamp, such as 2026-10-25T04:00:07Z.
+    /// The moment of `ago_ms` as a UTC timestamp, such as 2026-10-25T04:00:07Z.
     time: String,
 }
 
@@ -162,6 +178,7 @@ impl From<palisade_types::OutOfService> for OutOfService {
 
 #[derive(Serialize, JsonSchema)]
 pub struct Pool {
+    /// The key.
     key: Name,
     /// The number of places.
     size: u16,
@@ -177,6 +194,7 @@ pub struct Pool {
 /// A drained place, with the operator who drained it and the reason.
 #[derive(Serialize, JsonSchema)]
 pub struct Drained {
+    /// The number of the place, starting at 0.
     place: u16,
     #[serde(flatten)]
     out: OutOfService,

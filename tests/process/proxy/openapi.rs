@@ -13,7 +13,8 @@ fn the_document_has_the_paths_of_the_manual() {
     let proxy = Proxy::start(&cluster, "a", "");
     let document = proxy.get("/openapi.json").ok();
     let paths = document["paths"].as_object().unwrap().keys().map(String::as_str);
-    let manual = std::fs::read_to_string(root.join("docs/reference/http.md")).unwrap();
+    let pages = ["docs/reference/http.md", "docs/reference/http-fields.md"];
+    let manual = pages.map(|page| std::fs::read_to_string(root.join(page)).unwrap()).concat();
     let is_call = |path: &&str| path.starts_with("/v1/");
     assert_eq!(paths.filter(is_call).collect::<BTreeSet<_>>(), manual.split('`').filter(is_call).collect());
 }

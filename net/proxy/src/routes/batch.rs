@@ -45,6 +45,7 @@ struct Batch {
 struct BatchedCall {
     /// The path of the call, such as `/v1/release`. A batch cannot contain renewals, ties, watches, waits or other
     /// batches.
+    /// Such a call gets `bad_request`, as does `/v1/waits/explain`.
     path: String,
     /// The request body of the call.
     #[schemars(with = "Option<Map<String, Value>>")]
@@ -144,12 +145,15 @@ impl Answer for Answers {
     fn shapes(_: &mut SchemaGenerator) -> Vec<Shape> {
         let answer = json_schema!({
             "type": "object",
-            "properties": {"status": {"type": "integer"}, "body": {"type": "object"}},
+            "properties": {
+                "status": {"type": "integer", "description": "The HTTP status of the call."},
+                "body": {"type": "object", "description": "The response body of the call."},
+            },
             "required": ["status", "body"],
         });
         let schema = json_schema!({
             "type": "object",
-            "properties": {"answers": {"type": "array", "items": answer}},
+            "properties": {"answers": {"type": "array", "items": answer, "description": "One for each call."}},
             "required": ["answers"],
         });
         let description =

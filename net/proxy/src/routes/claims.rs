@@ -70,6 +70,7 @@ macro_rules! claim_request {
             /// How long to wait for the key, in milliseconds. If absent or 0, the claim does not join the queue.
             /// Otherwise, the claim stays queued after this time.
             wait_ms: Option<Whole<0, 60_000>>,
+            /// The key of the lock, pool, election or job.
             key: Name,
             $($fields)*
         }
@@ -88,6 +89,7 @@ claim_request! {
     #[schemars(transform = rules::resource_or_advisory, transform = rules::shared_or_place)]
     struct Acquire {
         /// The resource that the lock protects. Send the fence to this resource with every write.
+        /// Required unless `advisory` is true.
         resource: Option<Name>,
         /// Set to true, instead of `resource`, if the lock only prevents duplicate work.
         advisory: Option<bool>,
@@ -346,8 +348,11 @@ enum State {
     Granted {
         /// The fencing token, in ASCII. Send it to the resource with every write.
         fence: String,
+        /// The key.
         key: Name,
+        /// The epoch of the grant.
         epoch: Digits,
+        /// Every grant of the key with an epoch below this number has ended.
         barrier: Digits,
         /// The place that you hold in the pool, starting at 0.
         #[serde(skip_serializing_if = "Option::is_none")]

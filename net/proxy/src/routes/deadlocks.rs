@@ -53,6 +53,7 @@ pub(super) async fn wait_graph(
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WhyRequest {
+    /// The key.
     key: Name,
     consistency: Option<Consistency>,
 }
@@ -73,9 +74,11 @@ struct Why {
 
 #[derive(Serialize, JsonSchema)]
 struct Step {
+    /// The key.
     key: Name,
     /// The number of waiters.
     waiting: u32,
+    /// The holders of the key.
     holders: Vec<StepHolder>,
 }
 
@@ -94,8 +97,10 @@ struct StepHolder {
 struct HeldKey {
     /// The held key. In a pool, this is the key of the place.
     key: Name,
+    /// The epoch of the grant.
     epoch: Digits,
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     /// How long the key has been held, in milliseconds.
@@ -116,10 +121,12 @@ impl From<Grant> for HeldKey {
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct HoldersWait {
+    /// The key.
     key: Name,
     /// The waiting session. It differs from the holder's session if the wait is in another shard or in a nested
     /// command.
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     /// How long the wait has lasted, in milliseconds.
@@ -213,6 +220,7 @@ struct ListDeadlocks {
     consistency: Option<Consistency>,
 }
 
+/// At most 100 certain and 100 possible deadlocks are listed.
 #[derive(Serialize, JsonSchema)]
 struct DeadlockPage {
     /// The certain deadlocks: every waiting caller has said that it holds its lock.
@@ -232,6 +240,7 @@ async fn list(reader: Reader, request: ListDeadlocks) -> Found<DeadlockPage> {
     found(graph.read, DeadlockPage { items, possible, more })
 }
 
+/// The request does not finish the ticket, and has no effect if the claim is no longer waiting.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Explain {

@@ -33,6 +33,7 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
+/// The request examines at most 10,000 locks, and cannot be continued.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct FindLocks {
@@ -102,6 +103,7 @@ struct ListResults {
 
 #[derive(Serialize, JsonSchema)]
 struct Job {
+    /// The key.
     key: Name,
     /// The latest run.
     newest: Run,
@@ -180,6 +182,7 @@ struct SessionKeys {
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Claim {
+    /// The key.
     key: Name,
     /// The epoch of the grant. Absent if the claim is still waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -245,6 +248,7 @@ struct Act {
     action: Digits,
     /// The command, such as `force-release`, `pause` or `drain`.
     what: &'static str,
+    /// The key.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<Name>,
     /// The place that was drained or undrained. `key` is then the pool.
@@ -260,7 +264,7 @@ struct Act {
     reason: Name,
     /// Milliseconds since the action.
     ago_ms: u64,
-    /// The same moment as a UTC timestamp, such as 2026-10-25T04:00:07Z.
+    /// The moment of `ago_ms` as a UTC timestamp, such as 2026-10-25T04:00:07Z.
     time: String,
 }
 

@@ -80,6 +80,7 @@ impl Guard {
 #[serde(deny_unknown_fields)]
 #[schemars(transform = rules::value_or_delete)]
 struct Change {
+    /// The key.
     key: Name,
     /// The new value.
     value: Option<Text>,

@@ -30,6 +30,7 @@ pub(super) enum Sought {
 #[derive(Default, Serialize, JsonSchema)]
 pub(super) struct Hint {
     /// Advice for a person who may have confused a lock with a value. Sent only to interactive tools, such as curl.
+    /// Needs the `read` permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     hint: Option<String>,
 }

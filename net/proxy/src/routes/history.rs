@@ -25,6 +25,7 @@ pub(super) fn operations() -> Vec<Operation> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct AskHistory {
+    /// The key.
     key: Name,
     /// Return only grants that were held at or after this time, in milliseconds since the Unix epoch.
     since_ms: Option<Date>,
@@ -37,6 +38,8 @@ struct AskHistory {
     consistency: Option<Consistency>,
 }
 
+/// If the responding node's history has gaps, the node adds the grants of the other nodes that answer within a
+/// second. Collect the `gaps` of all pages.
 #[derive(Serialize, JsonSchema)]
 struct History {
     /// The current holders, followed by the past holders. Past holders are ordered by end time, newest first.
@@ -61,6 +64,7 @@ struct Tenure {
     /// The held key. In a pool, this is the key of the place.
     key: Name,
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     /// The authenticated name of the client.
@@ -69,6 +73,7 @@ struct Tenure {
     /// The network address of the client.
     #[serde(skip_serializing_if = "Option::is_none")]
     address: Option<Name>,
+    /// The epoch of the grant.
     epoch: Digits,
     /// Whether the lock was held in shared mode.
     shared: bool,
@@ -103,6 +108,7 @@ struct Tenure {
 /// The run of a job that the grant was for.
 #[derive(Serialize, JsonSchema)]
 struct TenureRun {
+    /// The name of the slot.
     slot: Name,
     /// The state of the run. `lost` means that the run ended without a result.
     #[schemars(extend("enum" = ["running", "done", "failed", "lost"]))]

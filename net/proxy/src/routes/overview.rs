@@ -35,6 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
 #[serde(deny_unknown_fields)]
 struct Nothing {}
 
+/// The overview can be up to two seconds old.
 #[derive(Serialize, JsonSchema)]
 struct Overview {
     #[serde(flatten)]
@@ -47,7 +48,9 @@ struct Overview {
 
 #[derive(Serialize, JsonSchema)]
 struct OfShard {
+    /// The number of the shard.
     shard: u32,
+    /// The overview of the shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     overview: Option<Glance>,
     /// Why `overview` is absent.
@@ -69,6 +72,7 @@ struct Glance {
     trouble: Option<String>,
     /// The ID of the node that reported this overview. This is the leader, if there is a leader.
     node: u32,
+    /// The members of the cluster.
     members: Vec<Member>,
     /// The cluster's clock, in milliseconds. Use it to calculate rates between two overviews.
     clock_ms: u64,
@@ -96,6 +100,7 @@ struct Glance {
 struct Member {
     /// The node ID.
     node: u32,
+    /// The network address of the node.
     address: Name,
     /// Whether the member is a voter.
     votes: bool,

@@ -42,6 +42,7 @@ struct Part {
 
 #[derive(Serialize, JsonSchema)]
 struct UnknownShard {
+    /// The number of the shard.
     shard: u32,
     /// Why the shard could not be read.
     why: String,

@@ -44,6 +44,7 @@ pub(super) type Limit = Whole<1, { PAGE_ROWS_MAX as u64 }>;
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct OfKey {
+    /// The key.
     key: Name,
     consistency: Option<Consistency>,
 }
@@ -78,6 +79,7 @@ struct ListPrefix {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ListRuns {
+    /// The key.
     key: Name,
     /// To get the next page, set this to the `epoch` of the last item of the previous page.
     after: Option<Digits>,
@@ -120,6 +122,7 @@ pub(super) fn found<T>(mark: ReadMark, found: T) -> Found<T> {
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "{T}Page")]
 pub(super) struct Page<T> {
+    /// The items of this page.
     items: Vec<T>,
     /// Whether another page follows.
     more: bool,
@@ -171,14 +174,17 @@ struct Described {
 /// The start or end of a grant. `by` and `reason` are present if an operator ended the grant or its session.
 #[derive(Serialize, JsonSchema)]
 struct Transition {
+    /// What happened to the grant.
     #[schemars(extend("enum" = ["granted", "released", "downgraded", "forced", "session_ended"]))]
     what: &'static str,
     /// Why the session ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// The epoch of the grant.
     epoch: Digits,
     /// Milliseconds since the transition.
     ago_ms: u64,
@@ -205,6 +211,7 @@ impl Transition {
 #[derive(Serialize, JsonSchema)]
 struct Waiter {
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
     /// Whether the waiter requested shared mode.
@@ -264,8 +271,10 @@ struct Election {
 #[derive(Serialize, JsonSchema)]
 struct Leader {
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// The epoch of the grant.
     epoch: Digits,
     standing: Standing,
     #[serde(flatten)]
@@ -289,6 +298,7 @@ async fn leader(reader: Reader, request: OfKey) -> Found<Election> {
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Lock {
+    /// The key.
     key: Name,
     class: Class,
     /// The epoch of the latest grant.
@@ -317,6 +327,7 @@ async fn list_locks(reader: Reader, request: List<Name>) -> Found<Page<Lock>> {
 /// An ephemeral or lasting key.
 #[derive(Serialize, JsonSchema)]
 struct Item {
+    /// The key.
     key: Name,
     #[serde(flatten)]
     value: Shown,
@@ -391,6 +402,7 @@ async fn get_note(reader: Reader, request: OfKey) -> Found<GotNote> {
 
 #[derive(Serialize, JsonSchema)]
 struct KeyNote {
+    /// The key.
     key: Name,
     #[serde(flatten)]
     note: Note,
@@ -431,8 +443,10 @@ async fn list_pools(reader: Reader, request: ListPrefix) -> Found<Page<Pool>> {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct SessionInfo {
     session_id: SessionName,
+    /// The owner tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<Name>,
+    /// The incarnation tag of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<Name>,
     /// The TTL of the session, in milliseconds.

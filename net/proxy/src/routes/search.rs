@@ -24,6 +24,8 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
+/// A search matches keys, and the owner tags of holders, waiters and the last writer. Keys that you are not allowed
+/// to read are skipped. One request examines about 2,000 keys and owner tags in each shard.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Search {
@@ -43,6 +45,7 @@ struct Search {
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "{T}Step")]
 struct Step<T> {
+    /// The items of this page.
     items: Vec<T>,
     /// Present if the search is incomplete, even if `items` is empty. To continue, send this key as `after`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,6 +66,7 @@ struct LockMatch {
 #[derive(Serialize, JsonSchema)]
 struct Claimant {
     session_id: SessionName,
+    /// The owner tag of the session.
     owner: Name,
     /// True for a waiter, and false for a holder.
     waits: bool,
@@ -70,6 +74,7 @@ struct Claimant {
 
 #[derive(Serialize, JsonSchema)]
 struct KeyMatch {
+    /// The key.
     key: Name,
     /// Whether this is a lasting (persistent) key, which outlives sessions.
     lasting: bool,
@@ -145,6 +150,7 @@ struct ListResources {
 
 #[derive(Serialize, JsonSchema)]
 struct Resource {
+    /// The name of the resource.
     resource: Name,
     /// The number of keys that protect the resource.
     count: u32,

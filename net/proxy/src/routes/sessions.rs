@@ -189,6 +189,7 @@ async fn open(call: Call, request: Open) -> Result<Json<Opened>, Problem> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WhichShard {
+    /// The key.
     key: Name,
 }
 
@@ -299,6 +300,8 @@ async fn renew(call: Call, request: WithParts) -> Result<Json<Renewed>, Problem>
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct RenewMany {
+    /// The handles of the sessions to renew.
+    /// A session that you name with two different secrets fails with `not_allowed`.
     #[schemars(length(max = RENEW_SESSIONS_MAX))]
     sessions: Vec<Session>,
 }
@@ -326,6 +329,7 @@ struct Failed {
 #[derive(Serialize, JsonSchema)]
 struct Lost {
     session_id: SessionName,
+    /// The tickets of the claims.
     tickets: Vec<u64>,
 }
 

@@ -26,6 +26,7 @@ struct Scheduled {
     /// A cron expression with five fields.
     schedule: Name,
     /// The time zone of the schedule, such as Europe/Berlin or UTC.
+    /// The proxy's host must have the file for this time zone.
     zone: Name,
     /// The time in seconds since the Unix epoch, up to the year 3000. The default is the proxy's current time.
     time: Option<Whole<0, 32_503_680_000>>,

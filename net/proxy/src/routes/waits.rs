@@ -19,6 +19,8 @@ pub(super) fn operations() -> Vec<Operation> {
     vec![wait.refuses(&[Code::OtherShard, Code::SessionEnded]).alone()]
 }
 
+/// A session can have only one wait at a time. A new wait ends the previous wait, even on another proxy, so you can
+/// add a ticket without closing a connection. The previous wait then returns early, usually with two empty lists.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Wait {
@@ -35,8 +37,10 @@ struct Wait {
 #[derive(Serialize, JsonSchema)]
 struct Waited {
     /// The claims that were granted. These grants omit `place` and `of`.
+    /// For a pool, your place is the number after the last `#` in the grant's `key`.
     granted: Vec<Claimed>,
     /// The tickets of other claims that are no longer waiting. To get a claim's result, repeat its request.
+    /// An example is a job whose turn has come. Tickets that you have released or never used also appear here.
     ask_again: Vec<u64>,
 }
 

@@ -213,6 +213,7 @@ struct Put {
     session: Session,
     /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
+    /// The key.
     key: Name,
     value: Option<Text>,
     /// The value in hexadecimal, instead of `value`.
@@ -231,6 +232,7 @@ struct Delete {
     session: Session,
     /// A ticket that this session has not used yet. Use the same ticket when you retry.
     ticket: Ticket,
+    /// The key.
     key: Name,
 }
 

@@ -393,7 +393,7 @@ class Claim:
                 # In a crowd, a batch is cheaper unless the claim is likely to wait.
                 if self._is_behind or not lane.is_busy:
                     answer = await self._poll(io, ticket, fields, SHORT_WAIT)
-            answer = answer or await lane.send(ticket.call(self.path, fields, self._terms(session.waits_ended)))
+            answer = answer or await ticket.send(io, self.path, fields, self._terms(session.waits_ended))
             while answer["state"] == "queued":
                 self._queued = answer
                 if now() >= self._deadline:

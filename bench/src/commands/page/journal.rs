@@ -96,9 +96,9 @@ mod tests {
         let dir = DataDir::temporary("journal");
         let mut journal = Journal::begin(dir.path(), Duration::ZERO).unwrap();
         journal
-            .add(report! { "work": "cycle-64", "system": "etcd", "round": 1, "operations_per_s": 2459 })
+            .add(report! { "work": "new-1000x4", "system": "etcd", "round": 1, "operations_per_s": 2459 })
             .unwrap();
-        journal.add(report! { "work": "cycle-64", "system": "etcd", "round": 2, RATE: 0 }).unwrap();
+        journal.add(report! { "work": "new-1000x4", "system": "etcd", "round": 2, RATE: 0 }).unwrap();
         journal.fail("growth", journal.check_time().unwrap_err()).unwrap();
         assert!(journal.fail("peers", BenchError::Violation(String::new())).is_err());
         assert!(matches!(journal.end(), Err(BenchError::Failed(2))));

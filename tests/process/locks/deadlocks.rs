@@ -226,10 +226,14 @@ fn callers_that_wait_for_themselves_are_deadlocked_and_a_dispatcher_only_possibl
     until("the status", || {
         cluster.prints("palisade --json status || true").contains(r#""possible_deadlocks":2"#).then_some(())
     });
+    // The two cycles begin concurrently, so either can be listed first.
+    let list = read(&cluster, "deadlocks/list", json!({}));
+    let listed =
+        if list["possible"][0]["links"][0]["key"] == "turns" { "/possible/1" } else { "/possible/0" };
     for (answer, path) in [
         (cluster.object("why workers"), "/possible_deadlock"),
         (read(&cluster, "locks/why", json!({ "key": "workers" })), "/possible_deadlock"),
-        (read(&cluster, "deadlocks/list", json!({})), "/possible/1"),
+        (list, listed),
     ] {
         let possible = answer.pointer(path).unwrap_or(&Value::Null);
         assert_eq!(

@@ -78,7 +78,7 @@ pub enum ServeError {
     /// A port is taken.
     #[error(
         "cannot listen on {address}: the port is taken by another process; hint: stop that process, or use \
-         another port"
+         another port. By default, a node also listens on its own port plus 100"
     )]
     PortTaken { address: SocketAddr },
     /// An address cannot be listened on.

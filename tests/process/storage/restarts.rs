@@ -128,9 +128,12 @@ fn tear_last_write(cluster: &Cluster, node: u16) {
 fn waiting_for_the_third() -> Cluster {
     let mut cluster = stopped_cluster("");
     (1..=2).for_each(|node| tear_last_write(&cluster, node));
+    let advice = finish(&mut cluster.shell(&log_command(&cluster, 1, "verify"))).stdout;
+    assert!(advice.contains("The other members repair") && !advice.contains("automatically"), "{advice}");
     cluster.ends(&log_command(&cluster, 1, "drop-tail --force"), 1, "start the node");
     start_two(&mut cluster);
     let said = status_with(&cluster, "2 of 3 nodes answer, but the cluster is waiting for node 3,");
+    assert!(!said.contains("it is applying its log"), "{said}");
     until_logged(&cluster, 1, "waiting for node 3,");
     assert!(!said.contains("restore") && !cluster.log_of(1).contains("restore"), "{said}{}", cluster.logs());
     cluster

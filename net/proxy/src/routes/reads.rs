@@ -124,7 +124,7 @@ pub(super) fn found<T>(mark: ReadMark, found: T) -> Found<T> {
 pub(super) struct Page<T> {
     /// The items of this page.
     items: Vec<T>,
-    /// Whether another page follows.
+    /// Whether there may be more items than this page has.
     more: bool,
 }
 

@@ -263,7 +263,8 @@ fn verify(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
                     wrong(out, exit::REFUSED, repair.to_string(), REPAIRED)?;
                 }
                 for note in start.notes.iter().filter(|n| !is_trace_of_a_crash(n)) {
-                    wrong(out, exit::REFUSED, note.to_string(), MENDED)?;
+                    let todo = if shard.repair.is_some() { REPAIRED } else { MENDED };
+                    wrong(out, exit::REFUSED, note.to_string(), todo)?;
                 }
                 let noted = |fault: &RecoverError| {
                     start.notes.iter().any(|n| matches!(n, Note::SnapshotDamaged { fault: f } if f == fault))
@@ -284,7 +285,7 @@ fn verify(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
 const MENDED: &str = "start the node, which fixes this automatically. If there was no crash or power cut, \
     check the disk";
 const REPAIRED: &str = "start the node, and check its disk. The other members repair the node if a majority \
-    of the cluster is intact";
+    of the cluster is intact. Otherwise, `palisade status` says what to do";
 const SPARE: &str = "a newer snapshot is in use, and the next snapshot removes this one. Check the disk";
 const REPLACE: &str = "leave the directory unchanged, and replace this node under a new ID";
 

@@ -91,6 +91,14 @@ rows! {
     }
 }
 
+/// Why the node's figures do not show all that its disk holds.
+pub(super) fn recovery(status: &NodeStatus) -> Option<&'static str> {
+    status.is_recovering().then_some(match status.leader {
+        Some(_) => "recovering: it is applying its log",
+        None => "recovering: it needs a leader to apply the rest of its log",
+    })
+}
+
 /// What a node says of itself, for people.
 fn as_text(endpoint: &str, s: &NodeStatus) -> String {
     let leader = s.leader.map_or("none".to_owned(), |l| format!("node {l}"));
@@ -112,7 +120,7 @@ fn as_text(endpoint: &str, s: &NodeStatus) -> String {
         s.cluster.map_or("not known".to_owned(), |c| c.to_string()),
         s.version,
         if s.supports == s.version { String::new() } else { format!(" (supports {})", s.supports) },
-        if s.is_recovering() { "  recovering: it is applying its log" } else { "" },
+        recovery(s).map_or(String::new(), |what| format!("  {what}")),
         s.repair().map_or(String::new(), |what| format!(
             "  in repair, so it neither votes nor counts until a leader has brought it up to date: {what}"
         ))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use palisade_client::{ClusterReport, HealthStatus, MemberState, NodeId, NodeStatus, Overview, ShardId};
 
-use super::lines::{host_texts, link_texts};
+use super::lines::{host_texts, link_texts, recovery};
 use crate::commands::access;
 use crate::commands::each_shard::named;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
@@ -184,7 +184,7 @@ fn remarks(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = Strin
     let status = seen.answer.as_ref().ok();
     let said = [
         seen.answer.as_ref().err().map(|error| endpoint_status::why(&seen.endpoint, error)),
-        status.filter(|s| s.is_recovering()).map(|_| "recovering: it is applying its log".to_owned()),
+        status.and_then(recovery).map(str::to_owned),
         status
             .and_then(NodeStatus::repair)
             .map(|what| format!("in repair, so it does not count toward the quorum: {what}")),

@@ -633,6 +633,20 @@ fn every_file_of_a_test_binary_is_compiled() {
     }
 }
 
+/// The OpenAPI document calls a field required unless the field is an `Option` or has a default.
+#[test]
+fn a_field_that_responses_can_omit_is_optional_in_the_schema() {
+    for (name, text) in modules_of("net/proxy") {
+        for item in text.split("#[derive(").skip(1) {
+            let (derived, fields) = item.split_once(")]").expect("the end of the attribute");
+            for line in fields.lines().filter(|line| line.contains("skip_serializing_if")) {
+                let is_optional = line.contains("Option::is_none") || names(line, "default");
+                assert!(is_optional || !names(derived, "JsonSchema"), "{name}: add `default` to {line}");
+            }
+        }
+    }
+}
+
 /// How many tests the last column of a table names; each must be there.
 fn tests_named(table: &str, rows: &str) -> usize {
     let text = fs::read_to_string(root().join(table)).expect("the table");

@@ -187,7 +187,7 @@ pub struct Pool {
     /// The number of waiters.
     waiting: u32,
     /// The drained places, in order. A drained place is not granted again, but its current holder can finish.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drained: Vec<Drained>,
 }
 

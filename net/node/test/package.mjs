@@ -5,7 +5,6 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { chownSync, cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { createRequire } from "node:module";
 import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
@@ -18,12 +17,12 @@ const POSTGRES = "/usr/lib/postgresql";
 const USE = `new Client().lock("k", { advisory: true }, (lock) => console.log(lock.fence));`;
 const BOTH = `const required = createRequire(import.meta.url)("palisade-client");
   console.log(Object.keys(required).filter((name) => required[name] === imported[name]).sort().join());`;
+const EXPORTS =
+  "BusyError,Client,ConflictError,GivenUpError,LostError,PalisadeError,RefusedError,UnavailableError,mayHaveBeenApplied";
 /** With this, Node cannot `require` an ES module, as before 20.19. */
 const OLDER_NODE = process.features.require_module ? ["--no-experimental-require-module"] : [];
 
 const npmInstall = (cwd, ...sources) => run("npm", ["install", "--prefer-offline", "--no-audit", ...sources], { cwd });
-/** The names that this tree exports, which an installed package must export too. */
-const exported = (module) => Object.keys(createRequire(import.meta.url)(module)).sort().join();
 const example = (word) => examples("js").find((code) => code.includes(word));
 
 /** Installs the package, uses it from JavaScript, and returns a way to run Node in that project. */
@@ -51,8 +50,8 @@ async function install(t, project, source) {
   writeFileSync(join(project, "testing.mjs"), testing);
   for (const flags of [[], OLDER_NODE]) {
     for (const file of ["use.mjs", "use.cjs"]) assert.equal(await node(...flags, file), "k@1/1");
-    assert.equal(await node(...flags, "both.mjs"), exported("palisade-client"));
-    assert.equal(await node(...flags, "testing.mjs"), exported("palisade-client/testing"));
+    assert.equal(await node(...flags, "both.mjs"), EXPORTS);
+    assert.equal(await node(...flags, "testing.mjs"), "attach,startCluster");
   }
   return node;
 }

@@ -15,8 +15,10 @@ import { examples, folder, granted, mock, ROOT, run } from "./support.mjs";
 
 const POSTGRES = "/usr/lib/postgresql";
 const USE = `new Client().lock("k", { advisory: true }, (lock) => console.log(lock.fence));`;
+/** Prints the exports, and marks any that differ between `require` and `import`. `__esModule` is the compiler's. */
 const BOTH = `const required = createRequire(import.meta.url)("palisade-client");
-  console.log(Object.keys(required).filter((name) => required[name] === imported[name]).sort().join());`;
+  const names = Object.keys({ ...required, ...imported }).filter((name) => name !== "__esModule").sort();
+  console.log(names.map((name) => (required[name] === imported[name] ? name : name + " differs")).join());`;
 const EXPORTS =
   "BusyError,Client,ConflictError,GivenUpError,LostError,PalisadeError,RefusedError,UnavailableError,mayHaveBeenApplied";
 /** With this, Node cannot `require` an ES module, as before 20.19. */

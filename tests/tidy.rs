@@ -266,6 +266,23 @@ fn modules_import_in_one_direction() {
     }
 }
 
+/// A folder whose `mod.rs` only lists modules groups them by subject, and must not hide a cycle among them.
+#[test]
+fn modules_of_one_subject_import_in_one_direction() {
+    let files = modules_of("net/client");
+    let is_list = |text: &str| code_lines(text).all(|(_, line)| line.is_empty() || names(line, "mod"));
+    let lists = files.iter().filter(|(_, text)| is_list(text));
+    let groups = Vec::from_iter(lists.filter_map(|(name, _)| name.strip_suffix("/mod")));
+    assert!(groups.contains(&"locks"), "{groups:?}");
+    let ungrouped = files.iter().map(|(name, text)| {
+        let inner = name.split_once('/').filter(|(folder, _)| groups.contains(folder));
+        let text = groups.iter().fold(text.clone(), |text, group| text.replace(&format!("{group}::"), ""));
+        (inner.map_or(name.as_str(), |(_, rest)| rest).to_owned(), text)
+    });
+    let cycles = import_cycles(ungrouped);
+    assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
+}
+
 /// The source files of a crate, each as its path below `src`, without the extension, and its text.
 fn modules_of(dir: &str) -> Vec<(String, String)> {
     let (src, mut paths) = (root().join(dir).join("src"), Vec::new());
@@ -488,9 +505,9 @@ fn only_the_clock_modules_ask_the_system_for_the_time() {
     const MAY: &[&str] = &[
         "src/os/src/clock.rs",
         "src/server/src/sys.rs",
-        "net/client/src/clock.rs",
-        "net/client/src/clock/linux.rs",
-        "net/client/src/clock/portable/sys.rs",
+        "net/client/src/system/clock.rs",
+        "net/client/src/system/clock/linux.rs",
+        "net/client/src/system/clock/portable/sys.rs",
     ];
     let mut wrong = Vec::new();
     for layer in LAYERS.iter().filter(|l| l.dir.starts_with("src/") || [".", "net/client"].contains(&l.dir)) {

@@ -16,6 +16,21 @@ enum Language {
     Rust,
 }
 
+const RUST_FOLDERS: &[&str] = &[
+    "client/src",
+    "client/src/admin",
+    "client/src/admin/operator",
+    "client/src/cluster",
+    "client/src/elections",
+    "client/src/errors",
+    "client/src/jobs",
+    "client/src/keys",
+    "client/src/locks",
+    "client/src/queries",
+    "client/src/sessions",
+    "client/src/settings",
+];
+
 fn words(code: &str) -> impl Iterator<Item = &str> {
     code.split(|c: char| !c.is_alphanumeric() && !"_$#".contains(c)).filter(|word| !word.is_empty())
 }
@@ -35,14 +50,13 @@ impl Language {
             Self::Node => (&["node/src"], ".ts"),
             Self::Go => (&["go", "go/palisadetest"], ".go"),
             Self::Java => (&["java/src/main/java/palisade"], ".java"),
-            Self::Rust => (&["client/src", "client/src/operator"], ".rs"),
+            Self::Rust => (RUST_FOLDERS, ".rs"),
         };
         let files =
             folders.iter().flat_map(|folder| root().join("net").join(folder).read_dir().expect("a folder"));
         let paths = files.map(|file| file.expect("a file").path().display().to_string());
         // The second flavor of a library has types of the same names, and must not stand in for the first.
-        let is_skipped =
-            |path: &str| ["_test.go", "/aio.py", "/blocking.rs"].iter().any(|end| path.ends_with(end));
+        let is_skipped = |path: &str| ["_test.go", "/aio.py"].iter().any(|end| path.ends_with(end));
         paths.filter(|path| path.ends_with(suffix) && !is_skipped(path)).map(read).collect()
     }
 

@@ -1,12 +1,12 @@
 //! Locks and jobs that are requested directly on the client.
 
-use crate::client::Client;
-use crate::error::CallError;
-use crate::lock::{AdvisoryRequest, FencedRequest};
-use crate::once::{JobRequest, Once, OnceError, Run};
-use crate::session::Session;
-use crate::set::SetRequest;
-use crate::source::Source;
+use crate::cluster::client::Client;
+use crate::errors::error::CallError;
+use crate::jobs::once::{JobRequest, Once, OnceError, Run};
+use crate::locks::lock::{AdvisoryRequest, FencedRequest};
+use crate::locks::set::SetRequest;
+use crate::sessions::session::Session;
+use crate::sessions::source::Source;
 
 impl Client {
     /// Returns the session that [`Client::fenced`] and its siblings use. Call it to write or put keys in that session.

@@ -73,78 +73,28 @@
 // The modules are in layers, from the bottom up. No module imports from a later layer.
 
 // Plain data, errors and settings.
-mod addresses;
-mod clock;
-mod config;
-mod credentials;
-mod cutoffs;
-mod diagnosis;
-mod environment;
-mod error;
-mod host;
-mod loan;
-mod pin;
-mod random;
-mod rejections;
-mod runtime;
-mod schedule;
-mod termination;
-mod throttle;
-mod work_error;
-
-// The commands that handles send to the background task, and the state that the task reports back.
-mod caller;
-mod claim;
-mod command;
-mod hold;
-mod open_blocks;
+mod errors;
+mod settings;
+mod state;
+mod system;
 
 // The background task and its connections.
 mod driver;
-mod link;
-mod links;
-mod watch_task;
+mod transport;
 
-// The handles: sessions, guards, watches, and the requests that create them.
-mod block;
-mod closing;
-mod election;
-mod guard;
-mod lock;
-mod notes;
-mod once;
-mod pool;
-mod reentry;
-mod renewals;
-mod session;
-mod set;
-mod shared;
-mod shutdown;
-mod source;
-mod values;
+// The handles from which all calls start.
+mod cluster;
+mod sessions;
 mod watch;
 
-// `Client`, and everything that reads through it.
-mod access;
-mod audit;
-mod backup;
-mod candidate;
-mod client;
+// The calls, by subject.
+mod admin;
 mod default_session;
-mod history;
-mod limits;
-mod listing;
-mod locked;
-mod observe;
-mod operator;
-mod readers;
-mod reads;
-mod scatter;
-mod search;
-mod shards;
-mod switch;
-mod waits;
-mod write;
+mod elections;
+mod jobs;
+mod keys;
+mod locks;
+mod queries;
 
 // The other fronts: for threads, for tests and for the proxy.
 pub mod blocking;
@@ -153,27 +103,25 @@ pub mod testing;
 #[allow(missing_debug_implementations, reason = "only the proxy uses it")]
 pub mod upstream;
 
-pub use audit::{Audit, AuditCursor, AuditCursorError, AuditError};
-pub use backup::{Backup, BackupPiece};
-pub use caller::HOLDING_VARIABLE;
-pub use candidate::{Canceller, Candidate, LeadError};
-pub use client::Client;
-pub use config::ClientConfig;
-pub use credentials::{CredentialFiles, Credentials};
-pub use diagnosis::KnownCluster;
-pub use election::{CampaignRequest, Leader, Leadership};
-pub use error::{
+pub use admin::audit::{Audit, AuditCursor, AuditCursorError, AuditError};
+pub use admin::backup::{Backup, BackupPiece};
+pub use admin::operator::{HandedOver, Operator, OwnerReport};
+pub use cluster::client::Client;
+pub use elections::candidate::{Canceller, Candidate, LeadError};
+pub use elections::election::{CampaignRequest, Leader, Leadership};
+pub use elections::observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observer};
+pub use errors::error::{
     AcquireError, CallError, ConnectError, LostReason, ReportError, ShutDownError, TooLate, UnavailableCause,
 };
-pub use guard::{Guard, NotDowngraded};
-pub use history::History;
-pub use link::LinkCounts;
-pub use listing::KeyList;
-pub use lock::{AdvisoryRequest, FencedRequest, Queued};
-pub use locked::LockedError;
-pub use observe::{NotAnElection, ObserveError, ObserveRequest, Observed, Observer};
-pub use once::{JobRequest, Once, OnceError, Run, Turn};
-pub use operator::{HandedOver, Operator, OwnerReport};
+pub use errors::rejections::{AuthenticationCause, AuthenticationError};
+pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
+pub use jobs::schedule::{Period, Schedule, ScheduleError};
+pub use keys::write::{WriteError, WriteRequest};
+pub use locks::guard::{Guard, NotDowngraded};
+pub use locks::lock::{AdvisoryRequest, FencedRequest, Queued};
+pub use locks::locked::LockedError;
+pub use locks::reentry::Holder;
+pub use locks::set::{SetError, SetGuard, SetRequest};
 pub use palisade_client_core::Conflict;
 pub use palisade_client_core::waits::{
     Deadlock, DeadlockLink, Grant, Wait, WaitGraph, Why, WhyHolder, WhyStep,
@@ -203,15 +151,17 @@ pub use palisade_types::{
     RunState, Selector, SessionId, SessionRow, ShardId, Signature, SignedFence, SlotRun, Standing, Suffrage,
     Term, Time, Transition, TransitionKind, Value, ValueRow, WaiterInfo, shard_of,
 };
-pub use readers::{LeaseReader, Reader, StaleReader};
-pub use reads::{Answer, Page};
-pub use reentry::Holder;
-pub use rejections::{AuthenticationCause, AuthenticationError};
-pub use renewals::{LeaseTimes, Renewals};
-pub use schedule::{Period, Schedule, ScheduleError};
-pub use search::SearchStep;
-pub use session::{Session, SessionBuilder};
-pub use set::{SetError, SetGuard, SetRequest};
-pub use termination::Termination;
+pub use queries::history::History;
+pub use queries::listing::KeyList;
+pub use queries::readers::{LeaseReader, Reader, StaleReader};
+pub use queries::reads::{Answer, Page};
+pub use queries::search::SearchStep;
+pub use sessions::renewals::{LeaseTimes, Renewals};
+pub use sessions::session::{Session, SessionBuilder};
+pub use settings::config::ClientConfig;
+pub use settings::credentials::{CredentialFiles, Credentials};
+pub use state::caller::HOLDING_VARIABLE;
+pub use system::termination::Termination;
+pub use transport::diagnosis::KnownCluster;
+pub use transport::link::LinkCounts;
 pub use watch::{Listing, NoteItem, Watch, WatchError, WatchItem, WatchRequest, Watched};
-pub use write::{WriteError, WriteRequest};

@@ -24,10 +24,10 @@ use std::time::Duration;
 use palisade_types::Refusal;
 
 use crate::blocking;
-use crate::client::Client;
-use crate::config::ClientConfig;
-use crate::credentials::Credentials;
-use crate::error::CallError;
+use crate::cluster::client::Client;
+use crate::errors::error::CallError;
+use crate::settings::config::ClientConfig;
+use crate::settings::credentials::Credentials;
 
 /// Far longer than a start takes on a busy machine.
 const START_TIME: Duration = Duration::from_secs(60);

@@ -15,11 +15,11 @@ use palisade_client_core::{WatchFrom, WatchId};
 use palisade_types::{Actor, Cursor, Selector, ShardId};
 use tokio::sync::mpsc;
 
-use crate::error::CallError;
-use crate::shared::Shared;
-use crate::watch_task::queue::{self, End};
-use crate::watch_task::{NewWatch, Order, Purpose, Task};
-pub use crate::watch_task::{WatchError, Watched};
+use crate::errors::error::CallError;
+use crate::sessions::shared::Shared;
+use crate::transport::watch_task::queue::{self, End};
+use crate::transport::watch_task::{NewWatch, Order, Purpose, Task};
+pub use crate::transport::watch_task::{WatchError, Watched};
 
 /// A builder that chooses where a watch starts. Created by [`crate::Client::watch`].
 #[must_use = "this does nothing until `start` is called"]

@@ -13,7 +13,7 @@ use crate::high_water::HighWaterMarks;
 use crate::history::Collector;
 use crate::input::Input;
 use crate::lead::Lead;
-use crate::lead::leftovers::Leftovers;
+use crate::lead::leadership::leftovers::Leftovers;
 use crate::pins::PinWalks;
 use crate::reads::follower::FollowerReads;
 use crate::reads::queue::ReadQueue;

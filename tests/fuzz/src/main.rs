@@ -17,7 +17,7 @@ mod text;
 mod wire;
 
 // Building the proxy and the client would triple the time of a fuzzing build, so their two parsers are compiled here.
-#[path = "../../../net/client/src/audit/cursor.rs"]
+#[path = "../../../net/client/src/admin/audit/cursor.rs"]
 #[allow(dead_code, unreachable_pub, reason = "only the text is used")]
 mod audit_cursor;
 #[path = "../../../net/proxy/src/handle.rs"]
@@ -25,11 +25,13 @@ mod audit_cursor;
 mod handle;
 
 /// What `audit_cursor` imports from its own crate.
-mod reads {
-    pub(crate) struct Page<T> {
-        pub(crate) rows: Vec<T>,
-        pub(crate) more: bool,
-        pub(crate) read: palisade_types::reply::ReadMark,
+mod queries {
+    pub(crate) mod reads {
+        pub(crate) struct Page<T> {
+            pub(crate) rows: Vec<T>,
+            pub(crate) more: bool,
+            pub(crate) read: palisade_types::reply::ReadMark,
+        }
     }
 }
 

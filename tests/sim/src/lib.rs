@@ -1,49 +1,24 @@
 //! The deterministic simulator of whole Palisade clusters. `tests/SIMULATION.md` says what it
 //! models, which rules it checks, and how to replay a failing seed.
 
-pub mod admission;
-mod arrivals;
-pub mod calm;
 pub mod check;
-pub mod client;
-pub mod clock;
-mod copies;
-mod cores;
-mod disks;
-mod draw;
-mod drills;
-mod driver;
-pub mod faults;
-mod floods;
-pub mod hosts;
-pub mod http;
-pub mod kept;
-pub mod links;
-pub mod mutants;
-pub mod network;
-pub mod node;
-pub mod operators;
-pub mod options;
-mod pools;
-pub mod proxies;
-pub mod queue;
-pub mod raft_cluster;
-mod raft_snapshots;
-mod relays;
-pub mod report;
-pub mod resource;
-mod rot;
-pub mod rough;
-pub mod runner;
-mod scenario;
+mod clients;
+mod environment;
+mod nodes;
+mod progress;
+mod raft_only;
+mod runs;
 mod sharded;
-mod sockets;
-mod subscriber;
-mod tenants;
-pub mod trace;
-mod upgrades;
-pub mod watcher;
-mod ways;
-mod workload;
+mod storm;
+mod workloads;
 pub mod world;
-mod writers;
+
+// The folders are private, so a module keeps its public path when it moves.
+pub use clients::{client, http, resource, rough, watcher};
+pub use environment::{clock, links, network, proxies, queue};
+pub use nodes::{admission, node};
+pub use progress::calm;
+pub use raft_only::raft_cluster;
+pub use runs::{mutants, options, report, runner, trace};
+pub use storm::{faults, operators};
+pub use workloads::{hosts, kept};

@@ -1,7 +1,7 @@
 //! Blocking versions of the client's calls and readers.
 
 use super::{Client, Thread};
-use crate::readers::with_reads;
+use crate::queries::readers::with_reads;
 use crate::{Credentials, Document, LimitChanges, LogIndex, NodeStatus, ValueRow};
 
 macro_rules! forward {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{AdvisoryRequest, FencedRequest, Guard, Watchers};
-use crate::locked::Ended;
-use crate::reentry::{self, Grants, Level};
+use crate::locks::locked::Ended;
+use crate::locks::reentry::{self, Grants, Level};
 use crate::{AcquireError, CallError, LockedError};
 
 /// The identity of a caller for reentrant locking. See [`crate::Holder`].

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use super::{Guard, JobRequest, Session, Thread, Watchers};
-use crate::once::{Running, skipped};
+use crate::jobs::once::{Running, skipped};
 use crate::{AcquireError, CallError, Once, OnceError, SlotRun, Turn};
 
 impl Session {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Guard, Holder, Session, Thread, Watchers};
-use crate::error::{CallError, LostReason};
-use crate::locked::{Ended, LockedError};
-use crate::reentry::Level;
-use crate::set::SetError;
+use crate::errors::error::{CallError, LostReason};
+use crate::locks::locked::{Ended, LockedError};
+use crate::locks::reentry::Level;
+use crate::locks::set::SetError;
 
 /// A request for several locks that acquires all of them or none. Created by [`Session::set`]. See
 /// [`crate::SetRequest`].

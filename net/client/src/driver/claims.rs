@@ -9,9 +9,9 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use super::queues::QueueId;
-use crate::claim::{End, Report, Reporter, Shown};
-use crate::command::ClaimSpec;
-use crate::error::{AcquireError, CallError, LostReason};
+use crate::errors::error::{AcquireError, CallError, LostReason};
+use crate::state::claim::{End, Report, Reporter, Shown};
+use crate::state::command::ClaimSpec;
 
 /// A claim whose wait is over has so much longer to reach a leader, and is looked at so often while a leader is slow.
 const GRACE: Duration = Duration::from_millis(500);

@@ -5,9 +5,9 @@ use palisade_types::Time;
 use tokio::sync::{oneshot, watch};
 
 use super::Driver;
-use crate::claim::End;
-use crate::command::{Drain, Scope, Tag};
-use crate::error::{CallError, LostReason};
+use crate::errors::error::{CallError, LostReason};
+use crate::state::claim::End;
+use crate::state::command::{Drain, Scope, Tag};
 
 impl Driver {
     /// A session that is about to close makes no new claims. If a session is over, the router says so.

@@ -12,7 +12,7 @@ use palisade_types::{Fence, Time};
 use super::claims::ClaimEntry;
 use super::queues::{QueueId, Queues};
 use super::{Driver, Map};
-use crate::caller::{Caller, CallerId, HOLDING_VARIABLE};
+use crate::state::caller::{Caller, CallerId, HOLDING_VARIABLE};
 
 /// A shorter wait is not explained, so that ordinary contention costs no request.
 const AFTER: Duration = Duration::from_secs(1);

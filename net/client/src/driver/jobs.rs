@@ -7,9 +7,9 @@ use palisade_client_core::{ClaimId, SessionHandle, WriteId};
 use palisade_types::Time;
 
 use super::Driver;
-use crate::claim::{End, Report};
-use crate::command::{Answer, RunResult};
-use crate::error::{CallError, LostReason};
+use crate::errors::error::{CallError, LostReason};
+use crate::state::claim::{End, Report};
+use crate::state::command::{Answer, RunResult};
 
 pub(super) struct Unsettled {
     session: SessionHandle,

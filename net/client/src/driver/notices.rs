@@ -7,9 +7,9 @@ use palisade_client_core::Router;
 use palisade_types::{NodeId, ShardId};
 use tokio::task::JoinSet;
 
-use crate::config::ClientConfig;
-use crate::diagnosis::Diagnosis;
-use crate::link::Dialer;
+use crate::settings::config::ClientConfig;
+use crate::transport::diagnosis::Diagnosis;
+use crate::transport::link::Dialer;
 
 /// How long an endpoint may take to name its cluster.
 const ANSWER_TIME: Duration = Duration::from_secs(10);

@@ -8,10 +8,10 @@ use palisade_client_core::SessionHandle;
 use palisade_types::{HolderInfo, Key, Mode, Name, Time};
 
 use super::{Driver, Map};
-use crate::caller::Caller;
-use crate::claim::{End, Report, Reporter};
-use crate::command::{ClaimSpec, time_of, wait_of};
-use crate::error::AcquireError;
+use crate::errors::error::AcquireError;
+use crate::state::caller::Caller;
+use crate::state::claim::{End, Report, Reporter};
+use crate::state::command::{ClaimSpec, time_of, wait_of};
 
 /// With two claims in the cluster's queue, the key passes on without waiting for this client.
 const SENT_EXCLUSIVE: u32 = 2;

@@ -7,9 +7,9 @@ use palisade_client_core::{SessionHandle, SessionSpec, margin};
 use palisade_types::{SessionId, SessionToken, Time};
 
 use super::Driver;
-use crate::command::{Answer, Lease, LostSender, Opened, Tag};
-use crate::error::{CallError, LostReason};
-use crate::random::random;
+use crate::errors::error::{CallError, LostReason};
+use crate::state::command::{Answer, Lease, LostSender, Opened, Tag};
+use crate::system::random::random;
 
 pub(super) struct SessionEntry {
     tag: Tag,

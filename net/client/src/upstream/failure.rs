@@ -3,7 +3,7 @@
 use palisade_types::Refusal;
 use palisade_wire::TLS_REQUIRED;
 
-use crate::rejections::{AuthenticationCause, AuthenticationError};
+use crate::errors::rejections::{AuthenticationCause, AuthenticationError};
 
 /// The text of [`Failure::Unavailable`] when the nodes reject a connection because it does not use TLS.
 pub const NEEDS_TLS: &str = "the nodes require TLS, but the proxy connects without TLS; hint: start the proxy \

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use palisade_client_core::Layout;
 use palisade_types::{ClusterId, ClusterIdentity};
 
-use crate::pin::ClusterPin;
+use crate::settings::pin::ClusterPin;
 
 /// The cluster's layout, as reported in the last handshake. The upstreams of a proxy share this value, so that they all
 /// use the same cluster.

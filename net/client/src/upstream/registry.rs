@@ -11,7 +11,7 @@ use palisade_client_core::upstream::{Answer, CallId, Failure};
 use palisade_types::{Key, Name, Reply, Time};
 use palisade_wire::Request;
 
-use crate::throttle::Throttle;
+use crate::system::throttle::Throttle;
 
 /// A generation of remembered pairs ends at this size or age. The cluster may lose a pair, as when its key is retired.
 const PAIRS_MAX: usize = 200_000;

@@ -14,14 +14,14 @@ use tokio::sync::{mpsc, oneshot};
 use super::failure::Failure;
 use super::known::KnownLayout;
 use super::registry::{Registrations, Registry};
-use crate::clock;
-use crate::config::ClientConfig;
-use crate::credentials::Identity;
-use crate::diagnosis::Diagnosis;
-use crate::error::ConnectError;
-use crate::link::Dialer;
-use crate::links::{Links, Notice};
-use crate::random::random;
+use crate::errors::error::ConnectError;
+use crate::settings::config::ClientConfig;
+use crate::settings::credentials::Identity;
+use crate::system::clock;
+use crate::system::random::random;
+use crate::transport::diagnosis::Diagnosis;
+use crate::transport::link::Dialer;
+use crate::transport::links::{Links, Notice};
 
 /// Orders taken before what they ask is sent.
 pub(super) const ORDERS_PER_TURN: usize = 1_024;

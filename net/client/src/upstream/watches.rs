@@ -8,10 +8,10 @@ use tokio::sync::mpsc;
 use super::Identity;
 use super::failure::Failure;
 use super::task::{ORDERS_PER_TURN, connect};
-use crate::clock;
-use crate::config::ClientConfig;
-use crate::error::ConnectError;
-use crate::links::{Links, Notice};
+use crate::errors::error::ConnectError;
+use crate::settings::config::ClientConfig;
+use crate::system::clock;
+use crate::transport::links::{Links, Notice};
 use crate::watch::{NoteItem, WatchItem};
 
 /// An event from a watch.

@@ -13,11 +13,11 @@ use palisade_types::{
 use palisade_wire::{Request, Wait};
 
 use crate::lead::Lead;
-use crate::lead::callers::{delegated, on_record};
-use crate::lead::cleanup;
-use crate::lead::confirmation::Item;
-use crate::lead::pending::{Origin, Proof};
-use crate::lead::priority::Priority;
+use crate::lead::intake::cleanup;
+use crate::lead::intake::priority::Priority;
+use crate::lead::leadership::confirmation::Item;
+use crate::lead::proposals::pending::{Origin, Proof};
+use crate::lead::sessions::callers::{delegated, on_record};
 use crate::refusals::{BUSY, bad};
 use crate::replica::Replica;
 

@@ -9,7 +9,7 @@
 //! majority has any, whoever leads takes releases, ends of sessions and the like, renews and reads, and refuses the rest. If
 //! snapshots were not enough others must make room. The log tries again every second, and all goes on by itself.
 //!
-//! If the state itself has filled the disks, deletes are the way out (`lead/cleanup.rs`, `snapshot/shortage.rs`).
+//! If the state itself has filled the disks, deletes are the way out (`lead/intake/cleanup.rs`, `snapshot/shortage.rs`).
 
 use core::time::Duration;
 

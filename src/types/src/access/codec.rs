@@ -12,10 +12,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{AccessReport, Bounds, DOCUMENT_BYTES_MAX, Document, Limit, Rule, Verb};
-use crate::audit::Actor;
-use crate::caller::Caller;
-use crate::codec::{DecodeError, Reader, Writer};
-use crate::ids::LogIndex;
+use crate::api::caller::Caller;
+use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::ids::LogIndex;
+use crate::changes::audit::Actor;
 
 /// A count that does not fit belongs to a document that is refused for its size.
 fn put_list<T>(w: &mut Writer<'_>, items: &[T], put: impl Fn(&mut Writer<'_>, &T)) {

@@ -15,10 +15,10 @@ use core::fmt;
 
 pub use rights::{Ask, Need, Prefixes, Rights};
 
-use crate::audit::Actor;
-use crate::caller::Caller;
-use crate::ids::LogIndex;
-use crate::version::ClusterVersion;
+use crate::api::caller::Caller;
+use crate::base::ids::LogIndex;
+use crate::changes::audit::Actor;
+use crate::cluster::version::ClusterVersion;
 
 /// The most bytes of an encoded document. Comments and layout of its file do not count.
 pub const DOCUMENT_BYTES_MAX: usize = 16 * 1024;

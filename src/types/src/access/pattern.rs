@@ -6,8 +6,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Bounds, Limit, Rule};
-use crate::caller::{ANONYMOUS, NAME_KINDS};
-use crate::name;
+use crate::api::caller::{ANONYMOUS, NAME_KINDS};
+use crate::base::name;
 
 /// A text around its first `{part}`, which is returned with its braces.
 fn around_part(text: &str) -> Option<(&str, &str, &str)> {

@@ -8,11 +8,11 @@ use core::fmt;
 
 use super::pattern::{Filling, fill, fit};
 use super::{Bounds, Document, Verb};
-use crate::caller::Caller;
-use crate::ids::Ticket;
-use crate::name::Name;
-use crate::refusal::Refusal;
-use crate::write::WriteRef;
+use crate::api::caller::Caller;
+use crate::api::refusal::Refusal;
+use crate::api::write::WriteRef;
+use crate::base::ids::Ticket;
+use crate::base::name::Name;
 
 /// A set of keys, described by sorted prefixes. No prefix in the set covers another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -104,7 +104,7 @@ mod tests {
     use palisade_types::{ClusterIdentity, LogIndex};
 
     use super::*;
-    use crate::node::{SHARD, limits};
+    use crate::nodes::node::{SHARD, limits};
 
     #[test]
     fn a_stream_that_begins_anew_without_need_is_found() {

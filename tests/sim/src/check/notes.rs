@@ -12,7 +12,7 @@ use palisade_types::{
 use palisade_wire::Query;
 
 use super::{Checked, Violation, demand};
-use crate::node::SHARD;
+use crate::nodes::node::SHARD;
 
 /// The note that a key had at an index.
 type NoteAt = (LogIndex, Option<Note>);

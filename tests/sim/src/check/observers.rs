@@ -6,7 +6,7 @@ use palisade_types::{Cursor, Key, LogIndex};
 
 use super::watches::Committed;
 use super::{Checked, Violation, demand};
-use crate::node::SHARD;
+use crate::nodes::node::SHARD;
 
 /// The observer of `client-core` on the items of a watch, and what it has told last.
 #[derive(Debug)]

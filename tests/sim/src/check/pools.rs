@@ -10,8 +10,8 @@ use palisade_types::{
 };
 
 use super::{Checked, Violation, demand};
-use crate::node::SHARD;
-use crate::pools::is_place_of;
+use crate::nodes::node::SHARD;
+use crate::workloads::pools::is_place_of;
 
 type Claim = (SessionId, Ticket);
 
@@ -110,7 +110,7 @@ impl Told {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kept::name;
+    use crate::workloads::kept::name;
 
     #[test]
     fn a_second_holder_one_too_many_and_an_epoch_that_falls_are_found() {

@@ -9,7 +9,7 @@ use palisade_types::{ConnId, LogIndex, Reply};
 use palisade_wire::Request;
 
 use super::{Checked, demand};
-use crate::links::Asked;
+use crate::environment::links::Asked;
 
 /// Answers to reads that were looked at, by what they promise and who gave them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use palisade_machine::{Applied, Machine};
 use palisade_types::{Block, ClusterLimits, LogIndex, Mutants};
 
 use super::{Checked, Violation, demand};
-use crate::node::SHARD;
+use crate::nodes::node::SHARD;
 
 /// The seed of the hash tables of the machine that replays.
 const HASH_SEED: u64 = 0x5eed_0f57;
@@ -34,7 +34,7 @@ pub fn equals(blocks: &[Block], limits: ClusterLimits, mutants: Mutants, digest:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::limits;
+    use crate::nodes::node::limits;
 
     #[test]
     fn a_state_that_the_log_does_not_give_is_found() {

@@ -109,8 +109,9 @@ pub(super) fn shows(model: &Model, query: &Query, reply: &Reply) -> bool {
             is_page(runs, *rows, &shown, *more)
         }
         Query::ListJobs { prefix, after, rows } => {
-            let newest =
-                crate::kept::jobs().into_iter().filter_map(|key| model.runs(&key, 0).into_iter().next());
+            let newest = crate::workloads::kept::jobs()
+                .into_iter()
+                .filter_map(|key| model.runs(&key, 0).into_iter().next());
             is_page(
                 newest.filter(|run| is_listed(&run.key, prefix.as_deref(), after.as_deref())),
                 *rows,

@@ -40,9 +40,9 @@ use super::slots::SlotsCheck;
 use super::tally::{Rule, Tally};
 use super::values::ValuesCheck;
 use super::{Checked, Violation, demand, gains, unwrapped};
-use crate::links::Asked;
-use crate::node::SHARD;
-use crate::pools::pool_or_key;
+use crate::environment::links::Asked;
+use crate::nodes::node::SHARD;
+use crate::workloads::pools::pool_or_key;
 
 /// Whom an answer belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

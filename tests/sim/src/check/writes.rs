@@ -297,7 +297,7 @@ mod tests {
     use palisade_types::{Key, SessionId};
 
     use super::*;
-    use crate::node::{SHARD, limits};
+    use crate::nodes::node::{SHARD, limits};
 
     const KEY: &str = "/count-a";
 

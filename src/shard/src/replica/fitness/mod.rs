@@ -1,5 +1,5 @@
 //! Whether clients could use this node as their leader. The driver reports [`Fact`]s, and every node judges itself, so
-//! that a leader knows who would do better (`lead/succession.rs`).
+//! that a leader knows who would do better (`lead/leadership/succession.rs`).
 
 mod dates;
 mod settings;

@@ -8,7 +8,7 @@ use palisade_types::{Key, LogIndex, Name, Reply, SessionId, Ticket};
 use palisade_wire::{ClaimConflict, Request};
 
 use crate::check::{Checked, demand};
-use crate::links::Asked;
+use crate::environment::links::Asked;
 
 /// A claim that names a resource.
 struct Claim {

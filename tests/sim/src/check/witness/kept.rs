@@ -8,7 +8,7 @@ use palisade_wire::{Push, Request};
 
 use super::Witness;
 use crate::check::{Checked, Violation, demand};
-use crate::links::Asked;
+use crate::environment::links::Asked;
 
 /// A grant as a node reports it.
 pub(crate) struct Grant<'a> {

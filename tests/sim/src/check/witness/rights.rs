@@ -25,8 +25,8 @@ use crate::check::outcomes::{kind_of_request, kind_of_service};
 use crate::check::reads::mark_of;
 use crate::check::tally::Rule;
 use crate::check::{Checked, Violation, demand};
-use crate::links::Asked;
-use crate::node::SHARD;
+use crate::environment::links::Asked;
+use crate::nodes::node::SHARD;
 
 /// Clocks may be off by half a percent.
 const SLACK: Duration = Duration::from_millis(100);

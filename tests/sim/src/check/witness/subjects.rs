@@ -4,7 +4,7 @@ use palisade_machine::{Command, Deed, Named};
 use palisade_wire::Request;
 
 use super::Subject;
-use crate::pools::pool_or_key;
+use crate::workloads::pools::pool_or_key;
 
 pub(super) fn subject_of_command(command: Command) -> Option<Subject> {
     match command {

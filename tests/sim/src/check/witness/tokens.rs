@@ -6,7 +6,7 @@ use palisade_types::{Cause, Refusal, Reply, SessionId, SessionToken, Ticket};
 
 use super::{Witness, is_the_shards};
 use crate::check::{Checked, demand};
-use crate::links::Asked;
+use crate::environment::links::Asked;
 
 impl Witness {
     /// Whether the log has released this claim by force.

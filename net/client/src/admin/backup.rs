@@ -1,0 +1,158 @@
+//! Streams a backup of a running cluster in pieces. The caller stores the pieces; `palisade backup` writes them to a
+//! file.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use palisade_client_core::{CallRequest, Query, ReadFrom};
+use palisade_types::{BackupPlan, Block, LogIndex, Refusal, Reply};
+use tokio::task::JoinHandle;
+
+use crate::cluster::client::{Client, unexpected};
+use crate::errors::error::CallError;
+
+/// Chunks asked for ahead of the one that is handed out: so a disk is read while another is written.
+const AHEAD: usize = 8;
+
+/// One piece from [`Backup::next`]. Store the pieces in the order in which they arrive.
+#[derive(Clone, Debug)]
+pub enum BackupPiece {
+    /// The next chunk of the snapshot.
+    Chunk(Bytes),
+    /// The next block of the log after the snapshot.
+    Block(Block),
+}
+
+/// A backup in progress. Created by [`Client::backup`].
+///
+/// The connected node sends the pieces. If that node fails, another node continues the backup, provided that it has the
+/// same snapshot and log. This is usually the case.
+pub struct Backup {
+    client: Client,
+    plan: BackupPlan,
+    next_chunk: u32,
+    chunks: VecDeque<JoinHandle<Result<Reply, CallError>>>,
+    /// Blocks up to here were asked for.
+    after: LogIndex,
+    blocks: VecDeque<Block>,
+}
+
+impl std::fmt::Debug for Backup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backup").field("client", &self.client).finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Starts a backup that includes every change acknowledged to any client before this call.
+    ///
+    /// Use this method to store backups in your own way. To write a backup to a file, run `palisade backup`.
+    ///
+    /// A backup covers one shard. With several shards, call this method on [`Client::shard`] for each shard. A restore
+    /// needs the backups of all shards.
+    ///
+    /// ```no_run
+    /// # async fn example(client: palisade_client::Client) -> Result<(), palisade_client::CallError> {
+    /// let mut backup = client.backup().await?;
+    /// println!("up to revision {}", backup.plan().end.index);
+    /// while let Some(piece) = backup.next().await? {
+    ///     println!("{piece:?}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`CallError::Unavailable`] during an outage. Returns [`CallError::Refused`] if the cluster rejects the
+    /// request, or if the cluster has several shards and none is selected.
+    pub async fn backup(&self) -> Result<Backup, CallError> {
+        match self.call(CallRequest::Read { query: Query::PlanBackup, from: ReadFrom::Any }).await? {
+            Reply::BackupPlanned { plan, .. } if plan.shards > 1 && self.named_shard().is_none() => {
+                let reason = format!(
+                    "a backup covers one shard, but the cluster has {} shards; \
+                     hint: back up each shard with `Client::shard`",
+                    plan.shards
+                );
+                Err(CallError::Refused(Refusal::BadRequest { reason }))
+            }
+            Reply::BackupPlanned { plan, .. } => Ok(Backup {
+                client: self.clone(),
+                next_chunk: 0,
+                chunks: VecDeque::new(),
+                after: plan.start(),
+                blocks: VecDeque::new(),
+                plan: *plan,
+            }),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Backup {
+    /// Returns the snapshot and the range of the log that this backup contains.
+    pub fn plan(&self) -> &BackupPlan {
+        &self.plan
+    }
+
+    /// Fetches the next piece, or returns `None` when the backup is complete. All snapshot chunks come before the log
+    /// blocks.
+    ///
+    /// # Errors
+    /// Fails with [`Refusal::Compacted`] if no reachable node still has the rest of the backup. Start a new backup in
+    /// that case. Also fails for the same reasons as [`Client::backup`]. The backup cannot continue after an error.
+    pub async fn next(&mut self) -> Result<Option<BackupPiece>, CallError> {
+        self.ask_ahead();
+        if let Some(answer) = self.chunks.pop_front() {
+            return match answer.await.map_err(|_| CallError::Stopped)?? {
+                Reply::SnapshotChunk { chunk, .. } => Ok(Some(BackupPiece::Chunk(chunk))),
+                other => Err(unexpected(&other)),
+            };
+        }
+        if self.blocks.is_empty() && self.after < self.plan.end.index {
+            self.ask_for_blocks().await?;
+        }
+        Ok(self.blocks.pop_front().map(BackupPiece::Block))
+    }
+
+    fn ask_ahead(&mut self) {
+        let Some(id) = self.plan.snapshot else { return };
+        while self.next_chunk < id.chunks && self.chunks.len() < AHEAD {
+            let (client, chunk) = (self.client.clone(), self.next_chunk);
+            // The snapshot is named by its digest: any node that has it has the same.
+            let request = CallRequest::ReadStale { query: Query::ReadSnapshot { id, chunk } };
+            self.chunks.push_back(tokio::spawn(async move { client.call(request).await }));
+            self.next_chunk += 1;
+        }
+    }
+
+    async fn ask_for_blocks(&mut self) -> Result<(), CallError> {
+        let query = Query::ReadBlocks { after: self.after, upto: self.plan.end.index };
+        // Linearizable, so that a node which is behind catches up first.
+        let reply = self.client.call(CallRequest::Read { query, from: ReadFrom::Any }).await?;
+        let Reply::Blocks { blocks, .. } = reply else { return Err(unexpected(&reply)) };
+        let damaged = |what: String| CallError::Refused(Refusal::BadRequest { reason: what });
+        for bytes in blocks {
+            let block = Block::decode(bytes)
+                .map_err(|e| damaged(format!("the node sent an invalid log block: {e}")))?;
+            if block.first() != self.after.next() {
+                return Err(damaged(format!(
+                    "log block {} does not follow index {}",
+                    block.first(),
+                    self.after
+                )));
+            }
+            self.after = block.last();
+            self.blocks.push_back(block);
+        }
+        match self.blocks.is_empty() {
+            true => Err(damaged(format!("the node sent no log blocks after index {}", self.after))),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Drop for Backup {
+    fn drop(&mut self) {
+        self.chunks.iter().for_each(JoinHandle::abort);
+    }
+}

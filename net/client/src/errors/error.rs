@@ -1,0 +1,415 @@
+//! The client's errors, grouped by what the caller can do about them.
+
+use std::time::Duration;
+use std::{fmt, io};
+
+use palisade_client_core as core;
+use palisade_types::limits::VALUE_BYTES_MAX;
+use palisade_types::time::Span;
+use palisade_types::{
+    Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
+    Value,
+};
+
+use crate::errors::rejections::AuthenticationError;
+
+/// The reason why a session or a lock was lost. Stop the work that depended on it.
+///
+/// If an operator ended the session or the lock, [`Client::taken_by`](crate::Client::taken_by) returns who did it and
+/// why.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LostReason {
+    /// The cluster reported that the session has ended. Other clients may already hold its locks.
+    #[error("the session has ended: {0}")]
+    Ended(Cause),
+    /// No renewal was acknowledged in time. The client reports this shortly before the lease can expire. If the process
+    /// was paused, the lease may have expired already.
+    #[error("no renewal was acknowledged before the deadline")]
+    DeadlinePassed,
+    /// This program has closed the session or the client, or is closing it. Stop the work.
+    #[error("the session was closed by this program")]
+    Closed,
+    /// This program is shutting the session down. Stop the work and drop the guard. No other client gets the lock until
+    /// the guard is dropped or the lease ends ([`crate::Guard::grace`]).
+    #[error("the session is being shut down by this program")]
+    ShuttingDown,
+    /// The cluster was restored from a backup or replaced. Other clients may already hold the locks, with fences higher
+    /// than all earlier ones. Open a new session; the same client works with the new cluster.
+    #[error(
+        "the cluster was restored from a backup or replaced, so its earlier sessions and locks are gone; \
+         hint: open a new session"
+    )]
+    ClusterReset,
+    /// The cluster has permanently rejected the session.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// The cluster ended this lock but not its session.
+    #[error("the cluster ended the lock: {0}")]
+    Finished(Outcome),
+    /// The client's background task has stopped, so the session is no longer renewed.
+    #[error("the client has stopped")]
+    Stopped,
+    /// The lock was held for its [`max_hold`](crate::FencedRequest::max_hold) time, so the client releases it. The
+    /// session is not affected.
+    #[error("the lock reached its maximum hold time (max_hold)")]
+    MaxHold,
+    /// This program released the lock, or dropped its guard.
+    #[error("the lock was released by this program")]
+    Released,
+}
+
+impl LostReason {
+    /// Always returns `true`. To continue, you need a new session or a new grant, with a new fence.
+    pub fn is_final(&self) -> bool {
+        true
+    }
+
+    /// Whether only one lock has ended.
+    pub(crate) fn spares_session(&self) -> bool {
+        matches!(self, LostReason::Finished(_) | LostReason::MaxHold | LostReason::Released)
+    }
+
+    /// Whether the lease ran out, which cannot happen before the deadline that the client knows.
+    pub(crate) fn is_expiry(&self) -> bool {
+        matches!(self, LostReason::DeadlinePassed | LostReason::Ended(Cause::Expired { .. }))
+    }
+
+    pub(crate) fn of_core(reason: core::LostReason) -> LostReason {
+        match reason {
+            core::LostReason::Ended(cause) => LostReason::Ended(cause),
+            core::LostReason::DeadlinePassed => LostReason::DeadlinePassed,
+            core::LostReason::Closed => LostReason::Closed,
+            core::LostReason::ClusterReset => LostReason::ClusterReset,
+            core::LostReason::Refused(refusal) => LostReason::Refused(refusal),
+            core::LostReason::Finished(outcome) => LostReason::Finished(outcome),
+            core::LostReason::NoSession => LostReason::Ended(Cause::Forgotten),
+            core::LostReason::NoClaim => LostReason::Finished(Outcome::Unknown),
+        }
+    }
+}
+
+/// The error returned by [`crate::Client::connect`]. An unreachable cluster is reported by later calls, as a
+/// [`CallError`].
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConnectError {
+    /// The configuration is invalid. The text says what to fix.
+    #[error("invalid configuration: {0}")]
+    Config(String),
+    /// The operating system could not provide a resource, such as a `CLOCK_BOOTTIME` timer or random numbers.
+    #[error("cannot start the client: {0}")]
+    System(#[from] io::Error),
+}
+
+impl ConnectError {
+    /// Returns `true` if a retry cannot succeed. An invalid configuration is final, and a system error is not.
+    pub fn is_final(&self) -> bool {
+        match self {
+            ConnectError::Config(_) => true,
+            ConnectError::System(_) => false,
+        }
+    }
+}
+
+/// An error from a call to the cluster. Check [`CallError::is_final`] before you retry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// The cluster was not usable within the timeout, because no node answered or there was no quorum. This does not
+    /// mean that the session is lost. A retry may succeed.
+    #[error("no usable cluster within {}: {last}", Span::from(*waited))]
+    Unavailable {
+        /// How long the client waited.
+        waited: Duration,
+        /// The last connection problem, as text for logs. To act on the cause, use [`CallError::unavailable_cause`].
+        last: String,
+    },
+    /// The session or the lock was lost. This error is final.
+    #[error("the {what} is lost: {0}", what = if .0.spares_session() { "lock" } else { "session" })]
+    SessionLost(LostReason),
+    /// The cluster rejected the request. [`Refusal::is_final`] says whether the same call can succeed later.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// A key, resource or tag is not a valid name. This error is final.
+    #[error("invalid {what}: {error}")]
+    Name {
+        /// The name of the invalid argument.
+        what: &'static str,
+        /// The naming rule that the argument violates.
+        error: NameError,
+    },
+    /// The given revision is beyond the end of the log. The revision is wrong, or comes from another cluster. This
+    /// error is final.
+    #[error("revision {asked} is beyond the end of the log, which is at {end}")]
+    Beyond {
+        /// The revision that was given.
+        asked: LogIndex,
+        /// The latest revision in the log.
+        end: LogIndex,
+    },
+    /// The client's background task is not running, for example in a forked child. This error is final.
+    #[error("the client has stopped")]
+    Stopped,
+    /// The nodes rejected this client's credentials, or this client rejected the nodes' certificates. This error is
+    /// final. It does not end any session, and a request that was sent earlier may have taken effect.
+    #[error("authentication failed: {0}")]
+    Authentication(AuthenticationError),
+    /// Closing gave up on work that did not stop in time. Nothing was released, and nothing is renewed any more. The
+    /// client completes the close when the work ends.
+    #[error("cannot close, because work is still running under {}", keys.join(", "))]
+    StillRunning {
+        /// The keys of that work.
+        keys: Vec<String>,
+    },
+}
+
+/// The kind of the last connection problem before a call failed with [`CallError::Unavailable`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnavailableCause {
+    /// A node has reached its limit on the number of clients.
+    Full,
+    /// An endpoint answered in HTTP, which means that the port is wrong.
+    Http,
+    /// Any other problem, such as a node that does not answer or has no leader.
+    Other,
+}
+
+// Programs match on the fields of `Unavailable`, so it cannot gain one for the cause. The client puts one of these behind
+// the endpoint in `last`, and only `unavailable_cause` reads them.
+pub(crate) const IS_FULL: &str = "is full";
+pub(crate) const ANSWERS_IN_HTTP: &str =
+    "answers in HTTP, so it is probably an admin port or an HTTP API port";
+
+/// A name of a caller's.
+pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
+    Name::new(text).map_err(|error| CallError::Name { what, error })
+}
+
+/// Checks a value that a caller gives.
+pub(crate) fn value(bytes: &[u8]) -> Result<Value, CallError> {
+    match bytes.len() {
+        ..=VALUE_BYTES_MAX => Ok(bytes.into()),
+        n => Err(bad(format!("a value can be at most {VALUE_BYTES_MAX} bytes, but this value is {n} bytes"))),
+    }
+}
+
+pub(crate) fn bad(reason: String) -> CallError {
+    CallError::Refused(Refusal::BadRequest { reason })
+}
+
+impl CallError {
+    /// Returns `true` if the client lacks a permission. To fix this, change the access policy or use another identity.
+    /// Credentials that are rejected outright cause [`CallError::Authentication`] instead.
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, CallError::Refused(refusal) | CallError::SessionLost(LostReason::Refused(refusal)) if refusal.is_not_allowed())
+    }
+
+    /// Returns the limit that the call reached, if the call was rejected because of a limit.
+    pub fn limit_kind(&self) -> Option<LimitKind> {
+        match self {
+            CallError::Refused(refusal) | CallError::SessionLost(LostReason::Refused(refusal)) => {
+                refusal.limit_kind()
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the kind of the last connection problem, if this error is [`CallError::Unavailable`].
+    pub fn unavailable_cause(&self) -> Option<UnavailableCause> {
+        let CallError::Unavailable { last, .. } = self else { return None };
+        Some(match last.split_once(": ") {
+            Some((_, met)) if met.starts_with(IS_FULL) => UnavailableCause::Full,
+            Some((_, met)) if met.starts_with(ANSWERS_IN_HTTP) => UnavailableCause::Http,
+            _ => UnavailableCause::Other,
+        })
+    }
+
+    /// Returns `true` if the same call can never succeed. Check this in a retry loop.
+    pub fn is_final(&self) -> bool {
+        match self {
+            CallError::Unavailable { .. } | CallError::StillRunning { .. } => false,
+            CallError::Refused(refusal) => refusal.is_final(),
+            CallError::SessionLost(_)
+            | CallError::Name { .. }
+            | CallError::Beyond { .. }
+            | CallError::Authentication(_)
+            | CallError::Stopped => true,
+        }
+    }
+}
+
+/// The error returned by [`crate::Session::shut_down`]. Match on it to decide whether to wait longer or exit.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShutDownError {
+    /// Some guards were not dropped in time. The session is no longer renewed. Each remaining lock is released when its
+    /// guard is dropped or the session expires. Call [`crate::Session::shut_down`] again to keep waiting.
+    #[error(
+        "cannot close the session: {left} guards are still in use; hint: drop the guards, or wait for their \
+         locks to expire, at most {gone_within:?} after the last renewal"
+    )]
+    GuardsRemain {
+        /// The number of guards not yet dropped.
+        left: usize,
+        /// The maximum time from the last renewal until the session expires.
+        gone_within: Duration,
+    },
+    /// The session was lost before or during the shutdown, or the cluster did not confirm the close. A session whose
+    /// close was not confirmed expires.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl ShutDownError {
+    /// Returns `true` if calling `shut_down` again cannot succeed.
+    pub fn is_final(&self) -> bool {
+        match self {
+            ShutDownError::GuardsRemain { .. } => false,
+            ShutDownError::Call(error) => error.is_final(),
+        }
+    }
+}
+
+/// The error returned when [`crate::Guard::protect`] does not start the work, because too little of the lease is left.
+/// Retry after the next renewal, unless [`TooLate::is_final`] returns `true`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot start work that needs {needs:?} with {left:?} of the lease left{}", why_too_late(lost))]
+pub struct TooLate {
+    /// The time that the work needs. If it is close to the TTL, split the work or raise the TTL.
+    pub needs: Duration,
+    /// The time that was left for the work.
+    pub left: Duration,
+    /// The reason why the lock was lost, if it was. In that case, acquire the lock again.
+    pub lost: Option<LostReason>,
+}
+
+fn why_too_late(lost: &Option<LostReason>) -> String {
+    match lost {
+        Some(reason) => format!(", because the lock is lost: {reason}"),
+        None => "; hint: retry after the next renewal, or use a longer TTL".to_owned(),
+    }
+}
+
+impl TooLate {
+    /// Returns `true` if the lock is lost, so that a retry cannot succeed.
+    pub fn is_final(&self) -> bool {
+        self.lost.is_some()
+    }
+}
+
+/// The error returned by [`crate::Operator::report_owner_dead`], with the information that you need to retry.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the death report as of revision {as_of} failed after it ended {} sessions: {error}", ended.len())]
+pub struct ReportError {
+    /// The cutoff: the report covers only sessions opened up to this revision. Pass the same value when you retry.
+    pub as_of: LogIndex,
+    /// The sessions that the report is known to have ended. The report may have ended others for which the reply was
+    /// lost. A retry skips those sessions.
+    pub ended: Vec<SessionId>,
+    /// The underlying error. [`CallError::is_final`] says whether to retry the report.
+    #[source]
+    pub error: CallError,
+}
+
+impl ReportError {
+    /// Returns `true` if the same report can never succeed. Otherwise, retry with the same `as_of`.
+    pub fn is_final(&self) -> bool {
+        self.error.is_final()
+    }
+}
+
+/// The error returned when a lock is not granted. Match on it to tell a busy lock from a failure.
+///
+/// ```no_run
+/// # async fn example(session: palisade_client::Session) -> Result<(), Box<dyn std::error::Error>> {
+/// use palisade_client::AcquireError;
+///
+/// match session.advisory("reindex").wait(std::time::Duration::from_secs(5)).acquire().await {
+///     Ok(guard) => guard.release().await?,
+///     Err(AcquireError::TimedOut) => println!("still busy after 5 s"),
+///     Err(error) => return Err(error.into()),
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AcquireError {
+    /// The key is held, and the request was set not to wait. A retry may succeed.
+    #[error("held{}", Holder(holder.as_deref()))]
+    Held {
+        /// The current holder. This is `None` if the first reply was lost and the request was retried.
+        holder: Option<Box<HolderInfo>>,
+        /// The number of waiters for the key.
+        waiting: u32,
+    },
+    /// The wait timed out. This is reported only after the request is withdrawn, so no grant can follow. A retry may
+    /// succeed. To learn who held the key, use [`on_queued`](crate::FencedRequest::on_queued).
+    #[error("timed out waiting for the lock")]
+    TimedOut,
+    /// An operator revoked the grant before it reached this client. The grant used up an epoch, but nothing is held. A
+    /// retry may succeed.
+    #[error("an operator revoked the lock before the grant arrived; hint: run `palisade acts` to see why")]
+    Taken,
+    /// The call to the cluster failed.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl AcquireError {
+    /// Returns `true` if the client lacks a permission. See [`CallError::is_not_allowed`].
+    pub fn is_not_allowed(&self) -> bool {
+        matches!(self, AcquireError::Call(error) if error.is_not_allowed())
+    }
+
+    /// Returns `true` if an operator has paused the job. Nothing ran, and no attempt was used. The error message says
+    /// who paused the job and why.
+    pub fn is_paused(&self) -> bool {
+        matches!(self, AcquireError::Call(CallError::Refused(refusal)) if refusal.is_paused())
+    }
+
+    /// Returns the limit that the request reached, if the request was rejected because of a limit.
+    pub fn limit_kind(&self) -> Option<LimitKind> {
+        match self {
+            AcquireError::Call(error) => error.limit_kind(),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the same request can never succeed in the same session. Check this in a retry loop.
+    pub fn is_final(&self) -> bool {
+        match self {
+            AcquireError::Held { .. } | AcquireError::TimedOut | AcquireError::Taken => false,
+            AcquireError::Call(e) => e.is_final(),
+        }
+    }
+}
+
+struct Holder<'a>(Option<&'a HolderInfo>);
+
+impl fmt::Display for Holder<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(holder) = self.0 else { return Ok(()) };
+        f.write_str(" by ")?;
+        match &holder.owner {
+            // It stands in for the holder of a pool whose places are all drained.
+            Some(owner) if holder.session == palisade_types::SessionId::default() => {
+                return f.write_str(owner);
+            }
+            Some(owner) => write!(f, "{owner}, ")?,
+            None => {}
+        }
+        write!(f, "session {}, epoch {}, for {}", holder.session, holder.epoch, Span(holder.held_ms))?;
+        match (holder.mode, holder.standing) {
+            (_, Standing::Quarantined) => f.write_str(", in quarantine until its death is reported"),
+            (_, Standing::Ending) => f.write_str(", whose session has ended"),
+            (Mode::Shared, Standing::Live) => f.write_str(", shared"),
+            (Mode::Exclusive, Standing::Live) => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

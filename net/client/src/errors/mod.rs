@@ -1,0 +1,5 @@
+//! The errors that calls return.
+
+pub(crate) mod error;
+pub(crate) mod rejections;
+pub(crate) mod work_error;

@@ -1,0 +1,4 @@
+//! Writes to ephemeral and lasting keys.
+
+pub(crate) mod values;
+pub(crate) mod write;

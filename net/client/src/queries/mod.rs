@@ -1,0 +1,9 @@
+//! Reads, lists and searches.
+
+pub(crate) mod history;
+pub(crate) mod listing;
+pub(crate) mod readers;
+pub(crate) mod reads;
+pub(crate) mod scatter;
+pub(crate) mod search;
+pub(crate) mod waits;

@@ -1,0 +1,285 @@
+//! The state of one claim as the driver has reported it. The driver, the acquire call, the guard and the guard's
+//! watchers share this state in one allocation.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Poll, Waker};
+
+use palisade_client_core::{ClaimId, Conflict};
+use palisade_types::{Fence, HolderInfo, Note, SessionId, Signature, SlotRun};
+use tokio::sync::Notify;
+use tokio::task::coop::cooperative;
+
+use crate::errors::error::{AcquireError, CallError, LostReason};
+use crate::state::caller::Caller;
+
+thread_local! {
+    /// How often a guard has shown this thread a loss. Work may stop because of another guard than its own.
+    pub(crate) static LOSSES_SEEN: Cell<u64> = const { Cell::new(0) };
+}
+
+/// What a grant gives its holder to show: a fence, and its signature if the cluster signs.
+pub(crate) type Shown = (Fence, Option<Signature>);
+
+/// What an acquire learns.
+pub(crate) enum Progress {
+    /// It stands in the queue.
+    Queued {
+        place: u32,
+        holder: Box<HolderInfo>,
+    },
+    /// It holds the key.
+    Granted(Shown, Option<Note>),
+    Over(End),
+}
+
+/// How a claim has ended.
+#[derive(Clone)]
+pub(crate) enum End {
+    /// As its guard wished.
+    Released,
+    /// Its slot is not to run.
+    SlotOver(Box<SlotRun>),
+    Failed(Box<AcquireError>),
+    /// The time to wait ran out before the cluster said whether the key is free.
+    Unanswered,
+    /// The driver has ended.
+    Stopped,
+}
+
+impl End {
+    pub(crate) fn failed(error: impl Into<AcquireError>) -> End {
+        End::Failed(Box::new(error.into()))
+    }
+}
+
+/// What is rare is boxed, because every acquire allocates this.
+#[derive(Default)]
+struct State {
+    /// This and the next wait for the acquire to take them.
+    places: Vec<(u32, Box<HolderInfo>)>,
+    grant: Option<(Shown, Option<Note>)>,
+    conflict: Option<Box<Conflict>>,
+    /// The guard of a session that shuts down is lost before its claim ends.
+    lost: Option<Box<LostReason>>,
+    /// `lost` only asks the work to stop. The key is still held, and its lease is renewed.
+    is_stopping: bool,
+    /// The work may know of the loss.
+    was_seen: bool,
+    was_queued: bool,
+    end: Option<End>,
+    /// The acquire or the release that waits. Only one can, so it is spared the cost of [`Report::changed`].
+    owner: Option<Waker>,
+    /// Somebody else has waited for a change.
+    is_watched: bool,
+}
+
+impl State {
+    fn show_loss(&mut self) -> Option<LostReason> {
+        self.lost().inspect(|_| {
+            self.was_seen = true;
+            LOSSES_SEEN.set(LOSSES_SEEN.get() + 1);
+        })
+    }
+
+    fn lost(&self) -> Option<LostReason> {
+        self.lost.as_deref().cloned().or_else(|| {
+            Some(match self.end.as_ref()? {
+                End::Stopped => LostReason::Stopped,
+                End::Failed(error) => match &**error {
+                    AcquireError::Call(CallError::SessionLost(reason)) => reason.clone(),
+                    _ => LostReason::Released,
+                },
+                _ => LostReason::Released,
+            })
+        })
+    }
+}
+
+pub(crate) struct Report {
+    pub(crate) caller: Caller,
+    /// Set when the driver has given the claim to the core.
+    pub(crate) id: OnceLock<ClaimId>,
+    /// Its number in the client's own queue, if it had to wait there.
+    pub(crate) parked: OnceLock<u64>,
+    /// The part of its session that it was granted to.
+    pub(crate) holder: OnceLock<SessionId>,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+impl Report {
+    pub(crate) fn new(caller: Caller) -> Report {
+        let (id, parked, holder, state, changed) = Default::default();
+        Report { caller, id, parked, holder, state, changed }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tell(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.state();
+        change(&mut state);
+        let (owner, is_watched) = (state.owner.take(), state.is_watched);
+        drop(state);
+        owner.into_iter().for_each(Waker::wake);
+        if is_watched {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// A loss is final: a later reason does not replace an earlier one.
+    pub(crate) fn lose(&self, reason: LostReason) {
+        self.tell(|state| {
+            state.lost.get_or_insert_with(|| Box::new(reason));
+            state.is_stopping = false;
+        });
+    }
+
+    /// Shows the work a loss, although the key stays held.
+    pub(crate) fn ask_to_stop(&self, reason: LostReason) {
+        self.tell(|state| {
+            if state.lost().is_none() {
+                (state.lost, state.is_stopping) = (Some(Box::new(reason)), true);
+            }
+        });
+    }
+
+    pub(crate) fn was_queued(&self) -> bool {
+        self.state().was_queued
+    }
+
+    /// Whether a grant has come that the acquire has not taken.
+    pub(crate) fn has_unseen_grant(&self) -> bool {
+        self.state().grant.is_some()
+    }
+
+    fn wait_as_owner<T>(&self, find: impl Fn(&mut State) -> Option<T>) -> impl Future<Output = T> {
+        poll_fn(move |context| {
+            let mut state = self.state();
+            if let Some(found) = find(&mut state) {
+                return Poll::Ready(found);
+            }
+            state.owner = Some(context.waker().clone());
+            Poll::Pending
+        })
+    }
+
+    async fn wait_for<T>(&self, mut find: impl FnMut(&mut State) -> Option<T>) -> T {
+        self.state().is_watched = true;
+        loop {
+            // From here on no change is missed.
+            let changed = self.changed.notified();
+            if let Some(found) = find(&mut self.state()) {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    /// The next thing that the acquire has not learnt, in the order in which they happen.
+    pub(crate) fn progress(&self) -> impl Future<Output = Progress> {
+        self.wait_as_owner(|state| {
+            if !state.places.is_empty() {
+                let (place, holder) = state.places.remove(0);
+                return Some(Progress::Queued { place, holder });
+            }
+            let granted = state.grant.take().map(|(shown, note)| Progress::Granted(shown, note));
+            granted.or_else(|| state.end.clone().map(Progress::Over))
+        })
+    }
+
+    pub(crate) async fn ended(&self) {
+        self.wait_for(|state| state.end.is_some().then_some(())).await;
+    }
+
+    /// Waits for the result of a release. Only the caller that has given up the guard may do so.
+    pub(crate) async fn released(&self) -> Result<(), CallError> {
+        match self.wait_as_owner(|state| state.end.clone()).await {
+            End::Released | End::SlotOver(_) | End::Unanswered => Ok(()),
+            End::Failed(error) => match *error {
+                AcquireError::Call(error) => Err(error),
+                _ => Ok(()),
+            },
+            End::Stopped => Err(CallError::Stopped),
+        }
+    }
+
+    pub(crate) fn lost_now(&self) -> Option<LostReason> {
+        self.state().show_loss()
+    }
+
+    pub(crate) fn was_loss_seen(&self) -> bool {
+        self.state().was_seen
+    }
+
+    /// The loss, unless it is only a request to stop.
+    pub(crate) fn lapse(&self) -> Option<LostReason> {
+        let state = self.state();
+        state.lost().filter(|_| !state.is_stopping || state.end.is_some())
+    }
+
+    pub(crate) async fn lost(&self) -> LostReason {
+        self.wait_for(State::show_loss).await
+    }
+
+    /// Waits for a conflict, or for the end of the claim.
+    pub(crate) async fn conflicted(self: Arc<Report>) -> Option<Conflict> {
+        cooperative(self.wait_for(|state| (state.conflict.is_some() || state.end.is_some()).then_some(())))
+            .await;
+        self.conflict_now()
+    }
+
+    pub(crate) fn conflict_now(&self) -> Option<Conflict> {
+        self.state().conflict.as_deref().cloned()
+    }
+}
+
+/// The driver's side of a [`Report`]. However it is dropped, the claim has ended.
+pub(crate) struct Reporter {
+    report: Arc<Report>,
+    end: End,
+}
+
+impl Reporter {
+    pub(crate) fn of(report: Arc<Report>) -> Reporter {
+        Reporter { report, end: End::Stopped }
+    }
+
+    pub(crate) fn queue(&self, place: u32, holder: Box<HolderInfo>) {
+        self.tell(|state| {
+            state.places.push((place, holder));
+            state.was_queued = true;
+        });
+    }
+
+    pub(crate) fn grant(&self, shown: Shown, note: Option<Note>) {
+        self.tell(|state| state.grant = Some((shown, note)));
+    }
+
+    pub(crate) fn warn(&self, conflict: Conflict) {
+        self.tell(|state| state.conflict = Some(Box::new(conflict)));
+    }
+
+    pub(crate) fn end(mut self, end: End) {
+        self.end = end;
+    }
+}
+
+impl Deref for Reporter {
+    type Target = Report;
+
+    fn deref(&self) -> &Report {
+        &self.report
+    }
+}
+
+impl Drop for Reporter {
+    fn drop(&mut self) {
+        let end = std::mem::replace(&mut self.end, End::Stopped);
+        self.tell(|state| state.end = Some(end));
+    }
+}

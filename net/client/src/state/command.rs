@@ -1,0 +1,297 @@
+//! The commands that handles send to the driver.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use palisade_client_core::{
+    AcquireSpec, CallRequest, ClaimId, Layout, OnceSpec, SessionHandle, SessionSpec, WriteSpec,
+};
+use palisade_types::write::{FailedGuard, Write};
+use palisade_types::{LogIndex, PoolSize, Refusal, Reply, SessionId, ShardId, Time, Value};
+use palisade_wire::Wait;
+use tokio::sync::{Notify, oneshot, watch};
+
+use crate::errors::error::{CallError, LostReason};
+use crate::state::claim::{Report, Reporter, Shown};
+use crate::system::clock;
+
+/// A handle's number for a session, a read or a write: drawn by the handle, so that it can give up what the
+/// driver has not seen yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Tag(pub(crate) u64);
+
+/// The sessions that are being closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Client,
+    Session(Tag),
+}
+
+/// Where the driver answers an order.
+pub(crate) type Answer<T> = oneshot::Sender<Result<T, CallError>>;
+
+/// Where the driver reports that a session is lost; at its own end it drops the sender, which says
+/// the same.
+pub(crate) type LostSender = watch::Sender<Option<LostReason>>;
+/// The other side.
+pub(crate) type LostReceiver = watch::Receiver<Option<LostReason>>;
+
+/// How far the shutting down of a session is.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Drain {
+    /// Guards that are not given up, and releases that are not confirmed.
+    pub(crate) left: BTreeSet<ClaimId>,
+    /// The session is over: nothing is waited for any more.
+    pub(crate) over: Option<LostReason>,
+}
+
+/// Where the driver reports how far it is.
+pub(crate) type DrainSender = watch::Sender<Drain>;
+
+/// An order from a handle to the driver. They are carried out in order.
+pub(crate) enum Command {
+    /// Opens a session.
+    Open {
+        tag: Tag,
+        spec: SessionSpec,
+        lease: Arc<Lease>,
+        lost: LostSender,
+        reply: Answer<Opened>,
+    },
+    /// Closes a session, or gives up opening it.
+    Close {
+        tag: Tag,
+        reply: Option<Answer<()>>,
+    },
+    /// Fails the waits and all later claims of these sessions, and replies with their tags.
+    Stop {
+        scope: Scope,
+        reply: oneshot::Sender<Vec<Tag>>,
+    },
+    /// Stops renewing these sessions, and tells their guards that they are lost.
+    LetExpire {
+        scope: Scope,
+        reply: oneshot::Sender<()>,
+    },
+    /// Stops a session, asks its guards to stop, and counts them. The reply is dropped if the session is over.
+    Drain {
+        tag: Tag,
+        reply: oneshot::Sender<watch::Receiver<Drain>>,
+    },
+    /// Asks for a key.
+    Acquire {
+        session: SessionHandle,
+        spec: ClaimSpec,
+        /// The caller's time to wait has already run out.
+        is_late: bool,
+        reporter: Reporter,
+    },
+    /// Releases a granted claim, which ends when that is done.
+    Release(Arc<Report>),
+    /// Loses and releases a granted claim at this time.
+    LimitHold(Arc<Report>, Time),
+    /// Downgrades a granted claim and says under which fence it holds from then on.
+    Downgrade {
+        claim: Arc<Report>,
+        reply: oneshot::Sender<Result<Shown, Refusal>>,
+    },
+    /// Nobody wants the claim any more: cancels it, or releases it if it was granted.
+    Abandon(Arc<Report>),
+    /// Records the result of a run. This continues even if the claim is abandoned, or its session is closed.
+    FinishRun {
+        claim: Arc<Report>,
+        result: RunResult,
+        reply: Answer<()>,
+    },
+    Begin(Tag, Work),
+    /// Nobody waits for the work any more.
+    Withdraw(Tag),
+    /// Replaces the link, because there are other credentials.
+    Reconnect,
+}
+
+/// A read or a write, with the way back for its answer.
+pub(crate) enum Work {
+    Call {
+        shard: Option<ShardId>,
+        request: Box<CallRequest>,
+        reply: Answer<Reply>,
+    },
+    /// Learns the layout of the cluster, for the sake of this request.
+    Greet {
+        shard: Option<ShardId>,
+        request: Box<CallRequest>,
+        reply: Answer<Layout>,
+    },
+    /// Puts or deletes an ephemeral key.
+    Write {
+        session: SessionHandle,
+        spec: WriteSpec,
+        reply: Answer<()>,
+    },
+    GuardedWrite {
+        session: SessionHandle,
+        write: Write,
+        reply: Answer<Written>,
+    },
+    /// Writes what only the holder of a claim may.
+    WriteAsHolder {
+        claim: Arc<Report>,
+        what: HolderWrite,
+        reply: Answer<()>,
+    },
+}
+
+/// The revision of a guarded write, or the guard that has stopped it.
+pub(crate) type Written = Result<LogIndex, FailedGuard>;
+
+/// What a claim is for.
+#[derive(Clone)]
+pub(crate) enum ClaimSpec {
+    Acquire(AcquireSpec),
+    Once(OnceSpec),
+    /// Any free place of a pool, which gets this size if it is new.
+    Place(AcquireSpec, PoolSize),
+}
+
+impl ClaimSpec {
+    pub(crate) fn wait(&self) -> Wait {
+        match self {
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait,
+            ClaimSpec::Once(spec) => spec.wait,
+        }
+    }
+
+    pub(crate) fn set_wait(&mut self, wait: Wait) {
+        match self {
+            ClaimSpec::Acquire(spec) | ClaimSpec::Place(spec, _) => spec.wait = wait,
+            ClaimSpec::Once(spec) => spec.wait = wait,
+        }
+    }
+}
+
+pub(crate) fn wait_of(time: Duration) -> Wait {
+    match u32::try_from(time.as_millis()) {
+        Ok(0) => Wait::No,
+        Ok(ms) => Wait::Millis(ms),
+        Err(_) => Wait::Forever,
+    }
+}
+
+pub(crate) fn time_of(wait: Wait) -> Duration {
+    match wait {
+        Wait::No => Duration::ZERO,
+        Wait::Millis(ms) => Duration::from_millis(ms.into()),
+        Wait::Forever => Duration::MAX,
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct RunResult {
+    pub(crate) status: u8,
+    /// A failure does not count as an attempt.
+    pub(crate) stopped: bool,
+}
+
+impl RunResult {
+    pub(crate) const NOT_BEGUN: RunResult = RunResult { status: 1, stopped: true };
+}
+
+/// What a holder writes.
+pub(crate) enum HolderWrite {
+    Proclaim(Value),
+    Note { value: Value, release: bool },
+}
+
+/// An open session, as the cluster granted it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Opened {
+    pub(crate) handle: SessionHandle,
+    pub(crate) session: SessionId,
+    pub(crate) ttl: Duration,
+    pub(crate) gone_within: Duration,
+    pub(crate) short_ttl: bool,
+}
+
+/// The lease of a session, shared by its handles, its guards and the driver. Read against the clock,
+/// so that a process that was stopped sees the truth before the driver has run.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    /// A child made by fork(2) has a copy that nobody would void when the parent releases.
+    process: u32,
+    /// On the clock of leases; 0 once it is lost.
+    deadline: AtomicU64,
+    end: AtomicU64,
+    /// Why it is no longer extended.
+    lost: OnceLock<LostReason>,
+    /// The session has shown the application a loss, which any of its work may have obeyed.
+    pub(crate) was_loss_seen: AtomicBool,
+    /// Rung at each renewal.
+    pub(crate) renewed: Notify,
+}
+
+impl Default for Lease {
+    fn default() -> Lease {
+        let (deadline, end, lost, was_loss_seen, renewed) = Default::default();
+        Lease { process: std::process::id(), deadline, end, lost, was_loss_seen, renewed }
+    }
+}
+
+impl Lease {
+    fn read(&self, time: &AtomicU64) -> Time {
+        if std::process::id() == self.process { Time(time.load(Ordering::Acquire)) } else { Time::ZERO }
+    }
+
+    /// A renewal was acknowledged: stop trusting it at `deadline`; at `end` it may really be over.
+    pub(crate) fn extend(&self, deadline: Time, end: Time) {
+        // In this order, so that whoever reads the deadline and then the end sees no end too early.
+        self.end.store(end.0, Ordering::Release);
+        self.deadline.store(deadline.0, Ordering::Release);
+        self.renewed.notify_waiters();
+    }
+
+    /// The deadline, and the end; none once it is lost.
+    pub(crate) fn times(&self) -> Option<(Time, Time)> {
+        let deadline = self.read(&self.deadline);
+        // The first read has shown that this is the right process, which costs a system call.
+        (deadline > Time::ZERO).then(|| (deadline, Time(self.end.load(Ordering::Acquire))))
+    }
+
+    /// The deadline was missed. The lease itself goes on to its end: nobody else is granted before.
+    pub(crate) fn miss(&self, reason: LostReason) {
+        let _ = self.lost.set(reason);
+        self.deadline.store(0, Ordering::Release);
+    }
+
+    /// The session has ended: nothing is left.
+    pub(crate) fn void(&self, reason: LostReason) {
+        self.end.store(0, Ordering::Release);
+        self.miss(reason);
+    }
+
+    /// Whether the deadline is after `now`. This saves the system call that detects a fork.
+    pub(crate) fn covers(&self, now: Time) -> bool {
+        now < Time(self.deadline.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.lost.get().is_some()
+    }
+
+    /// Why the lease does not cover `now`, if it does not.
+    pub(crate) fn loss(&self, now: Time) -> Option<LostReason> {
+        (!self.covers(now)).then(|| self.lost.get().cloned().unwrap_or(LostReason::DeadlinePassed))
+    }
+
+    /// How long the lease may still be trusted.
+    pub(crate) fn remaining(&self) -> Duration {
+        self.read(&self.deadline).since(clock::now())
+    }
+
+    /// How long nobody else can be granted what the session holds, however long we are silent.
+    pub(crate) fn until_end(&self) -> Duration {
+        self.read(&self.end).since(clock::now())
+    }
+}

@@ -1,0 +1,240 @@
+//! Records connection problems for use in error messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use palisade_client_core::{Layout, LinkError};
+use palisade_types::address::ADMIN_PORT_OFFSET;
+use palisade_types::{ClusterId, Refusal, ShardId, Time};
+use palisade_wire::RefusedReason;
+use tokio::sync::Notify;
+
+use crate::errors::error::{ANSWERS_IN_HTTP, CallError, IS_FULL};
+use crate::errors::rejections::AuthenticationError;
+use crate::system::clock;
+
+/// The description of the cluster that a node sends to each client on connection. Returned by
+/// [`crate::Client::known_cluster`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KnownCluster {
+    /// The ID that the cluster was formatted with, as used in [`crate::ClientConfig::cluster`].
+    pub id: ClusterId,
+    /// The addresses of the members, as `HOST:PORT`.
+    pub addresses: Vec<String>,
+}
+
+/// Clones share what they know.
+#[derive(Clone)]
+pub(crate) struct Diagnosis(Arc<Inner>);
+
+struct Inner {
+    notes: Mutex<Notes>,
+    endpoints: Vec<String>,
+    /// Told whenever each endpoint has answered in HTTP, or authentication has failed. Then no waiting helps.
+    mistaken: Notify,
+}
+
+#[derive(Default)]
+struct Notes {
+    /// The last problem of each shard, and the last one that is not about a shard.
+    problems: BTreeMap<Option<ShardId>, String>,
+    /// Which of those is the newest.
+    newest: Option<ShardId>,
+    /// It says that a node has no room. Other nodes only say which one that is.
+    is_full: bool,
+    /// Why an acquire last had to wait for room in the cluster.
+    delay: Option<Refusal>,
+    /// Who has answered in HTTP.
+    web: BTreeSet<String>,
+    /// Endpoints that were reported as nodes of another cluster.
+    strangers: BTreeSet<String>,
+    layout: Option<Layout>,
+    /// When an outage last failed a call or ended a session.
+    outage: Option<Time>,
+    /// Why authentication has failed, until a node lets the client in again.
+    rejection: Option<AuthenticationError>,
+    /// Why [`Inner::mistaken`] was last told. `None` stands for answers in HTTP.
+    mistake: Option<AuthenticationError>,
+}
+
+impl Diagnosis {
+    pub(crate) fn new(endpoints: Vec<String>) -> Diagnosis {
+        Diagnosis(Arc::new(Inner { notes: Mutex::default(), endpoints, mistaken: Notify::new() }))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Notes> {
+        self.0.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn note(&self, shard: Option<ShardId>, problem: String) {
+        let mut notes = self.lock();
+        notes.problems.insert(shard, problem);
+        (notes.newest, notes.is_full) = (shard, false);
+    }
+
+    pub(crate) fn note_delay(&self, refusal: &Refusal) {
+        self.note(None, refusal.to_string());
+        self.lock().delay = Some(refusal.clone());
+    }
+
+    pub(crate) fn last_delay(&self) -> Option<Refusal> {
+        self.lock().delay.clone()
+    }
+
+    /// A node has let the client in.
+    pub(crate) fn note_hello(&self, layout: Option<Layout>) {
+        let mut notes = self.lock();
+        (notes.layout, notes.rejection) = (layout, None);
+    }
+
+    /// The members may have changed since the last hello.
+    pub(crate) fn note_members(&self, layout: Layout) {
+        if let Some(known) = self.lock().layout.as_mut().filter(|known| known.cluster == layout.cluster) {
+            *known = layout;
+        }
+    }
+
+    pub(crate) fn cluster(&self) -> Option<KnownCluster> {
+        let Layout { cluster: id, members, .. } = self.lock().layout.clone()?;
+        Some(KnownCluster { id, addresses: members.into_iter().map(|member| member.address).collect() })
+    }
+
+    /// Remembers how a link has ended.
+    pub(crate) fn note_end(&self, shard: ShardId, endpoint: &str, error: &io::Error) {
+        self.note(Some(shard), describe(endpoint, error));
+        if !error.get_ref().is_some_and(|cause| cause.is::<Http>()) {
+            return;
+        }
+        let mut notes = self.lock();
+        notes.web.insert(endpoint.to_owned());
+        if self.0.endpoints.iter().all(|endpoint| notes.web.contains(endpoint)) {
+            notes.web.clear();
+            notes.mistake = None;
+            drop(notes);
+            self.0.mistaken.notify_waiters();
+        }
+    }
+
+    /// Fails the calls that wait.
+    pub(crate) fn reject(&self, error: AuthenticationError) {
+        let before = self.lock().mistake.replace(error.clone());
+        if before.is_none_or(|before| before.cause != error.cause) {
+            tracing::warn!(%error, "authentication failed");
+        }
+        self.lock().rejection = Some(error);
+        self.0.mistaken.notify_waiters();
+    }
+
+    pub(crate) fn rejection(&self) -> Option<AuthenticationError> {
+        self.lock().rejection.clone()
+    }
+
+    /// Completes when from now on every endpoint has answered in HTTP, or with the error when authentication fails.
+    pub(crate) async fn mistaken(&self) -> Option<AuthenticationError> {
+        self.0.mistaken.notified().await;
+        self.lock().mistake.clone()
+    }
+
+    /// Warns of a node of another cluster, once.
+    pub(crate) fn note_stranger(&self, endpoint: &str) {
+        if self.lock().strangers.insert(endpoint.to_owned()) {
+            tracing::warn!(
+                endpoint,
+                "this node belongs to another cluster: either the cluster was restored or formed again, or the \
+                 endpoints mix clusters whose locks do not exclude each other; hint: check the list of endpoints"
+            );
+        }
+    }
+
+    /// Remembers why a link was given up, unless it merely broke: the reason is then known better.
+    pub(crate) fn note_link(&self, shard: ShardId, endpoint: &str, error: &LinkError) {
+        if error.is_other_cluster() {
+            self.note_stranger(endpoint);
+        }
+        let text = match error {
+            LinkError::Closed => return,
+            LinkError::Timeout => {
+                palisade_dial::dns_trouble(endpoint).unwrap_or_else(|| "does not answer".to_owned())
+            }
+            LinkError::Silent => "stopped responding".to_owned(),
+            LinkError::Protocol(what) => format!("does not speak the Palisade protocol: {what}"),
+            LinkError::Refused { reason: RefusedReason::Full, text } => {
+                self.note(Some(shard), format!("{endpoint}: {IS_FULL}: {text}"));
+                self.lock().is_full = true;
+                return;
+            }
+            LinkError::Refused { text, .. } => format!("rejected this client: {text}"),
+            LinkError::OtherCluster => "belongs to another cluster".to_owned(),
+            LinkError::OtherShard { meant, found } => format!(
+                "is the port of shard {found}, not of shard {meant}; \
+                 hint: list each node by its first port, which is the port of shard 0"
+            ),
+            LinkError::NotLeader { leader: Some(_) } if self.lock().is_full => return,
+            LinkError::NotLeader { leader: Some(leader) } => format!("says that node {leader} leads"),
+            LinkError::NotLeader { leader: None } => "knows no leader".to_owned(),
+            LinkError::Compacted => "no longer has the history that the watch needs".to_owned(),
+            LinkError::Refusing(refusal) => refusal.to_string(),
+        };
+        self.note(Some(shard), format!("{endpoint}: {text}"));
+    }
+
+    /// The error for a call that the cluster has not answered in time.
+    pub(crate) fn unavailable(&self, waited: Duration) -> CallError {
+        self.note_outage();
+        CallError::Unavailable { waited, last: self.text() }
+    }
+
+    pub(crate) fn note_outage(&self) {
+        self.lock().outage = Some(clock::now());
+    }
+
+    pub(crate) fn last_outage(&self) -> Option<Time> {
+        self.lock().outage
+    }
+
+    /// The last problem of a shard.
+    pub(crate) fn problem_of(&self, shard: Option<ShardId>) -> String {
+        self.lock().problems.get(&shard).map_or("no answer", String::as_str).to_owned()
+    }
+
+    /// The last problem of all, with its shard if there are several.
+    pub(crate) fn text(&self) -> String {
+        let notes = self.lock();
+        let (newest, shards) = (notes.newest, notes.layout.as_ref().map_or(1, |layout| layout.shards));
+        drop(notes);
+        match (newest.filter(|shard| shard.0 > 0 || shards > 1), self.problem_of(newest)) {
+            (Some(shard), problem) => format!("shard {shard}: {problem}"),
+            (None, problem) => problem,
+        }
+    }
+}
+
+/// A web server has answered. Holds a hint at the port that is probably meant.
+#[derive(Debug, thiserror::Error)]
+#[error("{ANSWERS_IN_HTTP}{0}")]
+pub(crate) struct Http(String);
+
+impl Http {
+    pub(crate) fn at(endpoint: &str) -> Http {
+        let hint = endpoint.rsplit_once(':').and_then(|(host, port)| {
+            let port = port.parse::<u16>().ok()?.checked_sub(ADMIN_PORT_OFFSET).filter(|port| *port > 0)?;
+            Some(format!(
+                "; hint: use the node's `listen` port, which is {host}:{port} if this is the admin port"
+            ))
+        });
+        Http(hint.unwrap_or_default())
+    }
+}
+
+/// Says why the link to an endpoint has ended.
+pub(crate) fn describe(endpoint: &str, end: &io::Error) -> String {
+    match AuthenticationError::of_end(endpoint, end) {
+        Some(error) => error.to_string(),
+        // The words of rustls for this point to its manual.
+        None if end.kind() == io::ErrorKind::UnexpectedEof => format!("{endpoint}: {}", end.kind()),
+        None => format!("{endpoint}: {end}"),
+    }
+}

@@ -1,0 +1,31 @@
+//! The first leg of a link that a follower relays. The link's own handshake with the leader then runs inside it.
+
+use std::io;
+
+use palisade_client_core::Relay;
+use palisade_wire::{Errand, VERSION_RELAYS};
+
+use super::socket::Stream;
+use super::{greet, protect};
+use crate::settings::credentials::Loaded;
+use crate::system::loan::MovableStream;
+use crate::transport::diagnosis::describe;
+
+/// Has the follower at the other end of `stream` relay it. A failure is only text, so that it is not taken for the
+/// leader's verdict on the credentials.
+pub(super) async fn open(
+    stream: MovableStream,
+    relay: &Relay,
+    shown: &Loaded,
+) -> io::Result<Box<dyn Stream>> {
+    let opened = async {
+        let mut stream = protect(stream, &relay.follower, shown).await?;
+        match greet(&mut stream, shown, Some(Errand::Relay { leader: relay.leader })).await?.version {
+            VERSION_RELAYS.. => Ok(stream),
+            _ => Err(io::Error::other("the node runs an earlier release that cannot relay connections")),
+        }
+    };
+    opened.await.map_err(|error| {
+        io::Error::other(format!("cannot relay through {}", describe(&relay.follower, &error)))
+    })
+}

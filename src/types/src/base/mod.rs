@@ -1,0 +1,11 @@
+//! Identifiers, names, time and encoding, which all other types build on.
+
+pub mod address;
+pub mod codec;
+pub mod hash;
+pub mod ids;
+pub mod lease_clock;
+pub mod name;
+pub mod random;
+pub mod time;
+pub mod value;

@@ -1,0 +1,110 @@
+//! All that is on record of what operators did: their acts on sessions, keys and members, and pauses and drains.
+
+use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::ids::LogIndex;
+use crate::base::name::{Key, Name};
+use crate::cluster::operator::{OperatorAct, OperatorRow};
+
+/// What an operator did.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Acted on a session, a key or the cluster.
+    Act(OperatorAct),
+    /// Paused or resumed a job, or drained or undrained a place of a pool.
+    Service {
+        /// The job or the pool.
+        key: Key,
+        /// `None` for a job.
+        place: Option<u16>,
+        /// Whether the job or the place returned to service.
+        in_service: bool,
+    },
+}
+
+impl Action {
+    /// The action's name in one word, as the command line shows it.
+    pub fn verb(&self) -> &'static str {
+        match self {
+            Action::Act(act) => act.verb(),
+            Action::Service { place: None, in_service: false, .. } => "pause",
+            Action::Service { place: None, in_service: true, .. } => "resume",
+            Action::Service { in_service: false, .. } => "drain",
+            Action::Service { in_service: true, .. } => "undrain",
+        }
+    }
+
+    /// The key that the action affects, if any. For a place, this is the key of the pool.
+    pub fn key(&self) -> Option<&Key> {
+        match self {
+            Action::Act(act) => act.key(),
+            Action::Service { key, .. } => Some(key),
+        }
+    }
+
+    /// The place that was drained or undrained.
+    pub fn place(&self) -> Option<u16> {
+        if let Action::Service { place, .. } = self { *place } else { None }
+    }
+
+    /// The act, unless this is a pause, a drain or the end of either.
+    pub fn act(&self) -> Option<&OperatorAct> {
+        if let Action::Act(act) = self { Some(act) } else { None }
+    }
+}
+
+/// A recorded [`Action`], with its author and reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ActionRow {
+    pub revision: LogIndex,
+    pub action: Action,
+    /// The operator's name.
+    pub by: Name,
+    /// The reason that the operator gave.
+    pub reason: Name,
+    /// The milliseconds since the action, measured by the cluster clock.
+    pub ago_ms: u64,
+}
+
+impl From<OperatorRow> for ActionRow {
+    fn from(OperatorRow { revision, act, by, reason, ago_ms }: OperatorRow) -> ActionRow {
+        ActionRow { revision, action: Action::Act(act), by, reason, ago_ms }
+    }
+}
+
+impl ActionRow {
+    /// Appends the row.
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        w.u64(self.revision.0);
+        w.u64(self.ago_ms);
+        w.name(&self.by);
+        w.name(&self.reason);
+        w.bool(self.action.act().is_none());
+        match &self.action {
+            Action::Act(act) => act.as_ref().encode(w),
+            Action::Service { key, place, in_service } => {
+                w.name(key);
+                w.optional(*place, Writer::u16);
+                w.bool(*in_service);
+            }
+        }
+    }
+
+    /// Reads a row.
+    ///
+    /// # Errors
+    /// Fails if the bytes do not start with a valid encoding.
+    pub fn decode(r: &mut Reader<'_>) -> Result<ActionRow, DecodeError> {
+        let (revision, ago_ms, by, reason) = (LogIndex(r.u64()?), r.u64()?, r.name()?, r.name()?);
+        let action = if r.bool("is_service")? {
+            Action::Service {
+                key: r.name()?,
+                place: r.optional(Reader::u16)?,
+                in_service: r.bool("in_service")?,
+            }
+        } else {
+            Action::Act(OperatorAct::decode(r)?)
+        };
+        Ok(ActionRow { revision, action, by, reason, ago_ms })
+    }
+}

@@ -1,0 +1,12 @@
+//! The members of a cluster, their health, and operator actions.
+
+pub mod actions;
+pub mod doubt;
+pub mod health;
+pub mod members;
+pub mod operator;
+pub mod overview;
+pub mod service;
+pub mod shards;
+pub(crate) mod status;
+pub mod version;

@@ -1,0 +1,121 @@
+//! Why sessions end and grants do, and the bytes that say so: in answers as in events.
+
+use core::fmt;
+
+use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::ids::LogIndex;
+use crate::base::time::Span;
+
+/// The reason why a session ended. Log it to explain a lost lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Cause {
+    /// The session's owner closed it.
+    Closed,
+    /// The session expired because the leader received no renewal in time.
+    Expired {
+        /// How long the leader heard nothing from the session, in milliseconds.
+        silent_ms: u64,
+    },
+    /// An operator reported the session's owner dead.
+    ReportedDead {
+        /// The revision of the operator action. The record at that revision names the operator and the reason.
+        action: LogIndex,
+    },
+    /// An operator evicted the session.
+    Evicted {
+        /// The revision of the operator action. The record at that revision names the operator and the reason.
+        action: LogIndex,
+    },
+    /// The cluster does not know the session ID. The session never existed, or ended too long ago.
+    Forgotten,
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Cause::Closed => f.write_str("closed"),
+            Cause::Expired { silent_ms } => write!(f, "expired after {} of silence", Span(*silent_ms)),
+            Cause::ReportedDead { action } => write!(f, "reported dead by an operator (action {action})"),
+            Cause::Evicted { action } => write!(f, "evicted by an operator (action {action})"),
+            Cause::Forgotten => f.write_str("not or no longer remembered"),
+        }
+    }
+}
+
+impl Cause {
+    /// Appends the cause.
+    pub fn encode(self, w: &mut Writer<'_>) {
+        let (code, number) = match self {
+            Cause::Closed => (1, None),
+            Cause::Expired { silent_ms } => (2, Some(silent_ms)),
+            Cause::Forgotten => (3, None),
+            Cause::ReportedDead { action } => (4, Some(action.0)),
+            Cause::Evicted { action } => (5, Some(action.0)),
+        };
+        w.u8(code);
+        if let Some(number) = number {
+            w.u64(number);
+        }
+    }
+
+    /// Reads a cause.
+    ///
+    /// # Errors
+    /// Fails if the bytes do not start with a valid encoding.
+    pub fn decode(r: &mut Reader<'_>) -> Result<Cause, DecodeError> {
+        Ok(match r.u8()? {
+            1 => Cause::Closed,
+            2 => Cause::Expired { silent_ms: r.u64()? },
+            3 => Cause::Forgotten,
+            4 => Cause::ReportedDead { action: LogIndex(r.u64()?) },
+            5 => Cause::Evicted { action: LogIndex(r.u64()?) },
+            other => return Err(DecodeError::Unknown { what: "cause", value: other.into() }),
+        })
+    }
+}
+
+/// The kind of an entry in a key's recent history. A description of the key includes that history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum TransitionKind {
+    /// The key was granted.
+    Granted,
+    /// The holder released the key.
+    Released,
+    /// The holder's session ended, with this cause.
+    SessionEnded(Cause),
+    /// An operator force-released the key. The operator action has the same revision as this transition.
+    Forced,
+    /// The holder downgraded its exclusive lock to a shared lock. The shared lock is the next grant.
+    Downgraded,
+}
+
+impl TransitionKind {
+    /// Appends the kind, and the cause if it has one.
+    pub fn encode(self, w: &mut Writer<'_>) {
+        match self {
+            TransitionKind::Granted => w.u8(1),
+            TransitionKind::Released => w.u8(2),
+            TransitionKind::SessionEnded(cause) => {
+                w.u8(3);
+                cause.encode(w);
+            }
+            TransitionKind::Forced => w.u8(4),
+            TransitionKind::Downgraded => w.u8(5),
+        }
+    }
+
+    /// Reads a kind.
+    ///
+    /// # Errors
+    /// Fails if the bytes do not start with a valid encoding.
+    pub fn decode(r: &mut Reader<'_>) -> Result<TransitionKind, DecodeError> {
+        Ok(match r.u8()? {
+            1 => TransitionKind::Granted,
+            2 => TransitionKind::Released,
+            3 => TransitionKind::SessionEnded(Cause::decode(r)?),
+            4 => TransitionKind::Forced,
+            5 => TransitionKind::Downgraded,
+            other => return Err(DecodeError::Unknown { what: "transition", value: other.into() }),
+        })
+    }
+}

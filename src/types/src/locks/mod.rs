@@ -1,0 +1,9 @@
+//! Fences, and the other facts about a lock or job.
+
+pub mod cause;
+pub mod fence;
+pub mod note;
+pub mod once;
+pub mod pool;
+pub mod signature;
+pub mod waits;

@@ -1,0 +1,109 @@
+//! Pools: any free one of so many places (`docs/use/pools.md`). Each place is a key of its own, `POOL#PLACE`.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use crate::base::codec::{DecodeError, Reader, Writer};
+use crate::base::ids::digits;
+use crate::base::name::{Key, NameError};
+use crate::cluster::service::OutOfService;
+
+/// Stands between a pool's key and the number of a place.
+pub const PLACE_MARK: char = '#';
+
+/// How many places a pool has: 1 to [`PoolSize::MAX`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PoolSize(u16);
+
+impl PoolSize {
+    /// The largest pool.
+    pub const MAX: PoolSize = PoolSize(10_000);
+
+    /// `None` if no pool can have so many places.
+    pub fn new(places: u16) -> Option<PoolSize> {
+        (1..=PoolSize::MAX.0).contains(&places).then_some(PoolSize(places))
+    }
+
+    /// The number of places.
+    pub const fn get(self) -> u16 {
+        self.0
+    }
+
+    /// Reads a size.
+    ///
+    /// # Errors
+    /// When the bytes do not begin with one.
+    pub fn decode(r: &mut Reader<'_>) -> Result<PoolSize, DecodeError> {
+        let places = r.u16()?;
+        PoolSize::new(places).ok_or(DecodeError::Unknown { what: "size of a pool", value: places.into() })
+    }
+}
+
+/// The key of a place.
+///
+/// # Errors
+/// When the pool's key leaves no room for the number.
+pub fn place_key(pool: &str, place: u16) -> Result<Key, NameError> {
+    Key::new(&format!("{pool}{PLACE_MARK}{place}"))
+}
+
+/// The pool and the place, if [`place_key`] can have made this key.
+pub fn place_of(key: &str) -> Option<(&str, u16)> {
+    let (pool, number) = key.rsplit_once(PLACE_MARK)?;
+    let is_plain = number == "0" || !number.starts_with('0');
+    digits::<u16>(number).filter(|place| is_plain && *place < PoolSize::MAX.0).map(|place| (pool, place))
+}
+
+/// A pool and its usage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PoolRow {
+    pub key: Key,
+    /// The number of places in the pool.
+    pub size: u16,
+    /// The number of places that are held. After the pool has shrunk, this can exceed `size`.
+    pub held: u16,
+    /// The number of waiters for a place.
+    pub waiting: u32,
+    /// The drained places, in order. A drained place is not granted again, but may still be held. After the pool has
+    /// shrunk, a place's number can be beyond `size`.
+    pub drained: Vec<(u16, OutOfService)>,
+}
+
+impl PoolRow {
+    /// Creates a row with no drained places.
+    pub fn new(key: Key, size: PoolSize, held: u16, waiting: u32) -> PoolRow {
+        PoolRow { key, size: size.0, held, waiting, drained: Vec::new() }
+    }
+
+    /// Appends the row, without its drained places.
+    pub fn encode(&self, w: &mut Writer<'_>) {
+        w.name(&self.key);
+        w.u16(self.size);
+        w.u16(self.held);
+        w.u32(self.waiting);
+    }
+
+    /// Reads a row.
+    ///
+    /// # Errors
+    /// Fails if the bytes do not start with a valid encoding.
+    pub fn decode(r: &mut Reader<'_>) -> Result<PoolRow, DecodeError> {
+        Ok(PoolRow::new(r.name()?, PoolSize::decode(r)?, r.u16()?, r.u32()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_has_one_key() {
+        for (pool, place) in [("gpus", 0), ("a#1", 9_999), ("#", 10)] {
+            assert_eq!(place_of(&place_key(pool, place).unwrap()), Some((pool, place)));
+        }
+        for key in ["gpus", "gpus#", "gpus#01", "gpus#+1", "gpus#10000", "gpus#1x", "gpus#1/2"] {
+            assert_eq!(place_of(key), None, "{key}");
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Simulated time and networks.
+
+pub mod clock;
+pub mod links;
+pub mod network;
+pub mod proxies;
+pub mod queue;

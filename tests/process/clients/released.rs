@@ -37,6 +37,13 @@ for_each_client!(
 );
 
 for_each_client!(
+    #[ignore = "needs the released programs"]
+    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_sixth_release = |language| [1, 4]
+        .into_iter()
+        .for_each(|shards| at_a_released_proxy(Release::Sixth, language, shards))
+);
+
+for_each_client!(
     released;
     #[ignore = "needs the released programs"]
     a_client_of_the_third_release_works = |language| a_released_client_works(Release::Third, language)
@@ -50,6 +57,11 @@ for_each_client!(
 for_each_client!(
     #[ignore = "needs the released programs"]
     a_client_of_the_fifth_release_works = |language| a_released_client_works(Release::Fifth, language)
+);
+
+for_each_client!(
+    #[ignore = "needs the released programs"]
+    a_client_of_the_sixth_release_works = |language| a_released_client_works(Release::Sixth, language)
 );
 
 /// Uses every kind of request, in all shards.

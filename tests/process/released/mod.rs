@@ -10,7 +10,7 @@ use palisade_client::ClusterVersion;
 use rustix::process::Signal;
 use serde_json::json;
 
-use self::Release::{Fifth, First, Fourth, Second, Third};
+use self::Release::{Fifth, First, Fourth, Second, Sixth, Third};
 use crate::cluster::forming::until_says;
 use crate::cluster::kill::{eventually, everybody_caught_up, status};
 use crate::cluster::upgrade::all_at;
@@ -33,6 +33,8 @@ pub(crate) enum Release {
     Fourth,
     /// Registers resources with the acquire, and copies the history between nodes.
     Fifth,
+    /// Packs the records of free keys, and lets a node rejoin after its peers were replaced.
+    Sixth,
 }
 
 impl Release {
@@ -44,6 +46,7 @@ impl Release {
             Third => "37f9899",
             Fourth => "a9d23a6",
             Fifth => "a554c00",
+            Sixth => "d8876c6",
         };
         let Some(dir) = std::env::var_os("PALISADE_TEST_RELEASED") else {
             note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");
@@ -92,6 +95,12 @@ fn a_cluster_of_the_fourth_release_is_upgraded_node_by_node() {
 #[ignore = "needs the released programs"]
 fn a_cluster_of_the_fifth_release_is_upgraded_node_by_node() {
     is_upgraded_node_by_node(Fifth);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn a_cluster_of_the_sixth_release_is_upgraded_node_by_node() {
+    is_upgraded_node_by_node(Sixth);
 }
 
 fn is_upgraded_node_by_node(release: Release) {
@@ -286,6 +295,12 @@ fn directories_and_backups_of_the_fourth_release_are_opened() {
 #[ignore = "needs the released programs"]
 fn directories_and_backups_of_the_fifth_release_are_opened() {
     data_is_opened(Fifth);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn directories_and_backups_of_the_sixth_release_are_opened() {
+    data_is_opened(Sixth);
 }
 
 fn data_is_opened(release: Release) {

@@ -8,7 +8,7 @@ use palisade_client::{ClusterVersion, Epoch, Guard, Session};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
-use super::Release::{self, Fifth, Fourth};
+use super::Release::{self, Fifth, Fourth, Sixth};
 use super::{formatted, program_of};
 use crate::cluster::kill::everybody_caught_up;
 use crate::cluster::upgrade::all_at;
@@ -74,6 +74,12 @@ fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_fourth_release() {
 #[ignore = "needs the released programs"]
 fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_fifth_release() {
     loses_nothing(Fifth, ClusterVersion::REGISTERING);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_sixth_release() {
+    loses_nothing(Sixth, ClusterVersion::RESERVES);
 }
 
 fn loses_nothing(release: Release, version: ClusterVersion) {

@@ -5,7 +5,7 @@ use palisade::backup::{
     ShardsError, TakeError, Taken, TakenShards, take_offline, take_offline_shards, take_running,
     take_running_shards,
 };
-use palisade::clock::{cpu_time, lease_now, moment, now, wall_ms};
+use palisade::clock::{cpu_time, lease_now, moment, now, thread_cpu_time, wall_ms};
 use palisade::config::{
     ADMIN_PORT_OFFSET, Config, ConfigError, Cores, FILE, HistoryLimits, HttpAddress, HttpLimits, Io,
     NodeConfig, Security, TlsFiles, TlsMode, check_address, environment, flag, inherit, peers, template,

@@ -513,9 +513,26 @@ fn shapes() -> [Shape; 21] {
 
 #[test]
 fn random_commands_have_the_same_effects_as_in_the_model() {
+    agree_with_the_model(4);
+}
+
+#[test]
+#[ignore = "slow: .ci/long asks for it"]
+fn many_more_random_commands_have_the_same_effects_as_in_the_model() {
+    let reached = agree_with_the_model(20);
+    for rare in ["claims of a key without a record withdrawn", "offer taken", "token opened again"]
+        .into_iter()
+        .chain(written::RARE)
+    {
+        assert!(reached.get(rare).is_some_and(|count| *count >= 10), "{rare}: {reached:#?}");
+    }
+}
+
+/// Returns how often each case was reached.
+fn agree_with_the_model(seeds: u64) -> BTreeMap<String, u64> {
     let shapes = shapes();
     let mut reached = BTreeMap::new();
-    for seed in 0..20 {
+    for seed in 0..seeds {
         for (i, shape) in shapes.iter().enumerate().filter(|(_, shape)| shape.service == 0) {
             for (kind, count) in run(seed * 4 + i as u64, shape) {
                 *reached.entry(kind).or_insert(0) += count;
@@ -578,12 +595,7 @@ fn random_commands_have_the_same_effects_as_in_the_model() {
     .chain(written::CASES)
     {
         let count: u64 = reached.get(kind).copied().unwrap_or(0);
-        assert!(count >= 60, "{kind} was reached {count} times only: {reached:#?}");
+        assert!(count >= 3 * seeds, "{kind} was reached {count} times only: {reached:#?}");
     }
-    for rare in ["claims of a key without a record withdrawn", "offer taken", "token opened again"]
-        .into_iter()
-        .chain(written::RARE)
-    {
-        assert!(reached.get(rare).is_some_and(|count| *count >= 10), "{rare}: {reached:#?}");
-    }
+    reached
 }

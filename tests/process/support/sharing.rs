@@ -13,8 +13,10 @@ use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
-/// Idle clusters that run at a time, however many CPUs there are: they share one disk.
-const SLOTS: usize = 6;
+/// The CPUs that the tests plan with. The clusters of a larger host would run out of ports, and they share one disk.
+fn cpus() -> usize {
+    std::thread::available_parallelism().map_or(2, |count| count.get().clamp(2, 5))
+}
 
 fn try_reserve(name: &str) -> Option<UnixDatagram> {
     let address = SocketAddr::from_abstract_name(format!("palisade-tests/{name}")).expect("a short name");
@@ -44,12 +46,12 @@ fn permit(kind: &str, count: usize) -> Permit {
 
 /// Waits until this test may run a cluster that is mostly idle.
 pub(crate) fn one_cluster() -> Permit {
-    permit("slot", SLOTS)
+    permit("slot", 3 * cpus())
 }
 
 /// The same for a test that keeps a CPU busy, or that a delay of a second would fail. Idle clusters run beside these.
 pub(crate) fn half_the_host() -> Permit {
-    permit("half", 2)
+    permit("half", cpus())
 }
 
 /// The same for `palisade demo`. It picks its own ports, and two that start together may pick the same.

@@ -469,6 +469,10 @@ fn pure_crates_are_no_std_and_name_no_clock_file_thread_or_foreign_runtime() {
         "tokio",
         "rand::",
         "RandomState",
+        // These would check nothing in the tests. Use `test_assert`.
+        "debug_assert",
+        "debug_assert_eq",
+        "debug_assert_ne",
     ];
     // The state machine writes long work as functions that stop between steps (src/machine/src/containers/steps.rs): nobody else
     // polls them, and they wait for nothing.

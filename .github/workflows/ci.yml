@@ -31,8 +31,6 @@ jobs:
       options: --privileged --init
     env:
       SCRIPT: ${{ inputs.script || (github.event_name == 'schedule' && '.ci/long') || '.ci/run' }}
-      # Incremental builds would only make the cache larger.
-      CARGO_INCREMENTAL: "0"
       FRESH_SECONDS: "1200"
     steps:
       - uses: actions/checkout@v4

@@ -3,7 +3,6 @@
 //! [`support::sharing`] says how many run at a time.
 
 mod cli;
-mod clients;
 mod cluster;
 mod disk_faults;
 mod fencing;

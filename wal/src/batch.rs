@@ -87,7 +87,7 @@ pub(crate) fn encode(h: &BatchHeader) -> (Vec<u8>, u128) {
     w.u32(h.body_crc);
     let crc = crc32fast::hash(&bytes);
     bytes.extend_from_slice(&crc.to_le_bytes());
-    debug_assert_eq!(bytes.len(), BATCH_HEADER);
+    palisade_types::test_assert!(bytes.len() == BATCH_HEADER);
     let chain = hash128(&bytes);
     (bytes, chain)
 }

@@ -144,7 +144,7 @@ fn read_prefix<'a>(
     }
     let kind = r.u16()?;
     let owner = read_owner(r)?;
-    debug_assert_eq!(r.remaining(), CRC_AT - PREFIX);
+    palisade_types::test_assert!(r.remaining() == CRC_AT - PREFIX);
     Ok(Ok(Page { format, kind, owner, fields: r.clone() }))
 }
 

@@ -158,7 +158,7 @@ pub(crate) fn recover_into(
         log.begins.pop();
     }
     let next = segments.last().map_or(files.log_start.segment, |s| s.header.number + 1);
-    debug_assert!(unfinished.is_none_or(|u| u == next));
+    palisade_types::test_assert!(unfinished.is_none_or(|u| u == next));
     let (kept, removals) = files.settle(source, &log, &mut notes)?;
     let suspect = suspect.filter(|_| !is_alone(source, identity));
     let (repair, suspicion_is_new) = match suspect.map(|s| suspicion(s, &log)) {

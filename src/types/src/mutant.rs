@@ -404,3 +404,14 @@ impl Mutants {
         Mutants::ENABLED && matches!(self.0, Some(on) if on as u8 == m as u8)
     }
 }
+
+/// Stands in for the standard debug assertion in the pure crates, whose tests are built without those for speed.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! test_assert {
+    ($($arguments:tt)*) => {
+        if cfg!(debug_assertions) || $crate::Mutants::ENABLED {
+            assert!($($arguments)*);
+        }
+    };
+}

@@ -112,6 +112,8 @@ impl Language {
         let script = |interpreter, path, arguments: &[&str]| {
             let mut command = program(interpreter);
             command.arg(source.join(path)).args(arguments);
+            // Otherwise each start of Python would compile the client, and each start of Node would parse these CAs.
+            command.env_remove("PYTHONDONTWRITEBYTECODE").env_remove("NODE_EXTRA_CA_CERTS");
             command
         };
         match self {

@@ -12,7 +12,7 @@ use super::meddler::{ACQUIRE, NOTE, RELEASE};
 use super::scene::{HOUR, SHORT, Scene};
 use super::stage::Proxy;
 use super::standby::{Standby, falls_back};
-use crate::released::Release;
+use crate::support::releases::Release;
 use crate::support::{free_ports, program};
 
 for_each_client!(

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::alone::Alone;
 use super::http::Request;
 use super::meddler::locked;
-use crate::shards::http::until_newest;
+use crate::support::asking::until_newest;
 use crate::support::{CALM, Cluster, Permit, Process, half_the_host, until};
 
 const DOCUMENT: &str = r#"allow = [

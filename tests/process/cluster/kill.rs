@@ -8,10 +8,11 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use palisade_client::{Client, ClientConfig, Epoch, NodeStatus, Session};
+use palisade_client::{Client, ClientConfig, Epoch, Session};
 use palisade_types::Rng;
 use rustix::fs::{major, minor};
 
+use crate::support::asking::{eventually, leader, status};
 use crate::support::{Cluster, PATIENCE, half_the_host};
 
 const ROUNDS: &str = "PALISADE_KILL_ROUNDS";
@@ -63,39 +64,6 @@ pub(crate) async fn work(session: Session, worker: usize, ledger: &Ledger) {
         ledger.grant(&key, guard.fence().epoch());
         guard.release().await.expect("the session lives through every failover");
     }
-}
-
-pub(crate) async fn status(cluster: &Cluster, node: u16) -> Option<NodeStatus> {
-    let mut config = ClientConfig::new([cluster.endpoint(node)]);
-    config.call_timeout = Duration::from_secs(1);
-    Client::connect(config).expect("a client").status().await.ok()
-}
-
-/// Asks until there is an answer to like.
-pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
-    what: &str,
-    mut ask: impl FnMut() -> F,
-) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(answer) = ask().await {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
-pub(crate) async fn leader(cluster: &Cluster) -> u16 {
-    eventually("a leader", || async {
-        for node in 1..=3 {
-            if status(cluster, node).await.is_some_and(|s| s.role == "leader") {
-                return Some(node);
-            }
-        }
-        None
-    })
-    .await
 }
 
 /// All nodes are up and have applied what was committed when this was asked.

@@ -3,11 +3,10 @@
 use palisade_client::ClusterVersion;
 use serde_json::json;
 
-use crate::cluster::kill::{eventually, status};
 use crate::cluster::members::join;
-use crate::cluster::upgrade::all_at;
 use crate::storage::backup::{lines, now, restore};
-use crate::storage::snapshots::{SETTINGS, Told, client, run, work};
+use crate::storage::snapshots::{SETTINGS, Told, client, work};
+use crate::support::asking::{all_at, eventually, run, status};
 use crate::support::shell::has;
 use crate::support::{Cluster, half_the_host};
 

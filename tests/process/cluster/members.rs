@@ -4,7 +4,8 @@ use palisade_client::{Client, ClientConfig};
 use palisade_types::Rng;
 use rustix::process::Signal;
 
-use crate::cluster::kill::{Ledger, WORKERS, all, eventually, work};
+use crate::cluster::kill::{Ledger, WORKERS, all, work};
+use crate::support::asking::eventually;
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, note, one_cluster, until};
 
 /// Runs `palisade member` and returns what it says.
@@ -111,7 +112,7 @@ fn members_are_listed_and_what_cannot_be_is_refused_with_the_reason() {
     let _one = one_cluster();
     let mut cluster = Cluster::start_steady("");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let led = runtime.block_on(crate::cluster::kill::leader(&cluster));
+    let led = runtime.block_on(crate::support::asking::leader(&cluster));
     let dir = cluster.path("unused");
     let address = format!("3={}", cluster.endpoint(7));
     let refused = |arguments: &[&str], code, says: &str| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_client::{Client, ClientConfig, Happened, Selector, Session, Watch, WatchItem};
 use rustix::process::Signal;
 
-use crate::cluster::kill::{eventually, leader};
+use crate::support::asking::{eventually, leader};
 use crate::support::{Cluster, PATIENCE, one_cluster};
 
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -8,7 +8,8 @@ use palisade_client::{Client, ClientConfig, Epoch, Session};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::cluster::kill::{eventually, everybody_caught_up, leader, status};
+use crate::cluster::kill::everybody_caught_up;
+use crate::support::asking::{eventually, leader, status};
 use crate::support::{Cluster, Process, finish, format_alone, half_the_host, one_cluster, palisade};
 
 /// Writers, each of which starts a cycle so often.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use palisade_client::{Client, ClientConfig, ClusterVersion};
 
-use crate::cluster::kill::{eventually, status};
+use crate::support::asking::{all_at, status};
 use crate::support::{Cluster, one_cluster, until};
 
 const OLD: ClusterVersion = ClusterVersion::FIRST;
@@ -33,16 +33,6 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
         }
     }
     all
-}
-
-pub(crate) async fn all_at(cluster: &Cluster, version: ClusterVersion) {
-    eventually("all nodes are at the version", || async {
-        for node in 1..=3 {
-            status(cluster, node).await.filter(|s| s.version == version)?;
-        }
-        Some(())
-    })
-    .await;
 }
 
 #[test]

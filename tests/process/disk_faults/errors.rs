@@ -6,7 +6,8 @@ use palisade_disk_faults::{Call, Cut, Fault, Rule};
 use palisade_wal::{Note, Repair, RepairKind};
 
 use super::{Machines, QUICK, end_of, grants_go_on, nothing_is_lost, under_load};
-use crate::cluster::kill::{eventually, everybody_caught_up, leader, status};
+use crate::cluster::kill::everybody_caught_up;
+use crate::support::asking::{eventually, leader, status};
 use crate::support::{Finished, finish, half_the_host, palisade};
 
 /// It ended with this status, and its last words say all of this.

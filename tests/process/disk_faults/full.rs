@@ -10,7 +10,8 @@ use palisade_client::{CallError, Refusal};
 use palisade_disk_faults::small::{mount_ext4, mount_for_oneself, mount_partition};
 
 use super::{Machines, QUICK, grants_go_on, under_load};
-use crate::cluster::kill::{eventually, everybody_caught_up, leader};
+use crate::cluster::kill::everybody_caught_up;
+use crate::support::asking::{eventually, leader};
 use crate::support::{Cluster, finish, half_the_host, note};
 
 /// Room for the journal of the file system and for some segments.

@@ -15,7 +15,8 @@ use palisade_disk_faults::Disk;
 
 pub(crate) use full::with_partition;
 
-use crate::cluster::kill::{Ledger, WORKERS, all, eventually, work};
+use crate::cluster::kill::{Ledger, WORKERS, all, work};
+use crate::support::asking::eventually;
 use crate::support::{Cluster, Finished, PATIENCE, note};
 
 /// Segments that change several times a second under load.

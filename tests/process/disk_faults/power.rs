@@ -11,7 +11,8 @@ use palisade_types::Rng;
 use rustix::process::Signal;
 
 use super::{Machines, QUICK, grants_go_on, under_load};
-use crate::cluster::kill::{Ledger, eventually, everybody_caught_up, leader};
+use crate::cluster::kill::{Ledger, everybody_caught_up};
+use crate::support::asking::{eventually, leader};
 use crate::support::{half_the_host, note};
 
 const CUTS: &str = "TEST_POWER_CUTS";

@@ -1,7 +1,8 @@
 //! Disks that take their time, and writes that end short.
 
 use super::{Machines, QUICK, grants_go_on, under_load};
-use crate::cluster::kill::{eventually, everybody_caught_up, leader, status};
+use crate::cluster::kill::everybody_caught_up;
+use crate::support::asking::{eventually, leader, status};
 use crate::support::{Process, finish, half_the_host, palisade, until};
 
 /// Waits for a sync of such a file to hang at the node.

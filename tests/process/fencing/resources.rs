@@ -3,9 +3,9 @@
 use palisade_client::ClusterVersion;
 use serde_json::{Value, json};
 
-use crate::cluster::upgrade::all_at;
 use crate::proxy::kit::Proxy;
-use crate::storage::snapshots::{client, run};
+use crate::storage::snapshots::client;
+use crate::support::asking::{all_at, run};
 use crate::support::{CALM, Cluster, PATIENCE, Process, finish, one_cluster, until};
 
 fn listed(cluster: &Cluster, flags: &[&str]) -> Vec<Value> {

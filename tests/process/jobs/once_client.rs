@@ -3,7 +3,8 @@
 
 use palisade_client::{CallError, ClientConfig, Once, OnceError, RunState, blocking};
 
-use crate::storage::snapshots::{client, run};
+use crate::storage::snapshots::client;
+use crate::support::asking::run;
 use crate::support::{Cluster, one_cluster};
 
 #[allow(dead_code, reason = "its main is not run here")]

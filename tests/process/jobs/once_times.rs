@@ -3,9 +3,8 @@
 use palisade_types::ClusterVersion;
 use serde_json::json;
 
-use crate::cluster::upgrade::all_at;
 use crate::storage::backup::now;
-use crate::storage::snapshots::run;
+use crate::support::asking::{all_at, run};
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 

@@ -8,7 +8,7 @@ use std::thread;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::shards::http::until_newest;
+use crate::support::asking::until_newest;
 use crate::support::shell::{has, line_with};
 use crate::support::{Cluster, finish, free_ports, one_cluster, palisade, until};
 

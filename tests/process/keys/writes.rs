@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use crate::cluster::kill::everybody_caught_up;
 use crate::proxy::kit::{Proxy, includes};
 use crate::storage::backup::restore_all;
-use crate::storage::snapshots::{client, run};
+use crate::storage::snapshots::client;
+use crate::support::asking::run;
 use crate::support::{Cluster, PATIENCE, half_the_host, one_cluster, until};
 
 fn number(value: Option<&[u8]>) -> u64 {

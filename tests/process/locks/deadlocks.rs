@@ -7,7 +7,7 @@ use palisade_types::ClusterVersion;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::storage::snapshots::run;
+use crate::support::asking::run;
 use crate::support::night::is_installed;
 use crate::support::shell::has;
 use crate::support::{Cluster, half_the_host, one_cluster, until};

@@ -6,8 +6,7 @@ use serde_json::{Value, json};
 
 use crate::monitoring::on_call::post;
 use crate::proxy::kit::Proxy;
-use crate::shards::http::until_newest;
-use crate::storage::snapshots::run;
+use crate::support::asking::{run, until_newest};
 use crate::support::night::{is_installed, newest_cluster};
 use crate::support::shell::{UNTIL_GO, has};
 use crate::support::{Cluster, one_cluster, until};

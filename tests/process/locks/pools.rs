@@ -6,10 +6,9 @@ use palisade_client::{AcquireError, CallError, Client, ClientConfig, Refusal, bl
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::kill::leader;
 use crate::proxy::kit::Proxy;
 use crate::storage::backup::restore_all;
-use crate::storage::snapshots::run;
+use crate::support::asking::{leader, run};
 use crate::support::night::newest_cluster;
 use crate::support::shell::{has, line_with};
 use crate::support::{Cluster, Process, half_the_host, one_cluster, until};

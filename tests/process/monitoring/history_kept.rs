@@ -6,9 +6,8 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::cluster::members::join;
-use crate::cluster::upgrade::all_at;
 use crate::monitoring::history::{fields, read_at};
-use crate::storage::snapshots::run;
+use crate::support::asking::{all_at, run};
 use crate::support::night::is_installed;
 use crate::support::shell::has;
 use crate::support::{CALM, Cluster, PATIENCE, half_the_host, one_cluster, until};

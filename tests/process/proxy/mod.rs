@@ -19,8 +19,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use self::kit::Proxy;
-use crate::cluster::upgrade::all_at;
-use crate::storage::snapshots::run;
+use crate::support::asking::{all_at, run};
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 

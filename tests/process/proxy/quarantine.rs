@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::kit::{Caller, Proxy, includes, waiting_for};
 use super::ties::{renewal, tie, until_closed};
-use crate::released::Release;
+use crate::support::releases::Release;
 use crate::support::shell::has;
 use crate::support::{Cluster, one_cluster, until};
 

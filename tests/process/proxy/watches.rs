@@ -7,8 +7,7 @@ use palisade_client::{ClusterVersion, Cursor};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::upgrade::all_at;
-use crate::storage::snapshots::run;
+use crate::support::asking::{all_at, run};
 use crate::support::{Cluster, PATIENCE, Process, http_threads, one_cluster, until};
 
 pub(crate) struct Proxy {
@@ -259,7 +258,7 @@ fn each_token_sees_what_it_may_and_a_right_that_is_taken_away_relists_or_ends() 
 fn a_linearizable_listing_has_every_write_that_was_confirmed_before() {
     let _one = one_cluster();
     let cluster = Cluster::start_sharded(2);
-    crate::shards::http::until_newest(&cluster, 2);
+    crate::support::asking::until_newest(&cluster, 2);
     let proxy = Proxy::start(&cluster);
     run(async {
         let client = crate::storage::snapshots::client(cluster.endpoints());

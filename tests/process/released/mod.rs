@@ -1,5 +1,4 @@
 //! This build beside the released ones: as nodes of one cluster, as clients of each other's nodes, and on their data.
-//! `PALISADE_TEST_RELEASED` names a folder with `COMMIT/palisade` for each.
 
 mod new_keys;
 mod paths;
@@ -10,51 +9,17 @@ use palisade_client::ClusterVersion;
 use rustix::process::Signal;
 use serde_json::json;
 
-use self::Release::{Fifth, First, Fourth, Second, Sixth, Third};
 use crate::cluster::forming::until_says;
-use crate::cluster::kill::{eventually, everybody_caught_up, status};
-use crate::cluster::upgrade::all_at;
+use crate::cluster::kill::everybody_caught_up;
 use crate::proxy::kit::Proxy;
 use crate::storage::backup::{lines, now, restore};
-use crate::storage::snapshots::{SETTINGS, Told, client, nothing_is_lost, run, work};
+use crate::storage::snapshots::{SETTINGS, Told, client, nothing_is_lost, work};
+use crate::support::asking::{all_at, eventually, run, status};
 use crate::support::browser::{Browser, section};
 use crate::support::night::{holder, is_installed};
+use crate::support::releases::Release::{self, Fifth, First, Fourth, Second, Sixth, Third};
 use crate::support::shell::{has, line_with};
-use crate::support::{Cluster, PATIENCE, finish, half_the_host, note, our_program, until};
-
-#[derive(Clone, Copy, PartialEq, PartialOrd)]
-pub(crate) enum Release {
-    First,
-    /// Adds notes, jobs, TLS and permissions.
-    Second,
-    /// Adds the HTTP API, pools, changes of limits and shards.
-    Third,
-    /// Adds lasting keys, the history, batches and the Java client.
-    Fourth,
-    /// Registers resources with the acquire, and copies the history between nodes.
-    Fifth,
-    /// Packs the records of free keys, and lets a node rejoin after its peers were replaced.
-    Sixth,
-}
-
-impl Release {
-    /// The folder with the release's `palisade` and `source`. If there is none, says what is SKIPPED.
-    pub(crate) fn folder(self) -> Option<PathBuf> {
-        let commit = match self {
-            First => "d52f00c",
-            Second => "a01dd36",
-            Third => "37f9899",
-            Fourth => "a9d23a6",
-            Fifth => "a554c00",
-            Sixth => "d8876c6",
-        };
-        let Some(dir) = std::env::var_os("PALISADE_TEST_RELEASED") else {
-            note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");
-            return None;
-        };
-        Some(std::fs::canonicalize(Path::new(&dir).join(commit)).expect("the release"))
-    }
-}
+use crate::support::{Cluster, PATIENCE, finish, half_the_host, our_program, until};
 
 fn program_of(release: Release) -> Option<PathBuf> {
     Some(release.folder()?.join("palisade"))

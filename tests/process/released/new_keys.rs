@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 use super::Release::{self, Fifth, Fourth, Sixth};
 use super::{formatted, program_of};
 use crate::cluster::kill::everybody_caught_up;
-use crate::cluster::upgrade::all_at;
-use crate::storage::snapshots::{SETTINGS, client, run};
+use crate::storage::snapshots::{SETTINGS, client};
+use crate::support::asking::{all_at, run};
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, until};
 
 const WORKERS: usize = 32;

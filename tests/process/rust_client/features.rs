@@ -16,7 +16,7 @@ use palisade_client::{
 };
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::storage::snapshots::run;
+use crate::support::asking::run;
 use crate::support::{Cluster, PATIENCE, one_cluster, our_program, until};
 
 const SHORT: Duration = Duration::from_millis(50);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_client::testing::TestCluster;
 use palisade_client::{Client, LostReason, Outcome};
 
-use crate::storage::snapshots::run;
+use crate::support::asking::run;
 use crate::support::{PATIENCE, one_cluster, our_program};
 
 const FORCED: LostReason = LostReason::Finished(Outcome::Forced);

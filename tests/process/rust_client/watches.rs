@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use palisade_client::testing::TestCluster;
 use palisade_client::{Client, Listing, Selector, Session, Watch, WatchItem};
 
-use crate::storage::snapshots::run;
+use crate::support::asking::run;
 use crate::support::{PATIENCE, one_cluster, our_program};
 
 /// So many large values fill a watch's queue three times.

@@ -11,8 +11,7 @@ use palisade_wire::{ClientHello, Group, Request, VERSION, Wait, decode_reply, ta
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::upgrade::all_at;
-use crate::storage::snapshots::run;
+use crate::support::asking::{all_at, run};
 use crate::support::shell::{has, line_with};
 use crate::support::tls_kit::{https, settings};
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};

@@ -10,9 +10,10 @@ use serde_json::Value;
 
 use super::node::{keys, lock_each, until_ready};
 use crate::cluster::forming::until_says;
-use crate::cluster::kill::{Ledger, all, eventually};
+use crate::cluster::kill::{Ledger, all};
 use crate::node::cores::of_thread;
-use crate::storage::snapshots::{client, run};
+use crate::storage::snapshots::client;
+use crate::support::asking::{eventually, run};
 use crate::support::shell::has;
 use crate::support::sys::stop_thread;
 use crate::support::{Cluster, half_the_host, note, one_cluster};

@@ -7,8 +7,8 @@ use palisade_client::blocking::Client;
 use palisade_client::{ClientConfig, Epoch, Standing};
 use palisade_types::shards::{all_shards, shard_of};
 
-use super::http::until_newest;
 use crate::storage::backup::now;
+use crate::support::asking::until_newest;
 use crate::support::shell::has;
 use crate::support::{Cluster, PATIENCE, one_cluster, until};
 

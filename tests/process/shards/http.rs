@@ -1,13 +1,11 @@
 //! The HTTP API, the live page and the gate in front of four shards. `clients/cases/with_shards.rs` has the clients.
 
-use palisade_client::{Client, ClientConfig, ClusterVersion};
 use palisade_types::{ShardId, shard_of};
 use serde_json::{Value, json};
 
-use crate::cluster::kill::eventually;
 use crate::fencing::gate::{Resource, answer, send_with, start_with};
 use crate::proxy::kit::{Proxy, includes};
-use crate::storage::snapshots::run;
+use crate::support::asking::until_newest;
 use crate::support::browser::Browser;
 use crate::support::night::is_installed;
 use crate::support::shell::has;
@@ -16,20 +14,6 @@ use crate::support::{CALM, Cluster, finish, free_ports, half_the_host, one_clust
 const ACQUIRE: &str = "/v1/locks/acquire";
 const OPEN: &str = "/v1/sessions/open";
 const RENEW: &str = "/v1/sessions/renew";
-
-/// Waits until the leader of each shard serves what a proxy needs.
-pub(crate) fn until_newest(cluster: &Cluster, shards: u32) {
-    run(async {
-        for endpoint in cluster.endpoints() {
-            let client = Client::connect(ClientConfig::new([endpoint])).expect("a client");
-            for shard in (0..shards).map(|shard| client.shard(ShardId(shard))) {
-                let is_newest =
-                    || async { shard.status().await.ok().filter(|it| it.version == ClusterVersion::NEWEST) };
-                eventually("a shard is at the newest version", is_newest).await;
-            }
-        }
-    });
-}
 
 pub(super) fn four_shards(settings: &str) -> Cluster {
     let mut cluster = Cluster::format_sharded(4, &format!("{CALM}\n{settings}"));

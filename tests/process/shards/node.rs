@@ -12,9 +12,9 @@ use palisade_wire::{ClientHello, HelloRefused, Kind, RefusedReason};
 use rustix::process::Signal;
 
 use crate::cluster::forming::until_says;
-use crate::cluster::kill::eventually;
 use crate::node::cores::of_thread;
-use crate::storage::snapshots::{client, run};
+use crate::storage::snapshots::client;
+use crate::support::asking::{eventually, run};
 use crate::support::shell::has;
 use crate::support::tls_kit::{self, FILES, Link, authority, certify, certify_client, until_logged};
 use crate::support::{Cluster, Process, finish, many_free_ports, note, one_cluster, palisade, until};

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::http::{four_shards, keys};
 use crate::proxy::kit::{Answer, Proxy, includes};
-use crate::storage::snapshots::run;
+use crate::support::asking::run;
 use crate::support::{Cluster, one_cluster, until};
 
 const ACQUIRE: &str = "/v1/locks/acquire";

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use palisade_client::Session;
 use rustix::process::Signal;
 
-use crate::cluster::kill::{eventually, everybody_caught_up, leader, status};
-use crate::storage::snapshots::{Told, client, nothing_is_lost, run, work};
+use crate::cluster::kill::everybody_caught_up;
+use crate::storage::snapshots::{Told, client, nothing_is_lost, work};
+use crate::support::asking::{eventually, leader, run, status};
 use crate::support::shell::has;
 use crate::support::tls_kit::until_logged;
 use crate::support::{

@@ -11,8 +11,9 @@ use palisade_client::{ClientConfig, Cursor, Epoch, LostReason, Selector, WatchEr
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::cluster::kill::{Ledger, WORKERS, all, leader, status, work};
+use crate::cluster::kill::{Ledger, WORKERS, all, work};
 use crate::storage::backup::{lines, now, restore};
+use crate::support::asking::{leader, status};
 use crate::support::{Cluster, Finished, PATIENCE, Process, finish, half_the_host, palisade, until};
 
 /// A snapshot every quarter of a megabyte, in segments of one.

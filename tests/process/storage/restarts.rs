@@ -8,7 +8,8 @@ use palisade_wal::{BOOT_FILE, DATA_START, PAGE, SLOTS_BYTES, segment_file};
 use rustix::process::Signal;
 
 use crate::cluster::kill::everybody_caught_up;
-use crate::storage::snapshots::{client, run};
+use crate::storage::snapshots::client;
+use crate::support::asking::run;
 use crate::support::shell::has;
 use crate::support::tls_kit::until_logged;
 use crate::support::{Cluster, finish, one_cluster, until};

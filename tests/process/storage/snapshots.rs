@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use palisade_client::{Client, ClientConfig, Epoch, Session};
 
-use crate::cluster::kill::{eventually, everybody_caught_up, status};
+use crate::cluster::kill::everybody_caught_up;
+use crate::support::asking::{eventually, run, status};
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, one_cluster, until};
 
 /// A snapshot every quarter of a megabyte, in segments of one.
@@ -61,11 +62,6 @@ pub(crate) async fn nothing_is_lost(cluster: &Cluster, node: u16, told: &Told) {
     }
     let row = reader.get("value").await.expect("a read").value.expect("it is there");
     assert!(row.value[..] == value(told.round)[..], "node {node}: the value of an earlier round");
-}
-
-pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(test)
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Processes, clusters and waiting.
 
+pub(crate) mod asking;
 pub(crate) mod browser;
 pub(crate) mod containers;
 pub(crate) mod network;
 pub(crate) mod night;
 pub(crate) mod pods;
 pub(crate) mod prometheus;
+pub(crate) mod releases;
 pub(crate) mod seccomp;
 pub(crate) mod sharing;
 pub(crate) mod shell;

@@ -172,10 +172,12 @@ impl Switch {
     }
 
     /// From now on the host with this address reaches only others that are cut off. Nobody is told.
+    #[allow(dead_code, reason = "only libraries.rs uses it")]
     pub(crate) fn cut_off(&self, address: &str) {
         self.0.ip(&format!("link set {address} master island")).expect("a host on the switch");
     }
 
+    #[allow(dead_code, reason = "only libraries.rs uses it")]
     pub(crate) fn mend(&self, address: &str) {
         self.0.ip(&format!("link set {address} master lan")).expect("a host on the switch");
     }

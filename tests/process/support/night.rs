@@ -2,9 +2,8 @@
 
 use palisade_types::ClusterVersion;
 
-use crate::cluster::kill::leader;
-use crate::cluster::upgrade::all_at;
-use crate::storage::snapshots::run;
+use crate::support::asking::all_at;
+use crate::support::asking::{leader, run};
 use crate::support::{Cluster, Process, note, program, until};
 
 pub(crate) fn is_installed(name: &str) -> bool {

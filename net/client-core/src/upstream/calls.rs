@@ -205,7 +205,7 @@ impl Calls {
             self.unsent.remove(call.rank, id, call.sender());
         }
         if self.all.is_empty() {
-            debug_assert_eq!(self.window.sent, 0);
+            palisade_types::test_assert!(self.window.sent == 0);
             self.window = Window::default();
         }
         if let Some((session, claims)) = call.claim {

@@ -104,14 +104,17 @@ impl Claim {
     /// The chunk of its key's queue in which a waiting claim is counted.
     #[inline]
     fn queue_chunk(&self) -> Slot {
-        debug_assert!(self.state == State::Queued, "only a waiting claim has a chunk");
+        palisade_types::test_assert!(self.state == State::Queued, "only a waiting claim has a chunk");
         self.chunk_or_hold
     }
 
     /// The place of a shared holder in its key's group of holders.
     #[inline]
     pub(crate) fn shared_hold(&self) -> Slot {
-        debug_assert!(self.state != State::Queued && self.is_shared(), "only a shared holder has a hold");
+        palisade_types::test_assert!(
+            self.state != State::Queued && self.is_shared(),
+            "only a shared holder has a hold"
+        );
         self.chunk_or_hold
     }
 

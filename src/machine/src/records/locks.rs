@@ -130,14 +130,17 @@ impl Lock {
     /// The group of holders of a key that is held in shared mode.
     #[inline]
     pub(crate) fn holder_group(&self) -> Slot {
-        debug_assert!(self.holder != NONE && self.chunk_or_group != NONE, "only a shared key has a group");
+        palisade_types::test_assert!(
+            self.holder != NONE && self.chunk_or_group != NONE,
+            "only a shared key has a group"
+        );
         self.chunk_or_group
     }
 
     /// Clears and returns the chunk of a free key in the order of idle keys; `NONE` if the key is kept.
     #[inline]
     fn take_idle_chunk(&mut self) -> Slot {
-        debug_assert!(self.holder == NONE, "only a free key has a chunk");
+        palisade_types::test_assert!(self.holder == NONE, "only a free key has a chunk");
         core::mem::replace(&mut self.chunk_or_group, NONE)
     }
 }

@@ -76,7 +76,7 @@ impl Writer<'_> {
 
     /// A name: length in two bytes, then the text.
     pub fn name(&mut self, v: &str) {
-        debug_assert!(v.len() <= usize::from(u16::MAX));
+        crate::test_assert!(v.len() <= usize::from(u16::MAX));
         self.u16(v.len() as u16);
         self.0.extend_from_slice(v.as_bytes());
     }

@@ -13,8 +13,8 @@ use super::model::Plan;
 use super::row::Row;
 use crate::clients::rust::drop_at;
 use crate::clients::scene::HOUR;
-use crate::storage::snapshots::run;
 use crate::support::PATIENCE;
+use crate::support::asking::run;
 
 rows!(
     [rust_async RustAsync];

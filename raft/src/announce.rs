@@ -17,7 +17,7 @@ const WITHIN: Duration = Duration::from_millis(5);
 const BURST: u32 = 16;
 
 /// When a leader announces its commit index.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Announcements {
     /// When all followers are told that no block has told by then.
     pub(crate) due: Time,

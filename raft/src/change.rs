@@ -27,7 +27,7 @@ struct Change {
 }
 
 /// The records of members that may still matter: the newest committed one and those behind it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
     records: Vec<Change>,
     /// How often others were put in force.
@@ -238,7 +238,11 @@ impl Raft {
     /// is to lead.
     pub(crate) fn settle_members(&mut self) {
         self.changes.forget(self.commit);
-        if !self.takes_proposals() || !self.has_committed_in_term() || self.changes.is_open(self.commit) {
+        if !self.leads()
+            || self.is_transferring()
+            || !self.has_committed_in_term()
+            || self.changes.is_open(self.commit)
+        {
             return;
         }
         let Some(members) = self.members() else { return };

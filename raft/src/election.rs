@@ -27,7 +27,7 @@ use crate::node::{Raft, State};
 const HURRY: u32 = 100;
 
 /// A vote or a pre-vote: who has answered what, and when to ask those again who have not said yes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Ballot {
     pub(crate) answers: BTreeMap<NodeId, bool>,
     pub(crate) began: Time,
@@ -65,7 +65,7 @@ impl Ballot {
 }
 
 /// What a candidate keeps.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Candidacy {
     pub(crate) ballot: Ballot,
     /// The leader of the term before asked this node to stand.

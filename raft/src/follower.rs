@@ -8,7 +8,7 @@ use crate::node::{Raft, State};
 
 /// What a follower knows of its log with respect to the leader of this term. A new term starts
 /// with nothing known.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Following {
     /// Up to here requests of this term's leader have proved the logs equal.
     pub(crate) verified: LogIndex,

@@ -9,7 +9,7 @@ use crate::node::{Raft, State};
 use crate::ready::{NotLeader, ReadAnswer};
 
 /// Questions and answers that wait to be handed out, and the question that is open.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct FollowerReads {
     /// Questions asked since the start.
     count: u64,

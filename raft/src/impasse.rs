@@ -5,7 +5,7 @@
 //! quorum, and they do so by a pre-vote:
 //!
 //! - A follower *is idle* if, for the longest election timeout, it has heard of no commit, and has had nothing to write
-//!   that the next commit needs.
+//!   that the next commit needs. That time starts again when a quiet cluster gets something to commit.
 //! - An idle follower that lacks entries or holds uncommitted ones asks for pre-votes. An idle follower grants them.
 //! - The winner tests its disk, wins a second pre-vote, and then deposes the leader.
 //!
@@ -18,11 +18,13 @@ use crate::node::Raft;
 use crate::ready::PersistNumber;
 
 /// When a follower last saw the log advance.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Advance {
     pub(crate) at: Time,
     /// The term, the leader's commit index and the own durable index at that time.
     seen: (Term, LogIndex, LogIndex),
+    /// The follower knew of entries that it lacked, or that were not committed.
+    was_waiting: bool,
     /// The persist that tests the disk.
     test: Option<PersistNumber>,
 }
@@ -32,6 +34,14 @@ impl Raft {
         (self.term, self.told_commit, self.ledger.log_durable())
     }
 
+    fn is_behind(&self) -> bool {
+        self.log_end() < self.vigil.sent.max((self.term, self.told_commit))
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.log.last().index > self.told_commit || self.is_behind()
+    }
+
     fn is_advancing(&self) -> bool {
         let (term, commit, durable_before) = self.vigil.advance.seen;
         let durable = self.ledger.log_durable();
@@ -39,14 +49,15 @@ impl Raft {
         // A stuck leader goes on proposing. Writing those blocks brings the next commit no nearer.
         let has_done_its_part =
             || durable > commit && self.log.term_at(durable) == Some(term) && !self.disk_is_stalled();
-        (term, commit) != (self.term, self.told_commit) || writes && !has_done_its_part()
+        (term, commit) != (self.term, self.told_commit)
+            || writes && !has_done_its_part()
+            || !self.vigil.advance.was_waiting && self.is_waiting()
     }
 
     /// Whether this follower is idle, although it lacks entries, or a log that ends here has entries to commit.
     pub(crate) fn sees_impasse(&self, last_term: Term, last_index: LogIndex) -> bool {
-        let is_behind = || self.log_end() < self.vigil.sent.max((self.term, self.told_commit));
         self.now >= self.vigil.advance.at + self.config.election_max
-            && (last_term == self.term && last_index > self.told_commit || is_behind())
+            && (last_term == self.term && last_index > self.told_commit || self.is_behind())
             && !self.is_advancing()
             && !self.config.mutants.has(Mutant::ImpasseIgnored)
     }
@@ -66,7 +77,8 @@ impl Raft {
     pub(crate) fn look_for_impasse(&mut self) {
         let is_after_silence = self.leader.is_none() || self.vigil.suspects();
         if is_after_silence || self.is_advancing() {
-            self.vigil.advance = Advance { at: self.now, seen: self.position(), test: None };
+            self.vigil.advance =
+                Advance { at: self.now, seen: self.position(), was_waiting: self.is_waiting(), test: None };
         }
         let last = self.log.last();
         if !self.sees_impasse(last.term, last.index)

@@ -17,7 +17,7 @@ use crate::stall::Race;
 use crate::transfer::Transfer;
 
 /// What a leader keeps for the length of its term.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Leadership {
     /// The other members, learners included.
     pub(crate) peers: BTreeMap<NodeId, Progress>,
@@ -278,6 +278,10 @@ impl Raft {
             return;
         }
         let own_term = self.log.term_at(reached) == Some(self.term);
+        // A removed node is elected only to spread its removal, and has now done so.
+        if self.is_leaving() && reached > self.members_at() {
+            return self.resign();
+        }
         if own_term || self.config.mutants.has(Mutant::CommitOldTermByCount) {
             self.commit = reached;
             if let State::Leader(lead) = &mut self.state {

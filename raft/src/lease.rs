@@ -56,7 +56,7 @@ const WANTED_FOR: Duration = Duration::from_secs(5);
 const DATED_WITHIN: Duration = Duration::from_millis(2);
 
 /// What a follower has promised, in whatever term.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Upheld {
     pub(crate) until: Time,
     /// The longest promise since the clock was read. It begins at the next reading.
@@ -64,7 +64,7 @@ pub(crate) struct Upheld {
 }
 
 /// What a leader knows of its lease.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Lease {
     /// Rounds that no quorum has answered, with when they were sent, oldest first.
     sent: VecDeque<(u64, Time)>,

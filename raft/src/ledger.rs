@@ -14,7 +14,7 @@ use crate::ready::PersistNumber;
 pub(crate) struct HardVersion(pub(crate) u64);
 
 /// A persist that the disk has not finished.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Flight {
     number: PersistNumber,
     submitted_at: Time,
@@ -25,7 +25,7 @@ struct Flight {
     log: LogIndex,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Ledger {
     hard_accepted: HardVersion,
     hard_submitted: HardVersion,

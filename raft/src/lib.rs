@@ -84,6 +84,8 @@
 //! 7. Failing disks: `condition`, `stall`, `repair`, `lost_tail`, `contradiction`.
 
 extern crate alloc;
+#[cfg(test)]
+extern crate std;
 
 mod announce;
 mod catch_up;
@@ -109,6 +111,8 @@ mod progress;
 mod ready;
 mod repair;
 mod rounds;
+#[cfg(test)]
+mod search;
 mod snapshot;
 mod snapshot_receive;
 mod snapshot_send;

@@ -8,7 +8,7 @@ use palisade_types::{Block, Edge, LogIndex, ShardId, Term};
 /// All blocks after `start`. The start is the place before the log; a log that begins behind a
 /// snapshot differs from one that does not in this value alone. What is at or before the start is
 /// committed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Log {
     shard: ShardId,
     start: Edge,

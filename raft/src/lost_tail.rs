@@ -21,6 +21,12 @@
 //! ```
 //! Asked in step 4 whether they reach 4, both would say no. B would then vote for C, which lacks the committed 3.
 //! Without step 6, no leader could be elected if C had lost the same batch as B.
+//!
+//! Each question is asked twice, because a "no" is not a promise. A witness can say no and then receive the block. The
+//! leader commits it with this node's old acknowledgement, crashes before its own disk has the block, and says no too.
+//! The first round therefore proves only that the leader can no longer commit the tail. The second round begins after
+//! that, and so finds every copy that a commit has counted. This needs the leader among the witnesses, so a leader that
+//! is not a voter commits nothing after its own removal ([`Raft::is_leaving`]).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -44,18 +50,20 @@ const NEXT_TAG: u64 = 1 << 40;
 type Position = (Term, LogIndex);
 
 /// The open question to the witnesses: does a log go beyond this position?
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TailQuery {
     /// The end of this node's log when all of it was last seen on the disk.
     kept: Position,
     beyond: Position,
     /// Witnesses echo it, so that a late answer to another query does not count.
-    tag: u64,
+    pub(crate) tag: u64,
     /// The witnesses that said no.
     without: BTreeSet<NodeId>,
+    /// All witnesses have said no once, and are being asked again.
+    is_second_round: bool,
     /// When each witness last answered, to this question or an earlier one. Only operators are told of it.
-    answered_at: BTreeMap<NodeId, Time>,
-    ask_at: Time,
+    pub(crate) answered_at: BTreeMap<NodeId, Time>,
+    pub(crate) ask_at: Time,
 }
 
 impl TailQuery {
@@ -66,6 +74,7 @@ impl TailQuery {
             beyond: kept,
             tag: start,
             without: BTreeSet::new(),
+            is_second_round: false,
             answered_at: BTreeMap::new(),
             ask_at: now,
         }
@@ -74,6 +83,7 @@ impl TailQuery {
     fn ask(&mut self, beyond: Position, now: Time) {
         (self.beyond, self.tag, self.ask_at) = (beyond, self.tag.wrapping_add(NEXT_TAG), now);
         self.without.clear();
+        self.is_second_round = false;
     }
 }
 
@@ -176,6 +186,11 @@ impl Raft {
         query.without.insert(from);
         let all_agree = witnesses.iter().all(|witness| query.without.contains(witness));
         if !all_agree && !self.config.mutants.has(Mutant::OneWitnessClearsTail) {
+            return;
+        }
+        if !query.is_second_round && !self.config.mutants.has(Mutant::OldAnswerClearsTail) {
+            query.ask(query.beyond, self.now);
+            query.is_second_round = true;
             return;
         }
         if query.beyond == query.kept {

@@ -51,7 +51,7 @@ pub struct Restored {
 }
 
 /// The role with what belongs to it, so that nothing of an old role can be left over in a new one.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum State {
     Follower(Following),
     Candidate(Candidacy),
@@ -59,7 +59,7 @@ pub(crate) enum State {
 }
 
 /// One node of one shard's Raft group.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Raft {
     pub(crate) config: Config,
     /// Who votes, by the newest of `changes`.

@@ -8,14 +8,14 @@ use palisade_types::{Mutant, Mutants, NodeId};
 use crate::ledger::{HardVersion, Ledger};
 use crate::message::Message;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Waiting {
     version: HardVersion,
     to: NodeId,
     message: Message,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     out: Vec<(NodeId, Message)>,
     waiting_for_disk: Vec<Waiting>,

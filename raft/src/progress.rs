@@ -23,7 +23,7 @@ pub enum ProgressState {
 }
 
 /// A snapshot on its way to a follower.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Sending {
     pub(crate) id: SnapshotId,
     /// The follower has said how much it has. Before, the first chunk alone asks for that.
@@ -64,7 +64,7 @@ impl Sending {
 }
 
 /// A leader's view of one follower within one term.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Progress {
     /// Up to here the follower's disk holds this leader's log. Never falls.
     pub(crate) match_index: LogIndex,

@@ -45,7 +45,7 @@ pub enum InDoubt {
 }
 
 /// A node in repair.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Repair {
     pub(crate) in_doubt: InDoubt,
     /// Asked only about a tail.

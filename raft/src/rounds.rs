@@ -11,7 +11,7 @@ use crate::ready::{Round, RoundError, RoundId};
 use palisade_types::{Mutant, Time};
 
 /// The rounds of one term. Counters are never reused.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Rounds {
     started: u64,
     confirmed: u64,

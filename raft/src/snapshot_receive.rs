@@ -9,7 +9,7 @@ use crate::node::{Raft, State};
 use crate::ready::ChunkReceived;
 
 /// A snapshot on its way here.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Receiving {
     /// Compared whole: chunks of two snapshots never meet.
     id: SnapshotId,

@@ -19,7 +19,7 @@ const GRACE: u32 = 2;
 const GRACE_MAX: u32 = 5;
 
 /// How far the others have outrun the leader's oldest persist. It begins anew when that is finished.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Race {
     /// When the trial begins, or after it the leader resigns.
     pub(crate) lost_at: Time,

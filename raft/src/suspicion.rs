@@ -32,7 +32,7 @@ const GROWTHS_MAX: u64 = 2;
 const PATIENT_FOR: u32 = 30;
 
 /// What a follower thinks of its leader's health.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Vigil {
     /// When the leader of the present term was last heard, moved on by this node's own pauses since.
     pub(crate) heard_at: Option<Time>,

@@ -18,7 +18,7 @@ use crate::progress::Progress;
 const PRESENT_HEARTBEATS: u32 = 3;
 
 /// A hand-over under way.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Transfer {
     /// Who is to lead; none: whoever is first to hold everything.
     to: Option<NodeId>,
@@ -115,7 +115,15 @@ impl Raft {
 
     /// Whether this node leads and is not handing its leadership over: [`Raft::propose`] takes blocks.
     pub fn takes_proposals(&self) -> bool {
-        self.leads() && (!self.is_transferring() || self.config.mutants.has(Mutant::ProposeDuringTransfer))
+        self.leads()
+            && !self.is_leaving()
+            && (!self.is_transferring() || self.config.mutants.has(Mutant::ProposeDuringTransfer))
+    }
+
+    /// Whether this leader's log has its own removal. The leader must commit nothing after that record, because a
+    /// follower that loses a later block does not ask this node about it (`lost_tail.rs`).
+    pub(crate) fn is_leaving(&self) -> bool {
+        !self.is_voter(self.config.id) && !self.config.mutants.has(Mutant::RemovedLeaderCommits)
     }
 
     /// Who was invited to lead in the place of this leader, once somebody was.

@@ -153,7 +153,8 @@ impl World {
             940..960 if self.changes => self.change_members(),
             920..960 => {
                 for id in self.cluster.leaders() {
-                    let handing_over = self.cluster.node(id).raft.is_transferring();
+                    let raft = &self.cluster.node(id).raft;
+                    let handing_over = raft.is_transferring() || !raft.is_voter(NodeId(id));
                     assert_eq!(self.cluster.propose(id, "work").is_err(), handing_over, "it leads");
                 }
             }

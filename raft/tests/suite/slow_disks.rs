@@ -281,3 +281,20 @@ fn a_leader_knows_who_could_do_better_and_a_follower_how_far_behind_it_is() {
     timed.run(ms(400));
     assert_eq!((timed.raft(1).successor(), timed.raft(1).stranded()), (Some(NodeId(5)), 8));
 }
+
+#[test]
+fn a_commit_gets_the_whole_timeout_however_long_the_cluster_was_quiet() {
+    for (seed, quiet) in [0, 1_500, 10_000].into_iter().cycle().take(12).enumerate() {
+        let voters = if seed < 6 { 3 } else { 5 };
+        let mut timed = Timed::led_by(1, voters as usize, seed as u64, |_| ());
+        timed.run(ms(quiet));
+        let term = timed.cluster.status(1).term;
+        timed.cut.extend((2..=voters).map(|follower| (follower, 1)));
+        let block = timed.cluster.propose(1, "late").expect("it leads");
+        timed.run(ms(1_500));
+        timed.cut.clear();
+        timed.run(ms(300));
+        let status = timed.cluster.status(1);
+        assert_eq!((status.term, status.commit), (term, block.last()), "seed {seed}");
+    }
+}

@@ -95,6 +95,14 @@ mutants! {
     M6: ForgetOldStarts = 85,
     /// A mark is written before its batch, so a killed process can leave a tail in doubt.
     M7: MarkBeforeBatch = 86,
+    /// One round of answers ends a doubt, although an early answer may have become false.
+    RC1: OldAnswerClearsTail = 210,
+    /// A leader that is no longer a voter commits further blocks.
+    RC2: RemovedLeaderCommits = 211,
+    /// A directory that was refused as an old copy takes part after its next start.
+    RC3: RefusalForgotten = 212,
+    /// A snapshot keeps the routine pace while requests wait for the room that it makes.
+    RC4: SnapshotRestsInShortage = 213,
     /// A replica whose state differs from that of a quorum goes on.
     G1: DivergedReplicaGoesOn = 113,
 

@@ -25,6 +25,8 @@ pub struct WalConfig {
     pub batch_bytes_max: usize,
     /// Where the salts come from: drawn by the caller, another one at every start.
     pub seed: u64,
+    /// A routine snapshot is slowed down as if it were so many times larger. Only tests with small states raise this.
+    pub pace_scale: u64,
     /// Bugs switched on in the simulator.
     pub mutants: Mutants,
 }
@@ -47,6 +49,7 @@ impl WalConfig {
             segment_bytes: SEGMENT_BYTES_DEFAULT,
             batch_bytes_max: BATCH_BYTES_DEFAULT,
             seed,
+            pace_scale: 1,
             mutants: Mutants::NONE,
         }
     }

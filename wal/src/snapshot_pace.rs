@@ -38,6 +38,11 @@ impl SnapshotPace {
         SnapshotPace { routine: Some(moved_per_logged), seen: (0, MOVED_FREELY), ..SnapshotPace::default() }
     }
 
+    /// Lifts the highest speed.
+    pub(crate) fn hurry(&mut self) {
+        (self.routine, self.resting_until) = (None, None);
+    }
+
     /// The bytes that the snapshot must have moved by now. With fewer it is *late*.
     pub(crate) fn due(&self) -> u64 {
         self.logged.saturating_sub(LOGGED_FREELY) * self.routine.unwrap_or(MOVED_PER_LOGGED_MAX)

@@ -73,8 +73,9 @@ impl Removal {
 /// What a snapshot is named after and where the log stands, for its header.
 #[derive(Clone, Copy)]
 pub(crate) struct LogEnd {
-    /// The highest durable persist number and batch.
-    pub(crate) durable: u64,
+    /// The highest persist number that a snapshot need not wait for.
+    pub(crate) settled: u64,
+    /// The last durable batch.
     pub(crate) seq: u64,
 }
 
@@ -248,11 +249,15 @@ impl Snapshots {
         }
     }
 
+    pub(crate) fn hurry(&mut self) {
+        self.writing.iter_mut().for_each(|writing| writing.pace.hurry());
+    }
+
     /// Whether the snapshot that is being written must wait until [`Snapshots::deadline`].
-    pub(crate) fn rests(&mut self, now: Time) -> bool {
+    pub(crate) fn rests(&mut self, now: Time, scale: u64) -> bool {
         self.writing
             .as_mut()
-            .is_some_and(|w| w.pace.rests(now, w.pushed.bytes - w.queued as u64 + w.checked.bytes))
+            .is_some_and(|w| w.pace.rests(now, scale * (w.pushed.bytes - w.queued as u64 + w.checked.bytes)))
     }
 
     pub(crate) fn deadline(&self) -> Time {
@@ -358,7 +363,7 @@ impl Snapshots {
         let to = snapshot_file(owner.shard, w.edge.index);
         if w.step == Step::Chunks && w.queue.is_empty() {
             let (id, after) = w.finish?;
-            if end.durable < after {
+            if end.settled < after {
                 return None;
             }
             w.header = Some(SnapshotHeader {

@@ -110,3 +110,51 @@ fn term_and_vote_overtake_a_log_that_waits_for_space() {
         assert_eq!((stored.hard_state.term.0, stored.blocks), (5, run.log));
     }
 }
+
+#[test]
+fn a_start_on_a_full_disk_takes_its_room_from_whatever_the_last_run_has_left() {
+    let unfinished_snapshot = |run: &mut Run| {
+        let edge = run.log[0].edge();
+        run.wal.snapshot_begin(edge.index, edge.term, edge.chain, edge.clock_ms);
+        run.wal.snapshot_push(alloc::vec![1; SMALL_SEGMENT as usize].into());
+    };
+    let unused_end_of_segment = |_: &mut Run| ();
+    for (segments, leave) in [(1, unfinished_snapshot as fn(&mut Run)), (3, unused_end_of_segment)] {
+        let mut run = Run::fresh_of(segments * SMALL_SEGMENT);
+        run.append(1, 10);
+        leave(&mut run);
+        run.settle();
+        run.disk.set_quota(Some(run.disk.used()));
+        let mut run = Run::start(run.disk, 2);
+        run.settle();
+        assert_eq!(run.recovered().blocks, run.log, "a crash before the opening segment loses nothing");
+        run.append(1, 10);
+        run.pass(1000);
+        assert_eq!((run.wal.durable(), run.recovered().blocks.len()), (1, 2));
+    }
+}
+
+#[test]
+fn a_snapshot_does_not_wait_for_blocks_that_have_no_room_but_does_wait_for_a_truncation() {
+    for (blocks, truncates) in [(3, false), (6, false), (3, true)] {
+        let mut run = Run::fresh();
+        run.disk.set_quota(Some(0));
+        for _ in 0..6 {
+            run.append(1, 10);
+            run.settle();
+        }
+        if truncates {
+            run.wal.append(7, None, Some(run.log[2].last()), alloc::vec![], run.log[2].last());
+        }
+        // The log tries to make a segment only a second later.
+        run.disk.set_quota(None);
+        let id = run.hand_snapshot(run.log[blocks - 1].edge(), 1);
+        run.settle();
+        assert_eq!((run.wal.durable(), run.wal.snapshot()), (4, Some(id).filter(|_| !truncates)));
+        let found = run.recovered();
+        assert_eq!((found.snapshot, found.tail.last().0), (run.wal.snapshot(), blocks.max(4) as u64));
+        run.pass(1000);
+        let found = run.recovered();
+        assert_eq!((found.snapshot, found.tail.last().0), (Some(id), if truncates { 3 } else { 6 }));
+    }
+}

@@ -57,7 +57,8 @@ impl Wal {
             return Some((DiskOp::Remove { id: self.op_id(), file }, Job::Surplus));
         }
         if !self.is_open() {
-            return None;
+            // Cleaning up would only delay a start, unless the opening segment needs the room.
+            return if self.no_space { self.cleanup_job() } else { None };
         }
         if core::mem::take(&mut self.repair.due) {
             let file = repair_file(self.config.shard);
@@ -67,6 +68,10 @@ impl Wal {
         if self.spare.is_none() && (due || self.starved) && self.retry_at.is_none_or(|at| at <= now) {
             return Some(self.spare_job());
         }
+        self.cleanup_job()
+    }
+
+    fn cleanup_job(&mut self) -> Option<(DiskOp, Job)> {
         if let Some(removal) = self.snapshots.next_removal() {
             return Some(self.removal_job(removal));
         }

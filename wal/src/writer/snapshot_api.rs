@@ -7,6 +7,7 @@ use palisade_types::{Edge, LogIndex, SnapshotId, Term, Time};
 
 use super::{Accepted, Queued, Wal, draw_salt};
 use crate::archive::LogStart;
+use crate::flight::Flight;
 use crate::op::{DiskOp, DiskResult, OpId};
 use crate::scan::Begin;
 use crate::segment::segment_file;
@@ -28,6 +29,16 @@ impl Wal {
     /// `bytes`, and should be finished before the log has grown by `growth`.
     pub fn snapshot_is_routine(&mut self, bytes: u64, growth: u64) {
         self.snapshots.set_pace(SnapshotPace::routine(bytes, growth));
+    }
+
+    /// Says that something waits for the snapshot that is being written, so it must not be spread out any more.
+    pub fn hurry_snapshot(&mut self) {
+        self.snapshots.hurry();
+    }
+
+    /// Whether a routine snapshot is pausing to spare the disk.
+    pub fn is_snapshot_resting(&self) -> bool {
+        self.snapshots.deadline() < Time::FAR
     }
 
     /// Says of the snapshot that was just begun how many bytes its caller has counted since the last place at which
@@ -65,7 +76,8 @@ impl Wal {
     /// All chunks are in. Returns the name that they add up to, or `None` if the snapshot was given up
     /// meanwhile. A leader's that has another name is to be aborted: it is not what was sent.
     ///
-    /// The snapshot is durable under its name only after all that was accepted until now is.
+    /// The snapshot is durable under its name only after all that was accepted until now is, except for blocks that
+    /// wait for disk space.
     ///
     /// # Panics
     /// On a snapshot without a chunk.
@@ -185,19 +197,34 @@ impl Wal {
     }
 
     pub(super) fn snapshot_op(&mut self, now: Time) -> Option<DiskOp> {
-        let rests = self.snapshots.rests(now);
+        let rests = self.snapshots.rests(now, self.config.pace_scale);
         if !self.is_open() {
             return None;
         }
-        let Wal { snapshots, next_op, begins, committed, durable, seq, free, .. } = self;
+        let settled = if self.only_blocks_await_space() { self.accepted.persist } else { self.durable };
+        let Wal { snapshots, next_op, begins, committed, seq, free, .. } = self;
         let mut op_id = || {
             *next_op += 1;
             OpId(*next_op)
         };
         let log_start = |edge: Edge| log_start_before(begins, edge.index.min(*committed));
-        let end = LogEnd { durable: *durable, seq: *seq };
+        let end = LogEnd { settled, seq: *seq };
         let own = if rests { None } else { snapshots.poll(end, &mut free.snapshot, log_start, &mut op_id) };
         own.or_else(|| snapshots.poll_read(&mut op_id))
+    }
+
+    /// A snapshot may be what makes room for those blocks, so it must not wait for them. If the node crashes first,
+    /// recovery continues the log after the snapshot. That needs the snapshot's term on disk, and no pending truncation.
+    fn only_blocks_await_space(&self) -> bool {
+        let is_plain = |f: &Flight| f.staged.is_none() && f.truncate_after.is_none() && f.restart.is_none();
+        self.no_space
+            && self.starved
+            && self.snapshots.is_writing()
+            && self.flight.as_ref().is_some_and(is_plain)
+            && self
+                .queue
+                .iter()
+                .all(|q| q.hard_state.is_none() && q.truncate_after.is_none() && q.restart.is_none())
     }
 
     pub(super) fn removed(&mut self, removal: &Removal) {

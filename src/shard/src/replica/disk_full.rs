@@ -74,6 +74,7 @@ impl Replica {
     /// Looks how much room there is, once a turn.
     pub(crate) fn look_for_room(&mut self, now: Time, out: &mut Actions) {
         self.retry_snapshot(now);
+        self.hurry_awaited_snapshot();
         // The log leaves half a segment free for snapshots, so only a larger state needs more room kept for it.
         let is_full = self.wal.is_out_of_space()
             || self.lacks_room_for_snapshot()
@@ -119,6 +120,11 @@ impl Replica {
         self.wal.log_bytes() >= self.config.log_bytes_max
     }
 
+    /// Whether the log is near its limit.
+    pub(crate) fn is_log_long(&self) -> bool {
+        self.wal.log_bytes() >= self.config.log_bytes_max / 4 * 3
+    }
+
     /// Whether the disks have room for lists that grow with the number of sessions. Else what is left is for those who free
     /// something. The log's limit does not apply: without the lists, each new leader would extend the dead sessions.
     pub(crate) fn has_room_for_lists(&self) -> bool {
@@ -128,7 +134,7 @@ impl Replica {
     /// Takes snapshots, mark or not, as long as the own log is in the way. True if one waits for a block to be
     /// taken behind.
     pub(crate) fn shorten_log(&mut self, now: Time) -> bool {
-        let is_long = self.wal.log_bytes() >= self.config.log_bytes_max / 4 * 3;
+        let is_long = self.is_log_long();
         if is_long != self.space.is_long {
             self.space = Space { is_long, snapshots: 0, ..self.space };
         }

@@ -178,11 +178,28 @@ impl Replica {
             let bytes = self.wal.snapshot().map_or(0, |id| id.bytes).max(self.machine.state_bytes() / 3);
             self.wal.snapshot_is_routine(bytes, self.mark_every() / 2);
         }
+        self.hurry_awaited_snapshot();
         self.snapshots.taking = Some(edge.index);
         if self.config.mutants.has(Mutant::CompactBeforeDurable) {
             let Edge { index: last, term, chain, clock_ms } = edge;
             let id = SnapshotId { last, term, chain, clock_ms, bytes: 1, chunks: 1, digest: 0 };
             self.raft.on_snapshot_durable(now, id);
+        }
+    }
+
+    /// A snapshot that began as a routine one can become urgent at any time.
+    pub(crate) fn hurry_awaited_snapshot(&mut self) {
+        let is_awaited = || {
+            self.wal.is_out_of_space()
+                || self.snapshots.shortage.has_begun()
+                || self.is_log_long()
+                || self.is_newest_unreadable()
+        };
+        if self.wal.is_writing_snapshot()
+            && is_awaited()
+            && !self.config.mutants.has(Mutant::SnapshotRestsInShortage)
+        {
+            self.wal.hurry_snapshot();
         }
     }
 

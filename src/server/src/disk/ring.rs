@@ -185,3 +185,44 @@ fn step(
     }
     Ok(false)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::io::Write;
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixStream;
+
+    use palisade_types::Time;
+    use palisade_wal::OpId;
+
+    use super::*;
+    use crate::disk::Owner;
+
+    #[test]
+    fn a_batch_that_cannot_be_issued_inline_goes_through_the_worker_before_its_mark() {
+        for has_dsync in [true, false] {
+            let Ok(mut writer) = RingWriter::new(has_dsync) else {
+                return writeln!(io::stderr(), "SKIPPED: this host has no io_uring").unwrap();
+            };
+            // A full socket refuses an inline write on every kernel. For a file, that depends on the file system.
+            let (mut full, _reader) = UnixStream::pair().unwrap();
+            full.set_nonblocking(true).unwrap();
+            while full.write(&[0; PAGE]).is_ok() {}
+            let file = File::from(OwnedFd::from(full)).into();
+            let batch = Batch {
+                owner: Owner::Shard,
+                id: OpId(1),
+                name: String::new(),
+                file,
+                bytes: 0,
+                sync: true,
+                since: Time::ZERO,
+            };
+            let mark = PAGE as u64;
+            writer.write(batch, &[0, mark].map(|at| (at, vec![vec![1; PAGE].into()]))).unwrap();
+            let expected = [(0, Issue::Inline), (0, Issue::Worker), (mark, Issue::Worker)];
+            assert_eq!(writer.ring.issued, expected[usize::from(!has_dsync)..]);
+        }
+    }
+}

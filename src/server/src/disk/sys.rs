@@ -117,6 +117,9 @@ pub(super) struct Completion {
 pub(super) struct Ring {
     uring: IoUring,
     held: Vec<Option<Held>>,
+    /// The position of each write in its file, and who was to issue it.
+    #[cfg(test)]
+    pub(super) issued: Vec<(u64, Issue)>,
 }
 
 impl Ring {
@@ -138,7 +141,12 @@ impl Ring {
         // file on different workers.
         let _ = uring.submitter().register_iowq_max_workers(&mut [1, 0]);
         uring.submit()?;
-        Ok(Ring { uring, held: (0..entries).map(|_| None).collect() })
+        Ok(Ring {
+            uring,
+            held: (0..entries).map(|_| None).collect(),
+            #[cfg(test)]
+            issued: Vec::new(),
+        })
     }
 
     /// Whether another operation has room.
@@ -157,6 +165,8 @@ impl Ring {
         pages: Pages,
         Mode { syncs, issue }: Mode,
     ) {
+        #[cfg(test)]
+        self.issued.push((at, issue));
         let rest = &pages.0[first..];
         let len = u32::try_from(rest.len() * PAGE).expect("a batch is far below 4 GiB");
         let nowait = if issue == Issue::Inline { libc::RWF_NOWAIT } else { 0 };

@@ -115,3 +115,33 @@ fn a_forgotten_resource_of_a_held_lock_comes_back_if_its_shard_has_the_version()
         assert_eq!([host.knows(1, &resource, &key), host.0[1].shard.applied() > before], [comes_back; 2]);
     }
 }
+
+#[test]
+fn a_leader_goes_on_pinning_claims_however_many_it_has_pinned_before() {
+    let mut host = Host::start([ClusterVersion::RESERVES; 2]);
+    let session = host.0[0].open(1, 600_000);
+    for number in 1..=300 {
+        let (key, resource) = (name_in(0, &format!("key {number}")), name_in(1, &format!("db {number}")));
+        let (ticket, class, mode, wait, on_death) =
+            (Ticket(number), Class::Fenced, Mode::Exclusive, Wait::No, OnDeath::Release);
+        let claimed = Some(resource.clone());
+        host.0[0].ask(Request::Acquire {
+            session,
+            ticket,
+            key: key.clone(),
+            class,
+            resource: claimed,
+            mode,
+            wait,
+            on_death,
+        });
+        host.claim(1, &resource, &key);
+        let is_pinned = (0..32).any(|_| {
+            host.claim_another(1);
+            host.settle();
+            host.0[1].shard.machine().has_pin(&resource, &key)
+        });
+        assert!(is_pinned, "claim {number}");
+        host.0[0].ask(Request::Release { session, ticket });
+    }
+}

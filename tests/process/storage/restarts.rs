@@ -141,6 +141,17 @@ fn waiting_for_the_third() -> Cluster {
 }
 
 #[test]
+fn status_does_not_ask_for_the_start_of_an_awaited_node_that_runs_with_damaged_files() {
+    let _one = one_cluster();
+    let mut cluster = waiting_for_the_third();
+    let segment = cluster.node_dir(3).join(segment_file(palisade_client::ShardId(0), 1));
+    OpenOptions::new().write(true).open(segment).unwrap().write_all_at(&[0; PAGE], DATA_START).unwrap();
+    cluster.start_node(3);
+    let said = status_with(&cluster, "a node with damaged files cannot answer");
+    assert!(said.contains("drop-tail") && !said.contains("start or reconnect"), "{said}");
+}
+
+#[test]
 fn after_a_torn_write_the_node_that_status_names_ends_the_outage() {
     let _one = one_cluster();
     let mut cluster = waiting_for_the_third();

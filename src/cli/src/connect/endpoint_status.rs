@@ -356,11 +356,18 @@ impl Survey {
             awaited = &self.voters() - &self.voters_with(|_| true);
         }
         (!waiting.is_empty() && !awaited.is_empty()).then(|| {
+            let silent = &awaited - &self.damaged();
+            let hint = match silent.is_empty() {
+                true => "a node with damaged files cannot answer. To give up the write,".to_owned(),
+                false => format!(
+                    "start or reconnect {}. If that is impossible, or the data there is lost,",
+                    doubt::named(silent)
+                ),
+            };
             let (waiting, awaited) = (doubt::named(waiting), doubt::named(awaited));
             format!(
                 "the cluster is waiting for {awaited}, which may have the only copy of a write that is \
-                 unreadable on {waiting}; hint: start or reconnect {awaited}. If that is impossible, or the \
-                 data there is lost, see `palisade log drop-tail --help`"
+                 unreadable on {waiting}; hint: {hint} see `palisade log drop-tail --help`"
             )
         })
     }

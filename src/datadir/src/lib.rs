@@ -15,6 +15,7 @@ pub mod format;
 pub mod inspect;
 pub mod join;
 pub mod passed;
+pub mod refused;
 pub mod rejoin;
 pub mod rescue;
 pub mod shards;

@@ -70,6 +70,8 @@ pub(crate) struct Rejection {
     pub(crate) is_formed: bool,
     /// An operator has removed this node, so nothing is wrong.
     pub(crate) is_removal: bool,
+    /// The peer has recognized the directory as an old copy.
+    pub(crate) is_old_copy: bool,
 }
 
 pub(crate) struct Node {
@@ -119,8 +121,19 @@ impl Node {
         }
     }
 
+    fn take_rejection(&mut self) -> Option<Rejection> {
+        let why = self.cluster.rejection.take()?;
+        let (is_formed, node) = (self.cluster.members.is_formed(), self.group.node());
+        let is_removal = is_formed && Stranger::is_removal(&why, node);
+        let is_old_copy = is_formed && Stranger::is_old_copy(&why, node);
+        Some(Rejection { why, is_formed, is_removal, is_old_copy })
+    }
+
     /// Runs until told to stop, or until it is rejected.
     pub(crate) fn run(&mut self) -> io::Result<Option<Rejection>> {
+        if let Some(earlier) = self.take_rejection() {
+            return Ok(Some(earlier));
+        }
         // A node that is alone forms by itself.
         self.cluster.write_boot(&mut self.group);
         if !self.cluster.members.is_formed() {
@@ -134,10 +147,8 @@ impl Node {
         loop {
             self.sleep()?;
             let now = self.turn()?;
-            if let Some(why) = self.cluster.rejection.take() {
-                let is_formed = self.cluster.members.is_formed();
-                let is_removal = is_formed && Stranger::is_removal(&why, self.group.node());
-                return Ok(Some(Rejection { why, is_formed, is_removal }));
+            if let Some(rejection) = self.take_rejection() {
+                return Ok(Some(rejection));
             }
             let is_linked = || !self.cluster.peers.linked().is_empty();
             if self.stopping.as_mut().is_some_and(|stopping| stopping.advance(now, &self.group, is_linked()))
@@ -419,7 +430,9 @@ impl Node {
                 // At once, or the messages behind the answer would be lost.
                 self.start_group_if_ready(now);
             }
-            (Role::Dialled(node), Kind::HelloRefused) => cluster.on_refused(id, node, frame, now, sockets),
+            (Role::Dialled(node) | Role::PeerIn(node), Kind::HelloRefused) => {
+                cluster.on_refused(id, node, frame, now, sockets)
+            }
             (role, kind) => {
                 sockets.protocol_error(id, format!("unexpected {kind:?} frame on this connection ({role:?})"))
             }

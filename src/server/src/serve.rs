@@ -221,7 +221,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     let cluster_id = members.is_formed().then(|| members.cluster_identity());
     let hello = ServerHello { identity: cluster_id, ..hello(config, &identity, id) };
     let announcement = Announcement::at_start(&shard, hello.members.clone(), &recovered, state.as_ref());
-    let cluster = Cluster::new(
+    let mut cluster = Cluster::new(
         members,
         hello.members.clone(),
         Rejoin::load(&dir, &identity, shard.boot),
@@ -230,6 +230,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         Arc::clone(&inbox),
         Arc::clone(&metrics),
     );
+    cluster.rejection = palisade_datadir::refused::verdict(&dir)?;
     let mut clients = Clients::new(
         socket_cores,
         room.clients,

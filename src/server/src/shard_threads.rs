@@ -135,7 +135,11 @@ impl ShardThreads {
     }
 
     /// Returns only if other shards go on.
-    fn leave(&self, view: &CoreView, Rejection { why, is_formed, is_removal }: Rejection, dir: &Path) {
+    fn leave(&self, view: &CoreView, rejection: Rejection, dir: &Path) {
+        let Rejection { why, is_formed, is_removal, is_old_copy } = rejection;
+        if is_old_copy && let Err(error) = palisade_datadir::refused::record(dir, &why) {
+            tracing::error!(%error, "cannot mark the directory as an old copy; make sure that nothing restarts this node");
+        }
         // A founder takes part in all shards or in none.
         if !is_formed || self.accepted.fetch_sub(1, Ordering::AcqRel) == 1 {
             if is_removal { removed(&why) } else { rejected(&why, is_formed) }

@@ -80,6 +80,14 @@ impl Stranger {
     pub fn is_removal(text: &str, node: NodeId) -> bool {
         text.starts_with(&alloc::format!("node {node} has left the cluster"))
     }
+
+    /// Whether a refusal says that this node's directory is an old copy. These words never change either.
+    ///
+    /// The node must remember such a refusal. Its peer may be the only one with the proof, and keeps a part of that
+    /// proof only in memory.
+    pub fn is_old_copy(text: &str, node: NodeId) -> bool {
+        text.contains(&alloc::format!("node {node} runs from an old copy"))
+    }
 }
 
 impl Formation {

@@ -67,6 +67,9 @@ fn an_old_copy_of_a_directory_is_refused_by_all_and_ends() {
     cluster.kill_and_restart(2);
     serves(&cluster, &[1, 2]);
     ends_with(serve(&dir), "replace the node, using a new node ID");
+    // Vouching does not overrule the peers' proof.
+    cluster.prints("palisade log vouch node-3");
+    ends_with(serve(&dir), "runs from an old copy");
     // What was not copied is as good as before.
     std::fs::remove_dir_all(&dir).unwrap();
     std::fs::rename(cluster.path("newest"), &dir).unwrap();
@@ -166,6 +169,39 @@ fn a_directory_that_was_copied_while_its_node_ran_is_refused_when_the_node_had_g
     }
     let others: Vec<u16> = (1..=3).filter(|n| *n != follower).collect();
     serves(&cluster, &others);
+}
+
+/// Only the leader's memory tells this copy from the original.
+#[test]
+fn a_refused_copy_stays_out_after_all_nodes_restart_and_its_original_can_return() {
+    let _alone = one_cluster();
+    for can_dial in [true, false] {
+        let mut cluster = Cluster::start_steady("");
+        serves(&cluster, &[1, 2, 3]);
+        let node = follower(&cluster);
+        let (dir, other, leader) = (cluster.node_dir(node), node % 3 + 1, (node + 1) % 3 + 1);
+        copy(&dir, &cluster.path("copy"));
+        cluster.kill_node(other);
+        serves(&cluster, &[leader, node]);
+        cluster.kill_node(node);
+        cluster.prints(&format!("mv node-{node} original; mv copy node-{node}"));
+        if !can_dial {
+            let (right, wrong) = (cluster.endpoint(leader), cluster.endpoint(5));
+            cluster.prints(&format!("sed -i s/{right}/{wrong}/ node-{node}/palisade.toml"));
+        }
+        ends_with(serve(&dir), "runs from an old copy");
+        cluster.kill_all();
+        cluster.start_node(other);
+        ends_with(serve(&dir), "at an earlier start");
+
+        // Files that are copied over the refused directory leave the mark there.
+        cluster
+            .prints(&format!("mv node-{node}/REFUSED original; rm -r node-{node}; mv original node-{node}"));
+        ends_with(serve(&dir), "palisade log vouch");
+        cluster.prints(&format!("palisade log vouch node-{node}"));
+        cluster.start_node(node);
+        serves(&cluster, &[node, other]);
+    }
 }
 
 #[test]

@@ -125,7 +125,8 @@ pub(crate) enum LogVerb {
     /// Confirm that the directory is not an old copy, so that the other nodes admit it.
     ///
     /// Use this command if the other nodes report that this node "cannot prove" its start number. That happens after a
-    /// crash loop under release 0.1.2 or earlier. The command does not change the log.
+    /// crash loop under release 0.1.2 or earlier. Also use it if the node's original directory was refused as an old
+    /// copy by mistake. The command does not change the log.
     ///
     /// Never vouch for a directory that came from a file backup or a disk snapshot. The cluster could lose writes.
     Vouch(DirArgs),

@@ -83,7 +83,7 @@ impl Cluster {
         sockets.close(conn);
     }
 
-    /// A peer that this node has dialled will not talk to it.
+    /// A peer has refused this node's hello.
     pub(crate) fn on_refused(
         &mut self,
         conn: ConnId,
@@ -149,7 +149,11 @@ impl Cluster {
                     RefusedReason::Twice => self.peers.on_busy(node, &text, now),
                     _ => self.peers.on_refused(node, &text, now),
                 }
-                sockets.close(conn);
+                // The copy must learn the verdict even if its own connections do not reach this node.
+                match Stranger::is_old_copy(&text, node) {
+                    true => sockets.refuse(conn, reason, text),
+                    false => sockets.close(conn),
+                }
             }
             Err((reason, text)) => {
                 tracing::warn!(peer = %node, text, "refused a peer");

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use palisade_datadir::directory;
+use palisade_datadir::refused::lift;
 use palisade_datadir::rescue::{self, Tail};
 use palisade_datadir::shards::{ShardDir, shard_dirs};
 
@@ -16,7 +17,14 @@ type Outcome = Result<(&'static str, String), String>;
 
 pub(super) fn vouch(global: &Global, dir: &Path) -> Result<u8, Failure> {
     for_each_shard(global, dir, |shard| {
-        Ok(Ok(match rescue::vouch(shard).map_err(refused)? {
+        let forgotten = rescue::vouch(shard).map_err(refused)?;
+        let was_refused = lift(&shard.dir).map_err(refused)?;
+        Ok(Ok(match forgotten {
+            _ if was_refused => (
+                "vouched",
+                "the refusal as an old copy is lifted, and the other nodes will check the directory again"
+                    .to_owned(),
+            ),
             0 => ("unchanged", "the node remembers all of its starts".to_owned()),
             last => ("vouched", format!("the node no longer has to prove its starts up to number {last}")),
         }))

@@ -1,0 +1,48 @@
+//! The file that marks a shard's directory as an old copy, once a peer has recognized it as one.
+
+use std::io::{ErrorKind, Write};
+use std::path::Path;
+
+use crate::directory::{DirectoryError, create_private, failed, remove, sync_dir};
+
+const FILE: &str = "REFUSED";
+
+/// Marks the directory durably, unless it is marked. The name alone counts, so that a full disk can still be marked.
+///
+/// # Errors
+/// When the system refuses.
+pub fn record(dir: &Path, why: &str) -> Result<(), DirectoryError> {
+    let path = dir.join(FILE);
+    if !path.exists() {
+        let mut file = create_private(&path).map_err(failed(&path, "create"))?;
+        let _ = writeln!(file, "{why}");
+        let _ = file.sync_all();
+    }
+    sync_dir(dir)
+}
+
+/// Why the directory must not be used, if it is marked.
+///
+/// # Errors
+/// When it is unknown whether the file exists.
+pub fn verdict(dir: &Path) -> Result<Option<String>, DirectoryError> {
+    let path = dir.join(FILE);
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(&path, "stat")(error)),
+        Ok(_) => Ok(Some(format!(
+            "at an earlier start, a peer refused this directory as an old copy (see {}); hint: replace the node, \
+             using a new node ID. Only if the directory never came from a backup or a disk snapshot, run \
+             `palisade log vouch DIR`",
+            path.display()
+        ))),
+    }
+}
+
+/// Removes the mark. Returns whether there was one.
+///
+/// # Errors
+/// When the system refuses.
+pub fn lift(dir: &Path) -> Result<bool, DirectoryError> {
+    verdict(dir)?.map_or(Ok(false), |_| remove(dir, FILE).map(|()| true))
+}

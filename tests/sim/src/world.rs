@@ -40,6 +40,7 @@ use crate::runs::report::Report;
 use crate::runs::trace::{Story, Trace};
 use crate::storm::faults::{Class, Storm};
 use crate::storm::operators::{OperatorEvent, Operators};
+use crate::storm::rot::AimedFault;
 use crate::workloads::kept::NoteCounts;
 use crate::workloads::writers::Writers;
 
@@ -106,6 +107,7 @@ pub(crate) enum Event {
     Http(Box<HttpEvent>),
     Operators(OperatorEvent),
     Strike(Class),
+    Aimed(AimedFault),
     Heal(usize),
     Resume {
         node: usize,
@@ -429,6 +431,7 @@ impl World {
             Event::Write(write) => self.write_arrives(&write),
             Event::Operators(event) => self.on_operators(event),
             Event::Strike(class) => self.strike(class),
+            Event::Aimed(fault) => self.on_aimed(fault),
             Event::Heal(cut) => {
                 self.heal(cut);
                 Ok(())
@@ -490,11 +493,6 @@ impl World {
         let leader = self.leader();
         let node = self.storm.victim(self.nodes.len(), leader);
         let node = self.host_in_use(node);
-        let takes_copies = matches!(class, Class::Crash | Class::KillAll | Class::DiskError);
-        let is_planned = self.options.faults.rot.is_some() && takes_copies && self.is_mending();
-        if is_planned && (class == Class::KillAll || !self.nodes[node].rotten) {
-            return Ok(());
-        }
         let client = self.storm.rng().below(self.clients.len() as u64) as usize;
         let end = self.now + length;
         self.trace.event(self.now, 7, &[class as u64, node as u64, length.as_nanos() as u64]);

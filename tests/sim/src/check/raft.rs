@@ -136,7 +136,7 @@ struct Node {
     rotted: bool,
     /// What it held before, until it is whole again: what it acknowledged then still counts, for it does not vote.
     vouched: Log,
-    /// How much of the committed log it had when its disk was last harmed.
+    /// How much of the committed log it had when its disk was last harmed, or was counted for since.
     owed: LogIndex,
 }
 
@@ -547,10 +547,14 @@ impl RaftCheck {
             let holds = |at: usize| is_intact(at) || self.nodes[at].vouched.holds(&e);
             // A leader counts by the newest record in its log, which may come after this block.
             let in_force = || self.records.since(e.last, |record| self.nodes[node].log.holds(record));
-            self.tally.judges(Rule::R6, in_force().any(|members| is_majority(members, is_intact)));
+            let has_intact_quorum =
+                self.tally.judges(Rule::R6, in_force().any(|members| is_majority(members, is_intact)));
             demand(in_force().any(|members| is_majority(members, holds)), "R6", || {
                 format!("node {} commits {e:?}, which is not on the disks of a quorum", node + 1)
             })?;
+            for n in self.nodes.iter_mut().filter(|_| !has_intact_quorum).filter(|n| n.vouched.holds(&e)) {
+                n.owed = e.last;
+            }
             self.committed.push(e);
             self.committed_in.push(self.nodes[node].term);
         }

@@ -184,6 +184,7 @@ impl Node {
         raft.mutants = options.mutants;
         let mut wal = WalConfig::new(&self.identity, SHARD, rng.next_u64());
         wal.segment_bytes = options.disk.segment_bytes;
+        wal.pace_scale = options.snapshots.pace_scale;
         wal.mutants = options.mutants;
         let s = &options.shard;
         let mut config = ShardConfig::new(self.id, raft, wal, options.limits);
@@ -249,25 +250,24 @@ impl World {
                 recovered.tail.last()
             )
         });
-        let (hard_state, snapshot, base) = (recovered.hard_state, recovered.snapshot, recovered.base);
-        if !self.forgotten {
-            self.raft.on_start(node, hard_state, snapshot, base, &recovered.blocks)?;
-        }
-        let n = &mut self.nodes[node];
-        demand(recovered.repair.is_none() || n.may_be_torn || n.rotten || self.forgotten, "L12", || {
-            format!("node {} was only killed, and starts with {:?}", n.id, recovered.repair)
-        })?;
-        n.may_be_torn &= recovered.repair.is_some();
-        if recovered.repair.is_none() {
-            self.raft.on_whole(node);
-            self.nodes[node].rotten = false;
+        let (snapshot, is_copy) = (recovered.snapshot, self.forgotten || self.runs_from_copy(node));
+        if !is_copy {
+            self.raft.on_start(node, recovered.hard_state, snapshot, recovered.base, &recovered.blocks)?;
+            let n = &mut self.nodes[node];
+            demand(recovered.repair.is_none() || n.may_be_torn || n.rotten, "L12", || {
+                format!("node {} was only killed, and starts with {:?}", n.id, recovered.repair)
+            })?;
+            if recovered.repair.is_none() {
+                (n.may_be_torn, n.rotten) = (false, false);
+                self.raft.on_whole(node);
+            }
         }
         let n = &mut self.nodes[node];
         let mut config = n.config(&self.options, &mut self.rng);
         config.supports = supports;
         let state = snapshot.map(|id| read_state(&n.disk, &n.identity, &config, id)).transpose();
         let state = state.map_err(|e| Violation::new("R8", format!("node {}: {e}", n.id)))?;
-        if let (Some(id), Some(state), false) = (snapshot, &state, self.forgotten) {
+        if let (Some(id), Some(state), false) = (snapshot, &state, is_copy) {
             self.raft.on_state(node, id.last, state.digest())?;
             self.watched.on_begun_behind(id.last);
         }
@@ -417,6 +417,11 @@ impl World {
         ];
         self.trace.event(self.now, 5, &numbers);
         raft.check();
+        let wal = shard.wal();
+        let lacks_room = || wal.is_out_of_space() || wal.log_bytes() >= self.options.shard.log_bytes_max;
+        demand(!(wal.is_snapshot_resting() && lacks_room()), "L13", || {
+            format!("node {} slows down a snapshot while its log has no room", node + 1)
+        })?;
         let applied = shard.applied();
         let has_moved = applied != before;
         let mut before = before;
@@ -606,6 +611,7 @@ impl World {
             self.on_platter(node, &op)?;
         }
         self.arrive(node, life, NodeInput::Disk { op: id, result })?;
+        self.aim_at_tail(node);
         self.damage_learner(node)
     }
 

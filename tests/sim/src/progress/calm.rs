@@ -134,9 +134,8 @@ impl World {
             self.nodes[node].drag.hang(self.now);
         }
         match self.rng.below(11) {
-            // A crash could take the last intact copy of what a damaged node has lost.
-            0..3 if !self.nodes.iter().any(|n| n.rotten) => return self.crash_node(node, None),
-            0..4 => self.pause_node(node, None),
+            0..3 => return self.crash_node(node, None),
+            3 => self.pause_node(node, None),
             4..9 => {
                 let mut directions = self.peer_directions(node);
                 directions.retain(|_| self.rng.per_mille(500));
@@ -206,6 +205,9 @@ impl World {
 
     /// L2.
     pub(crate) fn look_at_progress(&mut self) -> Checked {
+        if self.drop_torn_tail()? && self.calm.round.is_some() {
+            return self.begin_round();
+        }
         let Some(mut round) = self.calm.round.take() else { return Ok(()) };
         // An order from the storm may still arrive, and make a voter of a node outside that works well enough.
         if !self.is_quorum(|node| !self.outside[node]) {

@@ -60,7 +60,7 @@ impl Options {
                 spread: Duration::from_micros(rng.between(100, 20_000)),
                 segment_bytes: 4096 * rng.between(16, 128),
             },
-            snapshots: SnapshotOptions { every_bytes: 0, keep_bytes: 0, window: 1, compare_every: 64 },
+            snapshots: draw_snapshots(&mut Rng::new(seed ^ 0x5a9_0d1e)),
             workload: draw_workload(&mut rng),
             admission: AdmissionOptions::WIDE,
             proxies: None,
@@ -82,7 +82,6 @@ impl Options {
         options.raft.promises_long = !seed.is_multiple_of(3);
         let deaf = on(&mut apart, |r| Rate::draw(r, (3_000, 15_000), 50, 4_000));
         options.faults.deaf = options.faults.deaf.or(deaf);
-        options.snapshots = draw_snapshots(&mut Rng::new(seed ^ 0x5a9_0d1e));
         if matches!(profile, Profile::Watches | Profile::Rough) && seed.is_multiple_of(2) {
             // A watch goes on anywhere while no node begins behind a snapshot.
             options.snapshots.every_bytes = 0;
@@ -387,6 +386,7 @@ fn draw_snapshots(rng: &mut Rng) -> SnapshotOptions {
         keep_bytes: if rng.per_mille(600) { 0 } else { rng.between(100, 20_000) },
         window: rng.between(1, 8) as u32,
         compare_every: rng.between(4, 200),
+        pace_scale: if rng.per_mille(250) { rng.between(32, 256) } else { 1 },
     }
 }
 

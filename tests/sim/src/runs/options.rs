@@ -328,6 +328,8 @@ pub struct SnapshotOptions {
     pub window: u32,
     /// Entries after which replicas compare what they have come to.
     pub compare_every: u64,
+    /// Routine snapshots are slowed down as if they were so many times larger.
+    pub pace_scale: u64,
 }
 
 /// What the clients do.

@@ -8,6 +8,7 @@ mod clients;
 mod faults;
 mod peers;
 mod process;
+mod restores;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use self::clients::Knowledge;
 use self::peers::Packet;
 pub(crate) use self::peers::RECONNECTION;
 pub(crate) use self::process::{BOOT_WRITE, Process};
+use self::restores::Restores;
 use crate::check::Checked;
 use crate::environment::links::address;
 use crate::runs::options::{FaultOptions, Options, Profile, Rate};
@@ -42,6 +44,8 @@ pub struct OperatorOptions {
     pub full_disks: Option<Rate>,
     /// The disk of a new node is damaged while the node catches up.
     pub damages_learners: bool,
+    /// A node is started from an old copy of its directory.
+    pub restores: Option<Rate>,
 }
 
 /// How often the cases occurred that this profile is about.
@@ -63,6 +67,8 @@ pub struct OperatorCounts {
     pub questions: u64,
     /// How often a node noticed that its disk was full.
     pub full_disks: u64,
+    /// Starts that ended because the directory had been refused before.
+    pub refused_copies: u64,
 }
 
 #[derive(Debug)]
@@ -71,6 +77,7 @@ pub(crate) enum OperatorEvent {
     Order,
     CrashLoop,
     FullDisks,
+    Restore,
     Packet { to: usize, packet: Box<Packet> },
 }
 
@@ -93,6 +100,7 @@ pub(crate) struct Operators {
     rng: Rng,
     hosts: Vec<Host>,
     operator: Operator,
+    restores: Restores,
     /// By the number of the client.
     knowledge: BTreeMap<usize, Knowledge>,
     /// How many connections nodes have dialed.
@@ -106,6 +114,7 @@ impl Operators {
             rng: Rng::new(options.seed ^ 0x6f70_6572_6174_6573),
             hosts: (0..options.nodes).map(|_| Host::default()).collect(),
             operator: Operator::default(),
+            restores: Restores::default(),
             knowledge: BTreeMap::new(),
             connections: 0,
             counts: OperatorCounts::default(),
@@ -141,6 +150,7 @@ pub(crate) fn draw(seed: u64) -> Options {
         crash_loops: rng.per_mille(400).then(|| Rate::draw(&mut rng, (8_000, 25_000), 10, 100)),
         full_disks: rng.per_mille(400).then(|| Rate::draw(&mut rng, (5_000, 15_000), 6_000, 30_000)),
         damages_learners: rng.per_mille(500),
+        restores: rng.per_mille(300).then(|| Rate::draw(&mut rng, (2_000, 6_000), 2_000, 6_000)),
     });
     options
 }
@@ -169,6 +179,7 @@ impl World {
         self.plan(Some(o.orders), OperatorEvent::Order);
         self.plan(o.crash_loops, OperatorEvent::CrashLoop);
         self.plan(o.full_disks, OperatorEvent::FullDisks);
+        self.plan(o.restores, OperatorEvent::Restore);
     }
 
     /// Schedules the next event of a kind, and draws how long the present one lasts.
@@ -189,6 +200,7 @@ impl World {
                     self.keep_disk_full(node);
                     self.tick_process(node)
                 })?;
+                self.end_restore_if_due()?;
                 self.look_at_voters();
                 self.restart_stranded_clients()
             }
@@ -200,6 +212,10 @@ impl World {
             OperatorEvent::CrashLoop => {
                 let down = self.plan(o.crash_loops, event);
                 self.begin_crash_loops(down)
+            }
+            OperatorEvent::Restore => {
+                let length = self.plan(o.restores, event);
+                self.copy_or_restore(length)
             }
             OperatorEvent::FullDisks => {
                 let length = self.plan(o.full_disks, event);

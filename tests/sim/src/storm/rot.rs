@@ -1,19 +1,19 @@
-//! Disks that lose what they had acknowledged. A plan keeps it decidable what must come of it: only one
-//! node at a time is harmed, while all others are up and whole; and until it is whole again none of the
-//! others loses anything. So each committed block keeps its other copies, and the damaged node must be made
-//! whole with nothing lost.
+//! Disks that lose what they had acknowledged. Only one node is damaged at a time, so each committed block keeps a
+//! copy, and nothing may be lost. The other nodes crash and tear their writes meanwhile.
 
 use core::time::Duration;
 
+use palisade_raft::InDoubt;
 use palisade_shard::{StateReport, Stop, peer_codec};
 use palisade_types::{NodeId, Rng};
 use palisade_wal::{
-    DATA_START, DiskFault, PAGE, Preparation, Recovered, SimDisk, Source, prepare_shard, reseed_steps,
+    DATA_START, DiskFault, PAGE, Preparation, Recovered, SimDisk, Source, prepare_shard, repair_file,
+    reseed_steps,
 };
 
 use crate::check::{Checked, Violation, demand};
-use crate::nodes::node::SHARD;
-use crate::world::{Event, World};
+use crate::nodes::node::{Node, SHARD};
+use crate::world::{Event, Phase, World};
 
 /// Marker, setting aside, and once again for what shows then.
 const ROUNDS_MAX: usize = 8;
@@ -21,6 +21,17 @@ const ROUNDS_MAX: usize = 8;
 const AGAIN: Duration = Duration::from_millis(150);
 /// In a thousand: the process ends in the midst of an operation of its preparations.
 const ENDS: u64 = 80;
+/// In a thousand: a write whose copies are scarce is damaged.
+const AIMED: u64 = 100;
+/// An operator acts when a node has had no leader for so long.
+const OPERATOR_COMES: Duration = Duration::from_secs(3);
+
+/// A fault that follows a certain write, and not the storm's schedule.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AimedFault {
+    DamageTail { node: usize },
+    Crash { node: usize },
+}
 
 impl World {
     /// Whether a node is harmed and not whole again.
@@ -30,13 +41,64 @@ impl World {
 
     /// Whether the plan allows to harm this node now.
     fn may_rot(&self, node: usize) -> bool {
-        let at_risk =
-            |n: &crate::nodes::node::Node| n.shard.is_none() || n.fail_next || n.die_in_turn.is_some();
-        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != node);
-        self.nodes.len() >= 3
-            && self.nodes[node].shard.is_some()
-            && !self.is_mending()
-            && others.into_iter().all(|(_, n)| !at_risk(n))
+        self.nodes.len() >= 3 && self.nodes[node].shard.is_some() && !self.nodes.iter().any(|n| n.rotten)
+    }
+
+    /// A node has finished a write. If it is a follower with the only durable copy, the next commit may count a copy
+    /// that is gone. Faults at random times almost never meet that moment.
+    pub(crate) fn aim_at_tail(&mut self, node: usize) {
+        let is_aimed = self.options.faults.rot.is_some() && self.phase == Phase::Storm && self.may_rot(node);
+        let Some(leader) = self.leader().filter(|_| is_aimed) else { return };
+        let end = self.raft.durable_log(node).last();
+        let lacks = |other| self.raft.accepted_log(other).last() < end;
+        let is_scarce = self.raft.durable_log(leader).last() < end && (0..self.nodes.len()).any(lacks);
+        if !is_scarce || !self.storm.rng().per_mille(AIMED) {
+            return;
+        }
+        let now = self.now;
+        let after = |rng: &mut Rng, ms: u64| now + Duration::from_micros(rng.between(500, ms * 1_000));
+        let crash_at = after(self.storm.rng(), 600);
+        self.queue.push(after(self.storm.rng(), 3), Event::Aimed(AimedFault::DamageTail { node }));
+        self.queue.push(crash_at, Event::Aimed(AimedFault::Crash { node: leader }));
+        self.nodes[leader].drag.hang(now);
+        self.queue.push(crash_at, Event::FastDisk { node: leader });
+        self.heal_cuts();
+        for to in (0..self.nodes.len()).filter(|to| *to != leader) {
+            let until = if to == node { crash_at } else { after(self.storm.rng(), 150) };
+            let cut = self.network.cut(format!("n{} to n{}", leader + 1, to + 1), vec![(leader, to)]);
+            self.make_cut(cut, Some(until));
+        }
+    }
+
+    pub(crate) fn on_aimed(&mut self, fault: AimedFault) -> Checked {
+        let down = Duration::from_millis(self.storm.rng().between(1, 30));
+        match fault {
+            _ if self.phase != Phase::Storm => Ok(()),
+            AimedFault::DamageTail { node } if self.may_rot(node) => self.damage_node(node, down, harm_tail),
+            AimedFault::DamageTail { .. } => Ok(()),
+            AimedFault::Crash { node } => self.crash_node(node, Some(down)),
+        }
+    }
+
+    /// If a node with a torn write waits for a damaged node, which cannot answer, an operator runs `log drop-tail`. The
+    /// manual promises that this loses nothing. Returns whether it has happened.
+    pub(crate) fn drop_torn_tail(&mut self) -> Result<bool, Violation> {
+        let is_damaged =
+            |n: &&Node| n.shard.as_ref().is_some_and(|it| it.raft().in_doubt() == Some(InDoubt::Everything));
+        let Some(damaged) = self.nodes.iter().find(is_damaged) else { return Ok(false) };
+        let waits = |node: &usize| {
+            let n = &self.nodes[*node];
+            let is_stuck = !n.rotten && !self.outside[*node] && self.now > n.led + OPERATOR_COMES;
+            is_stuck
+                && n.shard.as_ref().is_some_and(|it| {
+                    it.wal().is_idle() && it.raft().awaited_witnesses().contains(&damaged.id)
+                })
+        };
+        let Some(node) = (0..self.nodes.len()).find(waits) else { return Ok(false) };
+        self.trace.line(|| format!("an operator drops the tail of n{}", node + 1));
+        self.crash_node(node, Some(Duration::ZERO))?;
+        self.nodes[node].disk.remove(&repair_file(SHARD));
+        Ok(true)
     }
 
     /// A node's process ends, and while it is down its disk is harmed.

@@ -21,4 +21,5 @@ fn changes_of_members_crash_loops_and_full_disks_break_no_rule() {
     reached("a crash loop", |it| it.failed_starts);
     reached("a question about an old start", |it| it.questions);
     reached("a full disk", |it| it.full_disks);
+    reached("a refused copy that is started again", |it| it.refused_copies);
 }

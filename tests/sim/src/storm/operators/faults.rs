@@ -14,7 +14,7 @@ const FAILS_LATE: u64 = 30;
 
 impl World {
     /// One member, or some, or all.
-    fn draw_victims(&mut self, one_per_mille: u64) -> Vec<usize> {
+    pub(super) fn draw_victims(&mut self, one_per_mille: u64) -> Vec<usize> {
         let (mut members, rng) = (self.members(), &mut self.operators.rng);
         if rng.per_mille(one_per_mille) {
             return vec![members[rng.below(members.len() as u64) as usize]];

@@ -5,12 +5,13 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
+use palisade_shard::Stranger;
 use palisade_shard::roster::{INTRODUCTIONS, Met};
 use palisade_types::Time;
 use palisade_wire::{PeerHello, RefusedReason, take_frame};
 
 use super::{OperatorEvent, Process, id_of, index_of};
-use crate::check::{Checked, Violation};
+use crate::check::{Checked, Violation, demand};
 use crate::storm::upgrades::speaks;
 use crate::world::{Event, NodeInput, World};
 
@@ -252,6 +253,11 @@ impl World {
 
     fn meet(&mut self, node: usize, conn: u64, hello: PeerHello) -> Checked {
         let Some(&Connection { peer, is_outgoing, .. }) = self.connection(node, conn) else { return Ok(()) };
+        let is_copy = self.is_of_copy(&hello);
+        if is_copy && !self.has_proof_against(node, &hello) {
+            self.disconnect(node, conn, PAUSE_MIN);
+            return Ok(());
+        }
         let n = &mut self.nodes[node];
         let Some(process) = &mut n.process else { return Ok(()) };
         if let Some(why) = process.roster.is_outdated(&hello) {
@@ -261,8 +267,11 @@ impl World {
         let met = process.roster.judge(&hello, earlier.is_some(), n.shard.as_deref());
         self.trace.event(self.now, 40, &[node as u64, peer as u64, u64::from(met.is_ok())]);
         self.trace.line(|| format!("n{} meets n{} on connection {conn}: {met:?}", node + 1, peer + 1));
+        demand(!is_copy || matches!(met, Err(_) | Ok(Met::Ask)), "M5", || {
+            format!("node {} admits an old copy of node {}", node + 1, peer + 1)
+        })?;
         self.write_boot(node);
-        if !is_outgoing {
+        if !is_outgoing || met.as_ref().is_err_and(|(_, why)| Stranger::is_old_copy(why, hello.node)) {
             match &met {
                 Ok(Met::Wait) => {}
                 Ok(Met::Ask | Met::In { .. }) => self.send_hello(node, peer, conn, Content::Answer),

@@ -18,7 +18,7 @@ use crate::world::{Event, World};
 /// The ID of a write to BOOT. No shard uses it.
 pub(crate) const BOOT_WRITE: OpId = OpId(u64::MAX);
 /// A supervisor restarts a process after so long.
-const RESTART: Duration = Duration::from_millis(500);
+pub(super) const RESTART: Duration = Duration::from_millis(500);
 
 pub(crate) struct Process {
     pub(super) roster: Roster,
@@ -82,7 +82,9 @@ impl World {
 
     /// The log has been read. The process opens its port, and dials the peers of its configuration.
     pub(crate) fn begin_process(&mut self, node: usize, mut parts: Parts) -> Checked {
-        let Some(boot) = self.count_start(node, None)? else {
+        let boot = self.count_start(node, None)?;
+        let Some(boot) = boot.filter(|it| !self.is_start_refused(node, it.slots.value().starts.present()))
+        else {
             self.raft.on_stop(node);
             self.queue.push(self.now + RESTART, Event::Start { node });
             return Ok(());
@@ -123,6 +125,9 @@ impl World {
         let Some(mut parts) = process.parts.take_if(is_ready) else { return Ok(()) };
         let addresses = self.operators.hosts[node].peers.iter().map(|it| (it.node, it.address.clone()));
         parts.config.founding = Some(process.roster.founding(&addresses.collect()));
+        if self.runs_from_copy(node) {
+            return self.copy_would_take_part();
+        }
         self.trace.line(|| format!("n{} takes part", node + 1));
         self.start_shard(node, parts)
     }
@@ -190,8 +195,11 @@ impl World {
         self.start_shard_if_ready(node)
     }
 
-    /// A peer has rejected the node's data directory, so the node exits. No disk is rolled back in this profile.
+    /// A peer has rejected the node's data directory, so the node exits.
     pub(super) fn rejected(&mut self, node: usize, why: &str) -> Checked {
+        if self.runs_from_copy(node) {
+            return self.copy_is_rejected(node, why);
+        }
         demand(self.has_left(node), "M1", || format!("member {} exits: {why}", id_of(node)))?;
         self.trace.line(|| format!("n{} exits: {why}", node + 1));
         self.operators.counts.dismissed += 1;

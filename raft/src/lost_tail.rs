@@ -171,7 +171,7 @@ impl Raft {
     }
 
     pub(crate) fn on_doubt_reply(&mut self, from: NodeId, m: DoubtReply) {
-        let witnesses = self.witnesses();
+        let (witnesses, members_at) = (self.witnesses(), self.members_at());
         let Some(Repair { in_doubt: InDoubt::Tail { term, index }, query, .. }) = &mut self.repair else {
             return;
         };
@@ -179,7 +179,9 @@ impl Raft {
             return;
         }
         query.answered_at.insert(from, self.now);
-        if m.holds {
+        // A record that has arrived since may have removed the witness that holds the tail. The question is asked
+        // again once that record is durable.
+        if m.holds || members_at > query.kept.1 {
             query.without.remove(&from);
             return;
         }

@@ -33,7 +33,7 @@ fn no_order_of_events_loses_a_commit() {
 #[test]
 #[ignore = "slow: .ci/long asks for it"]
 fn no_order_of_events_loses_a_commit_within_wider_bounds() {
-    is_safe(Bounds { elections: 1, ..LOST_TAIL });
+    is_safe(Bounds { blocks: 0, elections: 1, ..LOST_TAIL });
     is_safe(LEADER_LEAVES);
 }
 

@@ -33,6 +33,11 @@ pub(super) fn is_installed(line: &[&str], what: &str) -> bool {
     is_there
 }
 
+/// With these variables, each start of Python would compile the client, and each start of Node would parse the CAs.
+pub(super) fn start_quickly(command: &mut Command) {
+    command.env_remove("PYTHONDONTWRITEBYTECODE").env_remove("NODE_EXTRA_CA_CERTS");
+}
+
 /// Runs a command that must succeed. It has no deadline, because compilers take their time.
 pub(super) fn succeeds(command: &mut Command) -> String {
     let end = command.output().unwrap_or_else(|e| panic!("{command:?}: {e}"));
@@ -112,8 +117,7 @@ impl Language {
         let script = |interpreter, path, arguments: &[&str]| {
             let mut command = program(interpreter);
             command.arg(source.join(path)).args(arguments);
-            // Otherwise each start of Python would compile the client, and each start of Node would parse these CAs.
-            command.env_remove("PYTHONDONTWRITEBYTECODE").env_remove("NODE_EXTRA_CA_CERTS");
+            start_quickly(&mut command);
             command
         };
         match self {

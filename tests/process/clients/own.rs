@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::language::{Language, in_tree, is_installed, java, succeeds};
+use super::language::{Language, in_tree, is_installed, java, start_quickly, succeeds};
 use super::stage::Stage;
 use crate::support::{half_the_host, note, one_cluster, our_program, program, shards};
 
@@ -23,6 +23,7 @@ fn pass_against_a_cluster(language: Language, mut tests: Command) {
     if language.is_ready() {
         let stage = Stage::start(shards(), one_cluster());
         tests.env("PALISADE_URL", stage.urls()).env("PALISADE_BIN", our_program());
+        start_quickly(&mut tests);
         let endpoints = stage.cluster().endpoints().join(",");
         passes(tests.env("PALISADE_ENDPOINTS", endpoints));
     }

@@ -29,7 +29,7 @@ fn schemathesis_finds_nothing() {
     let (cluster, root) = (super::cluster(), Path::new(env!("CARGO_MANIFEST_DIR")));
     let proxy = Proxy::start(&cluster, "a", "");
     let (mut run, files) = (program("schemathesis"), root.join("net/proxy/schemathesis"));
-    run.env("SCHEMATHESIS_HOOKS", files.join("hooks.py")).env("PYTHONDONTWRITEBYTECODE", "1");
+    run.env("SCHEMATHESIS_HOOKS", files.join("hooks.py"));
     run.current_dir(cluster.path(".")).arg("--config-file").arg(files.join("settings.toml"));
     // It has a limit on time for each request.
     let end = run.args(["run", &format!("http://{}/openapi.json", proxy.address)]).output().unwrap();

@@ -181,7 +181,7 @@ impl Raft {
         query.answered_at.insert(from, self.now);
         // A record that has arrived since may have removed the witness that holds the tail. The question is asked
         // again once that record is durable.
-        if m.holds || members_at > query.kept.1 {
+        if m.holds || members_at > query.kept.1 && !self.config.mutants.has(Mutant::NewRecordDropsWitness) {
             query.without.remove(&from);
             return;
         }

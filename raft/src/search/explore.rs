@@ -33,6 +33,8 @@ pub(super) struct Bounds {
     /// Pre-votes that make a node in doubt ask about a part of its tail.
     pub(super) narrowings: u8,
     pub(super) change: Option<Change>,
+    /// The search begins when the leader has just appended the final record of its own removal.
+    pub(super) leader_leaves: bool,
 }
 
 /// What is left of the [`Bounds`], in the order of their fields.
@@ -40,12 +42,12 @@ type Budget = [u8; 7];
 
 fn budget_of(event: &Event) -> Option<usize> {
     match event {
+        Event::Stand | Event::Receive(_, Message::TimeoutNow(_)) => Some(4),
         Event::Receive(..) | Event::Repeat | Event::SyncOne | Event::SyncAll | Event::Seal => None,
         Event::Propose => Some(0),
         Event::Crash | Event::Tear => Some(1),
         Event::LoseTail => Some(2),
         Event::LoseLog => Some(3),
-        Event::Stand => Some(4),
         Event::HearCandidate(..) => Some(5),
         Event::Change(_) => Some(6),
     }
@@ -107,10 +109,10 @@ pub(super) fn explore(bounds: Bounds, mutants: Mutants) -> Result<usize, String>
     Ok(search.widest.len())
 }
 
-/// Lets an event happen to node 1, and then everything that follows if nothing fails.
+/// Lets an event happen to node 1, and then everything that follows if nothing fails, while node 1 is a voter.
 fn settle(hosts: &mut [Host], event: Event) {
     let mut events = Vec::from([(0, event)]);
-    while !events.is_empty() {
+    while !events.is_empty() && hosts[0].raft.is_voter(NodeId(1)) {
         for (node, event) in core::mem::take(&mut events) {
             let Some(sent) = hosts[node].handle(&event) else { continue };
             let from = hosts[node].raft.config.id;
@@ -124,7 +126,8 @@ fn settle(hosts: &mut [Host], event: Event) {
 impl Search {
     /// Node 1 leads, and all nodes have its log. A node that is to be promoted is a learner.
     fn first_state(&mut self, bounds: Bounds, mutants: Mutants) -> State {
-        let Bounds { blocks, crashes, lost_tails, lost_logs, elections, narrowings, change } = bounds;
+        let Bounds { blocks, crashes, lost_tails, lost_logs, elections, narrowings, change, leader_leaves } =
+            bounds;
         let learner = if let Some(Change::Promote(id)) = change { Some(id) } else { None };
         let mut hosts = [1, 2, 3].map(|id| {
             let voters = (1..=3).filter(|voter| ![Some(id), Some(*voter)].contains(&learner)).map(NodeId);
@@ -134,6 +137,9 @@ impl Search {
         settle(&mut hosts, Event::Stand);
         learner.into_iter().for_each(|id| settle(&mut hosts, Event::Change(Change::Add(id))));
         settle(&mut hosts, Event::Repeat);
+        if leader_leaves {
+            settle(&mut hosts, Event::Change(Change::Remove(1)));
+        }
         let leader = &hosts[0].raft;
         self.commits.push(Commit { log: committed(&hosts[0]), voters: leader.membership.clone() });
 

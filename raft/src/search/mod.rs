@@ -9,11 +9,19 @@ use palisade_types::{Mutant, Mutants};
 use self::explore::{Bounds, explore};
 use self::host::Change;
 
-const NOTHING: Bounds =
-    Bounds { blocks: 0, crashes: 0, lost_tails: 0, lost_logs: 0, elections: 0, narrowings: 0, change: None };
+const NOTHING: Bounds = Bounds {
+    blocks: 0,
+    crashes: 0,
+    lost_tails: 0,
+    lost_logs: 0,
+    elections: 0,
+    narrowings: 0,
+    change: None,
+    leader_leaves: false,
+};
 const LOST_TAIL: Bounds = Bounds { blocks: 1, lost_tails: 1, ..NOTHING };
 const LOST_LOG: Bounds = Bounds { blocks: 1, lost_logs: 1, ..NOTHING };
-const LEADER_LEAVES: Bounds = Bounds { change: Some(Change::Remove(1)), ..LOST_TAIL };
+const LEADER_LEAVES: Bounds = Bounds { leader_leaves: true, ..LOST_TAIL };
 
 fn is_safe(bounds: Bounds) {
     match explore(bounds, Mutants::NONE) {
@@ -28,13 +36,15 @@ fn no_order_of_events_loses_a_commit() {
     is_safe(Bounds { crashes: 1, ..LOST_LOG });
     is_safe(Bounds { blocks: 2, narrowings: 1, ..LOST_TAIL });
     is_safe(Bounds { blocks: 0, change: Some(Change::Promote(3)), ..LOST_TAIL });
+    is_safe(Bounds { blocks: 0, elections: 1, ..LOST_TAIL });
+    is_safe(Bounds { crashes: 1, ..LEADER_LEAVES });
 }
 
 #[test]
 #[ignore = "slow: .ci/long asks for it"]
 fn no_order_of_events_loses_a_commit_within_wider_bounds() {
-    is_safe(Bounds { blocks: 0, elections: 1, ..LOST_TAIL });
-    is_safe(LEADER_LEAVES);
+    is_safe(Bounds { change: Some(Change::Remove(1)), ..LOST_TAIL });
+    is_safe(Bounds { blocks: 0, elections: 1, ..LEADER_LEAVES });
 }
 
 #[test]
@@ -42,6 +52,7 @@ fn the_search_finds_the_bugs_of_repair() {
     for (mutant, bounds) in [
         (Mutant::OldAnswerClearsTail, Bounds { crashes: 1, ..LOST_TAIL }),
         (Mutant::RemovedLeaderCommits, LEADER_LEAVES),
+        (Mutant::NewRecordDropsWitness, LEADER_LEAVES),
         (Mutant::OneWitnessClearsTail, LOST_TAIL),
         (Mutant::StandWithLostTail, LOST_TAIL),
         (Mutant::VoteInRepair, LOST_LOG),

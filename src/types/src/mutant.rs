@@ -103,6 +103,8 @@ mutants! {
     RC3: RefusalForgotten = 212,
     /// A snapshot keeps the routine pace while requests wait for the room that it makes.
     RC4: SnapshotRestsInShortage = 213,
+    /// A record of members that is not durable yet spares a witness the question about a tail.
+    RC5: NewRecordDropsWitness = 214,
     /// A replica whose state differs from that of a quorum goes on.
     G1: DivergedReplicaGoesOn = 113,
 

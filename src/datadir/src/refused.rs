@@ -31,9 +31,9 @@ pub fn verdict(dir: &Path) -> Result<Option<String>, DirectoryError> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(failed(&path, "stat")(error)),
         Ok(_) => Ok(Some(format!(
-            "at an earlier start, a peer refused this directory as an old copy (see {}); hint: replace the node, \
-             using a new node ID. Only if the directory never came from a backup or a disk snapshot, run \
-             `palisade log vouch DIR`",
+            "at an earlier start, a peer refused this directory as an old copy (see {}); hint: put the \
+             original back, or replace the node, using a new node ID. Only if this is the original, run \
+             `palisade log vouch` on the node's data directory",
             path.display()
         ))),
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use palisade_datadir::config::{Config, ConfigError, NodeConfig};
 use palisade_datadir::directory;
 use palisade_datadir::passed::{self, Passed};
+use palisade_datadir::refused;
 use palisade_datadir::shards::{lacking, shard_dirs};
 use palisade_types::NodeId;
 use palisade_wal::Identity;
@@ -29,7 +30,14 @@ pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
     check_members(dir, &all.base, &identity)?;
     let shards = shard_dirs(dir)?;
     all.of_shards(dir, &shards)?;
-    Ok(check_new(dir, &all, identity.node)?.into_iter().chain(lacking(dir, &identity, &shards)).collect())
+    let verdicts = shards.iter().filter_map(|shard| refused::verdict(&shard.dir).transpose());
+    let refusals: Vec<String> = verdicts.collect::<Result<_, _>>()?;
+    // A node starts as long as one of its shards may.
+    if let Some(why) = refusals.first().filter(|_| refusals.len() == shards.len()) {
+        return Err(directory::failed(dir, "use")(std::io::Error::other(why.clone())).into());
+    }
+    let warnings = check_new(dir, &all, identity.node)?;
+    Ok(warnings.into_iter().chain(lacking(dir, &identity, &shards)).chain(refusals).collect())
 }
 
 /// The same for a node that is yet to be formatted.

@@ -193,6 +193,8 @@ fn a_refused_copy_stays_out_after_all_nodes_restart_and_its_original_can_return(
         cluster.kill_all();
         cluster.start_node(other);
         ends_with(serve(&dir), "at an earlier start");
+        let check = finish(palisade().args(["serve", "--check"]).arg(&dir));
+        assert!(check.code != Some(0) && check.stderr.contains("old copy"), "{}", check.stderr);
 
         // Files that are copied over the refused directory leave the mark there.
         cluster

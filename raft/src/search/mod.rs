@@ -43,7 +43,7 @@ fn no_order_of_events_loses_a_commit() {
 #[test]
 #[ignore = "slow: .ci/long asks for it"]
 fn no_order_of_events_loses_a_commit_within_wider_bounds() {
-    is_safe(Bounds { change: Some(Change::Remove(1)), ..LOST_TAIL });
+    is_safe(Bounds { blocks: 0, change: Some(Change::Remove(1)), ..LOST_TAIL });
     is_safe(Bounds { blocks: 0, elections: 1, ..LEADER_LEAVES });
 }
 

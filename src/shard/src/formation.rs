@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use palisade_types::{Incarnation, Members, NodeId};
 
 /// What a node knows of the incarnations of its cluster's members.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Formation {
     own: NodeId,
     voters: Vec<NodeId>,

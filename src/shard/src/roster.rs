@@ -41,6 +41,7 @@ pub trait Founders: Send + Sync {
 }
 
 /// The members as this node knows them.
+#[cfg_attr(test, derive(Clone))]
 pub struct Roster {
     shard: ShardId,
     identity: Identity,
@@ -65,6 +66,7 @@ pub struct Roster {
     shown: BTreeMap<NodeId, (Starts, Vec<Start>)>,
 }
 
+#[cfg_attr(test, derive(Clone))]
 struct Storing {
     staged: Staged<BootRecord>,
     written: usize,

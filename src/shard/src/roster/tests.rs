@@ -5,6 +5,8 @@ use palisade_wal::begin_start;
 
 use super::*;
 
+mod search;
+
 impl Founders for std::sync::OnceLock<Vec<(NodeId, Incarnation)>> {
     fn get(&self) -> &[(NodeId, Incarnation)] {
         self.get().map_or(&[], Vec::as_slice)
@@ -36,15 +38,20 @@ fn start(identity: Identity, record: BootRecord, nonce: u128) -> Roster {
 fn start_often(identity: Identity, record: BootRecord, nonces: RangeInclusive<u128>) -> Roster {
     let (mut file, mut last) = (Slots::create(identity.owner(ShardId(u32::MAX)), record).0, None);
     for nonce in nonces {
-        let (boot, writes) = begin_start(&identity, &file, StartNonce(nonce), Mutants::NONE).unwrap();
-        for (at, page) in writes {
-            let (from, to) = (at as usize, at as usize + page.len());
-            file.resize(file.len().max(to), 0);
-            file[from..to].copy_from_slice(&page);
-        }
-        last = Some(boot);
+        last = Some(count_start(&identity, &mut file, nonce));
     }
     Roster::new(ShardId(0), identity, last.unwrap(), Holding::default(), ClusterVersion::NEWEST, None)
+}
+
+/// Counts a start in the bytes of a BOOT file.
+fn count_start(identity: &Identity, file: &mut Vec<u8>, nonce: u128) -> Boot {
+    let (boot, writes) = begin_start(identity, file, StartNonce(nonce), Mutants::NONE).unwrap();
+    for (at, page) in writes {
+        let (from, to) = (at as usize, at as usize + page.len());
+        file.resize(file.len().max(to), 0);
+        file[from..to].copy_from_slice(&page);
+    }
+    boot
 }
 
 fn first(node: u32) -> Roster {

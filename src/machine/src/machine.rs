@@ -272,7 +272,7 @@ impl Machine {
             sessions: Sessions::new(hasher),
             ended: Ended::new(hasher),
             longest_ttl_opened_ms: 0,
-            locks: Locks::new(hasher),
+            locks: Locks::new(hasher, limits.idle_keys),
             claims: Claims::new(),
             holders: Holders::new(),
             candidates: Candidates::default(),

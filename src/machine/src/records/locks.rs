@@ -170,13 +170,13 @@ pub(crate) fn bytes_of(name: Option<&Name>) -> u64 {
 }
 
 impl Locks {
-    pub(crate) fn new(hasher: FixedState) -> Locks {
+    pub(crate) fn new(hasher: FixedState, idle_keys: u32) -> Locks {
         Locks {
             records: Slab::new(),
             histories: Slab::new(),
             by_key: Catalog::new(hasher),
             by_resource: Catalog::new(hasher),
-            packed: Packed::new(hasher),
+            packed: Packed::new(hasher, idle_keys),
             idle: Rank::ALL.map(|_| Idle::new()),
             idle_bytes: [0; Rank::ALL.len()],
             epoch_floor: Epoch(0),

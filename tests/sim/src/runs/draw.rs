@@ -69,7 +69,11 @@ impl Options {
             operators: None,
             upgrades: Vec::new(),
             old_build: ClusterVersion::FIRST,
-            limits: crate::nodes::node::limits(),
+            // This limit also sets the size of a page of packed records.
+            limits: palisade_types::ClusterLimits {
+                idle_keys: if seed % 7 == 6 { 20 } else { 12 },
+                ..crate::nodes::node::limits()
+            },
             harm: None,
             mutants: Mutants::NONE,
         };

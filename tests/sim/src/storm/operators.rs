@@ -69,6 +69,8 @@ pub struct OperatorCounts {
     pub full_disks: u64,
     /// Starts that ended because the directory had been refused before.
     pub refused_copies: u64,
+    /// Starts before which an operator vouched for forgotten starts.
+    pub vouched: u64,
 }
 
 #[derive(Debug)]
@@ -92,6 +94,8 @@ struct Host {
     retires_at: Option<Time>,
     /// So many more starts fail.
     failing_starts: u64,
+    /// Failing starts forget old nonces, as in 0.1.2. The operator vouches for the directory before each other start.
+    forgets_starts: bool,
     /// Until then another program takes all free space.
     full_until: Option<Time>,
 }

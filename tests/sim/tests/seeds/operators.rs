@@ -22,4 +22,5 @@ fn changes_of_members_crash_loops_and_full_disks_break_no_rule() {
     reached("a question about an old start", |it| it.questions);
     reached("a full disk", |it| it.full_disks);
     reached("a refused copy that is started again", |it| it.refused_copies);
+    reached("an operator who vouches for forgotten starts", |it| it.vouched);
 }

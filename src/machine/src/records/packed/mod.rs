@@ -38,6 +38,7 @@ pub(crate) struct Position {
 
 pub(crate) struct Packed {
     hasher: FixedState,
+    page_rows: usize,
     /// None is empty, and all but the last are sealed.
     pages: VecDeque<Page>,
     numbers: [Numbers; 2],
@@ -49,9 +50,11 @@ pub(crate) struct Packed {
 }
 
 impl Packed {
-    pub(crate) fn new(hasher: FixedState) -> Packed {
+    /// A page is freed as a whole, so it has at most a quarter of the `records_max` that are kept.
+    pub(crate) fn new(hasher: FixedState, records_max: u32) -> Packed {
+        let page_rows = (records_max as usize / 4).clamp(3, ROWS_MAX);
         let (pages, numbers, counts, frozen) = Default::default();
-        Packed { hasher, pages, numbers, next: FIRST, counts, frozen }
+        Packed { hasher, page_rows, pages, numbers, next: FIRST, counts, frozen }
     }
 
     #[inline]
@@ -107,7 +110,7 @@ impl Packed {
         let (last, row) = (self.pages.len() - 1, Row { number, epoch: lock.epoch, name_bytes, start: 0 });
         let state = if lock.is_registered() { State::Registered } else { State::Plain };
         self.pages[last].push(row, state, |out| bytes::encode(lock, history, out));
-        if self.pages[last].states.len() == ROWS_MAX {
+        if self.pages[last].states.len() == self.page_rows {
             self.pages[last].seal();
             self.tidy(last);
         }
@@ -156,7 +159,7 @@ impl Packed {
         if page.live == 0 {
             self.pages.remove(at);
         } else if page.is_sealed() && 2 * page.live < page.states.len() {
-            let mut room = ROWS_MAX - page.live;
+            let mut room = self.page_rows - page.live;
             let [before, after] = [at.wrapping_sub(1), at + 1].map(|neighbor| {
                 let fitting = self.pages.get(neighbor).filter(|page| page.is_sealed() && page.live <= room);
                 room -= fitting.map_or(0, |page| page.live);

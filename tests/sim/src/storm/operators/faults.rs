@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use palisade_shard::Note;
-use palisade_types::{STARTS_MAX, Time};
+use palisade_types::{Mutant, Mutants, STARTS_MAX, Time};
 
 use crate::check::{Checked, Violation};
 use crate::storm::rot::harm_tail;
@@ -30,6 +30,7 @@ impl World {
             let starts = self.operators.rng.between(1, 3 * STARTS_MAX as u64);
             self.trace.line(|| format!("n{} will fail to start {starts} times", node + 1));
             self.operators.hosts[node].failing_starts = starts;
+            self.operators.hosts[node].forgets_starts |= self.operators.rng.per_mille(200);
             self.crash_node(node, Some(down))?;
         }
         Ok(())
@@ -45,7 +46,9 @@ impl World {
         self.operators.counts.failed_starts += 1;
         self.queue.push(self.now + Duration::from_millis(rng.between(5, 60)), Event::Start { node });
         let torn = rng.per_mille(150).then(|| rng.below(4) as usize);
-        self.count_start(node, torn).map(|_| true)
+        let mutants =
+            if host.forgets_starts { Mutants::only(Mutant::ForgetOldStarts) } else { self.options.mutants };
+        self.count_start(node, torn, mutants).map(|_| true)
     }
 
     /// When a process that has opened its port fails. Some peers may have recorded its start by then.

@@ -3,11 +3,13 @@
 
 use core::time::Duration;
 
-use bytes::Bytes;
 use palisade_shard::Announcement;
 use palisade_shard::roster::{INTRODUCTIONS, Roster, holding, to_follow};
 use palisade_types::{ClusterVersion, LogIndex, Mutant, Mutants, StartNonce, Time};
-use palisade_wal::{BOOT_FILE, Boot, DiskFault, DiskOp, DiskResult, OpId, Source, begin_start};
+use palisade_wal::{
+    BOOT_FILE, Boot, BootWrites, DiskFault, DiskOp, DiskResult, Identity, OpId, RecoverError, Source,
+    begin_start, vouch_for_starts,
+};
 
 use super::peers::{Packet, Peers};
 use super::{id_of, index_of};
@@ -58,14 +60,32 @@ impl World {
         &mut self,
         node: usize,
         torn: Option<usize>,
+        mutants: Mutants,
     ) -> Result<Option<Boot>, Violation> {
+        let nonce = StartNonce(self.operators.rng.next_u64().into());
+        self.change_boot(node, torn, |identity, bytes| begin_start(identity, bytes, nonce, mutants))
+    }
+
+    /// Whether the operator has nothing to vouch for, or the disk has stored the operator's word.
+    fn vouch_if_needed(&mut self, node: usize) -> Result<bool, Violation> {
+        if !self.operators.hosts[node].forgets_starts {
+            return Ok(true);
+        }
+        let forgotten = self.change_boot(node, None, vouch_for_starts)?;
+        self.operators.counts.vouched += u64::from(forgotten > Some(0));
+        Ok(forgotten.is_some())
+    }
+
+    fn change_boot<T>(
+        &mut self,
+        node: usize,
+        torn: Option<usize>,
+        change: impl FnOnce(&Identity, &[u8]) -> Result<(T, BootWrites), RecoverError>,
+    ) -> Result<Option<T>, Violation> {
         let (n, rng) = (&mut self.nodes[node], &mut self.operators.rng);
         let broken = |why: String| Violation::new("R9", format!("node {} cannot start: {why}", node + 1));
         let bytes = n.disk.read(BOOT_FILE).map_err(|e| broken(e.to_string()))?;
-        let nonce = StartNonce(rng.next_u64().into());
-        let (boot, pages): (Boot, Vec<(u64, Bytes)>) =
-            begin_start(&n.identity, &bytes, nonce, self.options.mutants)
-                .map_err(|e| broken(e.to_string()))?;
+        let (outcome, pages) = change(&n.identity, &bytes).map_err(|e| broken(e.to_string()))?;
         for (number, (offset, page)) in pages.into_iter().enumerate() {
             n.disk.begin(DiskOp::Write {
                 id: BOOT_WRITE,
@@ -77,12 +97,16 @@ impl World {
                 return Ok(None);
             }
         }
-        Ok(Some(boot))
+        Ok(Some(outcome))
     }
 
     /// The log has been read. The process opens its port, and dials the peers of its configuration.
     pub(crate) fn begin_process(&mut self, node: usize, mut parts: Parts) -> Checked {
-        let boot = self.count_start(node, None)?;
+        let boot = if self.vouch_if_needed(node)? {
+            self.count_start(node, None, self.options.mutants)?
+        } else {
+            None
+        };
         let Some(boot) = boot.filter(|it| !self.is_start_refused(node, it.slots.value().starts.present()))
         else {
             self.raft.on_stop(node);

@@ -72,9 +72,13 @@ impl World {
     /// Notes a start, and returns whether the node exits because its directory is marked.
     pub(super) fn is_start_refused(&mut self, node: usize, start: Option<Start>) -> bool {
         let Restores { running, starts, .. } = &mut self.operators.restores;
-        let Some(restore) = running.as_ref().filter(|restore| restore.node == node) else { return false };
+        let Some(restore) = running.as_mut().filter(|restore| restore.node == node) else { return false };
         starts.extend(start);
         self.operators.counts.refused_copies += u64::from(restore.is_marked);
+        // The operator vouches for the copy by mistake. The peers' proof must still refuse it.
+        if restore.is_marked && self.operators.rng.per_mille(100) {
+            (restore.is_marked, restore.was_refused) = (false, false);
+        }
         restore.is_marked
     }
 

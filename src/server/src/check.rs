@@ -34,7 +34,12 @@ pub fn check(dir: &Path) -> Result<Vec<String>, ServeError> {
     let refusals: Vec<String> = verdicts.collect::<Result<_, _>>()?;
     // A node starts as long as one of its shards may.
     if let Some(why) = refusals.first().filter(|_| refusals.len() == shards.len()) {
-        return Err(directory::failed(dir, "use")(std::io::Error::other(why.clone())).into());
+        // The released error types cannot get a new variant. This one has the exit status of a refused start.
+        return Err(palisade_datadir::config::ConfigError::Syntax {
+            file: dir.to_owned(),
+            message: why.clone(),
+        }
+        .into());
     }
     let warnings = check_new(dir, &all, identity.node)?;
     Ok(warnings.into_iter().chain(lacking(dir, &identity, &shards)).chain(refusals).collect())

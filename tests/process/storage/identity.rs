@@ -194,7 +194,9 @@ fn a_refused_copy_stays_out_after_all_nodes_restart_and_its_original_can_return(
         cluster.start_node(other);
         ends_with(serve(&dir), "at an earlier start");
         let check = finish(palisade().args(["serve", "--check"]).arg(&dir));
-        assert!(check.code != Some(0) && check.stderr.contains("old copy"), "{}", check.stderr);
+        assert!(check.code == Some(78) && check.stderr.contains("old copy"), "{}", check.stderr);
+        let verified = finish(palisade().args(["log", "verify"]).arg(&dir));
+        assert!(verified.stderr.contains("old copy"), "{}", verified.stderr);
 
         // Files that are copied over the refused directory leave the mark there.
         cluster

@@ -44,18 +44,23 @@ pub(crate) fn run(global: &Global, args: &LogArgs) -> Result<u8, Failure> {
         LogVerb::Vouch(at) => return rescue::vouch(global, &at.dir),
         LogVerb::DropTail(at) => return rescue::drop_tail(global, &at.dir, at.force),
     };
-    let mut views = Vec::new();
+    let mut dirs = Vec::new();
     // What is wrong with the identity of the only shard, its own inspection says.
     if let Some(identity) = directory::peek_identity(&at.dir).ok().filter(|identity| identity.shards > 1) {
         let shards = shard_dirs(&at.dir).map_err(refused)?;
         if let Some(text) = lacking(&at.dir, &identity, &shards) {
             remark(&format!("warning: {text}"));
         }
-        for shard in shards {
-            views.push(inspect(&shard.dir).map_err(refused)?);
-        }
+        dirs.extend(shards.into_iter().map(|shard| shard.dir));
     } else {
-        views.push(inspect(&at.dir).map_err(refused)?);
+        dirs.push(at.dir.clone());
+    }
+    let mut views = Vec::new();
+    for dir in &dirs {
+        views.push(inspect(dir).map_err(refused)?);
+        if let Some(text) = palisade_datadir::refused::verdict(dir).map_err(refused)? {
+            remark(&format!("warning: {text}"));
+        }
     }
     let (mut out, mut code) = (Output::new(global.json), 0);
     for view in &views {

@@ -62,7 +62,7 @@ impl Raft {
 
     /// How long the oldest unfinished persist has taken, as of the latest time handed in.
     pub fn disk_wait(&self) -> Duration {
-        self.ledger.oldest_flight().map_or(Duration::ZERO, |(at, _)| self.now.since(at))
+        self.ledger.oldest_flight().map_or(Duration::ZERO, |at| self.now.since(at))
     }
 
     /// Whether the disk has been busy with one persist for [`crate::Config::disk_stall`].
@@ -112,7 +112,7 @@ impl Raft {
         self.membership.voters().into_iter().find(|voter| is_full(*voter))
     }
 
-    /// A voter that could lead in the place of this leader, whose disk is full: it is there, keeps up, and has room.
+    /// A voter that could lead in the place of this leader, whose disk has failed: it is there, keeps up, and has room.
     pub fn voter_with_room(&self) -> Option<NodeId> {
         let able = self.following_voters().filter(|(_, peer)| !peer.condition.is_full);
         able.max_by_key(|(_, peer)| (peer.condition.could_lead(), peer.match_index)).map(|(node, _)| node)

@@ -47,8 +47,7 @@ pub struct Config {
     pub log_keep_bytes: u64,
     /// The most chunks of a snapshot under way to a follower. Default 8.
     pub snapshot_window: u32,
-    /// A node whose disk has not finished a persist for so long does not stand. If it leads, it resigns when the others
-    /// do better. Default 2 s.
+    /// A node whose disk has not finished a persist for so long does not stand. Default 2 s.
     pub disk_stall: Duration,
     /// Bugs switched on by the simulator.
     pub mutants: Mutants,

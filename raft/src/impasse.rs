@@ -1,7 +1,7 @@
 //! An impasse: a leader sends heartbeats but cannot commit, although a quorum of the other nodes could.
 //!
 //! For example, the leader's disk hangs, and the leader hears only one of its two followers. It cannot tell that from a
-//! dead follower, so it stays in office to renew sessions (`stall.rs`). Only the followers can find out that they are a
+//! dead follower, so it stays in office to renew sessions. Only the followers can find out that they are a
 //! quorum, and they do so by a pre-vote:
 //!
 //! - A follower *is idle* if, for the longest election timeout, it has heard of no commit, and has had nothing to write

@@ -13,7 +13,6 @@ use crate::message::{Append, AppendReply, AppendResult, AskId, Message};
 use crate::node::{Raft, State};
 use crate::progress::{Progress, ProgressState};
 use crate::rounds::Rounds;
-use crate::stall::Race;
 use crate::transfer::Transfer;
 
 /// What a leader keeps for the length of its term.
@@ -30,7 +29,6 @@ pub(crate) struct Leadership {
     /// The commit index the term began with.
     pub(crate) inherited_commit: LogIndex,
     pub(crate) transfer: Option<Transfer>,
-    pub(crate) race: Race,
 }
 
 impl Raft {
@@ -50,7 +48,6 @@ impl Raft {
             asked: BTreeMap::new(),
             inherited_commit: self.commit,
             transfer: None,
-            race: Race::default(),
         });
         self.pre_vote = None;
         self.vigil.end_suspicion();
@@ -80,13 +77,9 @@ impl Raft {
     }
 
     pub(crate) fn tick_leader(&mut self) {
-        if self.is_outrun(self.now) {
-            return self.resign();
-        }
         if self.now >= self.quorum_deadline() {
             return self.step_down();
         }
-        self.tick_stall();
         let due = |at: fn(&Leadership) -> Time, raft: &Raft| matches!(&raft.state, State::Leader(lead) if raft.now >= at(lead));
         self.tick_transfer();
         if due(|lead| lead.heartbeat_at, self) {
@@ -100,11 +93,7 @@ impl Raft {
 
     pub(crate) fn leader_deadline(&self, lead: &Leadership) -> Time {
         let given_up = lead.transfer.as_ref().map_or(Time::FAR, |transfer| transfer.until);
-        lead.heartbeat_at
-            .min(lead.announcements.due)
-            .min(self.quorum_deadline())
-            .min(lead.race.lost_at)
-            .min(given_up)
+        lead.heartbeat_at.min(lead.announcements.due).min(self.quorum_deadline()).min(given_up)
     }
 
     /// When the leader steps down unless it hears from more voters: `election_max` after a quorum, itself

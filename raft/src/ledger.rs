@@ -87,9 +87,9 @@ impl Ledger {
         self.truncate_after.is_some()
     }
 
-    /// When the oldest unfinished persist was handed out, and up to where it holds the log.
-    pub(crate) fn oldest_flight(&self) -> Option<(Time, LogIndex)> {
-        self.flights.front().map(|f| (f.submitted_at, f.log))
+    /// When the oldest unfinished persist was handed out.
+    pub(crate) fn oldest_flight(&self) -> Option<Time> {
+        self.flights.front().map(|f| f.submitted_at)
     }
 
     /// Whether a write of the hard state is due, or any persist is unfinished.

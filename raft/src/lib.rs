@@ -81,7 +81,7 @@
 //! 4. Reads: `rounds`, `follower_reads`, `lease`.
 //! 5. Snapshots: `snapshot`, `snapshot_send`, `snapshot_receive`.
 //! 6. Changes of leader and members: `suspicion`, `transfer`, `change`.
-//! 7. Failing disks: `condition`, `stall`, `repair`, `lost_tail`, `contradiction`.
+//! 7. Failing disks: `condition`, `repair`, `lost_tail`, `contradiction`.
 
 extern crate alloc;
 #[cfg(test)]
@@ -116,7 +116,6 @@ mod search;
 mod snapshot;
 mod snapshot_receive;
 mod snapshot_send;
-mod stall;
 mod suspicion;
 mod transfer;
 

@@ -30,7 +30,6 @@ use crate::ready::{
 };
 use crate::repair::{InDoubt, Repair};
 use crate::snapshot_receive::Receiving;
-use crate::stall::Race;
 use crate::suspicion::Vigil;
 
 /// What a node finds on its disk at start.
@@ -309,11 +308,10 @@ impl Raft {
         }
         self.outbox.release(&self.ledger);
         self.compact();
-        match &mut self.state {
+        match self.state {
             State::Follower(_) => self.acknowledge_again(),
             State::Candidate(_) => self.count_own_vote(),
-            State::Leader(lead) => {
-                lead.race = Race::default();
+            State::Leader(_) => {
                 self.advance_commit();
                 if self.membership.was_alone(self.config.id) {
                     self.pump_all();
@@ -533,12 +531,11 @@ impl Raft {
         self.draw_election_at();
     }
 
-    /// Draws the time of the next election anew. A node that is not fit lets all others try first.
+    /// Draws the time of the next election anew.
     pub(crate) fn draw_election_at(&mut self) {
         let (min, max) = (self.config.election_min, self.config.election_max);
         let wait = self.rng.between(nanos(min), nanos(max));
-        let later = if self.standing.is_fit { Duration::ZERO } else { max - min };
-        self.election_at = self.now + Duration::from_nanos(wait) + later;
+        self.election_at = self.now + Duration::from_nanos(wait);
     }
 
     fn must_persist(&self) -> bool {

@@ -8,14 +8,14 @@
 //! All followers suspect at the same moment, so chance cannot keep them from splitting the vote. Three rules do:
 //! - They take turns, a tenth of a heartbeat apart, beginning with the next id behind the leader. Clients try that node
 //!   first, too. Who would make a poor leader comes after all others.
-//! - Who grants a pre-vote *backs* that node for half a heartbeat: it gives up its own, and grants no other.
+//! - A node that grants a pre-vote *yields*: it asks for none itself for half a heartbeat.
 //! - Of two that ask each other with equal logs, the one whose turn came first *insists*. It does so for a heartbeat,
 //!   because it may be unable to win.
 //!
 //! Both times quadruple with each term that brings no leader, because the network or the other's disk may be slower.
 //!
-//! A candidate that has written its vote expects the voters to take as long, and waits for the outcome: it neither stands
-//! nor grants a pre-vote. That wait is at most one election timeout. `election.rs` says what happens on slower disks.
+//! A candidate that has written its vote expects the voters to take as long, and waits for the outcome before it stands
+//! again. That wait is at most one election timeout. `election.rs` says what happens on slower disks.
 
 use core::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::node::{Raft, State};
 
 /// The turns of a heartbeat.
 const TURNS: u32 = 10;
-/// How often the times of backing and insisting can quadruple.
+/// How often the times of yielding and insisting can quadruple.
 const GROWTHS_MAX: u64 = 2;
 /// For so many shortest election timeouts a delay makes a follower more patient.
 const PATIENT_FOR: u32 = 30;
@@ -42,8 +42,8 @@ pub(crate) struct Vigil {
     patience: (Duration, Time),
     /// It lasts until a leader is heard or the election timeout takes over, also into later terms.
     suspicion: Option<Suspicion>,
-    /// The node that was backed last in this term, and until when.
-    backed: Option<(NodeId, Time)>,
+    /// The node to which this node yielded last in this term, and until when.
+    yielded: Option<(NodeId, Time)>,
     /// The end of what a leader has sent, as its Appends tell. Some of that may have been lost.
     pub(crate) sent: (Term, LogIndex),
     pub(crate) advance: Advance,
@@ -63,16 +63,16 @@ impl Vigil {
         self.suspicion.is_some()
     }
 
-    pub(crate) fn backs_until(&self) -> Time {
-        self.backed.map_or(Time::ZERO, |(_, until)| until)
+    pub(crate) fn yields_until(&self) -> Time {
+        self.yielded.map_or(Time::ZERO, |(_, until)| until)
     }
 
     pub(crate) fn end_suspicion(&mut self) {
-        (self.suspicion, self.backed) = (None, None);
+        (self.suspicion, self.yielded) = (None, None);
     }
 
     pub(crate) fn on_new_term(&mut self) {
-        (self.heard_at, self.backed) = (None, None);
+        (self.heard_at, self.yielded) = (None, None);
     }
 }
 
@@ -152,25 +152,18 @@ impl Raft {
         }
         let voters = self.membership.voters();
         let ahead = voters.iter().filter(|&&voter| comes_before(voter, self.config.id, leader)).count();
-        let place = ahead + if self.is_reluctant() { voters.len() } else { 0 };
-        from.max(self.free_at()).max(self.vigil.backs_until()) + self.config.heartbeat / TURNS * place as u32
+        let place = ahead + if self.condition().could_lead() { 0 } else { voters.len() };
+        from.max(self.free_at()).max(self.vigil.yields_until()) + self.config.heartbeat / TURNS * place as u32
     }
 
-    fn is_reluctant(&self) -> bool {
-        !self.condition().could_lead() || self.disk_wait() >= self.config.heartbeat
-    }
-
-    /// Whether this node refuses a pre-vote because it is another's turn, or its own.
-    pub(crate) fn prefers_another(&self, asker: NodeId, last: (Term, LogIndex)) -> bool {
-        if self.vigil.backed.is_some_and(|(node, until)| node != asker && self.now < until) {
-            return true;
-        }
+    /// Whether this node refuses a pre-vote because its own turn came first.
+    pub(crate) fn insists(&self, asker: NodeId, last: (Term, LogIndex)) -> bool {
         let (Some(suspicion), Some(ballot)) = (self.vigil.suspicion, &self.pre_vote) else { return false };
         let own = self.log.last();
         self.now < ballot.began + self.round_time(suspicion)
             && last == (own.term, own.index)
             && comes_before(self.config.id, asker, suspicion.leader)
-            && !self.is_reluctant()
+            && self.condition().could_lead()
     }
 
     /// This node has granted a pre-vote.
@@ -178,8 +171,8 @@ impl Raft {
         let Some(suspicion) = self.vigil.suspicion else { return };
         self.pre_vote = None;
         // One that asks again and again without winning must not hold this node for ever.
-        if self.vigil.backed.is_none_or(|(node, _)| node != to) {
-            self.vigil.backed = Some((to, self.now + self.round_time(suspicion) / 2));
+        if self.vigil.yielded.is_none_or(|(node, _)| node != to) {
+            self.vigil.yielded = Some((to, self.now + self.round_time(suspicion) / 2));
         }
     }
 
@@ -205,8 +198,7 @@ impl Raft {
             };
             self.draw_election_at();
             self.election_at = self.election_at + allowance;
-            // Who backs itself refuses all others.
-            self.vigil.backed = Some((self.config.id, self.now + self.config.heartbeat / 2 + allowance));
+            self.vigil.yielded = Some((self.config.id, self.now + self.config.heartbeat / 2 + allowance));
             wait = self.config.suspect_after;
         }
         if let Some(suspicion) = &mut self.vigil.suspicion {

@@ -200,6 +200,15 @@ impl Raft {
         }
     }
 
+    /// Steps down, and spares the others the wait for its silence.
+    pub(crate) fn resign(&mut self) {
+        if let Some(to) = self.successor() {
+            let invitation = TimeoutNow { term: self.term, last_index: self.log.last().index };
+            self.outbox.send_when_term_durable(&self.ledger, to, Message::TimeoutNow(invitation));
+        }
+        self.step_down();
+    }
+
     /// The leader invites this node to lead. It stands at once if it can: if it follows that leader,
     /// has all that the leader had, and has a disk that works.
     pub(crate) fn on_timeout_now(&mut self, from: NodeId, m: TimeoutNow) {

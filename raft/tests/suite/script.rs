@@ -152,7 +152,7 @@ fn scripts() -> Vec<PathBuf> {
 #[test]
 fn scripted_scenarios_happen_as_written() {
     let scripts = scripts();
-    assert!(scripts.len() >= 9, "the scenarios are there");
+    assert!(scripts.len() >= 8, "the scenarios are there");
     for path in scripts {
         let expected = fs::read_to_string(&path).unwrap();
         let happened = Script::run(&expected);

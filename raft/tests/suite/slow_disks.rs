@@ -3,7 +3,6 @@
 use palisade_raft::{Role, Standing};
 use palisade_types::NodeId;
 
-use crate::cluster::Cluster;
 use crate::timed::{Timed, ms};
 
 const SYNCS: [u64; 4] = [500, 700, 1_200, 5_000];
@@ -101,7 +100,7 @@ fn a_leader_stays_among_equally_slow_disks() {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_confirms_rounds_unless_a_quorum_of_the_others_does_better() {
+fn a_leader_whose_disk_hangs_confirms_rounds() {
     for hanging in [&[1, 2, 3][..], &[1, 2]] {
         let mut timed = Timed::led_by(1, 3, 1, |_| ());
         timed.sync.extend(hanging.iter().map(|id| (*id, ms(20_000))));
@@ -181,83 +180,14 @@ fn a_leader_with_one_follower_stays_if_a_stall_reaches_that_follower_later() {
 }
 
 #[test]
-fn a_trial_that_ended_between_two_stalls_does_not_depose_the_leader() {
-    for stalls_again in [false, true] {
-        let mut timed = Timed::led_by(1, 3, 1, |_| ());
-        timed.sync.insert(1, ms(600_000));
-        timed.cluster.propose(1, "stuck").unwrap();
-        timed.run(ms(2_100));
-        timed.set_syncs(ms(600_000));
-        timed.cluster.propose(1, "trial").unwrap();
-        timed.run(ms(9_000));
-        [2, 3].into_iter().for_each(|id| timed.end_stall(id));
-        timed.run(ms(2_200));
-        assert!(timed.raft(1).wants_trial());
-        if stalls_again {
-            timed.set_syncs(ms(600_000));
-        }
-        timed.cluster.propose(1, "trial").unwrap();
-        timed.run(ms(3_000));
-        assert_eq!(timed.cluster.leaders() == [1], stalls_again);
-    }
-}
-
-#[test]
-fn a_leader_whose_disk_alone_hangs_hands_over_when_it_has_stalled() {
+fn a_node_whose_disk_hangs_does_not_stand() {
     let mut timed = Timed::led_by(1, 3, 1, |_| ());
-    timed.sync.insert(1, ms(60_000));
+    timed.sync.insert(2, ms(600_000));
     timed.cluster.propose(1, "stuck").unwrap();
-    timed.run(ms(1_990));
-    assert!(!timed.raft(1).wants_trial());
-    timed.run(ms(20));
-    assert!(timed.raft(1).wants_trial());
-    timed.cluster.propose(1, "trial").unwrap();
-    assert_eq!(timed.fail_over(ms(320)).map(|(_, term, _)| term), Some(2));
-}
-
-#[test]
-fn a_leader_whose_disk_hangs_steps_down_and_does_not_stand_again() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1, &[1, 2, 3]);
-    cluster.propose(1, "x").unwrap();
-    cluster.ready(1);
-    // Only its disk hangs; the others answer.
-    for _ in 0..25 {
-        cluster.now = cluster.now + ms(100);
-        cluster.tick(1);
-        // Until it has stepped down.
-        let _ = cluster.propose(1, "more");
-        cluster.ready(1);
-        cluster.take_packets(Some(1), None).into_iter().for_each(|p| cluster.deliver(p));
-        for follower in [2, 3] {
-            cluster.settle_follower(follower);
-            cluster.take_packets(Some(follower), Some(1)).into_iter().for_each(|p| cluster.deliver(p));
-        }
-    }
-    assert_eq!(cluster.status(1).role, Role::Follower);
-    cluster.wire.clear();
-    for _ in 0..100 {
-        cluster.now = cluster.now + ms(100);
-        cluster.tick(1);
-        cluster.ready(1);
-    }
-    assert!(cluster.wire.is_empty(), "no heartbeat, no candidacy");
-    cluster.persist(1, usize::MAX);
-    cluster.run(&[1, 2, 3], 5_000);
-    assert_eq!(cluster.leaders().len(), 1);
-}
-
-#[test]
-fn a_leader_whose_disk_stays_away_when_the_others_return_is_replaced() {
-    let mut timed = Timed::led_by(1, 3, 1, |_| ());
-    timed.sync.extend([(1, ms(600_000)), (2, ms(15_000)), (3, ms(15_000))]);
-    timed.cluster.propose(1, "stuck").unwrap();
-    timed.run(ms(100));
-    timed.sync.retain(|id, _| *id == 1);
-    timed.run(ms(15_000 + 10_100));
-    assert!(timed.raft(1).wants_trial());
-    timed.cluster.propose(1, "trial").unwrap();
-    assert!(timed.fail_over(ms(2_020)).is_some());
+    timed.run(ms(2_100));
+    timed.stopped.extend([1, 3]);
+    timed.run(ms(10_000));
+    assert_eq!(timed.cluster.status(2).role, Role::Follower);
 }
 
 #[test]

@@ -90,8 +90,6 @@ pub enum Note {
     DiskFull,
     /// There is room again.
     DiskHasRoom,
-    /// This leader resigns: its disk has been busy with one write for so long, and the others have finished it.
-    Outrun { ms: u64 },
     /// The leader is silent, or its connection has ended.
     Suspecting { leader: NodeId },
     /// Nobody took the leadership over in time: it leads on.

@@ -182,9 +182,6 @@ impl Shard {
     /// Lets Raft do what is due, and notes why a leader may change.
     fn tick_raft(&mut self, now: Time, out: &mut Actions) {
         let raft = &mut self.replica.raft;
-        if raft.is_outrun(now) {
-            out.notes.push(Note::Outrun { ms: raft.disk_wait().as_millis() as u64 });
-        }
         raft.tick(now);
         if self.suspect != raft.suspect() {
             self.suspect = raft.suspect();

@@ -64,16 +64,6 @@ impl Group {
                     "the leader is silent or disconnected; checking with the other nodes"
                 );
             }
-            Note::Outrun { ms } => {
-                let dir = self.dir.display();
-                tracing::warn!(
-                    %node,
-                    %dir,
-                    ms,
-                    "stepping down: this node's disk has not finished a write that the other nodes have \
-                     finished"
-                );
-            }
             Note::HandOverGivenUp => {
                 tracing::warn!(%node, "the leadership transfer timed out; this node remains the leader")
             }

@@ -64,8 +64,12 @@ impl Patience {
     }
 
     /// The last wait may have been for one sync, and the next may be for two.
+    fn expected(&self) -> Duration {
+        (self.slowest.0 * 3).min(PATIENCE_MAX)
+    }
+
     fn limit(&self) -> Duration {
-        (self.slowest.0 * 3).clamp(LAG_MAX, PATIENCE_MAX)
+        self.expected().max(LAG_MAX)
     }
 }
 
@@ -162,6 +166,13 @@ impl Replica {
 
     pub(crate) fn is_disk_stalled(&self) -> bool {
         self.raft.disk_wait() >= self.lag.for_disk.limit()
+    }
+
+    /// Whether this disk has stalled on entries that a quorum has written much faster. Of equally slow disks, one is
+    /// always the last.
+    pub(crate) fn is_outrun(&self) -> bool {
+        let (raft, commits) = (&self.raft, &self.lag.for_commit);
+        raft.disk_is_stalled() && raft.durable() < commits.done && raft.disk_wait() >= commits.expected()
     }
 
     pub(crate) fn is_disk_slow(&self) -> bool {

@@ -309,3 +309,46 @@ fn a_follower_is_not_ready_for_long_under_a_new_leader_that_has_committed_nothin
     (0..3).for_each(|node| c.unhang(node));
     c.pass_until(|c| c.nodes[old].shard.health().node.is_none());
 }
+
+#[test]
+fn a_leader_whose_disk_alone_hangs_transfers_leadership_when_the_disk_has_stalled() {
+    let mut c = Cluster::new(|_| ());
+    let old = c.leader().expect("a leader");
+    c.hang(old);
+    c.write(1);
+    c.pass(Duration::from_millis(1_900));
+    assert_eq!(c.leader(), Some(old));
+    c.pass(Duration::from_millis(300));
+    assert!(c.leader().is_some_and(|new| new != old));
+}
+
+#[test]
+fn a_leader_stays_in_a_stall_of_all_disks_and_goes_if_only_the_others_recover() {
+    // The stall reaches the followers before or after they have written the block.
+    for (is_later, seconds) in [(false, 3), (false, 15), (true, 5), (true, 25)] {
+        let mut c = Cluster::new(|_| ());
+        let old = c.leader().expect("a leader");
+        let followers = [(old + 1) % 3, (old + 2) % 3];
+        c.hang(old);
+        c.write(u64::from(is_later));
+        followers.into_iter().for_each(|at| c.hang(at));
+        c.write(u64::from(!is_later));
+        c.pass(seconds * SECOND);
+        assert_eq!(c.leader(), Some(old), "{is_later}, {seconds} s");
+        followers.into_iter().for_each(|at| c.unhang(at));
+        c.pass_until(|c| c.leader().is_some_and(|new| new != old));
+    }
+}
+
+#[test]
+fn a_leader_stays_among_equally_slow_disks() {
+    for (sync, gap) in [(1_200, 100), (2_500, 4_000), (5_000, 300), (5_000, 7_000)] {
+        let mut c = Cluster::new(|_| ());
+        // The disk of the last node is the slowest.
+        let first = c.leader().expect("a leader");
+        c.ask(first, transfer(term(&c, first), Some(3)));
+        let before = term(&c, 2);
+        c.readiness_on(&[0, 1, 2], Duration::from_millis(sync), Duration::from_millis(gap), 12);
+        assert_eq!((c.leader(), term(&c, 2)), (Some(2), before), "{sync} ms, every {gap} ms");
+    }
+}

@@ -120,14 +120,15 @@ impl Lead {
         let is_unfit = lasts(&mut self.succession.unfit_since, now, replica.fitness.unfit.is_some(), GRACE);
         let reasons = [
             replica.space.is_full.then_some(Unfit::DiskFull),
+            replica.is_outrun().then_some(Unfit::DiskStalled),
             replica.fitness.unfit.filter(|_| is_unfit),
             self.succession.is_unreached(now, replica.raft.stranded()).then_some(Unfit::Unreached),
         ];
         let is_due = |why: &Unfit| replica.hold_offs[*why as usize].is_over(now);
         let Some(why) = reasons.into_iter().flatten().find(is_due) else { return };
         let to = match why {
-            // Even a voter that is not fit serves more clients than a leader without room.
-            Unfit::DiskFull => replica.raft.voter_with_room(),
+            // Even a voter that is not fit serves more clients than a leader that cannot write.
+            Unfit::DiskFull | Unfit::DiskStalled => replica.raft.voter_with_room(),
             _ => replica.raft.successor(),
         };
         if !to.is_some_and(|to| replica.may_succeed(to)) {

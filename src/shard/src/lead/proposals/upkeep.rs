@@ -94,14 +94,14 @@ impl Lead {
         }
     }
 
-    /// Proposes a block that changes nothing, if a node whose disk is full needs one, or Raft to try the disks of the
-    /// others. `awaits_block`: a snapshot of this node waits for a block.
+    /// Proposes a block that changes nothing, if a node whose disk is full needs one.
+    /// `awaits_block`: a snapshot of this node waits for a block.
     pub(crate) fn propose_filler(&mut self, replica: &mut Replica, now: Time, awaits_block: bool) {
         if !self.serving {
             return;
         }
         let helps_voter = replica.take_block_for_room(now);
-        if awaits_block || helps_voter || replica.raft.wants_trial() {
+        if awaits_block || helps_voter {
             self.push_no_op(replica);
         }
     }

@@ -70,11 +70,13 @@ pub enum Unfit {
     Unreached,
     /// It has no key to sign fences with, and another voter has.
     Unsigned,
+    /// Its disk has not finished a write that a quorum finished long ago.
+    DiskStalled,
 }
 
 impl Unfit {
     /// All of them, each at the place of its number.
-    pub const ALL: [Unfit; 7] = [
+    pub const ALL: [Unfit; 8] = [
         Unfit::DiskFull,
         Unfit::Certificate,
         Unfit::CertificateEnds,
@@ -82,6 +84,7 @@ impl Unfit {
         Unfit::Starved,
         Unfit::Unreached,
         Unfit::Unsigned,
+        Unfit::DiskStalled,
     ];
 
     /// Its name in the metrics and in the log.
@@ -94,6 +97,7 @@ impl Unfit {
             Unfit::Starved => "starved",
             Unfit::Unreached => "unreached",
             Unfit::Unsigned => "unsigned",
+            Unfit::DiskStalled => "disk_stalled",
         }
     }
 
@@ -122,6 +126,10 @@ impl Unfit {
             Unfit::Unsigned => {
                 "this node does not sign fences, but another voter does; hint: set `fence_signing_key`"
             }
+            Unfit::DiskStalled => {
+                "this node's disk has not finished a write that the other nodes have finished; hint: check \
+                 or replace the disk"
+            }
         }
     }
 
@@ -131,7 +139,11 @@ impl Unfit {
             Unfit::Certificate => Reason::Certificate,
             Unfit::Clock => Reason::Clock,
             Unfit::Starved => Reason::Starved,
-            Unfit::DiskFull | Unfit::CertificateEnds | Unfit::Unreached | Unfit::Unsigned => return None,
+            Unfit::DiskFull
+            | Unfit::DiskStalled
+            | Unfit::CertificateEnds
+            | Unfit::Unreached
+            | Unfit::Unsigned => return None,
         };
         Some(reason.because(self.text()))
     }

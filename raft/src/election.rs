@@ -2,7 +2,7 @@
 //! sections 4.2.3 and 9.6).
 //!
 //! An election ends however slow the disks are, because no timeout runs against a disk. A node that is writing its term
-//! or vote does not stand, and its timeout begins when it has finished. A candidate whose timeout
+//! or vote neither stands nor grants a pre-vote, and its timeout begins when it has finished. A candidate whose timeout
 //! ends stays one while it asks for pre-votes, so votes count until a quorum is ready for the next term.
 //!
 //! Two rivals must not agree on the next term while a slow voter is writing the deciding vote. But a slow write of their
@@ -237,6 +237,7 @@ impl Raft {
         self.ask_about_candidate((m.last_term, m.last_index));
         let granted = m.term > self.term
             && (!self.is_sticky() || self.sees_impasse(m.last_term, m.last_index))
+            && !self.election_awaits_disk()
             && !self.insists(from, (m.last_term, m.last_index))
             && self.is_as_new(m.last_term, m.last_index)
             && self.may_vote_for(m.last_term, m.last_index);

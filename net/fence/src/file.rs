@@ -117,19 +117,44 @@ impl<F: Shown> FencedFile<F> {
     }
 
     /// Reads the file's content, or returns `None` if the file does not exist. Prefer this method to a plain read,
-    /// because it first completes any committed write that a crash interrupted.
+    /// because it first completes any committed write that a crash interrupted, if this user may write the file.
+    ///
+    /// To change what you read and write it back, use [`FencedFile::read_fenced`] instead.
     ///
     /// # Errors
     /// Returns a [`FileError`] if the file or its fence record cannot be read.
     pub fn read(&self) -> Result<Option<Vec<u8>>, FileError> {
         let paths = self.paths()?;
-        let _lock = paths.lock()?;
-        paths.finish(&self.key)?;
-        match fs::read(&paths.path) {
-            Ok(content) => Ok(Some(content)),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(io_error("read", &paths.path, e)),
+        match paths.lock().and_then(|_lock| paths.finish(&self.key)) {
+            // The content is replaced atomically, and an interrupted write was never acknowledged.
+            Err(FileError::Io { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {}
+            finished => _ = finished?,
         }
+        paths.content()
+    }
+
+    /// Reads the file's content, and shuts out all older holders in the same step. Use it to read, change and write the
+    /// file under a lock. Returns `None` if the file does not exist.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`FencedFile::write`].
+    pub fn read_fenced(&self, fence: &F) -> Result<Option<Vec<u8>>, Failed<FileError>> {
+        let (paths, _lock, record) = self.open(fence.as_fence())?;
+        if let Some(raised) = record.raised(fence.as_fence())? {
+            paths.store(&self.key, &raised, &paths.path).map_err(Failed::Ledger)?;
+        }
+        paths.content().map_err(Failed::Ledger)
+    }
+
+    /// Checks the fence's key, locks the file, and reads its record.
+    fn open(&self, fence: &Fence) -> Result<(Paths, File, Record), Failed<FileError>> {
+        if *fence.key() != self.key {
+            return Err(Failed::WrongKey { wanted: self.key.clone(), shown: fence.key().clone() });
+        }
+        let paths = self.paths().map_err(Failed::Ledger)?;
+        let lock = paths.lock().map_err(Failed::Ledger)?;
+        let record = paths.finish(&self.key).map_err(Failed::Ledger)?;
+        Ok((paths, lock, record))
     }
 
     fn replace(
@@ -138,12 +163,7 @@ impl<F: Shown> FencedFile<F> {
         operation: Option<&OperationId>,
         content: &[u8],
     ) -> Result<Written, Failed<FileError>> {
-        if *fence.key() != self.key {
-            return Err(Failed::WrongKey { wanted: self.key.clone(), shown: fence.key().clone() });
-        }
-        let paths = self.paths().map_err(Failed::Ledger)?;
-        let _lock = paths.lock().map_err(Failed::Ledger)?;
-        let record = paths.finish(&self.key).map_err(Failed::Ledger)?;
+        let (paths, _lock, record) = self.open(fence)?;
         match record.admit(fence, operation, self.keep)? {
             Step::Before { epoch, raised } => {
                 if let Some(raised) = raised {
@@ -178,13 +198,26 @@ impl Paths {
         let next = self.next(record.number());
         let keeps = Keeps::of(&self.path).map_err(|e| io_error("stat", &self.path, e))?;
         write_durably(&next, content, keeps).map_err(|e| io_error("write", &next, e))?;
-        let beside = Keeps::beside(&next).map_err(|e| io_error("stat", &next, e))?;
+        self.store(key, record, &next)?;
+        // From here on the write counts.
+        rename_durably(&next, &self.path).map_err(|e| io_error("rename to", &self.path, e))
+    }
+
+    /// Replaces the record, and makes it accessible to the users who may write the file `content`.
+    fn store(&self, key: &Key, record: &Record, content: &Path) -> Result<(), FileError> {
+        let beside = Keeps::beside(content).map_err(|e| io_error("stat", content, e))?;
         let (fence, fence_next) = (self.beside("fence"), self.beside("fence-next"));
         let text = record.to_text(key);
         write_durably(&fence_next, text.as_bytes(), beside).map_err(|e| io_error("write", &fence_next, e))?;
-        rename_durably(&fence_next, &fence).map_err(|e| io_error("rename to", &fence, e))?;
-        // From here on the write counts.
-        rename_durably(&next, &self.path).map_err(|e| io_error("rename to", &self.path, e))
+        rename_durably(&fence_next, &fence).map_err(|e| io_error("rename to", &fence, e))
+    }
+
+    fn content(&self) -> Result<Option<Vec<u8>>, FileError> {
+        match fs::read(&self.path) {
+            Ok(content) => Ok(Some(content)),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(e) => Err(io_error("read", &self.path, e)),
+        }
     }
 
     /// Reads the record, and finishes the write that it says counts.
@@ -216,7 +249,7 @@ impl Paths {
         let open = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
         let file = match open {
             // Another user has made it. To read it is enough.
-            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => File::open(&path),
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => File::open(&path).or(Err(e)),
             open => open,
         };
         let file = file.map_err(|e| io_error("open", &path, e))?;

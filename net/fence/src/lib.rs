@@ -34,7 +34,7 @@
 //! # Where to start
 //! | Your resource | Use |
 //! |---|---|
-//! | A PostgreSQL or SQLite database | The statements in [`sql`] |
+//! | A PostgreSQL, MySQL or SQLite database | The migration that `palisade sql` prints, which needs no crate |
 //! | A local file | [`FencedFile`] |
 //! | A store with compare-and-swap, such as an object store | [`Record`] |
 //! | Anything that only one process writes to | A [`FenceGate`] in that process |

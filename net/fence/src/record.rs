@@ -23,7 +23,7 @@ const MAGIC: &str = "palisade-fence 1";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The record is truncated or corrupt.
-    #[error("the fence record is truncated or has an invalid checksum")]
+    #[error("the fence record is truncated or has an invalid checksum, or the content has no record")]
     Damaged,
     /// The record has an unsupported format version.
     #[error("the fence record has an unsupported format version")]
@@ -110,6 +110,12 @@ impl Record {
             next.operations.drain(..old);
         }
         Ok(Step::Write(next))
+    }
+
+    /// Checks the fence of a read. Returns the record to store if the floor rises.
+    pub(crate) fn raised(self, fence: &Fence) -> Result<Option<Record>, Refused> {
+        let Floor(floor) = Floor(self.floor).admit(fence)?;
+        Ok((floor > self.floor).then_some(Record { floor, ..self }))
     }
 
     /// Encodes the record as text, for storing it separately from the content.

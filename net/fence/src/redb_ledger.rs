@@ -118,16 +118,18 @@ impl RedbLedger {
     pub fn depart(&self, fence: &Fence) -> Result<(), Failed<LedgerError>> {
         let write = self.0.begin_write().map_err(failed)?;
         raise(&write, fence)?;
-        write
-            .open_table(IN_FLIGHT)
-            .map_err(failed)?
-            .insert(fence.key().as_str(), fence.epoch().0)
-            .map_err(failed)?;
+        {
+            let mut marks = write.open_table(IN_FLIGHT).map_err(failed)?;
+            let earlier = marks.get(fence.key().as_str()).map_err(failed)?.map(|mark| mark.value());
+            // The write of an older holder that shares the lock may still be in flight too.
+            let shared = earlier.filter(|epoch| (fence.barrier().0..fence.epoch().0).contains(epoch));
+            marks.insert(fence.key().as_str(), shared.unwrap_or(fence.epoch().0)).map_err(failed)?;
+        }
         write.commit().map_err(failed)
     }
 
     /// Clears the in-flight mark set by [`RedbLedger::depart`]. Call it once the outcome of the write is known. The
-    /// change is not synced, because a mark that reappears after a crash is safe.
+    /// change is not synced, because a mark that reappears after a crash is safe. [`RedbLedger::check`] syncs it.
     ///
     /// # Errors
     /// Fails if the file cannot be read or written.

@@ -1,5 +1,7 @@
 //! SQL statements that check fences for data in PostgreSQL or SQLite. The statements are tested against both databases.
-//! See also `docs/fencing/overview.md` in the manual.
+//!
+//! Prefer the migration that `palisade sql` prints (`docs/fencing/postgres.md`). It takes the fence as one string, lets a
+//! table refuse unchecked writes, and runs the transactions of one holder concurrently. Both can share a database.
 //!
 //! Run [`POSTGRES_ADMIT`] or [`SQLITE_ADMIT`] in the same transaction as the write. The parameters are the key, the
 //! barrier and the epoch, in that order. If the statement affects one row, the fence is admitted. If it affects no row,

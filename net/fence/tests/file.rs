@@ -225,3 +225,42 @@ fn a_floor_that_lies_beside_a_link_counts() {
     file.write(&fence(8, 8), b"by 8 again").unwrap();
     assert_eq!(fs::read(at("data")).unwrap(), b"by 8 again");
 }
+
+#[test]
+fn a_read_with_a_fence_shuts_out_older_holders_and_changes_no_content() {
+    for before in [None, Some(b"old".to_vec())] {
+        let dir = tempfile::tempdir().unwrap();
+        let file = FencedFile::new(dir.path().join("data"), key());
+        before.iter().for_each(|content| file.write(&fence(1, 1), content).unwrap());
+        // A writer died before its write counted.
+        fs::write(dir.path().join(format!("data.next-{}", 1 + before.iter().count())), "half").unwrap();
+        assert_eq!(file.read_fenced(&fence(3, 2)).unwrap(), before);
+        assert!(matches!(file.write_once(&fence(1, 1), &operation("late"), b""), Err(Failed::Refused(_))));
+        assert!(matches!(file.read_fenced(&fence(1, 1)), Err(Failed::Refused(_))));
+        assert!(matches!(file.read_fenced(&"other@9/9".parse().unwrap()), Err(Failed::WrongKey { .. })));
+        assert_eq!(file.read().unwrap(), before);
+        file.write(&fence(2, 2), b"shared").unwrap();
+        assert_eq!(content(&file), "shared");
+    }
+}
+
+#[test]
+fn a_user_who_may_not_read_the_record_can_read_the_file() {
+    use std::os::unix::process::CommandExt;
+
+    if let Some(path) = std::env::var_os("FILE_OF_ANOTHER_USER") {
+        return assert_eq!(content(&FencedFile::new(path, key())), "public");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data");
+    FencedFile::new(&path, key()).write(&fence(1, 1), b"public").unwrap();
+    for (name, mode) in [("", 0o755), ("data", 0o644), ("data.fence", 0)] {
+        fs::set_permissions(dir.path().join(name), Permissions::from_mode(mode)).unwrap();
+    }
+    let mut reader = std::process::Command::new("/proc/self/exe");
+    if rustix::process::geteuid().is_root() {
+        reader.uid(65534);
+    }
+    let output = reader.arg("may_not_read_the_record").env("FILE_OF_ANOTHER_USER", path).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"), "{output:?}");
+}

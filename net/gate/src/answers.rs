@@ -115,11 +115,9 @@ pub(crate) fn wrong_key(wanted: Option<&Key>) -> Response {
 /// 412: somebody newer has acted.
 pub(crate) fn superseded(fence: &Fence, refused: Refused) -> Response {
     let message = format!(
-        "superseded: {} was granted again, and the gate now requires epoch {} or later, but this fence has \
-         epoch {}; hint: stop, and do not retry without a new grant",
-        fence.key(),
-        refused.floor,
-        refused.epoch
+        "superseded: the fence is {fence}, and the floor is {}, so the lock has a newer holder or the cluster \
+         was created again; hint: stop, and do not retry without a new grant",
+        refused.floor
     );
     let more = json!({ "key": &**fence.key(), "epoch": refused.epoch.0, "floor": refused.floor });
     answer(StatusCode::PRECONDITION_FAILED, "superseded", message, more)
@@ -158,6 +156,12 @@ pub(crate) fn too_long(most: usize) -> Response {
          raise the gate's --body-max"
     );
     answer(StatusCode::PAYLOAD_TOO_LARGE, "too_long", message, json!({}))
+}
+
+/// 408: the body stalled or broke off before anything was forwarded.
+pub(crate) fn incomplete() -> Response {
+    let message = "the request body stalled or ended early, so nothing was forwarded; hint: send it again";
+    answer(StatusCode::REQUEST_TIMEOUT, "incomplete", message.to_owned(), json!({}))
 }
 
 /// 502: the resource could not be reached, so nothing has happened.

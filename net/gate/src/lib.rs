@@ -17,6 +17,7 @@
 
 mod answers;
 mod body;
+mod buffer;
 mod config;
 mod connector;
 mod links;

@@ -8,11 +8,12 @@ use axum::http::header;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use palisade_fence::{Failed, Fence, FenceError, Key, Ledger, RedbLedger, SignedFence};
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::GateError;
 use crate::answers::{self, FENCE_HEADER, SIGNATURE_HEADER};
 use crate::body::Passage;
+use crate::buffer::{self, Unfinished};
 use crate::config::Config;
 use crate::links::{Front, Links};
 use crate::metrics::Metrics;
@@ -26,6 +27,9 @@ use crate::turns::{Turn, Turns};
 
 /// How long the ledger may take to show that it can be written.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
+/// The ends of the writes within this time share one sync.
+const FLUSH_AFTER: Duration = Duration::from_millis(10);
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// A gate at work.
 pub(crate) struct Proxy {
@@ -37,19 +41,30 @@ pub(crate) struct Proxy {
     turns: Turns,
     resource: Resource,
     room: Arc<Semaphore>,
+    /// The bytes that are free for receiving bodies.
+    pub(crate) memory: Arc<Semaphore>,
+    /// The end of a write is in the ledger, and is not yet durable.
+    unflushed: Notify,
     pub(crate) metrics: Arc<Metrics>,
 }
 
 impl Proxy {
     /// What was on its way when the last gate of this ledger ended has an unknown outcome.
-    pub(crate) fn new(config: Config, ledger: RedbLedger, tls: &Tls) -> Result<Proxy, GateError> {
+    pub(crate) fn new(
+        config: Config,
+        routes: Routes,
+        ledger: RedbLedger,
+        tls: &Tls,
+    ) -> Result<Proxy, GateError> {
         let turns = Turns::new(config.queue, config.queue_within, config.upstream_max);
         for (key, epoch) in ledger.in_flight()? {
             tracing::warn!(%key, %epoch, "a write was in progress when the gate stopped; its outcome is unknown");
             turns.was_in_flight(key, epoch);
         }
         Ok(Proxy {
-            routes: Routes::new(&config.routes)?,
+            routes,
+            memory: Arc::new(Semaphore::new(0)),
+            unflushed: Notify::new(),
             room: Arc::new(Semaphore::new(config.requests_max)),
             turns,
             ledger: Arc::new(ledger),
@@ -74,8 +89,28 @@ impl Proxy {
         looked.unwrap_or_else(|_| Err("the disk does not respond".to_owned()))
     }
 
-    /// The fence of a request, if it shows the right one.
-    fn fence(&self, request: &Request) -> Result<Fence, Box<Response>> {
+    /// Keeps the ledger's marks up to date until `stop`, so that a crash holds nobody back for a write that is over.
+    pub(crate) async fn tend(&self, mut stop: oneshot::Receiver<()>) {
+        let mut sweeps = tokio::time::interval(SWEEP_EVERY);
+        loop {
+            tokio::select! {
+                _ = &mut stop => return,
+                () = self.unflushed.notified() => {
+                    tokio::time::sleep(FLUSH_AFTER).await;
+                    // A failure only leaves marks, and the next write reports it.
+                    let _ = self.look().await;
+                }
+                _ = sweeps.tick() => {
+                    for (key, turn) in self.turns.sweep() {
+                        self.arrived(turn, &key).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// The fence in a request's header.
+    fn carried(request: &Request) -> Result<Fence, Box<Response>> {
         let mut shown = request.headers().get_all(FENCE_HEADER).iter();
         let bad = |why: &str| Box::new(answers::bad_fence(why));
         let value = match (shown.next(), shown.next()) {
@@ -86,7 +121,12 @@ impl Proxy {
         let text = std::str::from_utf8(value.as_bytes()).map_err(|_| {
             bad("the value is not UTF-8; hint: percent-encode the whole fence, as in PALISADE_FENCE")
         })?;
-        let fence: Fence = text.parse().map_err(|e: FenceError| bad(&e.to_string()))?;
+        text.parse().map_err(|e: FenceError| bad(&e.to_string()))
+    }
+
+    /// The fence of a request, if it shows the right one.
+    fn fence(&self, request: &Request) -> Result<Fence, Box<Response>> {
+        let fence = Proxy::carried(request)?;
         if self.routes.is_empty() {
             return Ok(fence);
         }
@@ -96,8 +136,8 @@ impl Proxy {
             return Err(Box::new(answers::second_path()));
         }
         match self.routes.protector(&path) {
-            Some(key) if key == fence.key() => Ok(fence),
-            wanted => Err(Box::new(answers::wrong_key(wanted))),
+            Some(key) if key == *fence.key() => Ok(fence),
+            wanted => Err(Box::new(answers::wrong_key(wanted.as_ref()))),
         }
     }
 
@@ -128,11 +168,14 @@ impl Proxy {
         reads: bool,
         room: OwnedSemaphorePermit,
     ) -> Response {
+        if reads && self.turns.is_settled(&fence) {
+            return self.read(request).await;
+        }
         let Some(mut turn) = self.turns.wait(fence.key()).await else {
             self.metrics.busy.one();
             return answers::busy();
         };
-        let held_back = turn.held_back(fence.epoch());
+        let held_back = turn.held_back(&fence);
         // Who is held back raises the floor all the same, so that the older one makes its outcome unknown no longer.
         let departs = held_back.is_none() && !reads;
         let (ledger, shown) = (Arc::clone(&self.ledger), fence.clone());
@@ -157,6 +200,7 @@ impl Proxy {
             self.metrics.held_back.one();
             return answers::held_back(&fence, epoch, left);
         }
+        self.turns.settle(&fence);
         if reads {
             drop(turn);
             return self.read(request).await;
@@ -265,6 +309,7 @@ impl Proxy {
             self.metrics.ledger_failed.one();
             tracing::error!(%error, "cannot update the gate's ledger");
         }
+        self.unflushed.notify_one();
     }
 
     /// Waits until no request is under way and no turn.
@@ -286,7 +331,7 @@ pub(crate) async fn handle(gate: &Arc<Proxy>, front: Front, mut request: Request
     links.lead_through_gate(answer(Arc::clone(gate), request).await)
 }
 
-async fn answer(gate: Arc<Proxy>, request: Request) -> Response {
+async fn answer(gate: Arc<Proxy>, mut request: Request) -> Response {
     let Ok(room) = Arc::clone(&gate.room).try_acquire_owned() else {
         gate.metrics.busy.one();
         return answers::busy();
@@ -298,14 +343,15 @@ async fn answer(gate: Arc<Proxy>, request: Request) -> Response {
         return answers::too_long(gate.config.body_max);
     }
     let reads = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-    if reads && !gate.config.fence_reads {
-        let mut request = request;
+    let is_open = reads && !gate.config.fence_reads;
+    if is_open {
         OVERRIDES.iter().for_each(|name| drop(request.headers_mut().remove(*name)));
-        return gate.read(request).await;
     }
     let reads = reads && !OVERRIDES.iter().any(|name| request.headers().contains_key(*name));
-    let fence = match gate.fence(&request) {
+    // A read's fence counts on any path, because a listing or a search can show what the key protects.
+    let fence = match if is_open { Proxy::carried(&request) } else { gate.fence(&request) } {
         Ok(fence) => fence,
+        Err(_) if is_open => return gate.read(request).await,
         Err(refused) => {
             gate.metrics.refused.one();
             return *refused;
@@ -319,6 +365,18 @@ async fn answer(gate: Arc<Proxy>, request: Request) -> Response {
             return *refused;
         }
     };
+    if !reads {
+        match buffer::receive(std::mem::take(request.body_mut()), &gate.memory, &gate.config).await {
+            Ok(body) => *request.body_mut() = body,
+            Err(why) => {
+                gate.metrics.refused.one();
+                return match why {
+                    Unfinished::TooLong => answers::too_long(gate.config.body_max),
+                    Unfinished::Interrupted => answers::incomplete(),
+                };
+            }
+        }
+    }
     // A task of its own: a client that goes away ends neither the turn nor the look-out for the outcome.
     let of_task = Arc::clone(&gate);
     match tokio::spawn(async move { of_task.fenced(fence, request, reads, room).await }).await {

@@ -4,11 +4,15 @@ use std::cmp::Reverse;
 use std::str::FromStr;
 
 use palisade_fence::{Key, NameError};
+use percent_encoding::percent_decode_str;
 
 use crate::paths::canonical;
 
 /// The key that protects a path and all below it. One with a slash at the end protects what is below it, and the path without
 /// that slash too, unless another route names it: resources often take the two for one.
+///
+/// A `{name}` that is in both the path and the key is a placeholder, as in `/orders/{id}=order/{id}`. Each segment of the
+/// path can have one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     /// The beginning of the paths, escaped or not.
@@ -29,7 +33,7 @@ pub enum RouteError {
     #[error(
         "cannot protect {0}, because the gate never forwards writes to such a path; hint: remove `.` and \
          `..` segments, double slashes, backslashes, semicolons and any query, and use `%` only in an \
-         escape such as %20"
+         escape such as %20. A segment can have at most one placeholder"
     )]
     Path(String),
     /// One path has two keys.
@@ -55,7 +59,8 @@ impl FromStr for Route {
             return Err(RouteError::Syntax);
         }
         beginning(prefix)?;
-        Ok(Route { prefix: prefix.to_owned(), key: Key::new(key)? })
+        let route = Route { prefix: prefix.to_owned(), key: Key::new(key)? };
+        Pattern::new(&route).map(|_| route)
     }
 }
 
@@ -65,20 +70,74 @@ fn beginning(prefix: &str) -> Result<Vec<u8>, RouteError> {
     path.ok_or_else(|| RouteError::Path(prefix.to_owned()))
 }
 
-/// All routes, by the canonical spelling of their paths.
+/// A route in its canonical spelling.
 #[derive(Debug)]
-pub(crate) struct Routes(Vec<(Vec<u8>, Key)>);
+struct Pattern {
+    /// The text of each segment before its placeholder, and after the placeholder if there is one.
+    segments: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// The key, with the segment's number between NULs for each placeholder. No name contains a NUL.
+    key: String,
+}
+
+impl Pattern {
+    fn new(route: &Route) -> Result<Pattern, RouteError> {
+        beginning(&route.prefix)?;
+        let decoded = |text: &str| percent_decode_str(text).collect::<Vec<u8>>();
+        let (mut segments, mut key) = (Vec::new(), route.key.to_string());
+        for (number, segment) in route.prefix.split('/').enumerate() {
+            let braced = segment.split_inclusive('}').filter_map(|part| part.get(part.rfind('{')?..));
+            let mut names = braced.filter(|name| name.ends_with('}') && route.key.contains(name));
+            segments.push(match (names.next(), names.next()) {
+                (None, _) => (decoded(segment), None),
+                (Some(name), None) => {
+                    key = key.replace(name, &format!("\0{number}\0"));
+                    let (before, after) = segment.split_once(name).unwrap_or_default();
+                    (decoded(before), Some(decoded(after)))
+                }
+                _ => return Err(RouteError::Path(route.prefix.clone())),
+            });
+        }
+        Ok(Pattern { segments, key })
+    }
+
+    /// If the pattern covers a path with these segments: what each segment has in place of a placeholder.
+    fn values<'a>(&self, path: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+        let value = |(number, (before, after)): (usize, &(Vec<u8>, Option<Vec<u8>>))| {
+            let rest = path.get(number).copied().unwrap_or_default().strip_prefix(&before[..])?;
+            match after {
+                Some(after) => rest.strip_suffix(&after[..]).filter(|value| !value.is_empty()),
+                // The empty segment after a final slash covers anything.
+                None => (rest.is_empty() || before.is_empty()).then_some(rest),
+            }
+        };
+        self.segments.iter().enumerate().map(value).collect()
+    }
+
+    /// Of the patterns that cover a path with so many segments, the deepest applies, and then the most literal.
+    fn rank(&self, depth: usize) -> impl Ord + use<> {
+        let fixed = self.segments.iter().filter(|(before, after)| !before.is_empty() || after.is_some());
+        let literal: Vec<usize> =
+            fixed.map(|(before, after)| before.len() + after.as_ref().map_or(0, Vec::len)).collect();
+        (literal.len(), literal, self.segments.len().min(depth), Reverse(self.segments.len()))
+    }
+}
+
+/// All routes.
+#[derive(Debug)]
+pub(crate) struct Routes(Vec<Pattern>);
 
 impl Routes {
     /// Checks that each route can match.
     pub(crate) fn new(routes: &[Route]) -> Result<Routes, RouteError> {
-        let mut all: Vec<(Vec<u8>, Key)> = Vec::new();
-        for Route { prefix, key } in routes {
-            let path = beginning(prefix)?;
-            if let Some((_, one)) = all.iter().find(|(known, one)| *known == path && one != key) {
-                return Err(RouteError::Twice { path: prefix.clone(), one: one.clone(), other: key.clone() });
+        let mut all: Vec<Pattern> = Vec::new();
+        for route in routes {
+            let new = Pattern::new(route)?;
+            let is_rival = |known: &Pattern| known.segments == new.segments && known.key != new.key;
+            if let Some((_, first)) = all.iter().zip(routes).find(|(known, _)| is_rival(known)) {
+                let (path, one, other) = (route.prefix.clone(), first.key.clone(), route.key.clone());
+                return Err(RouteError::Twice { path, one, other });
             }
-            all.push((path, key.clone()));
+            all.push(new);
         }
         Ok(Routes(all))
     }
@@ -88,15 +147,16 @@ impl Routes {
         self.0.is_empty()
     }
 
-    /// The key that protects a path, in its canonical spelling: that of the longest beginning. `None` if nobody may write there.
-    pub(crate) fn protector(&self, path: &[u8]) -> Option<&Key> {
-        let covers = |route: &[u8]| match path.strip_prefix(route) {
-            Some(rest) => rest.is_empty() || rest.starts_with(b"/") || route.ends_with(b"/"),
-            None => route.strip_suffix(b"/") == Some(path),
-        };
-        let covering = self.0.iter().filter(|(route, _)| covers(route));
-        let longest = covering.max_by_key(|(route, _)| (route.len().min(path.len()), Reverse(route.len())));
-        longest.map(|(_, key)| key)
+    /// The key that protects a path in its canonical spelling. `None` if nobody may write there.
+    pub(crate) fn protector(&self, path: &[u8]) -> Option<Key> {
+        let path: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
+        let covering = self.0.iter().filter_map(|pattern| Some((pattern, pattern.values(&path)?)));
+        let (pattern, values) = covering.max_by_key(|(pattern, _)| pattern.rank(path.len()))?;
+        let parts = pattern.key.split('\0').enumerate().map(|(at, part)| match at % 2 {
+            0 => Some(part),
+            _ => std::str::from_utf8(values.get(part.parse::<usize>().ok()?)?).ok(),
+        });
+        Key::new(&parts.collect::<Option<String>>()?).ok()
     }
 }
 
@@ -143,6 +203,34 @@ mod tests {
         }
         assert_eq!(routes.protector(b"/ab"), None);
         assert_eq!(routes.protector(b"/"), None);
+    }
+
+    #[test]
+    fn a_placeholder_gives_each_path_its_own_key() {
+        let all = routes(&[
+            "/orders/{id}=order/{id}",
+            "/orders/=orders",
+            "/orders/index=index",
+            "/{bucket}/day-{day}.csv={{bucket}}/{day}",
+            "/%7Bid%7D={id}",
+        ])
+        .unwrap();
+        let long = format!("/orders/{}", "7".repeat(600));
+        for (path, key) in [
+            ("/orders/7", Some("order/7")),
+            ("/orders/%37/lines/2", Some("order/7")),
+            ("/orders/", Some("orders")),
+            ("/orders/index", Some("index")),
+            ("/{day}/day-%C3%BC.csv", Some("{{day}}/\u{fc}")),
+            ("/{id}", Some("{id}")),
+            ("/b/day-.csv", None),
+            ("/orders/%FF", None),
+            (&long, None),
+        ] {
+            assert_eq!(all.protector(&canonical(path).unwrap()).as_deref(), key, "{path}");
+        }
+        assert!(matches!(routes(&["/{a}=one/{a}", "/{b}=two/{b}"]), Err(RouteError::Twice { .. })));
+        assert!(matches!("/{a}-{b}={a}/{b}".parse::<Route>(), Err(RouteError::Path(_))));
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::GateError;
 use crate::config::Config;
 use crate::links::Front;
 use crate::proxy::{self, Proxy};
+use crate::routes::Routes;
 use crate::tls::{Proof, Tls};
 
 /// How long a connection may be idle.
@@ -61,6 +62,8 @@ impl Gate {
             let why = "an https:// upstream needs a CA file, and an http:// upstream cannot use one";
             return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, why).into());
         }
+        // A start that fails must not leave a new ledger, which the next start would take for an old one.
+        let routes = Routes::new(&config.routes)?;
         let ledger = RedbLedger::open(&config.ledger)?;
         // Those beyond the bound on requests are told so, and as many may be idle.
         let wanted = config.requests_max.saturating_mul(2).saturating_add(NEWCOMERS);
@@ -68,7 +71,20 @@ impl Gate {
         let connections = wanted.min(raise_file_limit().saturating_sub(FILES_RESERVED) / 2).max(1);
         let limits = Limits { connections, idle: IDLE_MAX, unread: config.answer_within.max(UNREAD_MAX) };
         let end_within = config.answer_within + END_WITHIN;
-        Ok(Gate { proxy: Arc::new(Proxy::new(config, ledger, &tls)?), limits, end_within, tls, loan: None })
+        Ok(Gate {
+            proxy: Arc::new(Proxy::new(config, routes, ledger, &tls)?),
+            limits,
+            end_within,
+            tls,
+            loan: None,
+        })
+    }
+
+    /// Lets the gate use this much memory to receive the bodies of writes before it forwards them. An interrupted upload
+    /// then has no unknown outcome. By default, all bodies are streamed.
+    pub fn buffer_bodies(&mut self, bytes: usize) {
+        self.proxy.memory.forget_permits(usize::MAX);
+        self.proxy.memory.add_permits(bytes.min(tokio::sync::Semaphore::MAX_PERMITS));
     }
 
     /// A listener for the administration port of [`Gate::serve`], on this port of loopback. It moves to `spare` if that
@@ -97,6 +113,7 @@ impl Gate {
         let Gate { proxy, limits, end_within, tls, loan } = self;
         let _reloading = tls.follow();
         let (serves, mut has_ended) = oneshot::channel::<()>();
+        let (tends, has_served) = oneshot::channel::<()>();
         let requests = async {
             let (server, port) = (Server::new(limits), Port { proxy: Arc::clone(&proxy), tls: tls.clone() });
             let mut deadline = Instant::now();
@@ -109,7 +126,7 @@ impl Gate {
             if timeout_at(deadline, proxy.idle()).await.is_err() || !are_over {
                 tracing::warn!("some requests did not finish before the shutdown deadline");
             }
-            drop(serves);
+            drop((serves, tends));
         };
         let ports =
             |admin: TcpListener| [(admin.into(), AdminPort { proxy: Arc::clone(&proxy), tls: tls.clone() })];
@@ -130,7 +147,15 @@ impl Gate {
             }
             Server::new(Limits::ADMIN).serve(ports(admin), async { drop(has_ended.await) }, END_WITHIN).await;
         };
-        tokio::join!(requests, administration);
+        let mut tending = std::pin::pin!(proxy.tend(has_served));
+        let mut serving = std::pin::pin!(async {
+            tokio::join!(requests, administration);
+        });
+        tokio::select! {
+            () = &mut tending => serving.await,
+            // The ledger's disk may hang.
+            () = &mut serving => drop(tokio::time::timeout(END_WITHIN, tending).await),
+        }
         Ok(())
     }
 

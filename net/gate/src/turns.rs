@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_fence::{Epoch, Key};
+use palisade_fence::{Epoch, Fence, Key};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
@@ -21,17 +21,21 @@ pub(crate) struct State {
     unknown: Option<Unknown>,
 }
 
+#[derive(Debug, Default)]
+struct Slot {
+    state: Arc<tokio::sync::Mutex<State>>,
+    /// No write of a lower epoch can take effect any more.
+    settled: Epoch,
+}
+
 /// All keys with requests or unknown outcomes.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    keys: Mutex<HashMap<Key, Arc<tokio::sync::Mutex<State>>>>,
+    keys: Mutex<HashMap<Key, Slot>>,
     queue: usize,
     within: Duration,
     upstream_max: Duration,
 }
-
-/// Idle keys are forgotten when there are so many.
-const KEYS_KEPT: usize = 4096;
 
 impl Turns {
     /// At most `queue` requests of a key wait, each at most `within`; an unknown outcome counts for `upstream_max`.
@@ -39,28 +43,51 @@ impl Turns {
         Turns { keys: Mutex::default(), queue, within, upstream_max }
     }
 
-    fn keys(&self) -> MutexGuard<'_, HashMap<Key, Arc<tokio::sync::Mutex<State>>>> {
+    fn keys(&self) -> MutexGuard<'_, HashMap<Key, Slot>> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The outcome of this write was unknown when the gate was started.
     pub(crate) fn was_in_flight(&self, key: Key, epoch: Epoch) {
         let unknown = Some(Unknown { epoch, until: Instant::now() + self.upstream_max });
-        self.keys().insert(key, Arc::new(tokio::sync::Mutex::new(State { unknown })));
+        self.keys().entry(key).or_default().state = Arc::new(tokio::sync::Mutex::new(State { unknown }));
+    }
+
+    /// This fence was admitted in its turn, and was not held back.
+    pub(crate) fn settle(&self, fence: &Fence) {
+        if let Some(slot) = self.keys().get_mut(fence.key()) {
+            slot.settled = slot.settled.max(fence.barrier());
+        }
+    }
+
+    /// Whether all older holders are known to be shut out, so that a read with this fence needs no turn.
+    pub(crate) fn is_settled(&self, fence: &Fence) -> bool {
+        self.keys()
+            .get(fence.key())
+            .is_some_and(|slot| (fence.barrier()..=fence.epoch()).contains(&slot.settled))
+    }
+
+    /// Forgets idle keys, and returns a turn of each key whose unknown outcome has lapsed.
+    pub(crate) fn sweep(&self) -> Vec<(Key, Turn)> {
+        let (now, mut lapsed) = (Instant::now(), Vec::new());
+        self.keys().retain(|key, slot| {
+            let idle =
+                (Arc::strong_count(&slot.state) == 1).then(|| Arc::clone(&slot.state).try_lock_owned());
+            let Some(Ok(mut state)) = idle else { return true };
+            let is_kept = state.unknown.is_some();
+            if state.unknown.take_if(|unknown| unknown.until <= now).is_some() {
+                lapsed.push((key.clone(), Turn { state, upstream_max: self.upstream_max, departed: None }));
+            }
+            is_kept
+        });
+        lapsed
     }
 
     /// Waits for a turn of this key. `None` if too many wait, or for too long.
     pub(crate) async fn wait(&self, key: &Key) -> Option<Turn> {
         let slot = {
             let mut keys = self.keys();
-            if keys.len() >= KEYS_KEPT {
-                let now = Instant::now();
-                keys.retain(|_, slot| {
-                    let idle = |state: &State| state.unknown.is_none_or(|u| u.until <= now);
-                    Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|state| !idle(&state))
-                });
-            }
-            let slot = keys.entry(key.clone()).or_default();
+            let slot = &keys.entry(key.clone()).or_default().state;
             // The map has one count, and whoever has the turn or waits for it one each.
             if Arc::strong_count(slot) > self.queue + 1 {
                 return None;
@@ -82,19 +109,16 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    /// The earlier write that keeps this epoch back, and for how long still.
-    pub(crate) fn held_back(&mut self, epoch: Epoch) -> Option<(Epoch, Duration)> {
+    /// The write of an ended grant that keeps this fence back, and for how long still.
+    pub(crate) fn held_back(&self, fence: &Fence) -> Option<(Epoch, Duration)> {
         let unknown = self.state.unknown?;
         let left = unknown.until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            self.state.unknown = None;
-            return None;
-        }
-        (epoch > unknown.epoch).then_some((unknown.epoch, left))
+        (fence.barrier() > unknown.epoch && !left.is_zero()).then_some((unknown.epoch, left))
     }
 
     /// The write is about to be forwarded.
     pub(crate) fn departs(&mut self, epoch: Epoch) {
+        self.state.unknown.take_if(|unknown| unknown.until <= Instant::now());
         self.departed = Some(epoch);
     }
 

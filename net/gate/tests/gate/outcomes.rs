@@ -231,3 +231,45 @@ async fn a_search_keeps_its_body_and_the_resource_learns_who_sends_it() {
     assert!(heard.contains("words") && heard.contains("via: 1.1 palisade-gate"), "{heard}");
     assert!(!heard.contains("proxy-connection"), "{heard}");
 }
+
+#[tokio::test]
+async fn an_unknown_outcome_holds_back_only_those_for_whom_its_grant_has_ended() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_resource, upstream) = Resource::start().await;
+    for is_restarted in [false, true] {
+        let key = |numbers| format!("{is_restarted}@{numbers}");
+        let mut gate = Gate::start(config(dir.path(), upstream)).await;
+        assert_eq!(gate.put("/status/504", Some(&key("5/5")), "x").await.0, 504);
+        assert_eq!(gate.put("/r", Some(&key("6/5")), "x").await.0, 200);
+        if is_restarted {
+            gate.end().await;
+            gate = Gate::start(config(dir.path(), upstream)).await;
+        }
+        assert_eq!(gate.put("/r", Some(&key("7/6")), "x").await.1["error"], "held_back");
+        assert_eq!(gate.read("/r", &key("7/6")).await, 503);
+        gate.end().await;
+    }
+}
+
+#[tokio::test]
+async fn the_ledger_on_disk_forgets_a_write_that_is_over_without_another_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_resource, upstream) = Resource::start().await;
+    let mut config = config(dir.path(), upstream);
+    config.upstream_max = Duration::from_millis(1);
+    let (ledger, copy) = (config.ledger.clone(), dir.path().join("after a crash"));
+    let gate = Gate::start(config).await;
+    for status in [200, 504] {
+        assert_eq!(gate.put(&format!("/status/{status}"), Some("k@5/5"), "x").await.0, status);
+        let is_clear = || {
+            std::fs::copy(&ledger, &copy).unwrap();
+            palisade_fence::RedbLedger::open(&copy).is_ok_and(|it| it.in_flight().unwrap().is_empty())
+        };
+        let cleared = async {
+            while !is_clear() {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(DEADLINE, cleared).await.unwrap();
+    }
+}

@@ -54,12 +54,17 @@ impl Gate {
     }
 
     pub(crate) async fn start_with(config: Config, tls: Tls) -> Gate {
+        Gate::buffering(config, tls, 0).await
+    }
+
+    pub(crate) async fn buffering(config: Config, tls: Tls, bytes: usize) -> Gate {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let admin = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, at_admin) = (listener.local_addr().unwrap(), admin.local_addr().unwrap());
         let (stop, stopped) = oneshot::channel();
         let ended = tokio::spawn(async move {
-            let gate = palisade_gate::Gate::open_with(config, tls).unwrap();
+            let mut gate = palisade_gate::Gate::open_with(config, tls).unwrap();
+            gate.buffer_bodies(bytes);
             gate.serve(listener, admin, async { drop(stopped.await) }).await.unwrap();
         });
         let client = Client::builder(TokioExecutor::new()).build_http();
@@ -88,6 +93,15 @@ impl Gate {
         let status = response.status();
         let body = response.into_body().collect().await.unwrap().to_bytes();
         (status, serde_json::from_slice(&body).unwrap_or(Value::Null))
+    }
+
+    pub(crate) async fn read(&self, path: &str, fence: &str) -> StatusCode {
+        let request = Request::get(format!("http://{}{path}", self.address)).header(FENCE_HEADER, fence);
+        timeout(DEADLINE, self.client.request(request.body(Body::empty()).unwrap()))
+            .await
+            .unwrap()
+            .unwrap()
+            .status()
     }
 
     pub(crate) async fn get(&self, address: SocketAddr, path: &str) -> String {

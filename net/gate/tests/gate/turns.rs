@@ -369,3 +369,56 @@ async fn a_gate_ends_although_a_client_has_sent_half_a_request() {
     tokio::io::AsyncWriteExt::write_all(&mut half, b"GET / HTT").await.unwrap();
     gate.end().await;
 }
+
+#[tokio::test]
+async fn a_read_with_a_fence_shuts_out_older_holders_and_waits_for_none_of_its_own_writes() {
+    for path in ["/r", "/search?for=r"] {
+        let dir = tempfile::tempdir().unwrap();
+        let (resource, upstream) = Resource::start().await;
+        let mut config = config(dir.path(), upstream);
+        config.routes = vec!["/r=k".parse().unwrap(), "/slow=k".parse().unwrap()];
+        let gate = Gate::start(config).await;
+        assert_eq!(gate.read(path, "k@2/2").await, StatusCode::OK);
+        assert_eq!(gate.put("/r", Some("k@1/1"), "late").await.0, StatusCode::PRECONDITION_FAILED);
+        assert_eq!(gate.read(path, "k@1/1").await, StatusCode::PRECONDITION_FAILED);
+        let reading = async {
+            resource.came.acquire().await.unwrap().forget();
+            assert_eq!(gate.read(path, "k@2/2").await, StatusCode::OK);
+            resource.go.add_permits(1);
+        };
+        assert_eq!(tokio::join!(gate.put("/slow", Some("k@2/2"), "x"), reading).0.0, StatusCode::OK);
+    }
+}
+
+#[tokio::test]
+async fn an_unfinished_upload_reaches_nobody_and_holds_nobody_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (resource, upstream) = Resource::start().await;
+    let gate = Gate::buffering(config(dir.path(), upstream), palisade_gate::Tls::default(), 2_000).await;
+    // More than the memory in total, which must therefore be given back.
+    for _ in 0..5 {
+        let long = Body::new(Chunks(vec![Bytes::from(vec![b'x'; 600]); 2]));
+        assert_eq!(gate.put("/r", Some("k@1/1"), long).await.0, StatusCode::PAYLOAD_TOO_LARGE);
+    }
+    let (send, body) = tokio::sync::mpsc::unbounded_channel();
+    send.send(Bytes::from("paused")).unwrap();
+    let successor = async {
+        assert_eq!(gate.put("/r", Some("k@2/2"), "by 2").await.0, StatusCode::OK);
+        drop(send);
+    };
+    let (paused, ()) = tokio::join!(gate.put("/r", Some("k@1/1"), Body::new(Channel(body))), successor);
+    assert_eq!((paused.0, resource.written().as_str()), (StatusCode::PRECONDITION_FAILED, "by 2"));
+}
+
+#[tokio::test]
+async fn a_body_arrives_whole_however_much_of_it_fits_into_memory() {
+    for memory in [0, 1, 3, 6, 7] {
+        let dir = tempfile::tempdir().unwrap();
+        let (resource, upstream) = Resource::start().await;
+        let gate = Gate::buffering(config(dir.path(), upstream), palisade_gate::Tls::default(), memory).await;
+        for body in [Body::new(Chunks(["ef", "cd", "ab"].map(Bytes::from).into())), "abcdef".into()] {
+            assert_eq!(gate.put("/r", Some("k@1/1"), body).await.0, StatusCode::OK);
+        }
+        assert_eq!(resource.written(), "abcdef,abcdef");
+    }
+}

@@ -1,6 +1,6 @@
 //! `palisade gate`: the only writer of a resource that cannot check a fence.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -35,10 +35,14 @@ pub(crate) struct GateArgs {
     #[arg(long, value_name = "DIR", env = "PALISADE_GATE_DIR")]
     #[arg(visible_alias = "data-dir")]
     dir: PathBuf,
+    /// Exit if the ledger is missing, instead of creating a new one. Use this option after the first start.
+    #[arg(long)]
+    require_ledger: bool,
     /// Require a fence of KEY for this path and all paths below it. Can be repeated.
     ///
     /// All other paths become read-only. The longest matching path applies, and percent-encoding (%20) does not
-    /// affect matching. Without this option, a request can carry a fence of any key.
+    /// affect matching. For a lock for each path, use a placeholder on both sides, as in /orders/{id}=order/{id}.
+    /// Without this option, a request can carry a fence of any key.
     #[arg(long, value_name = "/PATH=KEY")]
     protect: Vec<Route>,
     /// Accept only signed fences, and verify them with the public key in this PEM file.
@@ -82,6 +86,9 @@ pub(crate) struct GateArgs {
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 20)]
     #[arg(visible_alias = "max-body-size")]
     body_max: usize,
+    /// Use this much memory in total to receive bodies before forwarding them. Further bodies are streamed.
+    #[arg(long, value_name = "BYTES", default_value_t = 128 << 20)]
+    buffer_max: usize,
     /// Handle at most this many requests concurrently.
     #[arg(long, value_name = "N", default_value_t = 1024)]
     #[arg(visible_alias = "max-requests")]
@@ -222,6 +229,15 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
         None => None,
     };
     let require_signed = verifier(&args.require_signed, cluster)?;
+    let (ledger, dir) = (args.dir.join(LEDGER), args.dir.display());
+    let is_new = ledger.metadata().map_or_else(|e| e.kind() == ErrorKind::NotFound, |file| file.len() == 0);
+    if is_new && args.require_ledger {
+        let why = format!(
+            "there is no ledger in {dir}; hint: check --dir and that its volume is mounted. For the first \
+             start, leave out --require-ledger"
+        );
+        return Err(Failure::new(exit::CONFIG, why));
+    }
     std::fs::create_dir_all(&args.dir).map_err(|e| {
         Failure::new(exit::CONFIG, format!("cannot create the directory {}: {e}", args.dir.display()))
     })?;
@@ -232,7 +248,7 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     };
     let config = Config {
         upstream,
-        ledger: args.dir.join(LEDGER),
+        ledger,
         routes: args.protect,
         require_signed,
         fence_reads: args.fence_reads,
@@ -244,6 +260,14 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
         requests_max: args.requests_max,
     };
     let mut gate = Gate::open_with(config, tls).map_err(|e| failure(&e))?;
+    gate.buffer_bodies(args.buffer_max);
+    if is_new {
+        let text = format!(
+            "created a new ledger in {dir}, so the gate does not know which holders were replaced; hint: if \
+             this is not the first start, restore the ledger. Use --require-ledger for later starts"
+        );
+        output::warn(global, &text);
+    }
     let admin = match args.admin {
         Some(admin) => listen(admin).await?,
         None => usual_admin_port(&mut gate, args.listen.port()).await?,

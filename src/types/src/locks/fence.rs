@@ -146,7 +146,10 @@ pub struct Floor(pub u64);
 /// The resource refused a fence, because a newer holder has already used the resource. Do not retry without a new
 /// grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("superseded: this grant has epoch {epoch}, but the resource requires at least {floor}; do not retry")]
+#[error(
+    "superseded: this grant has epoch {epoch}, but the resource requires at least {floor}; do not retry; hint: \
+     either the lock has a newer holder, or the cluster was created again"
+)]
 pub struct Refused {
     /// The epoch of the refused fence.
     pub epoch: Epoch,

@@ -306,6 +306,10 @@ pub(crate) enum Verb {
     /// The gate is a reverse proxy that rejects writes with a stale fencing token. Make sure that clients can write to
     /// the service only through the gate.
     Gate(crate::commands::gate::GateArgs),
+    /// Print the SQL that makes a database check fencing tokens.
+    ///
+    /// Pass the output to the database's client, or save it as a migration. You can apply it more than once.
+    Sql(crate::commands::sql::SqlArgs),
     /// Check whether this host is suitable for a node.
     ///
     /// The command recommends changes to the host's settings, but does not make them.

@@ -29,6 +29,7 @@ pub(crate) mod reads;
 pub(crate) mod restore;
 pub(crate) mod service;
 pub(crate) mod slot;
+pub(crate) mod sql;
 pub(crate) mod status;
 pub(crate) mod transfer;
 mod value;

@@ -80,6 +80,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Doctor(args) => doctor::run(&global, &args),
         Verb::Log(args) => log::run(&global, &args),
         Verb::Restore(args) => commands::restore::restore(&global, &args),
+        Verb::Sql(args) => commands::sql::run(&args),
         Verb::Completions(args) => generate::completions(&args),
         Verb::ManPages(args) => generate::man_pages(&args),
         // Its client has a thread and a runtime of its own.
@@ -144,6 +145,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
                     | Verb::Doctor(_)
                     | Verb::Log(_)
                     | Verb::Restore(_)
+                    | Verb::Sql(_)
                     | Verb::Completions(_)
                     | Verb::ManPages(_)
                     | Verb::DemoWorker(_) => {

@@ -327,6 +327,14 @@ const TOOLS: &[Topic] = &[
     --dir /var/lib/palisade-gate --protect /reports=report"],
     ),
     topic(
+        "sql",
+        &[],
+        &[
+            "palisade sql postgres --table report --key db/report > protect.sql",
+            "palisade sql mysql --table orders --key 'order/%s' --column id > protect.sql",
+        ],
+    ),
+    topic(
         "completions",
         &[],
         &[

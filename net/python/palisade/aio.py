@@ -61,6 +61,7 @@ from ._records import Consistency, Description, Event, Item, Leader, Note, RunRe
 from ._watch import Leaders, Members, Source, Stream
 from ._writes import Write, revision_of, update_key
 from .sql import fenced_async as fenced
+from .sql import first_time_async as first_time
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -74,7 +75,8 @@ if sys.version_info >= (3, 10):
 # Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [
     "Client", "Election", "Grant", "Job", "Lock", "Locked", "Locks", "Lost", "Registration", "Run", "Watch",
-    "current_lock", "delete", "describe", "elect", "fenced", "follow", "get", "get_item", "get_note", "holds",
+    "current_lock", "delete", "describe", "elect", "fenced", "first_time", "follow",
+    "get", "get_item", "get_note", "holds",
     "is_locked", "lead", "leader", "list_items", "list_keys", "lock", "lock_all", "locked", "observe", "once",
     "read_note", "register", "runs", "update", "watch", "write",
 ]  # fmt: skip

@@ -1,112 +1,143 @@
-"""Fenced writes to PostgreSQL (with psycopg 2 or 3) and SQLite.
+"""Fenced writes to PostgreSQL and SQLite, with psycopg 2 or 3, sqlite3, Django or SQLAlchemy.
 
 The database checks the writer's fencing token (fence), and rejects the write if a newer holder has already written.
-Call `create_tables` once, and then write inside `fenced`.
-
-This module uses the same tables and statements as the Rust crate `palisade-fence`, so writers in different languages
+Prepare the database with `palisade sql` or `create_tables`, and then write inside `fenced`. Writers in all languages
 can share one database.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
-from typing import Any, NamedTuple, Protocol, TypeVar
+import logging
+from collections.abc import AsyncIterator, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
+from typing import Any, Protocol, TypeVar, overload
 
-from ._errors import Error, Superseded
+from ._databases import Database, Psycopg, check_idle, database, is_of, sqlstate
+from ._errors import Superseded
 from ._records import Fence
 
 __all__ = ["admit", "create_tables", "fenced", "first_time"]
 
 Cursor_co = TypeVar("Cursor_co", covariant=True)
 Cursor = TypeVar("Cursor")
+# Yields statements with their parameters, and is sent their results.
+_Steps = Generator[tuple[str, Sequence[object]], Any, bool]
 
 
 class Connection(Protocol[Cursor_co]):
-    """A psycopg, psycopg2 or sqlite3 connection."""
+    """A psycopg, psycopg2, sqlite3 or Django connection."""
 
     def cursor(self) -> Cursor_co: ...
 
 
-class _Dialect(NamedTuple):
-    tables: tuple[str, ...]
-    admit: str
-    record: str
-
-
-_POSTGRES = _Dialect(
-    tables=(
-        # Two that create the same table at once collide, in spite of IF NOT EXISTS.
-        "SELECT pg_advisory_xact_lock(hashtext('palisade_floor'))",
-        "CREATE TABLE IF NOT EXISTS palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL)",
-        """CREATE TABLE IF NOT EXISTS palisade_operation (
+_POSTGRES_TABLES = (
+    "CREATE TABLE IF NOT EXISTS palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL)",
+    """CREATE TABLE IF NOT EXISTS palisade_operation (
     resource text, id text, epoch bigint NOT NULL, done_at timestamptz NOT NULL DEFAULT now(),
     PRIMARY KEY (resource, id))""",
-    ),
-    admit="""INSERT INTO palisade_floor AS f (key, floor) VALUES (%s, %s)
-ON CONFLICT (key) DO UPDATE SET floor = greatest(f.floor, excluded.floor) WHERE f.floor <= %s""",
-    record="""INSERT INTO palisade_operation (resource, id, epoch) VALUES (%s, %s, %s)
-ON CONFLICT (resource, id) DO NOTHING""",
 )
-
-_SQLITE = _Dialect(
-    tables=(
-        """CREATE TABLE IF NOT EXISTS palisade_floor (
+_SQLITE_TABLES = (
+    """CREATE TABLE IF NOT EXISTS palisade_floor (
     key TEXT PRIMARY KEY NOT NULL, floor INTEGER NOT NULL CHECK (typeof(floor) = 'integer'))""",
-        """CREATE TABLE IF NOT EXISTS palisade_operation (
+    """CREATE TABLE IF NOT EXISTS palisade_operation (
     resource TEXT NOT NULL, id TEXT NOT NULL, epoch INTEGER NOT NULL CHECK (typeof(epoch) = 'integer'),
     done_at TEXT NOT NULL DEFAULT current_timestamp, PRIMARY KEY (resource, id))""",
-    ),
-    admit="""INSERT INTO palisade_floor (key, floor) VALUES (?, ?)
-ON CONFLICT (key) DO UPDATE SET floor = max(floor, excluded.floor) WHERE floor <= ?""",
-    record="""INSERT INTO palisade_operation (resource, id, epoch) VALUES (?, ?, ?)
-ON CONFLICT (resource, id) DO NOTHING""",
 )
+# For a database that has only the tables.
+_POSTGRES_ADMIT = """INSERT INTO palisade_floor AS f (key, floor) VALUES (%s, %s)
+ON CONFLICT (key) DO UPDATE SET floor = greatest(f.floor, excluded.floor) WHERE f.floor <= %s"""
+_SQLITE_ADMIT = """INSERT INTO palisade_floor (key, floor) VALUES (%s, %s)
+ON CONFLICT (key) DO UPDATE SET floor = max(floor, excluded.floor) WHERE floor <= %s"""
+_RECORD = """INSERT INTO palisade_operation (resource, id, epoch) VALUES (%s, %s, %s)
+ON CONFLICT (resource, id) DO NOTHING"""
 
-# States of a transaction in libpq.
-_IDLE, _FAILED = 0, 3
+_HAS_TABLES = "SELECT to_regclass('palisade_floor') IS NOT NULL AND to_regclass('palisade_operation') IS NOT NULL"
+_IS_MIGRATED = """EXISTS (
+    SELECT FROM pg_trigger WHERE tgrelid = to_regclass('palisade_floor') AND tgname = 'palisade_written')"""
+# A role that may only write the table keeps doing so.
+_USES_FUNCTION = f"""SELECT {_IS_MIGRATED} AND (has_function_privilege(to_regprocedure(%s), 'EXECUTE')
+    OR NOT has_table_privilege(to_regclass('palisade_floor'), 'INSERT'))"""
 
 
-def create_tables(connection: Connection[Any]) -> None:
-    """Creates the tables `palisade_floor` and `palisade_operation` if they do not exist, and commits."""
-    with _transaction(connection) as cursor:
-        for statement in _dialect(connection).tables:
-            cursor.execute(statement)
+def create_tables(connection: Any) -> None:
+    """Prepares the database for `fenced`, and commits. On PostgreSQL, this applies `palisade sql postgres`.
+
+    The call needs no permission if the database is already prepared.
+    """
+    with _connected(connection) as db, db.transaction(lambda: None):
+        if db.is_sqlite:
+            for statement in _SQLITE_TABLES:
+                db.run(statement)
+            return
+        db.run("SELECT pg_advisory_xact_lock(hashtext('palisade_floor'))")
+        if db.run("SELECT count(*) FROM pg_tables WHERE tablename = 'palisade_floor'") > 1:
+            logging.getLogger("palisade").warning(
+                "several schemas have a palisade_floor, and writers that use different ones do not fence each other"
+            )
+        if db.run("SELECT current_setting('server_version_num')::int < 140000"):
+            for statement in () if db.run(_HAS_TABLES) else _POSTGRES_TABLES:
+                db.run(statement)
+        elif not db.run(f"{_HAS_TABLES} AND {_IS_MIGRATED}"):
+            _migrate(db)
 
 
+def _migrate(db: Database) -> None:
+    from importlib.resources import files
+
+    db.run("SAVEPOINT palisade")
+    try:
+        db.run("SET LOCAL lock_timeout = '2s'")
+        db.run(files("palisade").joinpath("postgres.sql").read_text("utf-8"))
+    except Exception as error:
+        # The tables alone are enough, if they belong to another role or are busy.
+        if sqlstate(error) not in ("42501", "55P03"):
+            raise
+        db.run("ROLLBACK TO palisade")
+        if not db.run(_HAS_TABLES):
+            raise
+
+
+@overload
+def fenced(connection: Connection[Cursor], fence: str) -> AbstractContextManager[Cursor]: ...
+@overload
+def fenced(connection: object, fence: str) -> AbstractContextManager[Any]: ...
 @contextmanager
-def fenced(connection: Connection[Cursor], fence: str) -> Iterator[Cursor]:
-    """Runs a `with` block in a transaction that first checks the fence. The block receives a cursor.
+def fenced(connection: Any, fence: str) -> Iterator[Any]:
+    """Runs a `with` block in a transaction that first checks the fence.
 
-    The transaction commits at the end of the block, and rolls back if the block raises an exception. The database needs
-    the tables from `palisade.sql.create_tables`.
+    The block receives a cursor, or SQLAlchemy's session or connection. The transaction commits at the end of the block,
+    and rolls back if the block raises an exception. The database must be prepared, as by `create_tables`.
+
+    A commit inside the block does not end the protection. With psycopg, the block's cursor checks the fence again.
+    With sqlite3, the commit takes effect at the end of the block. Any other write after a commit fails.
 
     Args:
-        connection: A psycopg, psycopg2 or sqlite3 connection. With sqlite3 and `autocommit=False`, set
-            `PRAGMA synchronous = EXTRA` yourself.
+        connection: A psycopg, psycopg2 or sqlite3 connection, `django.db.connection`, or a session, connection or
+            engine of SQLAlchemy. With sqlite3, the call replaces the connection's authorizer. With SQLite and a
+            framework or `autocommit=False`, set `PRAGMA synchronous = EXTRA` yourself.
         fence: The fencing token, such as `lock.fence`.
 
     Raises:
         Superseded: A newer holder has already written. The block does not run.
         RuntimeError: The connection already has an open transaction.
-        Error: A PostgreSQL statement failed and the block caught the exception, so nothing was committed.
+        Error: A statement failed and the block caught the exception, so nothing was committed.
     """
-    with _transaction(connection) as cursor:
-        admit(cursor, fence)
+    with _connected(connection) as db, db.transaction(lambda: _run(db, _admit(db, Fence(fence)))) as cursor:
         yield cursor
 
 
 def admit(cursor: Any, fence: str) -> None:
     """Checks a fence inside a transaction that you manage yourself. Call this function before any other statement.
 
+    Instead of a cursor, you can pass a connection or a session.
+
     Raises:
         Superseded: A newer holder has already written. Roll the transaction back.
         RuntimeError: The connection is in autocommit mode, and has no open transaction.
     """
-    shown, dialect = Fence(fence), _dialect(cursor.connection)
-    _check_transaction(cursor.connection)
-    cursor.execute(dialect.admit, (shown.key, shown.barrier, shown.epoch))
-    _check_admitted(cursor, shown)
+    db = database(cursor)
+    getattr(cursor, "before_statement", lambda: None)()
+    _run(db, _admit(db, Fence(fence)))
 
 
 def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
@@ -115,26 +146,25 @@ def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
     If the result is `False`, the operation was already done, so skip your write.
 
     Args:
-        cursor: The cursor of the fenced transaction.
+        cursor: The cursor or session of the fenced transaction.
         fence: The fencing token with which the transaction began.
         resource: The name of the resource that the operation changes.
         operation: An ID that is the same for every holder and every retry, such as an order number.
     """
-    dialect = _dialect(cursor.connection)
-    _check_transaction(cursor.connection)
-    cursor.execute(dialect.record, (resource, operation, Fence(fence).epoch))
-    return bool(cursor.rowcount == 1)
+    db = database(cursor)
+    getattr(cursor, "before_statement", lambda: None)()
+    return _run(db, _record(db, Fence(fence), resource, operation))
 
 
 @asynccontextmanager
 async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
-    """Runs an `async with` block in a PostgreSQL transaction that first checks the fence. The block receives a cursor.
+    """Runs an `async with` block in a PostgreSQL transaction that first checks the fence.
 
-    The transaction commits at the end of the block, and rolls back if the block raises an exception. The database needs
-    the tables from `palisade.sql.create_tables`.
+    The block receives a cursor, or SQLAlchemy's session or connection. The transaction commits at the end of the block,
+    and rolls back if the block raises an exception. The database must be prepared, as by `palisade.sql.create_tables`.
 
     Args:
-        connection: A psycopg 3 `AsyncConnection`.
+        connection: A psycopg 3 `AsyncConnection`, or an `AsyncSession` or `AsyncConnection` of SQLAlchemy.
         fence: The fencing token, such as `lock.fence`.
 
     Raises:
@@ -143,91 +173,122 @@ async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
         Error: A statement failed and the block caught the exception, so nothing was committed.
     """
     shown = Fence(fence)
+    if hasattr(connection, "run_sync"):
+        check_idle(connection.in_transaction())
+        async with connection.begin():
+            await connection.run_sync(admit, shown)
+            yield connection
+            if connection.in_transaction():
+                # This fails if the block has caught the error of a statement.
+                await connection.run_sync(lambda inner: database(inner).run("SELECT 1"))
+        return
     if not hasattr(connection, "__aenter__") or not hasattr(connection, "pgconn"):
         raise TypeError(
-            "palisade.aio.fenced needs a psycopg 3 AsyncConnection; hint: use palisade.fenced for other connections"
+            "palisade.aio.fenced needs a psycopg 3 AsyncConnection, or an AsyncSession or AsyncConnection of "
+            "SQLAlchemy; hint: use palisade.fenced for blocking connections"
         )
-    _check_idle(connection)
-    async with connection.transaction(), connection.cursor() as cursor:
-        await cursor.execute(_POSTGRES.admit, (shown.key, shown.barrier, shown.epoch))
-        _check_admitted(cursor, shown)
-        yield cursor
-        _check_sound(connection)
+    db = Psycopg(connection)
+    check_idle(db.is_open())
+    autocommit, read_only = connection.autocommit, connection.read_only
+    try:
+        # `transaction` refuses the method `commit`. This refuses the writes after a COMMIT statement.
+        await connection.set_autocommit(False)
+        await connection.set_read_only(True)
+        async with connection.transaction(), connection.cursor() as cursor:
+            if not read_only:
+                await cursor.execute("SET TRANSACTION READ WRITE")
+            await _run_async(db, _admit(db, shown))
+            yield cursor
+            db.check_sound()
+    finally:
+        # The connection may be broken.
+        with suppress(Exception):
+            await connection.set_read_only(read_only)
+            await connection.set_autocommit(autocommit)
 
 
-def _dialect(connection: Any) -> _Dialect:
-    if hasattr(connection, "__aenter__"):
-        raise TypeError("the connection is async; hint: use palisade.aio.fenced")
-    if hasattr(connection, "in_transaction"):
-        return _SQLITE
-    if hasattr(getattr(connection, "info", None), "transaction_status"):
-        return _POSTGRES
-    raise TypeError(f"expected a psycopg, psycopg2 or sqlite3 connection, not {type(connection).__name__}")
-
-
-def _is_open(connection: Any) -> bool:
-    if hasattr(connection, "in_transaction"):
-        return bool(connection.in_transaction)
-    return bool(connection.info.transaction_status != _IDLE)
-
-
-def _check_idle(connection: Any) -> None:
-    if _is_open(connection):
-        raise RuntimeError(
-            "a transaction is already open; hint: commit it first, or check the fence inside it with palisade.sql.admit"
-        )
-
-
-def _check_transaction(connection: Any) -> None:
-    commits_each = getattr(connection, "autocommit", None) is True or (
-        _dialect(connection) is _SQLITE and connection.isolation_level is None
-    )
-    if commits_each and not _is_open(connection):
-        raise RuntimeError("cannot check a fence outside a transaction; hint: use palisade.fenced")
-
-
-def _check_admitted(cursor: Any, fence: Fence) -> None:
-    if cursor.rowcount != 1:
-        raise Superseded(
-            f"the fence {fence} is superseded: the database has seen a newer grant of {fence.key!r}; "
-            "hint: stop the work, and do not retry the write"
-        )
-
-
-def _check_sound(connection: Any) -> None:
-    """PostgreSQL answers the COMMIT of a failed transaction by rolling back, without an error."""
-    if not hasattr(connection, "in_transaction") and connection.info.transaction_status == _FAILED:
-        raise Error("nothing was written, because a statement in the fenced transaction failed")
+async def first_time_async(cursor: Any, fence: str, resource: str, operation: str) -> bool:
+    """Works like `palisade.sql.first_time`, for what the block of `palisade.aio.fenced` receives."""
+    if hasattr(cursor, "run_sync"):
+        return bool(await cursor.run_sync(first_time, fence, resource, operation))
+    db = Psycopg(cursor.connection)
+    return await _run_async(db, _record(db, Fence(fence), resource, operation))
 
 
 @contextmanager
-def _transaction(connection: Any) -> Iterator[Any]:
-    is_sqlite = _dialect(connection) is _SQLITE
-    # Otherwise the driver begins and ends transactions, and must be told.
-    by_statements = getattr(connection, "autocommit", None) is not False
-    # With autocommit=False, sqlite3 always has a transaction open.
-    if by_statements or not is_sqlite:
-        _check_idle(connection)
-    with closing(connection.cursor()) as cursor:
+def _connected(value: Any) -> Iterator[Database]:
+    if is_of("sqlalchemy", value) and hasattr(value, "raw_connection"):
+        with value.connect() as connection:
+            yield database(connection)
+    else:
+        yield database(value)
+
+
+def _admit(db: Database, fence: Fence) -> _Steps:
+    _check_transaction(db)
+    if not db.is_sqlite and (yield _USES_FUNCTION, ["palisade_admit(text)"]):
+        yield "SELECT palisade_admit(%s)", [str(fence)]
+        return True
+    statement = _SQLITE_ADMIT if db.is_sqlite else _counted(_POSTGRES_ADMIT)
+    if (yield statement, [fence.key, fence.barrier, fence.epoch]):
+        return True
+    floor = yield "SELECT floor FROM palisade_floor WHERE key = %s", [fence.key]
+    raise _superseded(
+        f"the fence {fence} is superseded (the floor is {floor}): the lock has a newer holder, or the cluster was "
+        "created again"
+    )
+
+
+def _record(db: Database, fence: Fence, resource: str, operation: str) -> _Steps:
+    _check_transaction(db)
+    if not db.is_sqlite and (yield _USES_FUNCTION, ["palisade_first_time(text, text, text)"]):
+        call = "SELECT palisade_first_time(%s, CAST(%s AS text), CAST(%s AS text))"
+        return bool((yield call, [str(fence), resource, operation]))
+    return bool((yield _RECORD if db.is_sqlite else _counted(_RECORD), [resource, operation, fence.epoch]))
+
+
+def _counted(statement: str) -> str:
+    """psycopg's pipeline mode has no row count until a result is fetched."""
+    return f"WITH changed AS ({statement} RETURNING 1) SELECT count(*) FROM changed"
+
+
+def _check_transaction(db: Database) -> None:
+    if db.commits_each_statement():
+        raise RuntimeError("cannot check a fence outside a transaction; hint: use palisade.fenced")
+
+
+def _superseded(message: str) -> Superseded:
+    return Superseded(f"{message}; hint: stop the work, and do not retry the write")
+
+
+@contextmanager
+def _translated() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if sqlstate(error) == "PF412":
+            raise _superseded(str(error.__cause__ or error).partition("\n")[0]) from None
+        raise
+
+
+def _run(db: Database, steps: _Steps) -> bool:
+    result = None
+    with _translated():
         try:
-            if by_statements and is_sqlite:
-                # With less, a power failure can take back a commit, and its floor.
-                cursor.execute("PRAGMA synchronous = EXTRA")
-            if by_statements:
-                cursor.execute("BEGIN IMMEDIATE" if is_sqlite else "BEGIN")
-            yield cursor
-            _check_sound(connection)
-            _end(connection, "commit", by_statements)
-        except BaseException:
-            # A broken connection has rolled back, and the first error says why.
-            with suppress(Exception):
-                _end(connection, "rollback", by_statements)
-            raise
+            while True:
+                result = db.run(*steps.send(result))
+        except StopIteration as end:
+            return bool(end.value)
 
 
-def _end(connection: Any, how: str, by_statement: bool) -> None:
-    if not by_statement:
-        getattr(connection, how)()
-    elif _is_open(connection):
-        with closing(connection.cursor()) as cursor:
-            cursor.execute(how)
+async def _run_async(db: Psycopg, steps: _Steps) -> bool:
+    result = None
+    with _translated():
+        try:
+            while True:
+                step = steps.send(result)
+                async with db.cursor() as cursor:
+                    await cursor.execute(*step)
+                    (result,) = await cursor.fetchone()
+        except StopIteration as end:
+            return bool(end.value)

@@ -54,10 +54,11 @@ class Recipes(WithCluster, unittest.TestCase):
 
             with connection.schema_editor() as editor:
                 editor.create_model(Invoice)
+            palisade.sql.create_tables(connection)
             invoice = Invoice.objects.create()
             with ThreadPoolExecutor(4) as pool:
                 list(pool.map(amend, [invoice.pk] * 8, "abcdefgh"))
-            Invoice.objects.update(floor=Invoice.objects.get().floor + 2)
+            connection.cursor().execute("UPDATE palisade_floor SET floor = floor + 2")
             for attempt in (amend, transaction.atomic(amend)):
                 try:
                     attempt(invoice.pk, "x")

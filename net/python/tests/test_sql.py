@@ -1,4 +1,5 @@
 import asyncio
+import functools
 import glob
 import importlib
 import os
@@ -78,15 +79,56 @@ class Recipe:
             sql.admit(cursor, "k@2/2")
             self.assertRaises(palisade.Superseded, sql.admit, cursor, "k@1/1")
 
+    def test_a_refusal_names_the_fence_the_floor_and_both_causes(self):
+        for connection in self.each_connection():
+            self.write(connection, "k@7/7", "new")
+            with self.assertRaisesRegex(palisade.Superseded, "k@1/1 .*floor is 7.*newer holder.*created again"):
+                self.write(connection, "k@1/1", "late")
+
+    def test_a_holder_can_commit_between_batches_and_can_roll_back_at_the_end(self):
+        for connection in self.each_connection():
+            with palisade.fenced(connection, "k@1/1") as cursor:
+                for batch in "ab":
+                    self.assertTrue(sql.first_time(cursor, "k@1/1", "report", batch))
+                    cursor.execute(f"INSERT INTO report VALUES ('{batch}')")
+                    connection.commit()
+            with palisade.fenced(connection, "k@1/1") as cursor:
+                cursor.execute("INSERT INTO report VALUES ('dry run')")
+                connection.rollback()
+            connection.cursor().execute("INSERT INTO report VALUES ('c')")
+            connection.commit()
+            self.assertEqual(self.committed(), list("abc"))
+
+    def test_sqlalchemy_is_fenced_through_each_of_its_objects(self):
+        alchemy, orm = module("sqlalchemy"), module("sqlalchemy.orm")
+        insert = alchemy.text("INSERT INTO report VALUES ('x')")
+        for _, engine in zip(self.each_connection(), self.engines(alchemy)):
+            self.addCleanup(engine.dispose)
+            self.observer.cursor().execute("DROP TABLE palisade_floor")
+            sql.create_tables(engine)
+            with engine.connect() as core:
+                for given in (engine, core, orm.Session(engine), orm.scoped_session(orm.sessionmaker(engine))):
+                    with palisade.fenced(given, "k:a%s@2/2") as db:
+                        db.execute(insert)
+                    self.assertRaises(palisade.Superseded, palisade.fenced(given, "k:a%s@1/1").__enter__)
+                    with self.assertRaises(alchemy.exc.InvalidRequestError), palisade.fenced(given, "k@2/2") as db:
+                        db.commit()
+                        db.execute(insert)
+            with self.assertRaisesRegex(RuntimeError, "outside"):
+                palisade.fenced(engine.execution_options(isolation_level="AUTOCOMMIT"), "k@2/2").__enter__()
+            self.assertEqual(self.committed(), list("xxxx"))
+
 
 class Statements(unittest.TestCase):
     def test_they_are_those_of_the_rust_crate(self):
         source = (ROOT.parent / "fence/src/sql.rs").read_text()
         rust = dict(re.findall(r'pub const (\w+): &str = "\n([^"]*)"', source))
-        for name, dialect, mark in [("POSTGRES", sql._POSTGRES, "%s"), ("SQLITE", sql._SQLITE, "?")]:
-            self.assertEqual(";\n".join(dialect.tables[-2:]) + ";", rust[f"{name}_TABLES"])
-            self.assertEqual(dialect.admit, re.sub(r"[$?]\d", mark, rust[f"{name}_ADMIT"]))
-            self.assertEqual(dialect.record, re.sub(r"[$?]\d", mark, rust[f"{name}_BEGIN"]))
+        for name in ("POSTGRES", "SQLITE"):
+            self.assertEqual(";\n".join(getattr(sql, f"_{name}_TABLES")) + ";", rust[f"{name}_TABLES"])
+            self.assertEqual(getattr(sql, f"_{name}_ADMIT"), re.sub(r"[$?]\d", "%s", rust[f"{name}_ADMIT"]))
+            self.assertEqual(sql._RECORD, re.sub(r"[$?]\d", "%s", rust[f"{name}_BEGIN"]))
+        self.assertIn(rust["POSTGRES_TABLES"], (ROOT / "palisade/postgres.sql").read_text().replace("@home.", ""))
+        self.assertIn(rust["SQLITE_TABLES"], (ROOT.parents[1] / "src/cli/src/commands/sql/sqlite.sql").read_text())
 
 
 class Sqlite(Recipe, unittest.TestCase):
@@ -104,6 +146,28 @@ class Sqlite(Recipe, unittest.TestCase):
         if sys.version_info >= (3, 12):
             yield sqlite3.connect(self.path, autocommit=True)
             yield sqlite3.connect(self.path, autocommit=False)
+
+    def engines(self, alchemy):
+        return [alchemy.create_engine(f"sqlite:///{self.path}")]
+
+    def test_no_successor_comes_between_the_writes_of_a_block(self):
+        for connection in self.each_connection():
+            self.observer.execute("PRAGMA busy_timeout = 0")
+            with palisade.fenced(connection, "k@1/1") as cursor:
+                connection.commit()
+                cursor.execute("commit")
+                cursor.executescript("BEGIN; INSERT INTO report VALUES ('script'); COMMIT")
+                self.assertRaisesRegex(sqlite3.OperationalError, "locked", self.write, self.observer, "k@2/2", "x")
+            self.assertEqual(self.committed(), ["script"])
+
+    def test_a_write_after_a_rollback_fails(self):
+        for ending in ("ROLLBACK", "INSERT OR ROLLBACK INTO palisade_floor VALUES ('k', 1)"):
+            for connection in self.each_connection():
+                with self.assertRaises((palisade.Error, sqlite3.Error)), palisade.fenced(connection, "k@1/1") as cursor:
+                    with suppress(sqlite3.IntegrityError):
+                        cursor.execute(ending)
+                    cursor.execute("INSERT INTO report VALUES ('unchecked')")
+                self.assertEqual(self.committed(), [])
 
 
 class Postgres(Recipe, Programs, unittest.TestCase):
@@ -141,6 +205,61 @@ class Postgres(Recipe, Programs, unittest.TestCase):
                 connection.autocommit = autocommit
                 yield connection
 
+    def engines(self, alchemy):
+        yield alchemy.create_engine("postgresql+psycopg://", creator=lambda: self.psycopg.connect(self.dsn))
+        yield alchemy.create_engine("postgresql+psycopg2://", creator=lambda: self.psycopg2.connect(self.dsn))
+
+    def test_no_write_after_the_end_of_the_transaction_passes_a_successor(self):
+        for connection in self.each_connection():
+            for key in ("commit own", "commit other", "rollback own", "rollback other", "COMMIT own"):
+                how, whose = key.split()
+                with self.assertRaises(palisade.Error), palisade.fenced(connection, f"{key}@1/1") as cursor:
+                    cursor.execute(how) if how.isupper() else getattr(connection, how)()
+                    self.write(self.observer, f"{key}@2/2", "new")
+                    (cursor if whose == "own" else connection.cursor()).execute("UPDATE report SET body = 'late'")
+                    connection.commit()
+            self.assertEqual(set(self.committed()), {"new"})
+
+    def test_the_connection_keeps_its_isolation_level_and_its_mode(self):
+        for connection in self.each_connection():
+            autocommit, is_old = connection.autocommit, hasattr(connection, "set_session")
+            connection.isolation_level = "serializable" if is_old else self.psycopg.IsolationLevel.SERIALIZABLE
+            with palisade.fenced(connection, "k@1/1") as cursor:
+                cursor.execute("INSERT INTO report VALUES (current_setting('transaction_isolation'))")
+            self.assertEqual(connection.autocommit, autocommit)
+            if is_old:
+                connection.cursor().execute("INSERT INTO report VALUES (current_setting('transaction_isolation'))")
+                connection.commit()
+            self.assertEqual(set(self.committed()), {"serializable"})
+
+    def test_pipelines_and_row_factories_work_with_and_without_the_functions(self):
+        for _, has_functions in zip(self.each_connection(), (True, False)):
+            if not has_functions:
+                self.observer.execute("DROP TABLE palisade_floor;" + sql._POSTGRES_TABLES[0])
+            with self.psycopg.connect(self.dsn, row_factory=self.psycopg.rows.dict_row) as db, db.pipeline():
+                with palisade.fenced(db, "k@2/2") as cursor:
+                    self.assertEqual([sql.first_time(cursor, "k@2/2", "r", 7) for _ in "12"], [True, False])
+                    self.assertEqual(cursor.execute("SELECT 1 AS one").fetchone(), {"one": 1})
+                self.assertRaises(palisade.Superseded, self.write, db, "k@1/1", "late")
+                self.write(db, "k@2/2", "new")
+            self.assertEqual(self.committed(), ["new"])
+
+    def test_an_async_session_of_sqlalchemy_is_fenced(self):
+        alchemy = module("sqlalchemy.ext.asyncio")
+
+        async def record(fence):
+            connect = functools.partial(self.psycopg.AsyncConnection.connect, self.dsn)
+            engine = alchemy.create_async_engine("postgresql+psycopg://", async_creator=connect)
+            try:
+                async with palisade.aio.fenced(alchemy.AsyncSession(engine), fence) as session:
+                    return await palisade.aio.first_time(session, fence, "report", "one")
+            finally:
+                await engine.dispose()
+
+        next(self.each_connection())
+        self.assertEqual([asyncio.run(record("k@2/2")) for _ in "12"], [True, False])
+        self.assertRaises(palisade.Superseded, asyncio.run, record("k@1/1"))
+
     def test_an_error_that_was_caught_is_not_taken_for_a_commit(self):
         for connection in self.each_connection():
             failed = self.assertRaisesRegex(palisade.Error, "nothing was written")
@@ -152,6 +271,7 @@ class Postgres(Recipe, Programs, unittest.TestCase):
             connection = await self.psycopg.AsyncConnection.connect(self.dsn)
             async with connection, palisade.aio.fenced(connection, fence) as cursor:
                 self.assertRaisesRegex(TypeError, "aio", self.write, connection, fence, "x")
+                self.assertTrue(await palisade.aio.first_time(cursor, fence, "report", "one"))
                 await cursor.execute("INSERT INTO report VALUES ('async')")
 
         for connection in self.each_connection():
@@ -164,9 +284,11 @@ class Postgres(Recipe, Programs, unittest.TestCase):
     def test_the_example_writes(self):
         if "PALISADE_URL" not in os.environ:
             skip("PALISADE_URL names no cluster")
-        self.output(self.start(ROOT / "examples/postgres_write.py", self.dsn))
-        with self.connect() as self.observer:
-            self.assertRegex(self.committed()[-1], r"written under db/report@\d+/\d+")
+        with self.connect() as db:
+            db.execute("DROP TABLE IF EXISTS report")
+            self.output(self.start(ROOT / "examples/postgres_write.py", self.dsn))
+            self.assertRegex(db.execute("SELECT name FROM report").fetchone()[0], r"written under db/report@\d+/\d+")
+            self.assertRaisesRegex(self.psycopg.Error, "needs a fence", db.execute, "DELETE FROM report")
 
     def test_the_examples_for_fastapi_and_celery_write(self):
         if "PALISADE_URL" not in os.environ:

@@ -1,0 +1,330 @@
+"""What `palisade.sql` needs from each database driver and framework: statements, and a transaction that stays fenced.
+
+Nothing is imported from a driver until the caller has passed one of its objects.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from functools import cache
+from typing import Any
+
+from ._errors import Error
+
+# States of a transaction in libpq.
+_IDLE, _FAILED = 0, 3
+_NOT_WRITTEN = "nothing was written, because a statement in the fenced transaction failed"
+
+
+class Database:
+    """A connection, as the caller has passed it."""
+
+    is_sqlite = False
+
+    def __init__(self, connection: Any) -> None:
+        self.connection = connection
+
+    def cursor(self) -> Any:
+        """A cursor whose rows are tuples."""
+        return self.connection.cursor()
+
+    def run(self, statement: str, parameters: Sequence[object] | None = None) -> Any:
+        """Returns the first value of a statement with `%s` marks, or the row count if the statement has no result."""
+        with closing(self.cursor()) as cursor:
+            cursor.execute(statement, parameters)
+            # In pipeline mode, only a fetch waits for the result.
+            return cursor.fetchone()[0] if statement.startswith(("SELECT", "WITH")) else cursor.rowcount
+
+    def commits_each_statement(self) -> bool:
+        raise NotImplementedError
+
+    def transaction(self, check: Callable[[], object]) -> AbstractContextManager[Any]:
+        """Begins a transaction with `check`. No write of the block is committed in a transaction without that check."""
+        raise NotImplementedError
+
+
+def is_of(package: str, value: object) -> bool:
+    return any(kind.__module__.partition(".")[0] == package for kind in type(value).__mro__)
+
+
+def database(value: Any) -> Database:
+    """Recognizes a connection, a session or a cursor."""
+    if hasattr(value, "__aenter__"):
+        raise TypeError("the connection is async; hint: use palisade.aio.fenced and palisade.aio.first_time")
+    if is_of("django", value):
+        return _Django(getattr(value, "db", value))
+    if is_of("sqlalchemy", value) and hasattr(value, "begin_nested"):
+        return _Alchemy(value)
+    connection = value.connection if hasattr(value, "fetchone") else getattr(value, "dbapi_connection", value)
+    if hasattr(connection, "set_authorizer"):
+        return _Sqlite(connection)
+    if hasattr(getattr(connection, "info", None), "transaction_status"):
+        return Psycopg(connection) if hasattr(connection, "pgconn") else _Psycopg2(connection)
+    raise TypeError(
+        "expected a psycopg, psycopg2 or sqlite3 connection, or a connection or session of Django or SQLAlchemy, "
+        f"not {type(value).__name__}"
+    )
+
+
+def check_idle(is_open: bool) -> None:
+    if is_open:
+        raise RuntimeError(
+            "a transaction is already open; hint: commit it first, or check the fence inside it with palisade.sql.admit"
+        )
+
+
+def sqlstate(error: BaseException | None) -> str | None:
+    """The SQLSTATE of a driver's error, which a framework may have wrapped."""
+    if error is None:
+        return None
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None) or sqlstate(error.__cause__)
+
+
+def _is_sqlite(vendor: str) -> bool:
+    if vendor not in ("postgresql", "sqlite"):
+        raise TypeError(f"expected PostgreSQL or SQLite, not {vendor}; hint: on MySQL, run CALL palisade_admit(fence)")
+    return vendor == "sqlite"
+
+
+@cache
+def _checking(base: Any) -> Any:
+    """A subclass of a driver's cursor that calls its `before_statement` first."""
+
+    def checked(name: str) -> Callable[..., Any]:
+        def method(cursor: Any, /, *arguments: Any, **options: Any) -> Any:
+            cursor.before_statement()
+            return getattr(base, name)(cursor, *arguments, **options)
+
+        return method
+
+    names = ("execute", "executemany", "copy", "copy_from", "copy_expert")
+    return type(base.__name__, (base,), {name: checked(name) for name in names if hasattr(base, name)})
+
+
+class Psycopg(Database):
+    """During a block, the driver begins all transactions as read-only, and only a checked one is made writable."""
+
+    def cursor(self) -> Any:
+        return self.connection.cursor(row_factory=lambda _: tuple)
+
+    def is_open(self) -> bool:
+        return bool(self.connection.info.transaction_status != _IDLE)
+
+    def commits_each_statement(self) -> bool:
+        return bool(self.connection.autocommit) and not self.is_open()
+
+    def check_sound(self) -> None:
+        """PostgreSQL answers the COMMIT of a failed transaction by rolling back, without an error."""
+        if self.connection.info.transaction_status == _FAILED:
+            raise Error(_NOT_WRITTEN)
+
+    def _checking_cursor(self) -> Any:
+        return _checking(self.connection.cursor_factory)(self.connection)
+
+    def _swap_mode(self, autocommit: bool, read_only: bool | None) -> tuple[bool, bool | None]:
+        before = self.connection.autocommit, self.connection.read_only
+        self.connection.autocommit, self.connection.read_only = autocommit, read_only
+        return before
+
+    @contextmanager
+    def transaction(self, check: Callable[[], object]) -> Iterator[Any]:
+        def begin() -> None:
+            if self.is_open():
+                return
+            # psycopg2 does not notice a COMMIT statement.
+            self.connection.rollback()
+            try:
+                if not read_only:
+                    self.run("SET TRANSACTION READ WRITE")
+                check()
+            except BaseException:
+                with suppress(Exception):
+                    self.connection.rollback()
+                raise
+
+        check_idle(self.is_open())
+        autocommit, read_only = self._swap_mode(False, True)
+        try:
+            begin()
+            with closing(self._checking_cursor()) as cursor:
+                cursor.before_statement = begin
+                try:
+                    yield cursor
+                finally:
+                    cursor.before_statement = lambda: None
+            self.check_sound()
+            self.connection.commit()
+        except Exception as error:
+            if sqlstate(error) == "25006" and not read_only and self.is_open():
+                raise Error(
+                    "the block wrote after its fenced transaction had ended; hint: write with the block's cursor, "
+                    "or use a new block after each commit"
+                ) from error
+            raise
+        finally:
+            # A broken connection has rolled back, and the first error says why.
+            with suppress(Exception):
+                self.connection.rollback()
+                self._swap_mode(autocommit, read_only)
+
+
+class _Psycopg2(Psycopg):
+    def cursor(self) -> Any:
+        return self.connection.cursor(cursor_factory=sys.modules["psycopg2"].extensions.cursor)
+
+    def _checking_cursor(self) -> Any:
+        with closing(self.connection.cursor()) as usual:
+            return self.connection.cursor(cursor_factory=_checking(usual.__class__))
+
+    def _swap_mode(self, autocommit: bool, read_only: bool | None) -> tuple[bool, bool | None]:
+        connection = self.connection
+        before = connection.autocommit, connection.readonly
+        connection.autocommit = False
+        connection.readonly = read_only
+        # In autocommit mode these are settings of the session, which the driver must send again.
+        connection.set_session(connection.isolation_level, read_only, connection.deferrable, autocommit)
+        return before
+
+
+class _Sqlite(Database):
+    """During a block, an authorizer puts commits off until the end. `executescript` and pandas commit unasked."""
+
+    is_sqlite = True
+
+    def run(self, statement: str, parameters: Sequence[object] | None = None) -> Any:
+        return super().run(statement.replace("%s", "?"), parameters or ())
+
+    def cursor(self) -> Any:
+        cursor = self.connection.cursor()
+        cursor.row_factory = None
+        return cursor
+
+    def commits_each_statement(self) -> bool:
+        connection = self.connection
+        is_manual = getattr(connection, "autocommit", None) is True or connection.isolation_level is None
+        return is_manual and not connection.in_transaction
+
+    @contextmanager
+    def transaction(self, check: Callable[[], object]) -> Iterator[Any]:
+        connection, level = self.connection, self.connection.isolation_level
+        # With autocommit=False, sqlite3 always has a transaction open.
+        by_statements = getattr(connection, "autocommit", None) is not False
+
+        def end(how: str) -> None:
+            if not by_statements:
+                getattr(connection, how)()
+            elif connection.in_transaction:
+                self.run(how)
+
+        if by_statements:
+            check_idle(connection.in_transaction)
+            # With less, a power failure can take back a commit, and its floor.
+            self.run("PRAGMA synchronous = EXTRA")
+            self.run("BEGIN IMMEDIATE")
+        try:
+            check()
+            # If an error ends the transaction, the next write then asks the authorizer for a BEGIN.
+            connection.isolation_level = level or ""
+            with self._one_transaction() as rollbacks, closing(connection.cursor()) as cursor:
+                yield cursor
+            if not connection.in_transaction:
+                raise Error(_NOT_WRITTEN)
+            if rollbacks and rollbacks[-1] != connection.total_changes:
+                raise Error("nothing was written, because the block rolled back; hint: use a savepoint, or a new block")
+            end("rollback" if rollbacks else "commit")
+        except BaseException:
+            with suppress(Exception):
+                end("rollback")
+            raise
+        finally:
+            with suppress(Exception):
+                connection.isolation_level = level
+
+    @contextmanager
+    def _one_transaction(self) -> Iterator[list[int]]:
+        """Gives the number of changed rows at each rollback that the block asks for."""
+        import sqlite3
+
+        rollbacks: list[int] = []
+
+        def authorize(action: int, what: str | None, *_: object) -> int:
+            if not self.connection.in_transaction:
+                return sqlite3.SQLITE_DENY
+            if action != sqlite3.SQLITE_TRANSACTION:
+                return sqlite3.SQLITE_OK
+            if what == "ROLLBACK":
+                rollbacks.append(self.connection.total_changes)
+            return sqlite3.SQLITE_IGNORE
+
+        self.connection.set_authorizer(authorize)
+        try:
+            yield rollbacks
+        finally:
+            # Only a new authorizer makes SQLite compile the ignored statements again.
+            self.connection.set_authorizer(lambda *_: sqlite3.SQLITE_OK)
+            if sys.version_info >= (3, 11):
+                self.connection.set_authorizer(None)
+
+
+class _Django(Database):
+    """Django refuses a commit inside `atomic`."""
+
+    def __init__(self, connection: Any) -> None:
+        self.connection, self.is_sqlite = connection, _is_sqlite(connection.vendor)
+
+    def commits_each_statement(self) -> bool:
+        return bool(self.connection.get_autocommit()) and database(self.connection.connection).commits_each_statement()
+
+    @contextmanager
+    def transaction(self, check: Callable[[], object]) -> Iterator[Any]:
+        from django.db import transaction
+
+        check_idle(not self.connection.get_autocommit() and not self.connection.in_atomic_block)
+        with transaction.atomic(self.connection.alias, durable=True), self.cursor() as cursor:
+            check()
+            yield cursor
+            if self.connection.needs_rollback:
+                raise Error(_NOT_WRITTEN)
+            if not self.is_sqlite:
+                Psycopg(self.connection.connection).check_sound()
+
+
+class _Alchemy(Database):
+    """SQLAlchemy refuses further statements after a commit inside `begin`."""
+
+    def __init__(self, connection: Any) -> None:
+        # A scoped session gives the session of this thread.
+        self.connection = connection() if callable(connection) else connection
+        self.is_session = hasattr(self.connection, "get_bind")
+        self.is_sqlite = _is_sqlite((self.connection.get_bind() if self.is_session else self.connection).dialect.name)
+
+    def _core(self) -> Any:
+        return self.connection.connection() if self.is_session else self.connection
+
+    def run(self, statement: str, parameters: Sequence[object] | None = None) -> Any:
+        from sqlalchemy import text
+
+        if parameters:
+            named = {f"p{number}": value for number, value in enumerate(parameters)}
+            result = self._core().execute(text(statement % tuple(f":{name}" for name in named)), named)
+        else:
+            result = self._core().exec_driver_sql(statement, execution_options={"no_parameters": True})
+        return result.scalar() if result.returns_rows else result.rowcount
+
+    def commits_each_statement(self) -> bool:
+        pooled = self._core().connection
+        if self.is_sqlite:
+            return _Sqlite(pooled.driver_connection).commits_each_statement()
+        return bool(pooled.dbapi_connection.autocommit)
+
+    @contextmanager
+    def transaction(self, check: Callable[[], object]) -> Iterator[Any]:
+        check_idle(self.connection.in_transaction())
+        with self.connection.begin():
+            check()
+            yield self.connection
+            if self.connection.in_transaction() and not self.is_sqlite:
+                # This fails if the block has caught the error of a statement.
+                self.run("SELECT 1")

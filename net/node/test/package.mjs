@@ -142,8 +142,8 @@ async function postgres(t, programs) {
 async function fencesPostgres(t, project) {
   const programs = existsSync(POSTGRES) && join(POSTGRES, readdirSync(POSTGRES).at(-1), "bin");
   if (!programs || !existsSync(join(programs, "initdb"))) return t.skip("SKIPPED: this needs Debian's postgresql");
-  const epochs = ["2", "1"];
-  const acquire = (body) => ({ ...granted(body), epoch: epochs[0], barrier: epochs.shift() });
+  const fences = ["db/report@2/2", "db/report@1/1"];
+  const acquire = (body) => ({ ...granted(body), fence: fences.shift() });
   const proxy = await mock(t, { "locks/acquire": acquire });
   const [variables, stop] = await postgres(t, programs);
   const env = { ...process.env, ...variables, PALISADE_URL: proxy.url, PORT: "0" };
@@ -152,8 +152,9 @@ async function fencesPostgres(t, project) {
   try {
     const psql = (sql) => run(join(programs, "psql"), ["-XAtc", sql], { env });
     const url = `http://127.0.0.1:${(await lineWith(service.stdout, "listening")).split(" ").at(-1)}`;
-    await psql(/```sql\n(.*?)```/s.exec(readFileSync(join(ROOT, "docs/fencing/postgres.md"), "utf8"))[1]);
+    await psql(readFileSync(join(ROOT, "net/python/palisade/postgres.sql"), "utf8"));
     await psql("CREATE TABLE report (name text, body text); INSERT INTO report VALUES ('daily', 'old')");
+    await psql("SELECT palisade_protect('report', 'db/report')");
     const post = async (body) => (await globalThis.fetch(url, { method: "POST", body })).status;
     assert.deepEqual([await post("new"), await post("stale")], [200, 503]);
     assert.equal(await psql("SELECT body FROM report"), "new");

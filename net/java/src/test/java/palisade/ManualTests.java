@@ -34,7 +34,8 @@ final class ManualTests {
 
     void theJarBuildsAndAllExamplesRun() throws Exception {
         Suite.need("PALISADE_BIN");
-        var examples = blocks("java");
+        // tests/fencing runs the example that needs a database.
+        var examples = blocks("java").stream().filter(block -> !block.contains("java.sql")).toList();
         var folder = Files.createTempDirectory("palisade-manual");
         Files.createSymbolicLink(folder.resolve("net"), Path.of("..").toRealPath());
         Files.writeString(folder.resolve("Main.java"), examples.get(0));

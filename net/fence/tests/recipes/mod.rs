@@ -8,7 +8,6 @@
 mod file;
 mod message;
 mod object;
-mod pages;
 mod postgres;
 mod servers;
 mod sqlite;

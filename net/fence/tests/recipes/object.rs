@@ -1,4 +1,4 @@
-//! The recipe for an object store with conditional puts: `docs/fencing/recipes.md`.
+//! The recipe for an object store with conditional puts: `docs/fencing/rule.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The recipe for PostgreSQL: `docs/fencing/postgres.md`.
+//! The crate's statements for PostgreSQL.
 
 use palisade_fence::{Fence, OperationId, sql};
 use postgres::{Client, NoTls, Transaction};

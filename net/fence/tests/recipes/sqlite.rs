@@ -1,4 +1,4 @@
-//! The recipe for SQLite: `docs/fencing/sqlite.md`.
+//! The crate's statements for SQLite.
 
 use std::time::Duration;
 

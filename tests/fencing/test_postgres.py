@@ -145,13 +145,16 @@ def test_a_rollout_warns_once_for_each_transaction(db):
 
 
 def test_writers_may_pass_fences_and_only_the_owner_may_skip_them(db):
-    db.execute("GRANT UPDATE ON report TO app; GRANT SELECT ON report TO other; SELECT palisade_protect('report', 'k')")
+    db.execute("GRANT UPDATE (body) ON report TO app; GRANT SELECT ON report TO other")
+    db.execute("SELECT palisade_protect('report', 'k')")
     db.execute(migration("postgres"))
     app, unfenced = db.connect("app"), f"SET LOCAL palisade.unfenced = on; {WRITE}"
     palisade.sql.create_tables(app)
     with palisade.fenced(app, "k@1/1") as cursor:
         assert palisade.sql.first_time(cursor, "k@1/1", "report", "one")
         cursor.execute(WRITE)
+    with refused("PF428"):
+        app.execute("SELECT palisade_first_time('k@1/1', 'report', 'in autocommit mode')")
     with refused("42501"):
         db.connect("other").execute("SELECT palisade_admit('k@9/9')")
     with refused("PF428"):
@@ -221,6 +224,11 @@ def test_a_paused_holder_is_named_and_then_disconnected(db):
     db.execute("SELECT palisade_unprotect('report')")
     db.execute("BEGIN; SELECT palisade_admit('k@2/2')")
     assert db.value(f"SHOW {setting}") == "0"
+
+
+def test_many_keys_in_one_transaction_take_few_locks(db):
+    db.execute("BEGIN; SELECT palisade_admit('order/' || n || '@1/1') FROM generate_series(1, 1000) n")
+    assert db.value("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'") < 250
 
 
 def test_a_dump_keeps_the_protection(db, postgres, stack):

@@ -351,7 +351,9 @@ async fn answer(gate: Arc<Proxy>, mut request: Request) -> Response {
     // A read's fence counts on any path, because a listing or a search can show what the key protects.
     let fence = match if is_open { Proxy::carried(&request) } else { gate.fence(&request) } {
         Ok(fence) => fence,
-        Err(_) if is_open => return gate.read(request).await,
+        Err(_) if is_open && request.headers().get_all(FENCE_HEADER).iter().all(|it| it.is_empty()) => {
+            return gate.read(request).await;
+        }
         Err(refused) => {
             gate.metrics.refused.one();
             return *refused;

@@ -33,7 +33,7 @@ pub enum RouteError {
     #[error(
         "cannot protect {0}, because the gate never forwards writes to such a path; hint: remove `.` and \
          `..` segments, double slashes, backslashes, semicolons and any query, and use `%` only in an \
-         escape such as %20. A segment can have at most one placeholder"
+         escape such as %20. A segment can have at most one placeholder, such as {{id}}"
     )]
     Path(String),
     /// One path has two keys.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from functools import cache
 from typing import Any
 
@@ -16,6 +16,8 @@ from ._errors import Error
 # States of a transaction in libpq.
 _IDLE, _FAILED = 0, 3
 _NOT_WRITTEN = "nothing was written, because a statement in the fenced transaction failed"
+# For the ID of each psycopg connection that is in a block: what begins a checked transaction, unless one is open.
+_BEGINS: dict[int, Callable[[], None]] = {}
 
 
 class Database:
@@ -37,6 +39,11 @@ class Database:
             # In pipeline mode, only a fetch waits for the result.
             return cursor.fetchone()[0] if statement.startswith(("SELECT", "WITH")) else cursor.rowcount
 
+    def resume_block(self) -> None:
+        """Checks the fence of the surrounding block again, if that block has committed."""
+        if begin := _BEGINS.get(id(self.connection)):
+            begin()
+
     def commits_each_statement(self) -> bool:
         raise NotImplementedError
 
@@ -57,7 +64,11 @@ def database(value: Any) -> Database:
         return _Django(getattr(value, "db", value))
     if is_of("sqlalchemy", value) and hasattr(value, "begin_nested"):
         return _Alchemy(value)
-    connection = value.connection if hasattr(value, "fetchone") else getattr(value, "dbapi_connection", value)
+    connection = getattr(value, "connection", None) if hasattr(value, "fetchone") else None
+    if connection is None and hasattr(value, "cursor"):
+        # A pool or a tracer may have wrapped the connection, and would keep changed settings to itself.
+        with closing(value.cursor()) as cursor:
+            connection = getattr(cursor, "connection", value)
     if hasattr(connection, "set_authorizer"):
         return _Sqlite(connection)
     if hasattr(getattr(connection, "info", None), "transaction_status"):
@@ -90,11 +101,11 @@ def _is_sqlite(vendor: str) -> bool:
 
 @cache
 def _checking(base: Any) -> Any:
-    """A subclass of a driver's cursor that calls its `before_statement` first."""
+    """A subclass of a driver's cursor that resumes the block before each statement."""
 
     def checked(name: str) -> Callable[..., Any]:
         def method(cursor: Any, /, *arguments: Any, **options: Any) -> Any:
-            cursor.before_statement()
+            Database(cursor.connection).resume_block()
             return getattr(base, name)(cursor, *arguments, **options)
 
         return method
@@ -148,22 +159,20 @@ class Psycopg(Database):
         autocommit, read_only = self._swap_mode(False, True)
         try:
             begin()
+            _BEGINS[id(self.connection)] = begin
             with closing(self._checking_cursor()) as cursor:
-                cursor.before_statement = begin
-                try:
-                    yield cursor
-                finally:
-                    cursor.before_statement = lambda: None
+                yield cursor
             self.check_sound()
             self.connection.commit()
         except Exception as error:
             if sqlstate(error) == "25006" and not read_only and self.is_open():
                 raise Error(
-                    "the block wrote after its fenced transaction had ended; hint: write with the block's cursor, "
-                    "or use a new block after each commit"
+                    "the block wrote after its fenced transaction had ended; hint: after each commit, first use the "
+                    "block's cursor, or begin a new block"
                 ) from error
             raise
         finally:
+            _BEGINS.pop(id(self.connection), None)
             # A broken connection has rolled back, and the first error says why.
             with suppress(Exception):
                 self.connection.rollback()
@@ -227,13 +236,9 @@ class _Sqlite(Database):
             check()
             # If an error ends the transaction, the next write then asks the authorizer for a BEGIN.
             connection.isolation_level = level or ""
-            with self._one_transaction() as rollbacks, closing(connection.cursor()) as cursor:
+            with self.one_transaction() as endings, closing(connection.cursor()) as cursor:
                 yield cursor
-            if not connection.in_transaction:
-                raise Error(_NOT_WRITTEN)
-            if rollbacks and rollbacks[-1] != connection.total_changes:
-                raise Error("nothing was written, because the block rolled back; hint: use a savepoint, or a new block")
-            end("rollback" if rollbacks else "commit")
+            end("rollback" if "ROLLBACK" in endings else "commit")
         except BaseException:
             with suppress(Exception):
                 end("rollback")
@@ -243,24 +248,40 @@ class _Sqlite(Database):
                 connection.isolation_level = level
 
     @contextmanager
-    def _one_transaction(self) -> Iterator[list[int]]:
-        """Gives the number of changed rows at each rollback that the block asks for."""
+    def one_transaction(self) -> Iterator[set[str]]:
+        """Collects how the block has ended its changes. It cannot commit some of them and roll others back."""
         import sqlite3
 
-        rollbacks: list[int] = []
+        endings: set[str] = set()
+        changes, has_changed_schema = self.connection.total_changes, False
+
+        def note(ending: str) -> None:
+            nonlocal changes, has_changed_schema
+            if changes != self.connection.total_changes or has_changed_schema:
+                endings.add(ending)
+            changes, has_changed_schema = self.connection.total_changes, False
 
         def authorize(action: int, what: str | None, *_: object) -> int:
+            nonlocal has_changed_schema
             if not self.connection.in_transaction:
                 return sqlite3.SQLITE_DENY
+            has_changed_schema |= what == "sqlite_master" and action != sqlite3.SQLITE_READ
             if action != sqlite3.SQLITE_TRANSACTION:
                 return sqlite3.SQLITE_OK
-            if what == "ROLLBACK":
-                rollbacks.append(self.connection.total_changes)
+            if what and what != "BEGIN":
+                note(what)
             return sqlite3.SQLITE_IGNORE
 
         self.connection.set_authorizer(authorize)
         try:
-            yield rollbacks
+            yield endings
+            note("COMMIT")
+            if not self.connection.in_transaction:
+                raise Error(_NOT_WRITTEN)
+            if len(endings) > 1:
+                raise Error(
+                    "nothing was written, because the block rolled back only a part; hint: use a block for each part"
+                )
         finally:
             # Only a new authorizer makes SQLite compile the ignored statements again.
             self.connection.set_authorizer(lambda *_: sqlite3.SQLITE_OK)
@@ -284,11 +305,13 @@ class _Django(Database):
         check_idle(not self.connection.get_autocommit() and not self.connection.in_atomic_block)
         with transaction.atomic(self.connection.alias, durable=True), self.cursor() as cursor:
             check()
-            yield cursor
-            if self.connection.needs_rollback:
+            driver = self.connection.connection
+            with _Sqlite(driver).one_transaction() if self.is_sqlite else nullcontext(set[str]()) as endings:
+                yield cursor
+            if self.connection.needs_rollback or "ROLLBACK" in endings:
                 raise Error(_NOT_WRITTEN)
             if not self.is_sqlite:
-                Psycopg(self.connection.connection).check_sound()
+                Psycopg(driver).check_sound()
 
 
 class _Alchemy(Database):
@@ -324,7 +347,10 @@ class _Alchemy(Database):
         check_idle(self.connection.in_transaction())
         with self.connection.begin():
             check()
+            if self.is_session:
+                # Another holder may have changed the objects that the session has kept.
+                self.connection.expire_all()
             yield self.connection
-            if self.connection.in_transaction() and not self.is_sqlite:
-                # This fails if the block has caught the error of a statement.
-                self.run("SELECT 1")
+            if self.connection.in_transaction():
+                # The block may have caught the error of a statement, or committed on the driver's connection.
+                check()

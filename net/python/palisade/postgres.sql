@@ -94,7 +94,9 @@ CREATE OR REPLACE FUNCTION @home.palisade_admit(fence text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     given record := @home.palisade_parse(fence);
-    queue bigint := hashtextextended('@keys' || given.key, 0);
+    -- NULL takes no lock. Thousands of keys in one transaction would fill the server's lock table.
+    queue bigint := CASE WHEN octet_length(current_setting('@keys', true)) > 2000 THEN NULL
+                         ELSE hashtextextended('@keys' || given.key, 0) END;
     own_timeout text := current_setting('lock_timeout');
     own_slot int := pg_backend_pid() % 4096;
     seen bigint;
@@ -144,7 +146,11 @@ END $$;
 CREATE OR REPLACE FUNCTION @home.palisade_first_time(fence text, resource text, operation text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    PERFORM @home.palisade_admit(fence);
+    -- In autocommit mode, the operation would be recorded without its write.
+    IF NOT @home.palisade_has_admitted((@home.palisade_parse(fence)).key) THEN
+        RAISE 'this transaction has not passed the fence %', fence
+            USING ERRCODE = 'PF428', HINT = 'Call palisade_admit(fence) first, in the same transaction.';
+    END IF;
     INSERT INTO @home.palisade_operation VALUES (resource, operation, (@home.palisade_parse(fence)).epoch)
     ON CONFLICT DO NOTHING;
     RETURN FOUND;
@@ -172,9 +178,11 @@ BEGIN
         TG_OP, TG_RELID::regclass, wanted,
         coalesce('only' || nullif(left(replace(current_setting('@keys', true), E'\n', ' '), 200), ''), 'no fence'));
     IF NOT warns THEN
-        RAISE '%', message USING ERRCODE = 'PF428', HINT = 'Call palisade_admit(fence) first, in the same transaction.';
+        RAISE '%', message
+            USING ERRCODE = 'PF428', HINT = 'Pass that lock''s fence to palisade_admit first, in the same transaction.';
     END IF;
-    RAISE WARNING '%', message USING ERRCODE = 'PF428';
+    RAISE WARNING '%', message USING ERRCODE = 'PF428',
+        DETAIL = format('The role is %I, and the application is %L.', session_user, current_setting('application_name'));
     PERFORM set_config(warned, 'on', true);
     RETURN NULL;
 END $$;
@@ -194,6 +202,8 @@ BEGIN
     IF (key <> '' AND warn IS NOT NULL AND (strpos(key, '%s') > 0) = (col IS NOT NULL)) IS NOT TRUE THEN
         RAISE 'invalid key % for %', quote_nullable(key), tab USING ERRCODE = 'PF400',
             HINT = 'Give the key of one lock, or a key with %s and the column whose value replaces %s.';
+    ELSIF col IS NOT NULL AND kind IS NULL THEN
+        RAISE '% has no column %', tab, col USING ERRCODE = 'PF400', HINT = 'Give the exact name, without quotes.';
     ELSIF kind = 'timestamptz'::regtype THEN
         RAISE 'the text of the column % depends on the time zone', col
             USING ERRCODE = 'PF400', HINT = 'Choose another column.';
@@ -215,7 +225,8 @@ BEGIN
     -- Whoever may write the table may pass a fence.
     FOR writer IN
         SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
-        FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner)))
+        FROM pg_class JOIN pg_attribute ON attrelid = oid,
+            aclexplode(coalesce(relacl, acldefault('r', relowner)) || attacl)
         WHERE oid = tab AND privilege_type IN ('INSERT', 'UPDATE', 'DELETE')
           AND has_function_privilege($n$@home.palisade_admit(text)$n$, 'EXECUTE WITH GRANT OPTION')
     LOOP

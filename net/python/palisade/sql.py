@@ -109,7 +109,8 @@ def fenced(connection: Any, fence: str) -> Iterator[Any]:
     and rolls back if the block raises an exception. The database must be prepared, as by `create_tables`.
 
     A commit inside the block does not end the protection. With psycopg, the block's cursor checks the fence again.
-    With sqlite3, the commit takes effect at the end of the block. Any other write after a commit fails.
+    With sqlite3, the commit takes effect at the end of the block. Django and SQLAlchemy refuse to continue.
+    Only a protected table is also safe from a `COMMIT` statement, and from calls that bypass the framework.
 
     Args:
         connection: A psycopg, psycopg2 or sqlite3 connection, `django.db.connection`, or a session, connection or
@@ -136,7 +137,7 @@ def admit(cursor: Any, fence: str) -> None:
         RuntimeError: The connection is in autocommit mode, and has no open transaction.
     """
     db = database(cursor)
-    getattr(cursor, "before_statement", lambda: None)()
+    db.resume_block()
     _run(db, _admit(db, Fence(fence)))
 
 
@@ -152,7 +153,7 @@ def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
         operation: An ID that is the same for every holder and every retry, such as an order number.
     """
     db = database(cursor)
-    getattr(cursor, "before_statement", lambda: None)()
+    db.resume_block()
     return _run(db, _record(db, Fence(fence), resource, operation))
 
 
@@ -177,10 +178,11 @@ async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
         check_idle(connection.in_transaction())
         async with connection.begin():
             await connection.run_sync(admit, shown)
+            getattr(connection, "expire_all", lambda: None)()
             yield connection
             if connection.in_transaction():
-                # This fails if the block has caught the error of a statement.
-                await connection.run_sync(lambda inner: database(inner).run("SELECT 1"))
+                # The block may have caught the error of a statement, or committed on the driver's connection.
+                await connection.run_sync(admit, shown)
         return
     if not hasattr(connection, "__aenter__") or not hasattr(connection, "pgconn"):
         raise TypeError(
@@ -242,8 +244,8 @@ def _admit(db: Database, fence: Fence) -> _Steps:
 def _record(db: Database, fence: Fence, resource: str, operation: str) -> _Steps:
     _check_transaction(db)
     if not db.is_sqlite and (yield _USES_FUNCTION, ["palisade_first_time(text, text, text)"]):
-        call = "SELECT palisade_first_time(%s, CAST(%s AS text), CAST(%s AS text))"
-        return bool((yield call, [str(fence), resource, operation]))
+        call = "SELECT palisade_first_time(%s, CAST(%s AS text), CAST(%s AS text)) FROM palisade_admit(%s)"
+        return bool((yield call, [str(fence), resource, operation, str(fence)]))
     return bool((yield _RECORD if db.is_sqlite else _counted(_RECORD), [resource, operation, fence.epoch]))
 
 
@@ -254,7 +256,7 @@ def _counted(statement: str) -> str:
 
 def _check_transaction(db: Database) -> None:
     if db.commits_each_statement():
-        raise RuntimeError("cannot check a fence outside a transaction; hint: use palisade.fenced")
+        raise RuntimeError("cannot check a fence outside a transaction; hint: use palisade.fenced, or turn autocommit off")
 
 
 def _superseded(message: str) -> Superseded:

@@ -92,12 +92,40 @@ class Recipe:
                     self.assertTrue(sql.first_time(cursor, "k@1/1", "report", batch))
                     cursor.execute(f"INSERT INTO report VALUES ('{batch}')")
                     connection.commit()
+                connection.rollback()
             with palisade.fenced(connection, "k@1/1") as cursor:
                 cursor.execute("INSERT INTO report VALUES ('dry run')")
                 connection.rollback()
             connection.cursor().execute("INSERT INTO report VALUES ('c')")
             connection.commit()
             self.assertEqual(self.committed(), list("abc"))
+
+    def test_a_wrapped_connection_gets_a_transaction(self):
+        for connection in self.each_connection():
+            wrapper = type("Wrapper", (), {"__getattr__": staticmethod(functools.partial(getattr, connection))})()
+            with self.assertRaises(KeyError), palisade.fenced(wrapper, "k@1/1") as cursor:
+                cursor.execute("INSERT INTO report VALUES ('half')")
+                raise KeyError
+            self.assertEqual(self.committed(), [])
+
+    def test_a_session_does_not_keep_what_it_read_under_an_earlier_grant(self):
+        alchemy, orm = module("sqlalchemy"), module("sqlalchemy.orm")
+
+        class Counter(orm.declarative_base()):
+            __tablename__ = "counter"
+            id, n = alchemy.Column(alchemy.Integer, primary_key=True), alchemy.Column(alchemy.Integer)
+
+        next(self.each_connection())
+        engine = next(iter(self.engines(alchemy)))
+        self.addCleanup(engine.dispose)
+        with closing(self.connect()) as db:
+            db.execute("CREATE TABLE counter AS SELECT 1 AS id, 0 AS n")
+        sessions, kept = [orm.Session(engine, expire_on_commit=False) for _ in "ab"], []
+        for epoch in (1, 2, 3):
+            with palisade.fenced(sessions[epoch % 2], f"k@{epoch}/{epoch}") as session:
+                kept.append(session.get(Counter, 1))
+                kept[-1].n += 1
+        self.assertEqual(kept[-1].n, 3)
 
     def test_sqlalchemy_is_fenced_through_each_of_its_objects(self):
         alchemy, orm = module("sqlalchemy"), module("sqlalchemy.orm")
@@ -164,6 +192,7 @@ class Sqlite(Recipe, unittest.TestCase):
         for ending in ("ROLLBACK", "INSERT OR ROLLBACK INTO palisade_floor VALUES ('k', 1)"):
             for connection in self.each_connection():
                 with self.assertRaises((palisade.Error, sqlite3.Error)), palisade.fenced(connection, "k@1/1") as cursor:
+                    cursor.execute("INSERT INTO report VALUES ('undone')")
                     with suppress(sqlite3.IntegrityError):
                         cursor.execute(ending)
                     cursor.execute("INSERT INTO report VALUES ('unchecked')")

@@ -381,6 +381,7 @@ async fn a_read_with_a_fence_shuts_out_older_holders_and_waits_for_none_of_its_o
         assert_eq!(gate.read(path, "k@2/2").await, StatusCode::OK);
         assert_eq!(gate.put("/r", Some("k@1/1"), "late").await.0, StatusCode::PRECONDITION_FAILED);
         assert_eq!(gate.read(path, "k@1/1").await, StatusCode::PRECONDITION_FAILED);
+        assert_eq!(gate.read(path, "2").await, StatusCode::BAD_REQUEST);
         let reading = async {
             resource.came.acquire().await.unwrap().forget();
             assert_eq!(gate.read(path, "k@2/2").await, StatusCode::OK);

@@ -209,6 +209,7 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     }
     let Some(upstream) = args.upstream.clone() else { return Err(Failure::usage("--upstream is required")) };
     let tls = args.tls(&upstream)?;
+    args.protect.iter().for_each(|route| warn_of_false_placeholder(global, route));
     let may_write = "without --client-ca-file anyone who can reach the gate can write";
     let open = args.client_authorities.is_none().then_some((args.listen, may_write));
     for (address, risk) in
@@ -276,6 +277,15 @@ pub(crate) async fn run(global: &Global, args: GateArgs) -> Result<u8, Failure> 
     tokio::spawn(output::print_aside(format!("ready: {}", args.listen)));
     gate.serve(listener, admin, stop).await.map_err(|e| failure(&e))?;
     Ok(0)
+}
+
+fn warn_of_false_placeholder(global: &Global, Route { prefix, key }: &Route) {
+    let is_unused =
+        |segment: &&str| segment.starts_with('{') && segment.ends_with('}') && !key.contains(segment);
+    if let Some(segment) = prefix.split('/').find(|segment| segment.starts_with(':') || is_unused(segment)) {
+        let hint = "write a placeholder in both the path and the key, as in /orders/{id}=order/{id}";
+        output::warn(global, &format!("--protect takes `{segment}` literally; hint: {hint}"));
+    }
 }
 
 async fn usual_admin_port(gate: &mut Gate, own: u16) -> Result<TcpListener, Failure> {

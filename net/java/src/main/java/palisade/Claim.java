@@ -12,7 +12,7 @@ final class Claim extends Tenure {
     final long began = Clock.now();
     ClaimAnswer answer;
     /** Null for no limit. */
-    MaxHold maxHold;
+    volatile MaxHold maxHold;
     boolean hasQuarantine;
 
     /** Null for a ticket that the client had finished before it heard of the loss. */
@@ -29,6 +29,11 @@ final class Claim extends Tenure {
     void limitTo(Duration longest) {
         long end = Clock.after(longest);
         maxHold = end == Clock.NEVER ? null : new MaxHold(this, longest, end);
+    }
+
+    @Override
+    long peek() {
+        return Math.min(super.peek(), maxHold == null ? Clock.NEVER : maxHold.end - Clock.now());
     }
 
     @Override

@@ -2,6 +2,7 @@ package palisade;
 
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * Nanoseconds that continue while the machine sleeps. Java has no such clock, so this is the monotonic clock plus all
@@ -20,31 +21,35 @@ final class Clock {
     private static final long STARTED = System.nanoTime();
     private static final Clock SYSTEM = new Clock();
 
-    /** The wall clock minus the monotonic clock, at the last reading. */
-    private long skew = NEVER;
-    private long steps;
+    private final AtomicReference<Step> latest = new AtomicReference<>();
+
+    /** When a step was seen, the wall clock minus the monotonic clock since then, and the sum of the forward steps. */
+    private record Step(long seenAt, long skew, long sum) { }
 
     /** The present time, which is positive. */
     static long now() {
-        synchronized (SYSTEM) {
-            while (true) {
-                long before = System.nanoTime();
-                long wall = System.currentTimeMillis() * MILLISECOND;
-                long after = System.nanoTime();
-                // A pause of the thread between the readings would look like a step.
-                if (after - before < MILLISECOND) {
-                    return SYSTEM.read(after - STARTED + 1, wall);
-                }
+        while (true) {
+            long before = System.nanoTime();
+            long wall = System.currentTimeMillis() * MILLISECOND;
+            long after = System.nanoTime();
+            // A pause of the thread between the readings would look like a step.
+            if (after - before < MILLISECOND) {
+                return SYSTEM.read(after - STARTED + 1, wall);
             }
         }
     }
 
     long read(long monotonic, long wall) {
-        if (skew != NEVER && wall - monotonic - skew > NOISE) {
-            steps += wall - monotonic - skew;
+        long skew = wall - monotonic;
+        while (true) {
+            var step = latest.get();
+            // A reading from before the latest step would look like a step back.
+            if (step != null && (Math.abs(skew - step.skew) <= NOISE || monotonic < step.seenAt + MILLISECOND)) {
+                return monotonic + step.sum;
+            }
+            long sum = step == null ? 0 : step.sum + Math.max(skew - step.skew, 0);
+            latest.compareAndSet(step, new Step(monotonic, skew, sum));
         }
-        skew = wall - monotonic;
-        return monotonic + steps;
     }
 
     /** Whether this time has come. Most deadlines are {@link #NEVER}, which needs no reading of the clock. */

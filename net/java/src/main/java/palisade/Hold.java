@@ -39,7 +39,16 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
      * duration as the timeout of a write to the protected resource.
      */
     public final Duration remaining() {
-        return Duration.ofNanos(hub.get(() -> tenures.stream().mapToLong(Tenure::remaining).min().orElseThrow()));
+        long least = Clock.NEVER;
+        for (var tenure : tenures) {
+            long left = tenure.peek();
+            if (left <= 0) {
+                // The lock is needed only once, to make the loss final.
+                left = tenure.over.isSet() ? 0 : hub.get(tenure::remaining);
+            }
+            least = Math.min(least, left);
+        }
+        return Duration.ofNanos(least);
     }
 
     /**
@@ -48,7 +57,9 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
      * @throws LostException if the hold was lost or released
      */
     public final void check() {
-        hub.run(() -> tenures.forEach(Tenure::check));
+        if (!isValid()) {
+            hub.run(() -> tenures.forEach(Tenure::check));
+        }
     }
 
     /**

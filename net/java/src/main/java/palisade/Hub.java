@@ -21,7 +21,7 @@ final class Hub {
 
     private final Mutex lock = new Mutex();
     final Threads threads = new Threads(lock);
-    private final Timer timer = new Timer(this);
+    private final Timer timer = new Timer(this, lock);
     private final AtomicInteger records = new AtomicInteger();
     private final Logger logger;
 
@@ -173,7 +173,12 @@ final class Hub {
 
     /** Runs work under the lock after a delay, and again if it throws. Work with the same delay runs in order. */
     Timer.Task after(long nanos, Runnable work) {
-        return timer.after(nanos, work);
+        lock.lock();
+        try {
+            return timer.after(nanos, work);
+        } finally {
+            lock.unlock();
+        }
     }
 
     Logger logger() {

@@ -5,7 +5,7 @@ import java.time.Duration;
 /** The time limit of a grant. */
 final class MaxHold {
     private final Claim claim;
-    private final long end;
+    final long end;
     private final Failure exceeded;
 
     MaxHold(Claim claim, Duration longest, long end) {

@@ -1,22 +1,48 @@
 package palisade;
 
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
  * A re-entrant mutex that never depends on a virtual thread without a carrier.
  *
- * <p>Before Java 24, virtual threads that wait inside {@code synchronized} can occupy all carriers. A plain
- * ReentrantLock would then wake a thread that cannot run, and all other threads would stay queued behind that thread.
+ * <p>A plain lock or monitor can wake a virtual thread that cannot run, and all other threads then stay queued behind
+ * that thread. The two kinds of thread therefore queue separately. Code under the mutex must not wait for a monitor,
+ * because since Java 24 that wait costs a virtual thread its carrier.
  */
 final class Mutex {
     /** The holder is about to finish or has lost its CPU. In both cases, a yield costs less than a sleep. */
     private static final int YIELDS_MAX = 4;
 
     private final ReentrantLock lock = new ReentrantLock();
+    private final Gate platformGate = new Gate();
+    private final Gate virtualGate = new Gate();
     /** The sleepers to unpark when the mutex is free. Before that, they would only have to queue. */
     private Sleeper firstWoken;
     private Sleeper lastWoken;
+
+    /** Queues threads at its monitor, which before Java 24 also keeps a virtual thread on its carrier. */
+    private final class Gate {
+        private final AtomicReference<Thread> first = new AtomicReference<>();
+
+        synchronized void acquire() {
+            var thread = Thread.currentThread();
+            boolean wasInterrupted = false;
+            for (first.set(thread); !lock.tryLock(); first.set(thread)) {
+                LockSupport.park(this);
+                wasInterrupted |= Thread.interrupted();
+            }
+            first.set(null);
+            if (wasInterrupted) {
+                thread.interrupt();
+            }
+        }
+
+        void wake() {
+            LockSupport.unpark(first.getAndSet(null));
+        }
+    }
 
     /** One sleep of the current thread. Running it, under the mutex, ends the sleep. */
     final class Sleeper implements Runnable {
@@ -70,35 +96,31 @@ final class Mutex {
 
     void lock() {
         for (int tries = 0; !lock.tryLock(); tries++) {
-            if (tries < YIELDS_MAX && !isVirtualThread()) {
-                Thread.yield();
-                continue;
+            // A virtual thread that yields may not get a carrier again.
+            if (tries == YIELDS_MAX || isVirtualThread()) {
+                (isVirtualThread() ? virtualGate : platformGate).acquire();
+                return;
             }
-            // The monitor keeps a virtual thread on its carrier while the thread is in the queue.
-            synchronized (this) {
-                try {
-                    lock.lock();
-                    return;
-                } catch (OutOfMemoryError noRoomInQueue) {
-                    LockSupport.parkNanos(Clock.MILLISECOND);
-                }
-            }
+            Thread.yield();
         }
     }
 
-    /** A virtual thread that yields may not get a carrier again. Java 17 lacks {@code Thread.isVirtual}. */
-    private static boolean isVirtualThread() {
+    /** Java 17 lacks {@code Thread.isVirtual}. */
+    static boolean isVirtualThread() {
         return Thread.currentThread().getClass().getName().equals("java.lang.VirtualThread");
     }
 
     void unlock() {
-        Sleeper woken = null;
-        if (lock.getHoldCount() == 1) {
-            woken = firstWoken;
-            firstWoken = null;
-            lastWoken = null;
+        if (lock.getHoldCount() > 1) {
+            lock.unlock();
+            return;
         }
+        var woken = firstWoken;
+        firstWoken = null;
+        lastWoken = null;
         lock.unlock();
+        platformGate.wake();
+        virtualGate.wake();
         for (; woken != null; woken = woken.next) {
             LockSupport.unpark(woken.thread);
         }

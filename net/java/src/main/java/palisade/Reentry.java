@@ -124,6 +124,11 @@ final class Reentry {
         }
 
         @Override
+        long peek() {
+            return over.isSet() ? 0 : claim.peek();
+        }
+
+        @Override
         long lease() {
             return claim.remaining();
         }

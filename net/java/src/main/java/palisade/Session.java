@@ -28,9 +28,9 @@ final class Session {
     /** A key of its shard. */
     private final String key;
     private final AbandonedWrites abandonedWrites;
-    private long ttl;
+    private volatile long ttl;
     /** When the latest renewal was sent that has succeeded, or the first attempt of the open. */
-    private long renewed = Clock.now();
+    private volatile long renewed = Clock.now();
     private long tickets;
     private boolean isTieSettled;
 
@@ -56,9 +56,14 @@ final class Session {
         return renewed + ttl - Math.min(ttl / 10, Clock.SECOND) - Clock.now();
     }
 
+    /** See {@link Tenure#peek}. */
+    long peek() {
+        return over.isSet() ? 0 : leaseLeft();
+    }
+
     /** Reads the clock, and ends the session if its lease is over. It is 0 for a session that has ended. */
     long remaining() {
-        long left = over.isSet() ? 0 : leaseLeft();
+        long left = peek();
         if (left <= 0 && !over.isSet()) {
             lapse();
         }

@@ -8,7 +8,7 @@ final class Signal {
     /** The ends of the list of listeners that have not run to their end. */
     private Listener first;
     private Listener last;
-    private boolean isSet;
+    private volatile boolean isSet;
     private Failure cause;
 
     /** An entry in the list. A lock cycle adds many, so they are removed without hashing or searching. */
@@ -51,6 +51,7 @@ final class Signal {
         return all;
     }
 
+    /** Needs no lock. */
     boolean isSet() {
         return isSet;
     }

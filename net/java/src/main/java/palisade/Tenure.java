@@ -31,6 +31,14 @@ abstract class Tenure {
         return session.remaining();
     }
 
+    /**
+     * Returns the remaining time without the lock. Only a positive result is certain, because a renewal may just be
+     * extending the lease.
+     */
+    long peek() {
+        return over.isSet() ? 0 : session.peek();
+    }
+
     /** Reads the clock. It is 0 once the tenure is over. */
     final long remaining() {
         long lease = lease();

@@ -1,9 +1,9 @@
 package palisade;
 
 import java.util.Deque;
-import java.util.LinkedList;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
@@ -16,14 +16,15 @@ final class Threads {
     private static final long JOIN_TIME = Clock.SECOND;
     private static final long IDLE_TIME = Clock.MINUTE;
 
-    private final Set<Thread> running = ConcurrentHashMap.newKeySet();
-    /** The longest idle first. Unlike an ArrayDeque, the list stays intact if the heap is full. */
-    private final Deque<Worker> idle = new LinkedList<>();
+    private final Queue<Thread> running = new ConcurrentLinkedQueue<>();
+    /** The longest idle first. Whoever takes another thread's worker from here must give it work. */
+    private final Deque<Worker> idle = new ConcurrentLinkedDeque<>();
     private final Mutex mutex;
     private volatile boolean isStopped;
 
     private final class Worker implements Runnable {
         private volatile Runnable work;
+        private Thread thread;
         private Mutex.Sleeper sleeper;
 
         Worker(Runnable first) {
@@ -32,28 +33,30 @@ final class Threads {
 
         @Override
         public void run() {
+            thread = Thread.currentThread();
             do {
                 work.run();
                 work = null;
             } while (awaitWork());
         }
 
+        void give(Runnable next) {
+            var sleeping = sleeper; // The worker may finish the work, and sleep again, before it is woken.
+            work = next;
+            sleeping.wakeFirst();
+        }
+
         /** Returns false if the thread should end. */
         private boolean awaitWork() {
-            synchronized (Threads.this) {
-                sleeper = mutex.new Sleeper();
-                idle.add(this);
-            }
+            sleeper = mutex.new Sleeper();
+            idle.add(this);
             long end = System.nanoTime() + IDLE_TIME;
             for (long left = IDLE_TIME;; left = end - System.nanoTime()) {
                 Thread.interrupted(); // A listener's interrupt would close the connection of the next work.
                 if (work != null) {
                     return true;
-                } else if (isStopped || left <= 0) {
-                    synchronized (Threads.this) {
-                        idle.remove(this);
-                        return work != null;
-                    }
+                } else if ((isStopped || left <= 0) && idle.remove(this)) {
+                    return false;
                 }
                 LockSupport.parkNanos(this, left);
             }
@@ -80,7 +83,7 @@ final class Threads {
     }
 
     /** Runs the work in an idle or a new thread. Returns false, and runs nothing, after {@link #stop}. */
-    synchronized boolean spawn(Runnable work) {
+    boolean spawn(Runnable work) {
         if (isStopped) {
             return false;
         }
@@ -88,17 +91,14 @@ final class Threads {
         if (worker == null) {
             create("worker", new Worker(work)).start();
         } else {
-            worker.work = work;
-            worker.sleeper.wakeFirst();
+            worker.give(work);
         }
         return true;
     }
 
-    synchronized void stop() {
+    void stop() {
         isStopped = true;
-        while (!idle.isEmpty()) {
-            idle.remove().sleeper.wakeFirst();
-        }
+        idle.forEach(worker -> LockSupport.unpark(worker.thread));
     }
 
     /** Waits until stopped threads have ended, because a servlet container reports remaining threads as leaks. */

@@ -1,6 +1,7 @@
 package palisade;
 
 import java.util.TreeSet;
+import java.util.concurrent.locks.LockSupport;
 
 /**
  * Runs delayed tasks under the client's lock. Leases depend on the timer, so a task that throws is run again, and the
@@ -8,12 +9,14 @@ import java.util.TreeSet;
  */
 final class Timer {
     private final Hub hub;
+    private final Mutex mutex;
     private final long started = System.nanoTime();
     private final TreeSet<Task> tasks = new TreeSet<>();
     private long count;
-    /** When the thread wakes without being notified. */
+    /** When the thread wakes without being unparked. */
     private long alarm;
-    private boolean isRunning;
+    /** Null until the first task. */
+    private Thread thread;
     private volatile boolean isStopped;
     /** A list of the tasks to run again at {@link #retryAt}. Only the timer's thread uses it. */
     private Task failed;
@@ -33,8 +36,11 @@ final class Timer {
 
         /** Has no effect once the task is due and the timer has taken it. */
         void cancel() {
-            synchronized (Timer.this) {
+            mutex.lock();
+            try {
                 tasks.remove(this);
+            } finally {
+                mutex.unlock();
             }
         }
 
@@ -44,51 +50,67 @@ final class Timer {
         }
     }
 
-    Timer(Hub hub) {
+    Timer(Hub hub, Mutex mutex) {
         this.hub = hub;
+        this.mutex = mutex;
     }
 
     private long now() {
         return System.nanoTime() - started;
     }
 
-    synchronized Task after(long nanos, Runnable work) {
+    Task after(long nanos, Runnable work) {
         var task = new Task(now() + Math.max(nanos, 0), work);
         if (isStopped) {
             return task;
-        } else if (!isRunning) {
-            hub.threads.create("timer", this::loop).start();
-            isRunning = true;
+        } else if (thread == null) {
+            var created = hub.threads.create("timer", this::loop);
+            created.start();
+            thread = created;
         }
         tasks.add(task);
         if (task.due < alarm) {
-            notifyAll();
+            LockSupport.unpark(thread);
         }
         return task;
     }
 
-    synchronized void stop() {
+    void stop() {
         isStopped = true;
         tasks.clear();
-        notifyAll();
+        LockSupport.unpark(thread);
     }
 
     private void loop() {
         while (!isStopped) {
             try {
-                for (var task = awaitDue(); task != null;) {
-                    var next = task.nextFailed;
-                    run(task);
-                    task = next;
-                }
+                LockSupport.parkNanos(this, runDue());
+                Thread.interrupted();
             } catch (Throwable e) {
                 continue; // Only closing the client ends the timer.
             }
         }
     }
 
-    /** Returns a list of tasks that are due, or waits and returns null. */
-    private synchronized Task awaitDue() throws InterruptedException {
+    /** Runs the next task that is due, or the failed tasks, and returns how long the thread can then sleep. */
+    private long runDue() {
+        mutex.lock();
+        try {
+            alarm = 0;
+            for (var task = takeDue(); task != null;) {
+                var next = task.nextFailed;
+                run(task);
+                task = next;
+            }
+            alarm = tasks.isEmpty() ? retryAt : Math.min(retryAt, tasks.first().due);
+            return isStopped ? 0 : alarm - now();
+        } finally {
+            mutex.unlock();
+        }
+    }
+
+    /** Returns a list of tasks that are due, or null. */
+    private Task takeDue() {
         long now = now();
         var first = tasks.isEmpty() ? null : tasks.first();
         if (now >= retryAt) {
@@ -99,16 +121,13 @@ final class Timer {
         } else if (first != null && first.due <= now) {
             tasks.remove(first);
             return first;
-        } else if (!isStopped) {
-            alarm = first == null ? retryAt : Math.min(retryAt, first.due);
-            wait((alarm - now) / Clock.MILLISECOND + 1);
         }
         return null;
     }
 
     private void run(Task task) {
         try {
-            hub.run(task.work);
+            task.work.run();
         } catch (Throwable e) {
             task.nextFailed = failed;
             failed = task;

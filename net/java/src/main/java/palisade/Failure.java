@@ -122,6 +122,15 @@ final class Failure extends RuntimeException {
         return kind == Kind.LOST || kind == Kind.LAPSED || (kind == Kind.REFUSED && status == 410);
     }
 
+    /** Whether a working proxy can fail in this way while the cluster elects a leader. */
+    boolean mayBeElection() {
+        return this == NO_ANSWER || is("unavailable");
+    }
+
+    boolean isSessionFull() {
+        return is("limit_reached") && getMessage().contains("held, awaited or put");
+    }
+
     /** Whether asking again, here or at another proxy, would get the same answer. */
     boolean isFinal() {
         return kind == Kind.REFUSED && !isPassing(status) && !isDoubtful();
@@ -185,7 +194,7 @@ final class Failure extends RuntimeException {
             message = withHint(message, "check the URL, and upgrade the proxy if it runs an older release");
         } else if (is("not_yet")) {
             message = withHint(message, "finish the upgrade of the cluster");
-        } else if (is("limit_reached") && message.contains("held, awaited or put")) {
+        } else if (isSessionFull()) {
             message = withHint(message, "release some keys, or use an additional client");
         }
         return new RefusedException(problem.get("code").text(), message);

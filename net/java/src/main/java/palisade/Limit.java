@@ -78,8 +78,11 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
     /** Why the limit is over. */
     Failure failure() {
         var stop = firstSet(stops);
-        return stop != null ? stop.cause()
-                : new Failure(Failure.Kind.UNAVAILABLE, proxies.unavailable());
+        if (stop != null) {
+            return stop.cause();
+        }
+        proxies.warnIfUnreachable(true);
+        return new Failure(Failure.Kind.UNAVAILABLE, proxies.unavailable());
     }
 
     /** Tells whether one of the signals was set before the limit was over or the time had come. */

@@ -6,10 +6,15 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.StringJoiner;
+import java.util.function.Function;
+import java.util.function.Predicate;
 import javax.net.ssl.SSLSocketFactory;
 
 /** All places that the client may ask, and what it knows about them. */
 final class Proxies {
+    /** After failures for this long, an election no longer explains them. */
+    private static final long ELECTION_TIME = 4 * Clock.SECOND;
+
     final Hub hub;
     final List<Endpoint> endpoints = new ArrayList<>();
     /** Its value is null if there is no token. */
@@ -29,6 +34,9 @@ final class Proxies {
     Route last;
 
     private final boolean isDefault;
+    /** When the first attempt failed since the last answer. */
+    private long failingSince = Clock.NEVER;
+    private boolean hasWarned;
     private int batchBytes;
     private long batchBytesUntil;
 
@@ -116,6 +124,8 @@ final class Proxies {
             hub.log(Level.DEBUG, "failed over from " + from + " to " + route + ": " + from.failure.getMessage());
         }
         isInOutage = false;
+        failingSince = Clock.NEVER;
+        hasWarned = false;
         last = route;
         route.failure = null;
         route.shunned = 0;
@@ -130,6 +140,7 @@ final class Proxies {
     void failed(Route route, Failure why) {
         var endpoint = route.endpoint;
         long now = Clock.now();
+        failingSince = Math.min(failingSince, now);
         route.failure = why;
         route.shunned = now;
         endpoint.failedAt = now;
@@ -141,8 +152,15 @@ final class Proxies {
         route.hangUp();
     }
 
-    boolean hasFailures() {
-        return routes().stream().anyMatch(route -> route.failure != null);
+    /** Warns once in an outage, because the caller may hide its error, or wait without a limit. */
+    void warnIfUnreachable(boolean hasCallFailed) {
+        boolean isLasting = Clock.now() - failingSince >= ELECTION_TIME;
+        Predicate<Failure> counts = why -> why.mayBeElection() ? isLasting : why.kind != Failure.Kind.REFUSED;
+        if (!hasWarned && (hasCallFailed || isLasting)
+                && routes().stream().allMatch(route -> route.failure != null && counts.test(route.failure))) {
+            hasWarned = true;
+            hub.log(Level.WARNING, "cannot reach the cluster" + failures());
+        }
     }
 
     String unavailable() {
@@ -151,16 +169,21 @@ final class Proxies {
 
     /** What is wrong with each route, for the end of a message. A single hint comes last. */
     String failures() {
+        return failures(route -> route.failure);
+    }
+
+    String failures(Function<Route, Failure> failureOf) {
         var text = new StringJoiner("; ", " (", ")").setEmptyValue("");
         String hint = null;
         boolean isAnyListening = false;
         for (var route : routes()) {
-            if (route.failure != null) {
-                var parts = route.failure.getMessage().split(Failure.HINT, 2);
+            var failure = failureOf.apply(route);
+            if (failure != null) {
+                var parts = failure.getMessage().split(Failure.HINT, 2);
                 text.add(route + ": " + parts[0]);
                 hint = hint == null && parts.length > 1 ? parts[1] : hint;
             }
-            isAnyListening |= route.failure == null || route.failure.kind != Failure.Kind.UNREACHABLE;
+            isAnyListening |= failure == null || failure.kind != Failure.Kind.UNREACHABLE;
         }
         if (hint == null) {
             hint = isDefault && !isAnyListening ? "start `palisade dev`, or set PALISADE_URL"

@@ -31,6 +31,8 @@ final class Session {
     private volatile long ttl;
     /** When the latest renewal was sent that has succeeded, or the first attempt of the open. */
     private volatile long renewed = Clock.now();
+    /** The open, and then the repeated renewal. */
+    private Call leaseCall;
     private long tickets;
     private boolean isTieSettled;
 
@@ -72,9 +74,7 @@ final class Session {
 
     private void lapse() {
         try {
-            String why = proxies.hasFailures() ? " because " + proxies.unavailable()
-                    : "; hint: if this process was paused or the cluster was slow, use a longer TTL";
-            end(new Failure(Failure.Kind.LAPSED, Failure.LAPSED.getMessage() + why));
+            end(new Failure(Failure.Kind.LAPSED, Failure.LAPSED.getMessage() + Tour.explainLapse(leaseCall)));
         } finally {
             over.set(Failure.LAPSED);
         }
@@ -113,6 +113,7 @@ final class Session {
     void open(Sessions.Shard expected) {
         var open = new Call(Request.OPEN, Json.members("secret", family.secret, "ttl_ms", ttl / Clock.MILLISECOND,
                 "owner", all.owner, "key", key));
+        leaseCall = open;
         open.key = key;
         open.isHasty = true;
         open.lease = this::leaseLeft;
@@ -163,6 +164,7 @@ final class Session {
 
     private void renew() {
         var renewal = call(Request.RENEW, "");
+        leaseCall = renewal;
         renewal.lease = this::leaseLeft;
         renewal.due = () -> renewed + ttl / 3;
         renewal.failing = () -> warn("cannot renew the session for", ", retrying: " + proxies.unavailable());

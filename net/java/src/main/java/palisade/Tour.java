@@ -44,6 +44,7 @@ final class Tour {
         // One attempt says little about a load balancer.
         if (attempts >= 2) {
             var verdict = call.insists() ? null : verdict(isAnyOpen);
+            proxies.warnIfUnreachable(verdict != null);
             if (verdict != null) {
                 call.finish(null, verdict);
                 return Clock.NEVER;
@@ -80,6 +81,18 @@ final class Tour {
                     "no URL serves the cluster's HTTP API" + proxies.failures());
         }
         return null;
+    }
+
+    /** Says why a lease has run out during this open or renewal. Older failures of a route explain nothing. */
+    static String explainLapse(Call renewal) {
+        String hint = "if this process was paused or the cluster was slow, use a longer TTL";
+        var tour = renewal == null ? null : renewal.tour;
+        if (tour == null) {
+            return Failure.HINT + hint;
+        }
+        String outage = " because the cluster is unavailable" + tour.proxies.failures(tour.failures::get);
+        // A pause makes an attempt overdue too.
+        return tour.isEverywhere(why -> why != Failure.NO_ANSWER) ? outage : Failure.withHint(outage, hint);
     }
 
     /** Whether every URL has had a failure of some kind. */

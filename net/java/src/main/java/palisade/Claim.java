@@ -45,7 +45,9 @@ final class Claim extends Tenure {
     Signal giveUp() {
         var released = new Signal();
         var release = session.release(ticket, session.over, maxHold != null && maxHold.isExceeded());
-        leave();
+        if (turn != null) {
+            turn.leave();
+        }
         release.done.listen(() -> {
             // Work that was cut short by a loss may need the operator's attention that quarantine asks for.
             boolean keepsQuarantine = hasQuarantine && isGiven && over.cause() != Failure.RELEASED;
@@ -63,12 +65,8 @@ final class Claim extends Tenure {
     void forget() {
         session.claims.remove(ticket, this);
         over.set(Failure.RELEASED);
-        leave();
-    }
-
-    private void leave() {
         if (turn != null) {
-            turn.leave();
+            turn.finish();
         }
     }
 }

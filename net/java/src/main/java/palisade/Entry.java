@@ -64,6 +64,7 @@ final class Entry extends Tenure {
                 // A delete that is still on its way must not hit the next registration.
                 limit.awaitUntil(Clock.NEVER, idle);
                 session.entries.remove(key);
+                session.localQueue.serveCramped();
             }
         });
     }

@@ -67,6 +67,10 @@ record Limit(Proxies proxies, long deadline, long patience, long firstContact, L
         return null;
     }
 
+    void checkStops() {
+        stops.forEach(Signal::throwCause);
+    }
+
     boolean isOver() {
         return firstSet(stops) != null || Clock.hasReached(end());
     }

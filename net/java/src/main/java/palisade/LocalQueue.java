@@ -2,6 +2,7 @@ package palisade;
 
 import java.util.HashMap;
 import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 
@@ -9,18 +10,33 @@ import java.util.Set;
  * Queues the callers of a session by key, so that only a few of them have a claim in the cluster. A claim is a spare if
  * it is sent although its session already holds or awaits the key. With a spare in the cluster's queue, the key passes
  * on without a further request.
+ *
+ * <p>The cluster limits the claims of a session, not its keys. The <em>extra</em> claims of a key, which are all but
+ * the first, are therefore sent only while the session has room.
  */
 final class LocalQueue {
     /** Of the claims of a session that wait for one key. */
     private static final int CLAIMS_MAX = 2;
-    /** The same for a shared lock or a pool. */
+    /** The same for a pool, and for a shared lock if each wait needs a connection. */
     private static final int SHARED_CLAIMS_MAX = 16;
     private static final int SPARES_MAX = 64;
+    /** The cluster's default limit for the claims and ephemeral keys of a session. */
+    private static final int ROOM_MAX = 1000;
+    /** Longer than the pause after which a rejected call is retried. */
+    private static final long YIELD_TIME = 2 * Clock.SECOND;
 
+    private final Session session;
     private final Map<String, Line> byKey = new HashMap<>();
     /** The lines whose first caller lacks only a spare. */
     private final Set<Line> starved = new LinkedHashSet<>();
+    /** The lines whose first caller lacks room for an extra claim. */
+    private final Set<Line> cramped = new LinkedHashSet<>();
     private int spares;
+    private int claims;
+    private long extrasBegun;
+    private long extrasEnded;
+    private int room = ROOM_MAX;
+    private Timer.Task endOfYield;
 
     /** How far a caller has got. One that is trying skips the line, because it does not want to wait. */
     private enum Stage { TRYING, IN_LINE, WAITING, HOLDING, ENDED }
@@ -29,8 +45,10 @@ final class LocalQueue {
     private static final class Line {
         /** The oldest first. */
         final Set<Turn> callers = new LinkedHashSet<>();
-        /** Those that have not ended. */
+        /** Those that are not finished. */
         int turns;
+        /** Those that were admitted, and whose release is not confirmed. */
+        int claims;
         /** Claims that were sent and wait. */
         int waiting;
         /** Exclusive grants. */
@@ -51,14 +69,24 @@ final class LocalQueue {
 
         private final Line line;
         private final boolean isShared;
+        /** It joins the cluster's queue behind any number of other readers, so that no later writer passes it. */
+        private final boolean isReader;
         private Stage stage = Stage.TRYING;
         private boolean isSpare;
+        private boolean isFinished;
 
-        private Turn(String key, boolean isShared) {
+        private Turn(String key, boolean isShared, boolean isPool) {
             this.key = key;
-            this.isShared = isShared;
+            this.isShared = isShared || isPool;
+            isReader = isShared && !isPool && !session.proxies.isPlain();
             line = byKey.computeIfAbsent(key, unused -> new Line());
             line.turns++;
+        }
+
+        private void admit() {
+            claims++;
+            extrasBegun += line.claims++ > 0 ? 1 : 0;
+            admitted.set();
         }
 
         void hold(Holder self) {
@@ -69,6 +97,24 @@ final class LocalQueue {
         /** Ends the turn, at any stage. */
         void leave() {
             move(this, Stage.ENDED);
+        }
+
+        /** Ends the turn, and frees its room, because the cluster has no claim for it. */
+        void finish() {
+            if (isFinished) {
+                return;
+            }
+            isFinished = true;
+            if (admitted.isSet()) {
+                claims--;
+                extrasEnded += --line.claims > 0 ? 1 : 0;
+            }
+            leave();
+            if (--line.turns == 0) {
+                byKey.remove(key);
+                starved.remove(line);
+            }
+            serveCramped();
         }
 
         void hear(Holder holder) {
@@ -98,14 +144,53 @@ final class LocalQueue {
         }
     }
 
-    Turn join(String key, boolean isShared, boolean waits) {
-        var turn = new Turn(key, isShared);
+    LocalQueue(Session session) {
+        this.session = session;
+    }
+
+    /** Returns a mark for {@link #makeRoom}. */
+    long mark() {
+        return extrasEnded;
+    }
+
+    /**
+     * Holds back extra claims for a while, after the cluster has found the session full. Returns false if the session
+     * has had no extra claim since the mark, and so is full of different keys.
+     */
+    boolean makeRoom(long mark) {
+        if (extrasBegun == mark) {
+            return false;
+        } else if (endOfYield != null) {
+            endOfYield.cancel();
+        }
+        room = Math.min(room, used() * 7 / 8);
+        endOfYield = session.proxies.hub.after(YIELD_TIME, () -> {
+            room = ROOM_MAX;
+            serveCramped();
+        });
+        return true;
+    }
+
+    private int used() {
+        return claims + session.entries.size();
+    }
+
+    void serveCramped() {
+        if (!cramped.isEmpty()) {
+            var lines = List.copyOf(cramped);
+            cramped.clear();
+            lines.forEach(this::serve);
+        }
+    }
+
+    Turn join(String key, boolean isShared, boolean isPool, boolean waits) {
+        var turn = new Turn(key, isShared, isPool);
         if (waits) {
             turn.stage = Stage.IN_LINE;
             turn.line.callers.add(turn);
             serve(turn.line);
         } else {
-            turn.admitted.set();
+            turn.admit();
         }
         return turn;
     }
@@ -116,21 +201,25 @@ final class LocalQueue {
             var turn = line.callers.iterator().next();
             // Claims can pass each other on their way, and a reader must not pass a writer.
             if (line.waiting > 0 && line.isShared != turn.isShared
-                    || line.waiting >= (turn.isShared ? SHARED_CLAIMS_MAX : CLAIMS_MAX)) {
+                    || !turn.isReader && line.waiting >= (turn.isShared ? SHARED_CLAIMS_MAX : CLAIMS_MAX)) {
                 return;
             }
             boolean isSpare = line.waiting > 0 || line.owners > 0;
-            if (isSpare && spares == SPARES_MAX) {
+            // Spares can wait for a long time, so they leave some room for other keys.
+            if (line.claims > 0 && used() >= (isSpare ? room - room / 16 : room)) {
+                cramped.add(line);
+                return;
+            } else if (isSpare && !turn.isReader && spares == SPARES_MAX) {
                 starved.add(line);
                 return;
             }
-            spares += isSpare ? 1 : 0;
-            turn.isSpare = isSpare;
+            turn.isSpare = isSpare && !turn.isReader;
+            spares += turn.isSpare ? 1 : 0;
             turn.stage = Stage.WAITING;
             line.isShared = turn.isShared;
             line.waiting++;
             line.callers.remove(turn);
-            turn.admitted.set();
+            turn.admit();
         }
     }
 
@@ -148,9 +237,6 @@ final class LocalQueue {
         turn.stage = to;
         if (to == Stage.HOLDING && !turn.isShared) {
             line.owners++;
-        } else if (to == Stage.ENDED && --line.turns == 0) {
-            byKey.remove(turn.key);
-            starved.remove(line);
         }
         // The lines that have been waiting for a spare go first, or one busy key could keep it.
         while (spares < SPARES_MAX && !starved.isEmpty()) {

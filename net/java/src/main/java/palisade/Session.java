@@ -17,7 +17,7 @@ final class Session {
     final Signal over;
     /** Set when claims may be sent. */
     final Signal ready = new Signal();
-    final LocalQueue localQueue = new LocalQueue();
+    final LocalQueue localQueue = new LocalQueue(this);
     final Waits waits = new Waits(this);
     final Map<Long, Claim> claims = new HashMap<>();
     final Map<String, Entry> entries = new HashMap<>();

@@ -60,7 +60,7 @@ final class Wish {
 
     /** Waits for its turn, asks under a new ticket, and finishes that ticket unless it gets a grant. */
     private Claim claim(Session session, boolean queues) throws InterruptedException {
-        var turn = session.localQueue.join(key, isShared || isPool, queues);
+        var turn = session.localQueue.join(key, isShared, isPool, queues);
         boolean wasInLine = !turn.admitted.isSet();
         Claim claim = null;
         try {
@@ -94,7 +94,7 @@ final class Wish {
         } finally {
             session.all.explainer.forget(turn);
             if (claim == null) {
-                turn.leave();
+                turn.finish();
             } else if (!claim.isGiven && session.claims.get(claim.ticket) == claim) {
                 claim.stop(Failure.RELEASED);
             }
@@ -187,8 +187,11 @@ final class Wish {
     private ClaimAnswer ask(Claim claim, Call call, boolean queues, boolean isFirst) throws InterruptedException {
         var session = claim.session;
         boolean isPlain = queues && session.proxies.isPlain();
+        // Only the shared wait gets offers, which keep a dead waiter from being elected or quarantined.
+        boolean needsOffer = hasQuarantine || path.equals(Request.CAMPAIGN);
         // Under load a request of its own would cost the claim more than it saves.
-        boolean isOwn = queues && !isPlain && isFirst && !session.lane.isCrowded() && session.waits.own < Waits.OWN_MAX;
+        boolean isOwn = queues && !isPlain && isFirst && !needsOffer && !session.lane.isCrowded()
+                && session.waits.own < Waits.OWN_MAX;
         long wait = isPlain ? session.longestWait() : isOwn ? Math.min(session.longestWait(), Clock.SECOND) : 0;
         if (holder == null) {
             // An answer before the deadline tells a key that is held from a cluster that is away.

@@ -158,7 +158,7 @@ public final class Candidate implements AutoCloseable {
             while (true) {
                 Optional<Leader> leader;
                 try {
-                    leader = leaders.next();
+                    leader = hub.call(() -> leaders.take(Clock.NEVER));
                 } catch (UnavailableException outage) {
                     hub.run(closer::cancel);
                     waitOut(outage);

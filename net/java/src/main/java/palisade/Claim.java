@@ -14,6 +14,12 @@ final class Claim extends Tenure {
     /** Null for no limit. */
     volatile MaxHold maxHold;
     boolean hasQuarantine;
+    /** Null unless the client has interrupted the work under this lock with quarantine. */
+    volatile Interruption interruption;
+    /** That work has then ended with an exception. */
+    volatile boolean isCutShort;
+    /** The function that runs under this lock with quarantine has returned. */
+    volatile boolean isComplete;
 
     /** Null for a ticket that the client had finished before it heard of the loss. */
     private final LocalQueue.Turn turn;
@@ -43,6 +49,14 @@ final class Claim extends Tenure {
 
     @Override
     Signal giveUp() {
+        boolean isHeld = isGiven && !over.cause().isLoss();
+        if (isHeld && isCutShort) {
+            session.leaveToQuarantine(this);
+            forget();
+            return Signal.past();
+        } else if (isHeld && !isComplete && interruption != null && interruption.postpone(this)) {
+            return Signal.past();
+        }
         var released = new Signal();
         var release = session.release(ticket, session.over, maxHold != null && maxHold.isExceeded());
         if (turn != null) {
@@ -52,9 +66,11 @@ final class Claim extends Tenure {
             // Work that was cut short by a loss may need the operator's attention that quarantine asks for.
             boolean keepsQuarantine = hasQuarantine && isGiven && over.cause() != Failure.RELEASED;
             if (release.done.cause() != null && release.done.cause().kind == Failure.Kind.LAPSED && !keepsQuarantine) {
-                session.releaseAfterLapse(ticket);
+                session.releaseLater(ticket);
             }
-            forget();
+            if (release.done.cause() != Failure.CLOSED) {
+                forget(); // Otherwise closing frees the key.
+            }
             boolean wasForced = release.done.cause() == null && release.reply.result().equals("forced");
             released.set(wasForced ? Failure.FORCED : release.done.cause());
         });

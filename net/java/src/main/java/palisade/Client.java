@@ -158,7 +158,7 @@ public final class Client extends Reads implements AutoCloseable {
      * {@link #leader} or {@link #observe}. To resign, close the leadership.
      */
     public Leadership campaign(String key, String value) throws InterruptedException {
-        return hub.call(() -> campaign(key, value, true, proxies.claimLimit(), null));
+        return hub.callTracked(() -> campaign(key, value, true, proxies.claimLimit(), null));
     }
 
     /**
@@ -184,7 +184,7 @@ public final class Client extends Reads implements AutoCloseable {
         MaxHold.checked(maxHold);
         boolean waits = timeout == null || !Clock.notNegative(timeout, "the timeout").isZero();
         var limit = proxies.claimLimit().until(waits ? Clock.after(timeout) : Clock.NEVER);
-        return hub.call(() -> campaign(key, value, waits, limit, maxHold));
+        return hub.callTracked(() -> campaign(key, value, waits, limit, maxHold));
     }
 
     Leadership campaign(String key, String value, boolean waits, Limit limit, Duration maxHold)
@@ -297,11 +297,12 @@ public final class Client extends Reads implements AutoCloseable {
      * @throws GivenUpException if the slot has used all its attempts
      * @throws BusyException if the job is still running elsewhere when the {@linkplain Job#timeout(Duration) timeout}
      *     expires
-     * @throws LostException if the work finished but the result may not have been recorded, so the slot may run again
+     * @throws LostException if the work finished but the result may not have been recorded, or if {@link #close} may
+     *     have cut the work short. The slot may then run again
      */
     public <E extends Exception> boolean once(Job job, Work<Run, E> work) throws E, InterruptedException {
         Objects.requireNonNull(work);
-        var run = hub.call(() -> job.awaitRun(this));
+        var run = hub.callTracked(() -> job.awaitRun(this));
         if (run != null) {
             run.perform(work);
         }
@@ -320,7 +321,7 @@ public final class Client extends Reads implements AutoCloseable {
     public CompletableFuture<Boolean> onceAsync(Job job, Function<Run, ? extends CompletionStage<?>> work)
             throws InterruptedException {
         Objects.requireNonNull(work);
-        var run = hub.call(() -> job.awaitRun(this));
+        var run = hub.callTracked(() -> job.awaitRun(this));
         return run == null ? CompletableFuture.completedFuture(false) : run.performAsync(work);
     }
 
@@ -469,7 +470,10 @@ public final class Client extends Reads implements AutoCloseable {
      * work of candidates, and tells the others through {@link Hold#onLost} and {@link Hold#shouldStop}. Meanwhile, all
      * locks stay valid, and reads and writes work. The client does not wait for any other handle.
      *
-     * <p>If a block is still running then, the client logs a warning, stops renewing, and treats all its keys as lost.
+     * <p>While a job is running, new locks are still granted, but no new job starts. A job that the close may have cut
+     * short is recorded as stopped, even if its work returns normally.
+     *
+     * <p>If a block is still running after 10 s, the client warns, stops renewing, and treats all keys as lost.
      * The keys stay held until the last block ends or their sessions expire. A call from a block's own thread waits
      * only for the other blocks, and the closing continues in the background.
      *

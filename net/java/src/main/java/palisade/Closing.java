@@ -1,5 +1,6 @@
 package palisade;
 
+import java.util.ArrayList;
 import java.util.List;
 
 /**
@@ -10,6 +11,8 @@ final class Closing {
     /** How long the blocks have to end. */
     static final long WORK_TIME = 10 * Clock.SECOND;
 
+    /** How long closing waits for the releases of sessions that it cannot close. */
+    private static final long RELEASE_TIME = 2 * Clock.SECOND;
     private static final int KEYS_SHOWN = 20;
 
     final Blocks blocks = new Blocks(this::advance);
@@ -63,9 +66,12 @@ final class Closing {
         outcome.throwCause();
     }
 
-    private void advance() {
+    void advance() {
         if (!hub.closing.isSet()) {
             return;
+        }
+        if (!hub.jobs.isAnyRunning()) {
+            hub.jobs.ended.set(Failure.CLOSED);
         }
         progress.set();
         progress = new Signal();
@@ -82,8 +88,9 @@ final class Closing {
         if (hub.closed.isSet()) {
             return;
         }
-        unclosed = sessions.valid();
+        unclosed = sessions.validOrLapsed();
         hub.closed.set(Failure.CLOSED);
+        hub.jobs.ended.set(Failure.CLOSED);
         var keys = blocks.runningKeys();
         if (!keys.isEmpty()) {
             hub.warnBeforeExit("the work under `" + String.join("`, `", keys.stream().limit(KEYS_SHOWN).toList())
@@ -100,10 +107,21 @@ final class Closing {
     }
 
     private void closeSessions() {
-        var valid = unclosed;
+        var left = unclosed;
         unclosed = null;
         long patience = Math.max(began + proxies.patience() - Clock.now(), Request.ANSWER_TIME);
-        var calls = valid.stream().map(session -> session.close(patience)).toList();
+        var calls = new ArrayList<Signal>();
+        for (var session : left) {
+            if (session.isClosable()) {
+                calls.add(session.close(patience));
+            } else {
+                session.freeEach();
+            }
+        }
+        var moment = proxies.stopped.child();
+        long rest = outcome.isSet() ? RELEASE_TIME : began + WORK_TIME - Clock.now();
+        hub.after(Math.min(rest, RELEASE_TIME), () -> moment.set(Failure.CLOSED));
+        calls.add(sessions.lateReleases.retry(moment));
         Signal.all(calls).listen(() -> finish(
                 calls.stream().map(Signal::cause).filter(why -> why != null && !why.isLoss()).findAny().orElse(null)));
     }

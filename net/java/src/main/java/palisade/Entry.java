@@ -56,17 +56,26 @@ final class Entry extends Tenure {
 
     @Override
     Signal giveUp() {
-        return session.proxies.hub.task(() -> {
+        var deleted = session.proxies.hub.task(() -> {
             var limit = new Limit(session.proxies, session.over);
             try {
                 delete(limit);
             } finally {
                 // A delete that is still on its way must not hit the next registration.
                 limit.awaitUntil(Clock.NEVER, idle);
-                session.entries.remove(key);
-                session.localQueue.serveCramped();
+                // Otherwise closing deletes the key.
+                if (session.over.cause() != Failure.CLOSED) {
+                    session.entries.remove(key);
+                    session.localQueue.serveCramped();
+                }
             }
         });
+        session.over.listenUntil(deleted, () -> {
+            if (session.hasLapsed()) {
+                session.deleteLater(key);
+            }
+        });
+        return deleted;
     }
 
     private void delete(Limit limit) throws InterruptedException {

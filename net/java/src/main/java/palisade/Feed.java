@@ -28,7 +28,7 @@ public final class Feed<T> implements AutoCloseable {
         this.fold = fold;
         // A block that waits for an update would delay the closing of the client.
         var hub = watcher.proxies.hub;
-        hub.run(() -> hub.closing.listenUntil(watcher.over, () -> watcher.over.set(Failure.CLOSED)));
+        hub.run(() -> hub.nextStop().listenUntil(watcher.over, () -> watcher.over.set(Failure.CLOSED)));
     }
 
     static Feed<Event> events(Proxies proxies, String field, String key, String cursor) {
@@ -82,7 +82,7 @@ public final class Feed<T> implements AutoCloseable {
      * @throws IllegalStateException if the feed or the client is closed
      */
     public T next() throws InterruptedException {
-        return next(Clock.NEVER);
+        return watcher.proxies.hub.callTracked(() -> take(Clock.NEVER));
     }
 
     /**
@@ -94,19 +94,19 @@ public final class Feed<T> implements AutoCloseable {
      * @throws IllegalStateException if the feed or the client is closed
      */
     public Optional<T> next(Duration timeout) throws InterruptedException {
-        return Optional.ofNullable(next(Clock.after(Clock.notNegative(timeout, "the timeout"))));
+        long deadline = Clock.after(Clock.notNegative(timeout, "the timeout"));
+        return Optional.ofNullable(watcher.proxies.hub.callTracked(() -> take(deadline)));
     }
 
-    private T next(long deadline) throws InterruptedException {
-        return watcher.proxies.hub.call(() -> {
-            while (true) {
-                var events = watcher.take(deadline, takesAll);
-                T step = events.isEmpty() ? null : fold.apply(events);
-                if (step != null || events.isEmpty()) {
-                    return step;
-                }
+    /** Returns null at the deadline. */
+    T take(long deadline) throws InterruptedException {
+        while (true) {
+            var events = watcher.take(deadline, takesAll);
+            T step = events.isEmpty() ? null : fold.apply(events);
+            if (step != null || events.isEmpty()) {
+                return step;
             }
-        });
+        }
     }
 
     /** Closes the feed. Calls that are waiting in {@link #next()} throw {@link IllegalStateException}. */

@@ -18,6 +18,11 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
 
     final Client client;
     final Hub hub;
+    final Thread caller = Thread.currentThread();
+    /** The number of the latest job that may have acquired this hold. */
+    long jobsBefore;
+    /** Its work is a future, which can run jobs in any thread. */
+    boolean isOfFuture;
 
     private final List<? extends Tenure> tenures;
     /** Whether a listener has been called. Work that returns afterward may be half done. */
@@ -27,6 +32,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
         this.client = client;
         this.tenures = tenures;
         hub = client.hub;
+        jobsBefore = hub.jobs.latest();
     }
 
     /** Returns whether the hold is neither lost nor released. This checks the local clock, and sends no request. */
@@ -64,11 +70,28 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
 
     /**
      * Returns whether the work under this hold should end, because the hold has ended or the client is closing. While
-     * the client {@linkplain Client#close waits for the work}, the hold is still valid.
+     * the client {@linkplain Client#close waits for the work}, the hold is still valid. A job that may have seen such
+     * a request to stop is not recorded as a success.
      */
     public final boolean shouldStop() {
-        return hub.get(() -> hub.closing.isSet() || tenures.stream().anyMatch(
-                tenure -> tenure.cause() != null || (tenure.stopRequest != null && tenure.stopRequest.isSet())));
+        boolean isAsked = isAskedToStop();
+        if (isAsked) {
+            hub.run(() -> {
+                cutJobsShort();
+                hub.jobs.cutShort(run -> run.level.block.thread == Thread.currentThread());
+            });
+        }
+        return isAsked || !isValid();
+    }
+
+    private boolean isAskedToStop() {
+        return tenures.get(0).stopRequest.isSet();
+    }
+
+    /** The work has been told to stop, which affects the jobs that may be around it or inside it. */
+    final void cutJobsShort() {
+        hub.jobs.cutShort(run -> run.number <= jobsBefore || run.caller == caller
+                || (isOfFuture && hub.closing.isSet()));
     }
 
     /**
@@ -92,6 +115,9 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                                 "the work under `" + tenure.key + "` must stop: its client or candidate is closing");
                         hub.tell(() -> listener.accept(loss));
                         wasTold = true;
+                        if (!tenure.over.isSet()) {
+                            cutJobsShort();
+                        }
                         if (hub.closing.isSet() && tenure instanceof Reentry.Level level && level.block != null) {
                             client.closing.blocks.toldThreads.add(level.block.thread);
                         }
@@ -99,7 +125,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
                     }
                 };
                 tenure.over.listenUntil(told, tell);
-                if (tenure.stopRequest != null && !tenure.stopsByInterrupt) {
+                if (tenure.stopsByListener) {
                     tenure.stopRequest.listenUntil(tenure.over, tell);
                 }
             }
@@ -109,7 +135,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
     /** Whether a normal return of the work is a failure. A leader's work is expected to return when it is told. */
     final boolean mayHaveStoppedEarly() {
         return !(this instanceof Leadership)
-                && (wasTold || client.closing.blocks.toldThreads.contains(Thread.currentThread()));
+                && (wasTold || (isAskedToStop() && client.closing.blocks.toldThreads.contains(Thread.currentThread())));
     }
 
     final LostException stoppedEarly() {
@@ -130,6 +156,7 @@ public abstract sealed class Hold permits Grant, Locks, Registration {
             boolean isCutShort = mayHaveStoppedEarly();
             awaitConfirmation(releases);
             if (isCutShort) {
+                cutJobsShort();
                 throw stoppedEarly();
             }
         });

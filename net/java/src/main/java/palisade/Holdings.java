@@ -28,8 +28,8 @@ final class Holdings {
 
     Lock lock(String key, LockOptions options) throws InterruptedException {
         String resource = options.resourceFor(key);
-        return client.hub.call(() -> {
-            var lock = take(key, resource, options, client.proxies.claimLimit().until(options.deadline()), List.of());
+        return client.hub.callTracked(() -> {
+            var lock = take(key, resource, options, client.proxies.lockLimit().until(options.deadline()), List.of());
             startMaxHold(lock, options);
             return lock;
         });
@@ -80,8 +80,8 @@ final class Holdings {
             throw new IllegalArgumentException("two keys cannot protect the same resource; "
                     + "hint: give each key its own resource with LockOptions.resourceOf");
         }
-        return client.hub.call(() -> {
-            var limit = client.proxies.claimLimit().until(options.deadline());
+        return client.hub.callTracked(() -> {
+            var limit = client.proxies.lockLimit().until(options.deadline());
             for (int round = 0;; round++) {
                 var locks = takeAll(resources, options, limit);
                 if (locks != null) {
@@ -122,6 +122,7 @@ final class Holdings {
     private void retreat(List<Lock> taken) throws InterruptedException {
         var releases = new ArrayList<Signal>();
         for (var lock : taken) {
+            lock.claim.isGiven &= !lock.level.isFirst; // No work has run, so quarantine does not apply.
             releases.add(lock.level.stop(Failure.RELEASED));
         }
         long end = Clock.now() + RETREAT_TIME;

@@ -18,6 +18,7 @@ final class Hub {
     final Signal closing = new Signal();
     /** Set when the open blocks have ended too, or have had their time. It ends all calls and holds. */
     final Signal closed = new Signal();
+    final Jobs jobs = new Jobs();
 
     private final Mutex lock = new Mutex();
     final Threads threads = new Threads(lock);
@@ -85,6 +86,16 @@ final class Hub {
         } catch (Failure failure) {
             throw failure.toPublic();
         }
+    }
+
+    /** Runs a call of the application that waits for a key or an update. */
+    <T> T callTracked(Blocking<T> work) throws InterruptedException {
+        return call(() -> jobs.track(work));
+    }
+
+    /** The step of closing that stops a wait or a block that begins now. A running job may still need either. */
+    Signal nextStop() {
+        return closing.isSet() ? jobs.ended : closing;
     }
 
     void perform(Step work) throws InterruptedException {

@@ -93,6 +93,18 @@ public final class Job {
 
     /** Returns null if the slot is done. */
     Run awaitRun(Client client) throws InterruptedException {
+        try {
+            return claimRun(client);
+        } catch (Failure failure) {
+            // An earlier error would count against the running jobs, which would then be repeated.
+            if (failure == Failure.CLOSED && !client.hub.jobs.isCallerInside()) {
+                client.proxies.limit().await(client.hub.jobs.ended);
+            }
+            throw failure;
+        }
+    }
+
+    private Run claimRun(Client client) throws InterruptedException {
         boolean waits = !timeout.isZero();
         // The wait is for the job. A cluster that has never answered is an error much sooner.
         var limit = client.proxies.claimLimit().patient(waits).until(waits ? Clock.after(timeout) : Clock.NEVER);

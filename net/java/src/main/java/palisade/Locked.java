@@ -89,9 +89,15 @@ public final class Locked<A, R, E extends Exception> {
         try {
             result = block.apply(lock);
         } catch (Throwable failure) {
+            if (lock.claim.interruption != null) {
+                lock.claim.isCutShort = true;
+            }
             try (lock) {
                 throw failure;
             }
+        }
+        if (lock.claim.hasQuarantine && lock.level.isFirst) {
+            lock.claim.isComplete = true;
         }
         // Only for this exact class is a new future certain to be an R.
         if (result != null && result.getClass() == CompletableFuture.class) {

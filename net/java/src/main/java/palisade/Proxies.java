@@ -79,7 +79,12 @@ final class Proxies {
         return new Limit(this, hub.closed);
     }
 
-    /** The limit of a call that acquires a key. */
+    /** The limit of a call that acquires a lock. */
+    Limit lockLimit() {
+        return new Limit(this, hub.nextStop());
+    }
+
+    /** The limit of a campaign, or of the wait for a job. */
     Limit claimLimit() {
         return new Limit(this, hub.closing);
     }

@@ -105,7 +105,10 @@ final class Reentry {
             // Any handle may be in a try-with-resources statement, and quarantine allows no guess.
             boolean isBlock = isConfined || (grant.mode != null && grant.mode.hasQuarantine);
             block = isBlock ? blocks.open(key, isConfined ? Thread.currentThread() : null) : null;
-            stopRequest = isBlock ? hub.closing : null;
+            stopsByListener = isBlock;
+            if (grant.mode == null) {
+                stopRequest = hub.closing; // The grant may have arrived just before the close.
+            }
         }
 
         /** Takes the level from its thread, whose next task must not re-enter. */

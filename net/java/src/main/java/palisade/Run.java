@@ -10,6 +10,10 @@ public final class Run extends Grant {
     /** How long a thread that is interrupted waits for the result to be recorded. */
     private static final long GRACE = 2 * Clock.SECOND;
 
+    final long number;
+    /** Closing may have kept the work from finishing. */
+    boolean isCutShort;
+
     private final String slot;
     private final boolean mayStop;
 
@@ -17,6 +21,7 @@ public final class Run extends Grant {
         super(client, client.reentry.add(claim, null, true));
         this.slot = slot;
         this.mayStop = mayStop;
+        number = hub.jobs.add(this);
     }
 
     /** {@return the name of the slot that is running, such as {@code 2026-10-25} for the slot {@code day}} */
@@ -50,8 +55,9 @@ public final class Run extends Grant {
     }
 
     private void recordReturn() {
-        if (hub.get(this::mayHaveStoppedEarly)) {
+        if (hub.get(() -> isCutShort || mayHaveStoppedEarly())) {
             record(1, true);
+            hub.run(() -> hub.jobs.cutShort(run -> run.number <= jobsBefore && hub.closing.isSet()));
             throw stoppedEarly();
         }
         record(0, false);
@@ -63,6 +69,7 @@ public final class Run extends Grant {
 
     private void record(int status, boolean isStopped) {
         var recorded = hub.get(() -> {
+            hub.jobs.remove(this);
             if (claim.cause() != null) {
                 claim.stop(Failure.RELEASED);
                 level.block.end(Signal.past());
@@ -70,9 +77,10 @@ public final class Run extends Grant {
             }
             claim.over.set(Failure.RELEASED);
             // Work that is asked to stop can fail in any way, and a deployment must not use up the attempts.
-            boolean keepsAttempt = mayStop && (isStopped || (status != 0 && hub.closing.isSet()));
+            boolean keepsAttempt = mayStop && (isStopped || (status != 0 && (isCutShort || hub.closing.isSet())));
             var task = hub.task(() -> finish(status, keepsAttempt));
             level.block.end(task);
+            client.closing.advance();
             return task;
         });
         try {

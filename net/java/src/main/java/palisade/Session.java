@@ -3,8 +3,10 @@ package palisade;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.stream.Stream;
 
 /** Keeps the lease on which a client's claims and keys in one shard depend. */
@@ -28,6 +30,8 @@ final class Session {
     /** A key of its shard. */
     private final String key;
     private final AbandonedWrites abandonedWrites;
+    /** The tickets of interrupted locks with quarantine. Closing the session would release them. */
+    private final Set<Long> quarantined = new HashSet<>();
     private volatile long ttl;
     /** When the latest renewal was sent that has succeeded, or the first attempt of the open. */
     private volatile long renewed = Clock.now();
@@ -78,6 +82,10 @@ final class Session {
         } finally {
             over.set(Failure.LAPSED);
         }
+    }
+
+    boolean hasLapsed() {
+        return over.isSet() && over.cause().kind == Failure.Kind.LAPSED;
     }
 
     boolean isValid() {
@@ -188,6 +196,7 @@ final class Session {
 
     private void lose(List<Long> lostTickets) {
         for (long ticket : lostTickets) {
+            quarantined.remove(ticket);
             // The client may have finished the ticket before.
             (claims.containsKey(ticket) ? claims.get(ticket) : new Claim(this, "", ticket, null)).force(Failure.FORCED);
         }
@@ -201,6 +210,24 @@ final class Session {
         if (proxies.limit().awaitUntil(Clock.now() + proxies.patience(), done) && done.cause() == null) {
             lose(renewal.reply.result());
         }
+    }
+
+    void leaveToQuarantine(Claim claim) {
+        quarantined.add(claim.ticket);
+        proxies.hub.log(Level.WARNING, "the work under `" + claim.key + "` was interrupted, so the key stays held, "
+                + "and goes into quarantine when the session ends; "
+                + "hint: check that the work has stopped, and then release the key by force");
+    }
+
+    /** Whether closing the session is certain to lift no quarantine. */
+    boolean isClosable() {
+        return quarantined.isEmpty() && !hasLapsed();
+    }
+
+    /** Frees the remaining keys of a session that is left to expire. */
+    void freeEach() {
+        List.copyOf(claims.keySet()).forEach(this::releaseLater);
+        List.copyOf(entries.keySet()).forEach(this::deleteLater);
     }
 
     /** Tells the cluster that the session is over, and tries for at most this long. */
@@ -237,8 +264,18 @@ final class Session {
      * Finishes a ticket in the background, although the lease has run out. After an outage, the cluster gives every
      * session a full TTL again, during which the ticket would block its key.
      */
-    void releaseAfterLapse(long ticket) {
-        release(ticket, abandonedWrites.over);
+    void releaseLater(long ticket) {
+        all.lateReleases.add(life -> release(ticket, life), abandonedWrites.over);
+    }
+
+    /** The same for a registration. */
+    void deleteLater(String registered) {
+        long ticket = nextTicket();
+        all.lateReleases.add(life -> {
+            var delete = call("/v1/keys/delete", Json.members("key", registered));
+            delete.ticket = ticket;
+            return proxies.start(delete, lane, life);
+        }, abandonedWrites.over);
     }
 
     /** Sends a write under a new ticket, and sets the signal when the write can no longer take effect. */

@@ -17,6 +17,7 @@ final class Sessions {
     final String owner;
     final boolean isTied;
     final Explainer explainer;
+    final LateReleases lateReleases = new LateReleases();
     /** For calls that a proxy answers alone. */
     final Lane lookups;
     /** For reads that need every shard, and for stale reads. */
@@ -156,6 +157,11 @@ final class Sessions {
         shards.clear();
         hasOneShard = false;
         family = null;
+    }
+
+    /** The latest sessions that the cluster may still have. */
+    List<Session> validOrLapsed() {
+        return latest.values().stream().filter(session -> session.isValid() || session.hasLapsed()).toList();
     }
 
     List<Session> valid() {

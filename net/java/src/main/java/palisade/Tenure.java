@@ -10,10 +10,10 @@ abstract class Tenure {
     boolean isGiven;
     /** Set while no write can take effect. */
     Signal idle = Signal.past();
-    /** If a block runs under the tenure: asks that block to stop while the tenure is still valid. */
-    Signal stopRequest;
-    /** That request reaches the block as an interrupt, and not through its loss listeners. */
-    boolean stopsByInterrupt;
+    /** Asks the work to stop while the tenure is still valid. */
+    volatile Signal stopRequest;
+    /** That request calls the loss listeners. This is for blocks that are not interrupted. */
+    boolean stopsByListener;
 
     private Signal givenUp;
 
@@ -21,6 +21,7 @@ abstract class Tenure {
         this.session = session;
         this.key = key;
         over = life.child();
+        stopRequest = session.proxies.hub.nextStop();
     }
 
     /** Tells the cluster, and returns what to wait for. */

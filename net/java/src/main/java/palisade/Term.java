@@ -21,6 +21,7 @@ final class Term {
     /** Separate from the leadership's level, because work that has resigned may still rely on other keys. */
     private final Blocks.Open block;
     private final Signal ended = new Signal();
+    private final Interruption interruption = new Interruption();
     /** Null until the candidate has given up on the work. */
     private Signal warned;
 
@@ -35,7 +36,8 @@ final class Term {
         hub = leadership.hub;
         block = leadership.client.closing.blocks.open(leadership.key(), isAsync ? null : Thread.currentThread());
         leadership.level.stopRequest = stopped;
-        leadership.level.stopsByInterrupt = !isAsync;
+        leadership.level.stopsByListener = isAsync;
+        leadership.jobsBefore = 0; // The candidate has campaigned, and not a job.
     }
 
     /** Returns after the resignation, or when the leadership is lost while a future is pending. */
@@ -48,6 +50,7 @@ final class Term {
         } catch (Throwable e) {
             thrown = e;
         }
+        hub.run(() -> interruption.settle(thrown));
         if (rest == null) {
             loss = resign();
             return;
@@ -73,10 +76,13 @@ final class Term {
         var returned = new Signal();
         var over = leadership.claim.over;
         hub.run(() -> {
-            stopped.listenUntil(returned, thread::interrupt);
+            stopped.listenUntil(returned, () -> {
+                leadership.cutJobsShort();
+                interruption.send(leadership.client.sessions);
+            });
             over.listenUntil(returned, () -> {
                 if (over.cause() != Failure.RELEASED) {
-                    thread.interrupt();
+                    interruption.send(leadership.client.sessions);
                 }
             });
         });

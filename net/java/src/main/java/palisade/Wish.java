@@ -41,7 +41,7 @@ final class Wish {
 
     /** Asks until the key is granted, or the answer says that the slot of a job is over. */
     Claim obtain(Sessions sessions) throws InterruptedException {
-        sessions.proxies.hub.closing.throwCause();
+        limit.checkStops();
         try {
             return sessions.run(key, waits, limit.notBefore(respondBy),
                     session -> claim(session, waits && !limit.hasTimedOut()));

@@ -14,6 +14,8 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Function;
 import palisade.Suite.Aside;
 
@@ -116,17 +118,22 @@ final class ClosingTests {
                 var client = lasting();
                 var plain = client.lock(Suite.prefix(), ADVISORY);
                 var feed = client.watch(plain.key());
-                var block = new Stubborn(client, form);
+                // A call that began during a job would count as that job's.
                 var waiter = new Aside<>(() -> client.lock(plain.key(), ADVISORY));
+                until(() -> other.describe(plain.key()).waiting() == 1);
+                var block = new Stubborn(client, form);
                 check(!block.hold.shouldStop(), form + " is told too early");
                 var closes = List.of(closeAside(client), closeAside(client));
                 waiter.fails(IllegalStateException.class);
-                fails(IllegalStateException.class, () -> until(() -> feed.next() == null));
+                if (!(block.hold instanceof Run)) {
+                    fails(IllegalStateException.class, () -> until(() -> feed.next() == null));
+                }
                 if (form == Form.ASYNC_LEADER) {
                     has(lossOf(block.hold), "closing");
                 }
                 plain.set(plain.key(), "written");
-                check(block.hold.shouldStop() && block.hold.isValid(), form + " is not valid and told");
+                check(block.hold.isValid() && (block.hold instanceof Run || block.hold.shouldStop()),
+                        form + " is not valid and told");
                 check(closes.stream().noneMatch(Aside::isDone), form + " was not awaited");
                 block.end.complete(null);
                 block.call.get();
@@ -222,6 +229,100 @@ final class ClosingTests {
                     throw lossOf(run);
                 })).getSuppressed().length, 0);
             }
+        }
+    }
+
+    void aJobThatReturnsBecauseItShouldStopIsNotDone() throws Exception {
+        var job = Job.of(Suite.prefix(), "v1");
+        try (var other = client(); var client = lasting()) {
+            fails(LostException.class, () -> client.once(job, run -> {
+                client.closing.close(HOUR);
+                until(run::shouldStop);
+            }));
+            check(other.once(job.tries(1), run -> { }), "the job counts as done");
+        }
+    }
+
+    void aJobThatSwallowsItsLeadersInterruptIsNotDone() throws Exception {
+        var job = Job.of(Suite.prefix(), "v1");
+        try (var other = client(); var client = lasting()) {
+            client.lead(Suite.prefix(), "me", leadership -> client.once(job, run -> {
+                closeAside(client);
+                fails(InterruptedException.class, new Semaphore(0)::acquire);
+            })).await();
+            check(other.once(job.tries(1), run -> { }), "the job counts as done");
+        }
+    }
+
+    void aJobCanLockWhileClosingButFailsWithItsNestedCalls() throws Exception {
+        try (var other = client()) {
+            for (String nested : List.of("nothing", "job", "feed", "campaign")) {
+                var client = lasting();
+                String key = Suite.prefix();
+                var feed = client.watch(key);
+                var call = new Aside<>(() -> client.once(Job.of(key, "v1"), run -> {
+                    client.closing.close(HOUR);
+                    equal(client.withLock(key + 1, ADVISORY, Lock::shouldStop), false);
+                    switch (nested) {
+                        case "job" -> fails(IllegalStateException.class,
+                                () -> client.once(Job.of(key + 2, "v1"), inner -> { }));
+                        case "feed" -> fails(IllegalStateException.class, feed::next);
+                        case "campaign" -> fails(IllegalStateException.class, () -> client.campaign(key + 2, "me"));
+                        default -> { }
+                    }
+                }));
+                if (nested.equals("nothing")) {
+                    call.get();
+                } else {
+                    call.fails(LostException.class);
+                }
+                equal(other.once(Job.of(key, "v1"), run -> { }), !nested.equals("nothing"));
+            }
+        }
+    }
+
+    void onlyABlockThatTheLeadersInterruptEndsKeepsItsQuarantine() throws Exception {
+        try (var other = client()) {
+            for (boolean isHandle : List.of(false, true)) {
+                for (String reaction : List.of("throws", "catches", "ignores")) {
+                    var client = lasting();
+                    String key = Suite.prefix();
+                    client.lock(key + "plain", ADVISORY);
+                    client.register(key + "entry", "me");
+                    var begun = new CompletableFuture<Void>();
+                    Block<Void, Exception> block = lock -> {
+                        begun.complete(null);
+                        awaitInterrupt(reaction);
+                        return null;
+                    };
+                    client.lead(key + "leader", "me", leadership -> {
+                        if (isHandle) {
+                            try (var lock = client.lock(key, ADVISORY.quarantine())) {
+                                block.apply(lock);
+                            }
+                        } else {
+                            client.withLock(key, ADVISORY.quarantine(), block);
+                        }
+                        client.get(key); // Throws if the interrupt is still pending.
+                    });
+                    begun.get();
+                    client.closing.close(HOUR);
+                    until(() -> !other.isLocked(key + "plain") && other.get(key + "entry").isEmpty());
+                    equal(other.isLocked(key), reaction.equals("throws"));
+                    if (reaction.equals("throws")) {
+                        has(log.await("quarantine"), key);
+                    }
+                }
+            }
+        }
+    }
+
+    private static void awaitInterrupt(String reaction) throws InterruptedException {
+        while (!Thread.currentThread().isInterrupted()) {
+            LockSupport.park();
+        }
+        if (!reaction.equals("ignores") && Thread.interrupted() && reaction.equals("throws")) {
+            throw new InterruptedException();
         }
     }
 }

@@ -50,6 +50,40 @@ final class RuntimeTests {
         }
     }
 
+    /** A virtual thread queues for the client's lock, and then finds its only carrier busy. */
+    static final class BusyCarrier {
+        public static void main(String[] arguments) throws Exception {
+            if (Runtime.version().feature() < 25) {
+                System.out.println("too old");
+                return;
+            }
+            var pool = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            var hub = new Hub(null);
+            var isBusy = new CompletableFuture<Void>();
+            var hasQueued = new CompletableFuture<Void>();
+            var platform = new Thread(() -> hub.run(() -> { }));
+            hub.perform(() -> {
+                pool.execute(() -> {
+                    hasQueued.complete(null);
+                    hub.run(() -> { });
+                });
+                hasQueued.join();
+                pool.execute(() -> {
+                    isBusy.complete(null);
+                    while (true) {
+                        Thread.onSpinWait();
+                    }
+                });
+                isBusy.join();
+                platform.start();
+                while (platform.getState() == Thread.State.RUNNABLE) {
+                    Thread.yield();
+                }
+            });
+            platform.join();
+        }
+    }
+
     /** A listener that fails as it would with a full heap. */
     private static Runnable failingTwice() {
         var runs = new AtomicInteger();
@@ -60,13 +94,32 @@ final class RuntimeTests {
         };
     }
 
-    void virtualThreadsWithoutACarrierDoNotStallTheClient() throws Exception {
+    private static void launchOn(int version, Class<?> main, int carriers) throws Exception {
         Suite.need("PALISADE_URL");
-        String named = System.getenv("PALISADE_TEST_JAVA21");
-        if (Suite.launch(named != null ? named : "java", VirtualThreads.class,
-                "-Djdk.virtualThreadScheduler.parallelism=2").contains("too old")) {
-            check(named == null, named + " is older than Java 21");
-            throw new Suite.Skipped("Java 21 in PALISADE_TEST_JAVA21 or PATH");
+        String variable = "PALISADE_TEST_JAVA" + version;
+        String named = System.getenv(variable);
+        if (Suite.launch(named != null ? named : "java", main,
+                "-Djdk.virtualThreadScheduler.parallelism=" + carriers).contains("too old")) {
+            check(named == null, named + " is older than Java " + version);
+            throw new Suite.Skipped("Java " + version + " in " + variable + " or PATH");
+        }
+    }
+
+    void virtualThreadsWithoutACarrierDoNotStallTheClient() throws Exception {
+        launchOn(21, VirtualThreads.class, 2);
+    }
+
+    void virtualThreadsThatLoseTheirCarrierInAMonitorDoNotStallTheClient() throws Exception {
+        launchOn(25, BusyCarrier.class, 1);
+        launchOn(25, VirtualThreads.class, 2);
+    }
+
+    void aHoldIsCheckedWithoutTheClientsLock() throws Exception {
+        try (var client = client(); var lock = client.lock(Suite.prefix(), ADVISORY)) {
+            client.hub.run(() -> CompletableFuture.runAsync(() -> {
+                lock.check();
+                check(lock.isValid() && !lock.shouldStop(), "the lock has ended");
+            }).join());
         }
     }
 

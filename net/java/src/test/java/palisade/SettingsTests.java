@@ -64,6 +64,7 @@ final class SettingsTests {
         long second = Clock.SECOND;
         equal(clock.read(second, 1000 * second), second);
         equal(clock.read(2 * second, 1061 * second), 62 * second);
+        equal(clock.read(second, 1000 * second), 61 * second); // A slow thread's reading is not a step.
         equal(clock.read(3 * second, 500 * second), 63 * second);
         equal(clock.read(4 * second, 511 * second), 74 * second);
         equal(Clock.after(Duration.ofSeconds(Long.MAX_VALUE)), Clock.NEVER);

@@ -14,7 +14,7 @@ import palisade.LockOptions;
 record Steered(Client client, Command command, Thing thing) {
     /** Runs until the test ends it, also after it was told to stop. */
     private Void work(Grant grant) throws InterruptedException {
-        if (!command.text("op").equals("lead") || command.flag("future")) {
+        if (!command.flag("blind") && (!command.text("op").equals("lead") || command.flag("future"))) {
             grant.onLost(loss -> thing.told.complete(null));
         }
         thing.show(grant.fence());
@@ -35,7 +35,9 @@ record Steered(Client client, Command command, Thing thing) {
             try {
                 return thing.orders.take();
             } catch (InterruptedException e) {
-                thing.told.complete(null);
+                if (!command.flag("blind")) {
+                    thing.told.complete(null);
+                }
             }
         }
     }

@@ -95,6 +95,8 @@ export class Attempts<T> {
   readonly #open: Attempt[];
   #lastMisses?: Map<Route, Miss>;
   #failures = 0;
+  /** When this call first failed after the client's latest answer, and the number of that answer. */
+  #outage?: { since: number; answers: number };
   #route?: Route;
   /** The route of the next attempt, if the last one says nothing against it. */
   #again?: Route;
@@ -130,6 +132,7 @@ export class Attempts<T> {
       this.#cancelDeadline = atDeadline(until < Infinity ? until : now() + OUTAGE_MS, () => {
         if (until === Infinity && cluster.answered) return;
         if (this.#newest) this.#note(this.#newest, silenceOf(this.#newest));
+        this.#warnIfUnreachable();
         this.giveUp(this.#refusal() ?? routes.unavailable(this.#misses));
       });
     }
@@ -211,7 +214,15 @@ export class Attempts<T> {
   }
 
   giveUp(error: unknown): void {
-    if (this.#end(problemOf(error) !== undefined)) this.#reject(error);
+    if (!this.#end(problemOf(error) !== undefined)) return;
+    if (this.#failures >= ATTEMPTS_MIN) this.#warnIfUnreachable();
+    this.#reject(error);
+  }
+
+  #warnIfUnreachable(hasLasted?: boolean): void {
+    const { routes } = this;
+    if (this.#outage?.answers !== routes.answers) return;
+    if (routes.all.every((route) => this.#misses.has(route))) routes.warnIfUnreachable(hasLasted);
   }
 
   /** The latest failure on each route. */
@@ -249,6 +260,8 @@ export class Attempts<T> {
   #note({ route }: Attempt, miss: Miss): void {
     this.routes.failed(route, this.#lane, miss);
     this.#misses.set(route, miss);
+    const { answers } = this.routes;
+    if (this.#outage?.answers !== answers) this.#outage = { since: now(), answers };
   }
 
   #missed(attempt: Attempt, miss: Miss): void {
@@ -272,6 +285,8 @@ export class Attempts<T> {
     if (!isNewest) return;
     const rounds = this.#failures / all.length;
     this.#schedule(attempt.closed && Number.isInteger(rounds) ? backoff(rounds - 1, attempt.jitter) : 0);
+    // A call without a time limit never fails, and would hide the outage.
+    if (!this.#over && now() - this.#outage!.since >= ANSWER_MS) this.#warnIfUnreachable(true);
   }
 
   /** Why further attempts are of no use, now that every route has failed. */

@@ -5,7 +5,7 @@ import { isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
 
 import { now } from "./clock.js";
-import { HINT, UnavailableError, type Miss } from "./errors.js";
+import { HINT, UnavailableError, withFailures, type Miss } from "./errors.js";
 import { Pool } from "./http.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { ignore } from "./waiting.js";
@@ -112,6 +112,9 @@ export class Routes {
   readonly sites: readonly Site[];
   /** How many candidates are running. They hide an outage from the application, so it is logged as a warning. */
   candidates = 0;
+  /** How many real answers have arrived, and how many had at the last warning that the cluster is unreachable. */
+  answers = 0;
+  #warnedAt?: number;
   readonly #settings: Settings;
   /** Where calls begin. */
   #preferred: Route;
@@ -153,6 +156,7 @@ export class Routes {
   }
 
   answered(route: Route, lane: Lane, isRetry: boolean): void {
+    this.answers++;
     route.miss = undefined;
     route.works = true;
     if (lane === "life") route.site.pausedUntil.life = 0;
@@ -170,6 +174,15 @@ export class Routes {
     this.#settings.log[level](message());
   }
 
+  /** A proxy also reports an election as an unavailable cluster, so that response counts only if it `hasLasted`. */
+  warnIfUnreachable(hasLasted = false): void {
+    const isCutOff = ({ miss }: Route): boolean =>
+      miss !== undefined && (miss.facts.code === undefined || (hasLasted && miss.facts.code === "unavailable"));
+    if (this.#warnedAt === this.answers || !this.all.every(isCutOff)) return;
+    this.#warnedAt = this.answers;
+    this.#settings.log.warn(withFailures("cannot reach the cluster", this.describe(), this.#settings.advice));
+  }
+
   ended(call: object, answered: boolean): void {
     if (!this.#outage) return;
     this.#stuck.delete(call);
@@ -178,10 +191,10 @@ export class Routes {
     this.#settings.log.info("the cluster is available again");
   }
 
-  /** Names each route with its failure: the one in `misses`, or else its latest. The first hint moves to the end. */
+  /** Names the failures of one call, or else the latest failure of each route. The first hint moves to the end. */
   describe(misses?: ReadonlyMap<Route, Miss>): string {
     const failures = this.all.flatMap((route) => {
-      const miss = misses?.get(route) ?? route.miss;
+      const miss = misses?.size ? misses.get(route) : route.miss;
       return miss ? [`${route.name}: ${miss.message}`.split(HINT)] : [];
     });
     const list = failures.map(([text]) => text).join("; ") || `${this.#preferred.name}: no response in time`;

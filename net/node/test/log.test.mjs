@@ -28,6 +28,18 @@ test("an outage that endangers no lock is one line of information, however many 
   assert.deepEqual(logger.lines.warn, []);
 });
 
+test("calls that reach no address cause one warning until a call has succeeded", async (t) => {
+  const proxy = await mock(t, { "keys/shard": (_, response) => void response.destroy() });
+  const logger = recorder();
+  const client = clientOf(t, { url: proxy.url, logger });
+  for (const outages of [1, 2]) {
+    await Promise.allSettled(["a", "b"].map((key) => client.lock(key, { ...ADVISORY, timeoutMs: 0 })));
+    assert.equal(logger.lines.warn.length, outages);
+    await client.get("k");
+  }
+  assert.match(logger.lines.warn[0], /^cannot reach the cluster .*127\.0\.0\.1/);
+});
+
 test("a lost session is one warning that names its keys, and an idle one ends quietly", SUSPENDS, async (t) => {
   const proxy = await mock(t, { "sessions/renew": () => DOWN });
   const [holder, idler] = [recorder(), recorder()];

@@ -85,21 +85,22 @@ async function until(name, isReached) {
 /** Begins a call that runs work under a lock. */
 function begin(name, manner, future, call) {
   const [fences, listen] = [[], teller(name)];
-  const steered = async ({ key, signal }) => {
+  const steered = async (lock) => {
+    const { key } = lock;
     const how = await new Promise((resolve) => finishers.set(name, resolve));
     if (how === "fail") fail();
     if (how === "read") await client.get(key);
     if (how === "write") await client.set(key, "written");
     if (how === "close") await client.close();
-    if (how === "stop") throw signal.reason ?? FAILURE;
+    if (how === "stop") throw (manner !== "blind" && lock.signal.reason) || FAILURE;
     if (how === "cancel") stops.get(name).abort();
   };
   const task = (signal, show) => {
     const work = (lock) => {
       fences.push(granted(name, lock).fence);
-      listen(lock);
+      if (manner !== "blind") listen(lock);
       show(fences);
-      if (manner !== "return") return manner === "steered" ? steered(lock) : lock.ended();
+      if (manner !== "return") return ["steered", "blind"].includes(manner) ? steered(lock) : lock.ended();
     };
     return call(signal, future ? work : async (lock) => work(lock));
   };
@@ -150,8 +151,9 @@ const operations = {
     const options = { resource: `test://${key}`, ...(quarantine && { quarantine }) };
     begin(name, "steered", future, (signal, work) => client.locked(key, { ...options, signal }, work)());
   },
-  job({ name, key, slot, max_hold_ms: maxHoldMs, future }) {
-    begin(name, "steered", future, (signal, work) => client.once(key, { slot, maxHoldMs, signal }, work));
+  job({ name, key, slot, max_hold_ms: maxHoldMs, future, blind }) {
+    const manner = blind ? "blind" : "steered";
+    begin(name, manner, future, (signal, work) => client.once(key, { slot, maxHoldMs, signal }, work));
   },
   told: ({ name }) => told.get(name),
   finish: ({ name, how }) => finishers.get(name)?.(how),
@@ -228,6 +230,7 @@ const operations = {
     if (earlier?.valid && earlier.key === key) await earlier.set(value);
     else held.set(name, await client.register(key, value));
   },
+  register: async ({ name, key, value }) => void held.set(name, await client.register(key, value)),
   async once({ key, slot, schedule, zone, tries, retry_after_ms: retryAfterMs, fail, stop }) {
     const shutdown = new AbortController();
     const options = { slot, schedule, zone, tries, retryAfterMs, signal: shutdown.signal };

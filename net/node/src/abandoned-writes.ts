@@ -1,6 +1,7 @@
 // The writes to one shard that were given up without a definite answer. Such a write can still arrive and undo a later
 // one, so later writes wait until its ticket has been released.
 
+import { cleanUp } from "./cleanups.js";
 import { Queue } from "./queue.js";
 import type { Session } from "./session.js";
 import { Trigger, waitFor, type Signals } from "./waiting.js";
@@ -17,19 +18,8 @@ export class AbandonedWrites {
 
   async add(session: Session, ticket: number): Promise<void> {
     this.#count++;
-    await this.release(session, ticket);
+    await cleanUp(session, "/v1/release", { ticket });
     if (--this.#count === 0) for (let wake; (wake = this.#waiters.shift()); ) wake();
-  }
-
-  /** The release goes on after the client has given the session up, because the cluster may still keep it. */
-  async release({ batches, proxies, handle, key, heed }: Session, ticket: number): Promise<void> {
-    if (this.moved.aborted || proxies.closed.aborted) return;
-    try {
-      const repeat = { signals: [this.moved, proxies.closed], lane: "releases" as const, stubborn: true };
-      await batches.call("/v1/release", () => ({ session: handle, ticket }), repeat, key).catch(heed);
-    } catch {
-      // The session, the cluster or the client has ended.
-    }
   }
 
   async settle(signals: Signals): Promise<void> {

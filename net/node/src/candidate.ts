@@ -115,7 +115,7 @@ async function term(
   forgetClose();
   cancelWarning();
   // The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
-  const ending: unknown = (await resign()) ?? leader.signal.reason;
+  const ending: unknown = (await resign()) ?? leader.ownSignal.reason;
   endBlock();
   const loss = ending instanceof LostError ? ending : undefined;
   if (loss && loss.reason !== "cancelled") await onLost?.(loss);

@@ -6,7 +6,7 @@ import { now } from "./clock.js";
 import { BusyError, LostError, problemOf, RefusedError, UnavailableError } from "./errors.js";
 import { Wait, type Explainer } from "./explain.js";
 import type { Lock } from "./held.js";
-import type { Position } from "./local-queue.js";
+import { RECALLED, type Position } from "./local-queue.js";
 import { PLAIN_MAX } from "./proxies.js";
 import { TICKETS_MAX, type Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
@@ -15,6 +15,7 @@ import type { LostReason, Problem, WaitOptions } from "./types.js";
 import { abortable, atMost, backoff, ignore, pause, throwIfAborted, Trigger, waitFor } from "./waiting.js";
 import type { Signals } from "./waiting.js";
 
+export const CAMPAIGN = "/v1/elections/campaign";
 /** So many claims of a session wait on their first request, for so long. A short wait then needs no second one. */
 const POLLS_MAX = 2;
 const FIRST_WAIT_MS = 1000;
@@ -93,14 +94,15 @@ export async function claim<F extends Fields>(
   const signals = [caller, closed];
   const deadline = deadlineOf(timeoutMs);
   const until = (): number => (deadline === Infinity ? Infinity : Math.max(deadline + GRACE_MS, now() + REQUEST_MS));
-  const explainer = path === "/v1/elections/campaign" ? undefined : sessions.explainer;
+  const explainer = path === CAMPAIGN ? undefined : sessions.explainer;
   const wish: Wish = { path, fields, queues: timeoutMs > 0, deadline, until, caller, closed, explainer, earlier };
   const end = until();
+  const kind = fields.of ? "place" : fields.shared ? "shared" : "exclusive";
   for (let tries = 1, rounds = 0; ; ) {
     throwIfAborted(signals);
     const session = sessions.find(fields.key) ?? (await sessions.open(fields.key, signals, until));
     try {
-      return await ask(session, wish);
+      return await ask(session, wish, session.queues.enter(fields.key, kind, wish.queues));
     } catch (error) {
       throwIfAborted(signals);
       if (error === session.lost.reason) {
@@ -126,14 +128,13 @@ function lackOfQuarantine(key: string, problem: Problem): RefusedError | undefin
   return new RefusedError({ ...problem, detail });
 }
 
-/** Waits behind the client's other callers of the key, and then asks under one ticket. */
-async function ask(session: Session, wish: Wish): Promise<Claim> {
+/** Waits behind the client's other callers of the key, and then asks. Asks again if the session has no room. */
+async function ask(session: Session, wish: Wish, position: Position, rounds = 0): Promise<Claim> {
   const { fields, deadline, caller } = wish;
   const { key } = fields;
   const { queues } = session;
-  const taken = new Trigger();
+  const taken = (position.taken = new Trigger());
   const signals = Array.of<Signals[number]>(caller, wish.closed, taken, session.lost);
-  const position = queues.enter(key, !fields.shared && !fields.of, wish.queues);
   const { queue } = position;
   const wasBehind = position.state === "behind";
   let until = wish.until();
@@ -144,6 +145,9 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
       await turnOf(session, position, signals, deadline);
       until = Math.max(until, now() + GRACE_MS);
       if (position.state !== "aside") wish.deadline = Math.max(deadline, queue.grantedAt + HANDOVER_MS);
+    } else if (rounds > 0) {
+      if (now() >= deadline + GRACE_MS) throw new BusyError(key, queue.holder);
+      await pause(backoff(rounds - 1), signals);
     }
     // A request for each caller that times out would crowd out the claims and releases of an overloaded key.
     const isLate = wasBehind && position.state === "aside";
@@ -168,6 +172,10 @@ async function ask(session: Session, wish: Wish): Promise<Claim> {
     return { key, session, ticket, taken, position, answer };
   } catch (error) {
     wish.explainer?.forget(wish);
+    if (taken.reason === RECALLED || queues.makesRoomAt(error, position)) {
+      if (ticket !== undefined) void session.release(ticket);
+      return ask(session, wish, position, rounds + 1);
+    }
     queues.move(position, "left");
     if (wasBehind && queue.isBusy) wish.queuedIn = session;
     if (ticket !== undefined) await finish(session, ticket, wish, error);
@@ -224,8 +232,10 @@ async function wait(
   const sentAt = now();
   // In a crowd most claims are granted immediately, and a batch is cheaper.
   const isAlone = session.asking++ < (proxies.isPlain ? PLAIN_MAX : POLLS_MAX);
+  // Only a claim in the shared wait gets its turn as an offer, which a dead process does not accept.
+  const needsOffer = (fields.quarantine || path === CAMPAIGN) && !proxies.isPlain;
   try {
-    answer = await (isAlone && request.wait_ms > 0 ? poll(until, FIRST_WAIT_MS) : gather(until));
+    answer = await (isAlone && !needsOffer && request.wait_ms > 0 ? poll(until, FIRST_WAIT_MS) : gather(until));
   } finally {
     session.asking--;
   }

@@ -2,9 +2,10 @@ import { OUTAGE_MS } from "./attempts.js";
 import { checkWork, resultOf } from "./callbacks.js";
 import { Callers } from "./callers.js";
 import { lead } from "./candidate.js";
-import { claim } from "./claim.js";
+import { CAMPAIGN, claim, type Claim } from "./claim.js";
 import { now } from "./clock.js";
-import { BusyError, GivenUpError, PalisadeError } from "./errors.js";
+import { Closing } from "./closing.js";
+import { BusyError, GivenUpError } from "./errors.js";
 import { Grant } from "./grant.js";
 import { Leadership, Lock, newestHold, Run, type Held, type Registration } from "./held.js";
 import { encodeValue } from "./json.js";
@@ -21,11 +22,17 @@ import { checkMaxHold, checkOptions, resolveSettings } from "./settings.js";
 import { resolveSlot } from "./slots.js";
 import { claimTurn } from "./turn.js";
 import type * as types from "./types.js";
-import { pending, throwIfAborted, Trigger } from "./waiting.js";
+import { pending, throwIfAborted, type Trigger } from "./waiting.js";
 import { batches, members } from "./watch.js";
 
 const SET_OPTIONS = ["advisory", "shared", "timeoutMs", "maxHoldMs", "holder", "reentrant", "signal"];
 const LOCK_OPTIONS = ["resource", "of", "quarantine", ...SET_OPTIONS];
+
+/** The start of an acquisition: the newest hold at that time, and the trigger with which a close ends the call. */
+interface Start {
+  at: number;
+  stop: Trigger;
+}
 
 function checkLock(options: types.LockOptions<unknown, unknown>, known = LOCK_OPTIONS): void {
   checkOptions(options, ...known);
@@ -60,15 +67,8 @@ export class Client implements AsyncDisposable {
   readonly #keys: Keys;
   readonly #callers: Callers;
   readonly #locks: Locks;
-  /** Ends waits, candidates and watches as soon as `close` is called. */
-  readonly #closing = new Trigger();
-  /** Ends reads and writes, which open blocks can still use while `close` waits. */
-  readonly #closed = new Trigger();
+  readonly #closing: Closing;
   #closeResult?: Promise<void>;
-  /** The holds at the start of the close. A job inside a leader's work, for example, may use the leader's signal. */
-  #aroundJobs: readonly Held[] = [];
-  /** The newest hold at the start of any watch that the close has ended. */
-  #watchedAt = 0;
 
   /**
    * Creates a client without connecting to the cluster.
@@ -81,10 +81,11 @@ export class Client implements AsyncDisposable {
     const settings = resolveSettings(isUrl ? { url: options } : (options as types.ClientOptions));
     this.#proxies = new Proxies(settings);
     this.#sessions = new Sessions(this.#proxies, settings);
+    this.#closing = new Closing(this.#sessions);
     this.#registry = new Registry(this.#sessions);
-    this.#keys = new Keys(this.#sessions, this.#registry, this.#closed);
+    this.#keys = new Keys(this.#sessions, this.#registry, this.#closing);
     this.#callers = new Callers(settings.trackCallers, settings.log);
-    this.#locks = new Locks(this.#sessions, this.#keys, this.#callers, this.#closing, settings.log);
+    this.#locks = new Locks(this.#sessions, this.#keys, this.#callers, settings.log);
   }
 
   /** Creates a holder for re-entrant locks. Create one for each request or task. No request is sent. */
@@ -111,8 +112,9 @@ export class Client implements AsyncDisposable {
   async lock(key: string, options: types.LockOptions, work?: (lock: Lock) => unknown): Promise<unknown> {
     checkLock(options ?? {});
     this.#checkCaller(options, work);
-    const lock = await pending(this.#locks.take(key, options));
-    return work ? this.#during(lock, [lock], () => this.#asHolder(lock, [lock], work, options)) : lock;
+    const start = this.#start();
+    const lock = await this.#closing.call(this.#locks.take(key, options, start.stop), options.signal);
+    return work ? this.#during(start, lock, [lock], () => this.#asHolder(lock, [lock], work, options)) : lock;
   }
 
   /**
@@ -155,9 +157,10 @@ export class Client implements AsyncDisposable {
     checkOptions(options, ...SET_OPTIONS);
     checkMaxHold(options.maxHoldMs);
     this.#checkCaller(options, work);
-    const locks = await pending(this.#locks.takeSet(inOrder(keys, options.advisory), options));
+    const [start, resources] = [this.#start(), inOrder(keys, options.advisory)];
+    const locks = await this.#closing.call(this.#locks.takeSet(resources, options, start.stop), options.signal);
     const all = new LockSet(locks);
-    return work ? this.#during(all, locks, () => this.#asHolder(all, locks, work, options)) : all;
+    return work ? this.#during(start, all, locks, () => this.#asHolder(all, locks, work, options)) : all;
   }
 
   /**
@@ -247,13 +250,11 @@ export class Client implements AsyncDisposable {
   elect<T>(key: string, options: types.ElectOptions, work: (leader: Leadership) => T): Promise<Awaited<T>>;
   async elect(key: string, options: types.ElectOptions = {}, work?: (leader: Leadership) => unknown): Promise<unknown> {
     checkOptions(options, "value", "timeoutMs", "maxHoldMs", "signal");
-    checkMaxHold(options.maxHoldMs);
     if (work) checkWork(work);
-    const fields = { key, ...encodeValue(options.value ?? "") };
-    const granted = await pending(claim(this.#sessions, "/v1/elections/campaign", fields, options, this.#closing));
-    const leader = new Leadership(new Grant(granted), this.#keys, options.signal);
-    leader.grant.startMaxHold(options.maxHoldMs);
-    return work ? this.#during(leader, [leader], () => this.#asHolder(leader, [leader], work)) : leader;
+    const start = this.#start(this.#closing.begun);
+    const leader = await this.#closing.call(this.#campaign(key, options), options.signal);
+    if (work) leader.showStopInValid();
+    return work ? this.#during(start, leader, [leader], () => this.#asHolder(leader, [leader], work)) : leader;
   }
 
   /**
@@ -272,13 +273,16 @@ export class Client implements AsyncDisposable {
     if ([onLost, onLeader].some((given) => given !== undefined && typeof given !== "function")) {
       throw new TypeError("`onLost` and `onLeader` must be functions");
     }
-    const campaign = (signal: AbortSignal): Promise<Leadership> => this.elect(key, { value, maxHoldMs, signal });
-    const observe = (signal: AbortSignal): ReturnType<Client["observe"]> => this.observe(key, { signal });
+    const campaign = (signal: AbortSignal): Promise<Leadership> => this.#campaign(key, { value, maxHoldMs, signal });
+    const observe = (signal: AbortSignal): ReturnType<Client["observe"]> =>
+      leaders(this.#events({ key, signal }));
     const [{ blocks }, { log }] = [this.#sessions, this.#proxies];
-    const election = { key, campaign, observe, closing: this.#closing, blocks, log };
+    const election = { key, campaign, observe, closing: this.#closing.begun, blocks, log };
     const work = (leader: Leadership): Promise<unknown> => this.#asHolder(leader, [leader], onElected);
     this.#proxies.routes.candidates++;
-    await pending(lead(election, options, work)).finally(() => this.#proxies.routes.candidates--);
+    await this.#closing.call(lead(election, options, work)).finally(() => this.#proxies.routes.candidates--);
+    // Only a close ends a candidate without an error.
+    for (const job of this.#closing.jobsOfCaller) this.#closing.noteFailure(job.number);
   }
 
   /**
@@ -371,8 +375,10 @@ export class Client implements AsyncDisposable {
     if (work) checkWork(work);
     // A wrong value must not open a session.
     encodeValue(value);
-    const held = await pending(this.#registry.register(key, value, this.#closing, options.signal));
-    return work ? this.#during(held, [held], () => resultOf(work, work(held), key, this.#proxies.log)) : held;
+    const [start, { log }] = [this.#start(), this.#proxies];
+    const { signal } = options;
+    const held = await this.#closing.call(this.#registry.register(key, value, start.stop, signal), signal);
+    return work ? this.#during(start, held, [held], () => resultOf(work, work(held), key, log)) : held;
   }
 
   /**
@@ -381,7 +387,7 @@ export class Client implements AsyncDisposable {
    *
    * If `work` throws, `once` records a failed attempt and rethrows the error. If `signal` has aborted by then, or the
    * client is closing, the run counts as stopped and does not use an attempt, unless `tries` is 1. A close also stops
-   * the run if `work` has used `run.signal` or `run.ended()`, even if `work` returns normally.
+   * the run if `work` may have noticed the close, even if `work` returns normally. See {@link Client.close}.
    *
    * @throws {@link BusyError} if another caller is still running the job after `timeoutMs`.
    * @throws {@link GivenUpError} if the slot has used all its attempts, or the retry delay would exceed the timeout.
@@ -392,26 +398,20 @@ export class Client implements AsyncDisposable {
     checkOptions(options, "slot", "schedule", "zone", "tries", "retryAfterMs", "timeoutMs", "maxHoldMs", "signal");
     checkMaxHold(options.maxHoldMs);
     checkWork(work);
-    const slot = await this.#slot(options);
-    const turn = await pending(claimTurn(this.#sessions, key, slot, options, this.#closing));
-    if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
-    if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
-    const run = new Run(new Grant(turn), this.#keys, slot, options.signal);
-    run.grant.startMaxHold(options.maxHoldMs);
-    const endBlock = this.#sessions.blocks.open([run]);
-    let value: Awaited<T>;
+    const [closing, startedAt] = [this.#closing, newestHold()];
+    let begun: Run | undefined;
     try {
-      this.#checkStart(run);
-      value = await this.#asHolder(run, [run], work);
-      run.throwIfCutShort(this.#watchedAt, this.#aroundJobs);
+      const slot = await this.#slot(options);
+      const turn = await pending(claimTurn(this.#sessions, key, slot, options, closing.begun));
+      if (turn.answer.state === "done") return { ran: false, record: turn.answer.run };
+      if (turn.answer.state === "given_up") throw new GivenUpError(key, slot, turn.answer.run);
+      const value = await this.#runJob(turn, slot, options, (run) => this.#asHolder((begun = run), [run], work));
+      return { ran: true, value };
     } catch (error) {
-      const stopped = (this.#closing.aborted || run.wasAskedToStop || options.signal?.aborted) && options.tries !== 1;
-      // The block can outlast the call, so that a close or an exit still waits for the result to be recorded.
-      await run.briefly(run.finish(1, stopped).then(endBlock, endBlock));
+      if (begun && closing.interruptionOf(begun)) closing.noteFailure(startedAt);
+      if (!begun && closing.hasCaused(error)) await closing.rejectJob(startedAt, options.signal);
       throw error;
     }
-    await pending(run.finish(0)).finally(endBlock);
-    return { ran: true, value };
   }
 
   /** Returns the runs of a job that the cluster remembers, newest first. */
@@ -452,23 +452,16 @@ export class Client implements AsyncDisposable {
    * shard. A long list can need a watch for that, and the client logs a warning if the watch is refused.
    */
   list(prefix = "", options: types.ReadOptions = {}): Promise<types.Item[]> {
-    return pending(
-      list(this.#proxies, prefix, options, this.#closed, (fields) => this.#read("/v1/keys/list", fields, options)),
-    );
+    const { over } = this.#closing;
+    return pending(list(this.#proxies, prefix, options, over, (page) => this.#read("/v1/keys/list", page, options)));
   }
 
   /**
    * Yields the current state of a key or prefix, and then every change. If the connection breaks, the watch resumes
    * automatically. The iteration ends without an error when the client is closed.
    */
-  async *watch(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
-    checkOptions(options, "key", "prefix", "cursor", "signal");
-    for await (const batch of this.#untilClosed(batches(this.#proxies, options, this.#closing))) {
-      for (const event of batch) {
-        options.signal?.throwIfAborted();
-        yield event;
-      }
-    }
+  watch(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
+    return this.#closing.watch(this.#events(options));
   }
 
   /**
@@ -478,7 +471,7 @@ export class Client implements AsyncDisposable {
    */
   follow(prefix: string, options: types.CallOptions = {}): AsyncGenerator<Map<string, string>, void> {
     checkOptions(options, "signal");
-    return this.#untilClosed(members(this.#proxies, { prefix, signal: options.signal }, this.#closing));
+    return this.#closing.watch(members(this.#proxies, { prefix, signal: options.signal }, this.#closing.begun));
   }
 
   /**
@@ -487,11 +480,16 @@ export class Client implements AsyncDisposable {
    * Waits, candidates and watches end immediately, and the `signal` of every held key aborts. The client then waits at
    * most 10 s for all running callbacks. Meanwhile, the keys stay valid, and reads and writes still work. The client
    * does not wait for a lock that has no callback, even in an `await using` block, unless the lock has quarantine.
-   * The leadership of {@link Client.lead} is invalid immediately, but stays held until its work ends.
+   * The leadership of {@link Client.lead} is invalid immediately, but stays held until its work ends. In a callback
+   * of {@link Client.elect}, `valid` turns false too, but the leader can still write.
+   *
+   * No new job starts. Until the running jobs have ended, the client still accepts new locks and registrations, and
+   * delays the error of {@link Client.once} for callers outside those jobs.
    *
    * A callback that has used its key's `signal` or `ended()` may have stopped early, so its call throws `LostError`.
-   * So does a callback during which a watch that is still open has started, and a job during which the signal of an
-   * older key was used. Other callbacks succeed as usual, and {@link Client.lead} resolves.
+   * So does a callback during which a watch that is still open has started. A job also fails if the signal of another
+   * key in its reach was used during the job, or if the close makes a call fail that began during the job. Other
+   * callbacks succeed as usual, and {@link Client.lead} resolves.
    *
    * If a callback is still running after 10 s, all keys count as lost, and stay held until the last callback ends or
    * the session expires. A callback that awaits `close` always causes this. If the cluster is unavailable, the keys
@@ -499,10 +497,11 @@ export class Client implements AsyncDisposable {
    */
   close(): Promise<void> {
     if (this.#closeResult) return this.#closeResult;
-    // The listener of a lock's signal can call `close` before `#close` has returned.
+    // The listener of a lock's signal can call `close` before this call has returned.
     let settle!: (result: Promise<void>) => void;
     this.#closeResult = pending(new Promise((resolve) => (settle = resolve)));
-    settle(this.#close());
+    // Closing the connection of a tie releases the keys, so the connections must outlast the blocks.
+    settle(this.#closing.close(() => this.#proxies.close()));
     return this.#closeResult;
   }
 
@@ -511,19 +510,52 @@ export class Client implements AsyncDisposable {
     return this.close();
   }
 
-  #close(): Promise<void> {
-    const reason = new PalisadeError("closed", "the client is closed");
-    this.#aroundJobs = [...this.#sessions.held()].filter((held) => !(held instanceof Run));
-    this.#closing.abort(reason);
-    // Closing the connection of a tie releases the keys, so the connections must outlast the blocks.
-    return this.#sessions.close(() => this.#closed.abort(reason), () => this.#proxies.close());
+  #start(stop = this.#closing.acquisitions): Start {
+    return { at: newestHold(), stop };
   }
 
-  /** A close ends a watch without an error, so work that iterates over the watch can return too early. */
-  async *#untilClosed<T>(watch: AsyncGenerator<T, void>): AsyncGenerator<T, void> {
-    const startedAt = newestHold();
-    yield* watch;
-    this.#watchedAt = Math.max(this.#watchedAt, startedAt);
+  async #campaign(key: string, options: types.ElectOptions): Promise<Leadership> {
+    checkMaxHold(options.maxHoldMs);
+    const fields = { key, ...encodeValue(options.value ?? "") };
+    const granted = await claim(this.#sessions, CAMPAIGN, fields, options, this.#closing.begun);
+    const leader = new Leadership(new Grant(granted), this.#keys, options.signal);
+    leader.grant.startMaxHold(options.maxHoldMs);
+    return leader;
+  }
+
+  async *#events(options: types.WatchOptions): AsyncGenerator<types.WatchEvent, void> {
+    checkOptions(options, "key", "prefix", "cursor", "signal");
+    for await (const batch of batches(this.#proxies, options, this.#closing.begun)) {
+      for (const event of batch) {
+        options.signal?.throwIfAborted();
+        yield event;
+      }
+    }
+  }
+
+  /** Runs a job whose turn has come, and records the result. */
+  async #runJob<T>(turn: Claim, slot: string, options: types.OnceOptions, work: (run: Run) => Promise<T>): Promise<T> {
+    const closing = this.#closing;
+    const run = new Run(new Grant(turn), this.#keys, slot, options.signal);
+    run.grant.startMaxHold(options.maxHoldMs);
+    const endBlock = this.#sessions.blocks.open([run]);
+    const end = (): void => {
+      closing.endJob(run);
+      endBlock();
+    };
+    let value: T;
+    try {
+      this.#checkStart(run, closing.begun);
+      value = await closing.runJob(run, () => work(run));
+      this.#checkEnd(run);
+    } catch (error) {
+      const stopped = (closing.begun.aborted || run.wasAskedToStop || options.signal?.aborted) && options.tries !== 1;
+      // The block can outlast the call, so that a close or an exit still waits for the result to be recorded.
+      await run.briefly(run.finish(1, stopped).then(end, end));
+      throw error;
+    }
+    await pending(run.finish(0)).finally(end);
+    return value;
   }
 
   #checkCaller({ holder, reentrant }: types.LockAllOptions, work: unknown): void {
@@ -537,20 +569,28 @@ export class Client implements AsyncDisposable {
   }
 
   /** Other tasks run between a grant and its callback. They can close the client, or block until the lease is over. */
-  #checkStart(held: Held | LockSet): void {
-    throwIfAborted([this.#closing]);
+  #checkStart(held: Held | LockSet, stop: Trigger): void {
+    if (held instanceof Lock && held.isFirstLevel && !held.isHeld) held.grant.isUnused = true;
+    throwIfAborted([stop]);
     held.check();
   }
 
+  #checkEnd(held: Held): void {
+    const interruption = this.#closing.interruptionOf(held);
+    if (interruption) throw interruption;
+  }
+
   /** Runs a block, and then releases its keys. An error of the work takes precedence over a loss. */
-  async #during<T>(held: Held | LockSet, parts: Held[], work: () => Promise<T>): Promise<T> {
+  async #during<T>(start: Start, held: Held | LockSet, parts: Held[], work: () => Promise<T>): Promise<T> {
     const endBlock = this.#sessions.blocks.open(parts);
     let result: T;
     try {
-      this.#checkStart(held);
+      this.#checkStart(held, start.stop);
       result = await work();
-      for (const part of parts) part.throwIfCutShort(this.#watchedAt);
+      for (const part of parts) this.#checkEnd(part);
     } catch (error) {
+      const closing = this.#closing;
+      if (closing.hasCaused(error) || parts.some((part) => closing.interruptionOf(part))) closing.noteFailure(start.at);
       await held[Symbol.asyncDispose]().then(endBlock, endBlock);
       throw error;
     }
@@ -581,7 +621,7 @@ export class Client implements AsyncDisposable {
   async #read<T>(path: string, fields: object, options: types.ReadOptions = {}): Promise<T> {
     checkOptions(options, "consistency", "signal");
     const body: object = { ...fields, consistency: options.consistency };
-    const signals = [options.signal, this.#closed];
-    return pending(this.#sessions.shards.read<T>(path, body, { signals, until: now() + OUTAGE_MS, brief: true }));
+    const repeat = { signals: [options.signal, this.#closing.over], until: now() + OUTAGE_MS, brief: true };
+    return this.#closing.call(this.#sessions.shards.read<T>(path, body, repeat), options.signal);
   }
 }

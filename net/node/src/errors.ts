@@ -209,10 +209,14 @@ export class RefusedError extends PalisadeError {
   }
 }
 
-function explain({ code, detail = code }: Problem): string {
-  if (code === "limit_reached" && detail.includes("held, awaited or put")) {
-    return withHint(detail, "release some keys, or use an additional client");
-  }
+/** @internal Whether the session has as many claims and ephemeral keys as the cluster allows. */
+export function isSessionFull(problem?: Problem): boolean {
+  return problem?.code === "limit_reached" && problem.detail?.includes("held, awaited or put") === true;
+}
+
+function explain(problem: Problem): string {
+  const { code, detail = code } = problem;
+  if (isSessionFull(problem)) return withHint(detail, "release some keys, or use an additional client");
   if (code === "no_route") return withHint(detail, "check the URL, and upgrade the proxy if it runs an older release");
   if (code === "not_yet") return withHint(detail, "finish the upgrade of the cluster");
   if (code === "unauthenticated") {

@@ -60,6 +60,8 @@ export class Grant extends Tenure {
   note?: Note;
   /** Whether the async context shows who holds it. */
   isTracked = false;
+  /** Whether it was lost before its callback could start. */
+  isUnused = false;
   /** The grants of its explicit holder, if it has one. */
   siblings?: Map<string, Grant>;
   #maxHoldEnd?: number;
@@ -95,7 +97,8 @@ export class Grant extends Tenure {
 
   override endLost(): void {
     // Work that was cut short may need the operator's attention that quarantine asks for.
-    if (!this.mode?.quarantine && !this.taken.aborted) this.session.releaseAfterLapse(this.claim.ticket);
+    if (this.mode?.quarantine && !this.isUnused) return;
+    if (!this.taken.aborted) this.session.releaseAfterLapse(this.claim.ticket);
   }
 
   startMaxHold(maxHoldMs?: number): void {

@@ -1,6 +1,7 @@
 // What a session holds: locks, leaderships, runs of jobs and ephemeral keys.
 
 import { asEnding } from "./callbacks.js";
+import { cleanUp } from "./cleanups.js";
 import { LostError, markUnknown, mayHaveBeenApplied, problemOf } from "./errors.js";
 import { Tenure, type Grant } from "./grant.js";
 import { encodeValue, serializable } from "./json.js";
@@ -57,6 +58,7 @@ export abstract class Held implements AsyncDisposable {
   #onLeft?: () => void;
   /** Whether its work was told to stop, and its level still counts. */
   #isSteppingDown = false;
+  #showsStopInValid = false;
 
   /** @internal */
   constructor(tenure: Tenure, caller?: AbortSignal) {
@@ -76,8 +78,11 @@ export abstract class Held implements AsyncDisposable {
    * on every read, and is 0 after a loss or a release.
    */
   get remainingMs(): number {
-    if (this.#isSteppingDown) this.#watchedAt = holdCount;
-    return this.#release || this.#lostBy ? 0 : this.#tenure.remainingMs();
+    if (this.#isSteppingDown || (this.#showsStopInValid && this.#stoppedBy)) {
+      this.#watchedAt = holdCount;
+      return 0;
+    }
+    return this.#heldMs();
   }
 
   /** Whether the key is still held. Reading this property checks the clock, and sends no request. */
@@ -97,7 +102,7 @@ export abstract class Held implements AsyncDisposable {
   /** @internal As `signal`, for the client's own use. */
   get ownSignal(): AbortSignal {
     // Reading the clock may show a loss.
-    void this.remainingMs;
+    this.#heldMs();
     this.#lost ??= new AbortController();
     if (this.#stoppedBy) this.#lost.abort(this.#stoppedBy);
     return this.#lost.signal;
@@ -109,7 +114,8 @@ export abstract class Held implements AsyncDisposable {
    * @throws {@link LostError} if the key has been lost or released.
    */
   check(): void {
-    if (this.valid) return;
+    if (this.isHeld) return;
+    if (this.#isSteppingDown) this.#watchedAt = holdCount;
     throw this.#loss() ?? new LostError("released");
   }
 
@@ -158,7 +164,7 @@ export abstract class Held implements AsyncDisposable {
 
   /** @internal As `check`, but a release is no error. */
   throwIfLost(): void {
-    const loss = this.valid ? undefined : this.#loss();
+    const loss = this.isHeld ? undefined : this.#loss();
     if (loss) throw loss;
   }
 
@@ -172,14 +178,29 @@ export abstract class Held implements AsyncDisposable {
     return this.#stoppedBy !== undefined;
   }
 
-  /**
-   * @internal Work that may have noticed a close can return although it is only half done. The work may have used its
-   * own signal, the signal of an older hold among `others`, or a watch that started at the hold number `watchedAt`.
-   */
-  throwIfCutShort(watchedAt: number, others: readonly Held[] = []): void {
-    if (!this.#stoppedBy || this.#lostBy) return;
-    const mayHaveUsed = (held: Held): boolean => held.#number <= this.#number && this.#number <= held.#watchedAt;
-    if (mayHaveUsed(this) || this.#number <= watchedAt || others.some(mayHaveUsed)) throw this.#stoppedBy;
+  /** @internal As `valid`, for the client's own use. */
+  get isHeld(): boolean {
+    return this.#heldMs() > 0;
+  }
+
+  /** @internal Holds are numbered in the order of their grants. */
+  get number(): number {
+    return this.#number;
+  }
+
+  /** @internal Why the work was asked to stop, if the key is not lost. */
+  get stopRequest(): LostError | undefined {
+    return this.#lostBy ? undefined : this.#stoppedBy;
+  }
+
+  /** @internal Whether the application has looked for a request to stop since the hold with that number began. */
+  wasWatchedSince(number: number): boolean {
+    return number <= this.#watchedAt;
+  }
+
+  /** @internal For work that may loop on `valid`. Unlike `stepDown`, this lets the work write until it has ended. */
+  showStopInValid(): void {
+    this.#showsStopInValid = true;
   }
 
   /** @internal Resolves when the application has released this hold, even after a loss. */
@@ -213,7 +234,7 @@ export abstract class Held implements AsyncDisposable {
   /** @internal Stops believing in it, and only then tells the cluster. */
   leave(tell: () => Promise<void> = () => this.giveUp()): Promise<void> {
     // Reading the clock can run a listener that releases this hold.
-    const isValid = this.valid;
+    const isValid = this.isHeld;
     if (this.#release) return this.#release;
     this.#onLeft?.();
     if (--this.#tenure.inUse === 0 && !isValid) this.#tenure.endLost?.();
@@ -232,6 +253,10 @@ export abstract class Held implements AsyncDisposable {
     await pending(abortable(written, [signal])).catch((error: unknown) => {
       throw signal?.aborted && error === signal.reason ? markUnknown(error) : error;
     });
+  }
+
+  #heldMs(): number {
+    return this.#release || this.#lostBy ? 0 : this.#tenure.remainingMs();
   }
 
   #end(): void {
@@ -448,13 +473,17 @@ export class Run extends Lock {
  */
 export class Registration extends Held {
   readonly #session: Session;
+  readonly #tenure: Tenure;
   readonly #onGone: () => void;
   #put = false;
 
   /** @internal */
   constructor(key: string, session: Session, caller: AbortSignal | undefined, onGone: () => void) {
-    super(new Tenure(key, session), caller);
+    const tenure = new Tenure(key, session);
+    super(tenure, caller);
+    tenure.endLost = () => this.#deleteAfterLapse();
     this.#session = session;
+    this.#tenure = tenure;
     this.#onGone = onGone;
   }
 
@@ -481,7 +510,16 @@ export class Registration extends Held {
     try {
       if (this.#put) await writeAsOwner(this.#session, "/v1/keys/delete", { key: this.key }, { outlastsToken: true });
     } finally {
+      this.#deleteAfterLapse();
       this.#onGone();
     }
+  }
+
+  #deleteAfterLapse(): void {
+    const session = this.#session;
+    if (!session.hasLapsed) return;
+    // A put that is still on its way must not arrive after the deletion.
+    const puts = this.#tenure.writes.then(() => session.abandonedWrites.settle([]));
+    void cleanUp(session, "/v1/keys/delete", { ticket: session.nextTicket(), key: this.key }, puts);
   }
 }

@@ -5,6 +5,7 @@ import { types as is } from "node:util";
 
 import { ATTEMPTS_MIN, OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
+import type { Closing } from "./closing.js";
 import { ConflictError, inDoubt, LostError, problemOf } from "./errors.js";
 import { Lock } from "./held.js";
 import { encodeValue, isObject } from "./json.js";
@@ -13,7 +14,7 @@ import { TICKETS_MAX } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import { checkOptions, deadlineOf } from "./settings.js";
 import type { ByKey, Item, Revision, SetOptions, UpdateOptions, Updater, Value, WriteOptions } from "./types.js";
-import { abortable, backoff, pause, pending, throwIfAborted, type Trigger } from "./waiting.js";
+import { abortable, backoff, pause, pending, throwIfAborted } from "./waiting.js";
 import { send } from "./writes.js";
 
 /** The pause after a conflict is random, below a limit that doubles from the first of these to the second. */
@@ -74,17 +75,17 @@ function guardsOf(key: string, options: SetOptions): WriteOptions {
 export class Keys {
   readonly #sessions: Sessions;
   readonly #registry: Registry;
-  readonly #closed: Trigger;
+  readonly #closing: Closing;
 
-  constructor(sessions: Sessions, registry: Registry, closed: Trigger) {
+  constructor(sessions: Sessions, registry: Registry, closing: Closing) {
     this.#sessions = sessions;
     this.#registry = registry;
-    this.#closed = closed;
+    this.#closing = closing;
   }
 
   async write(options: WriteOptions): Promise<bigint> {
     checkOptions(options, "set", "delete", "ephemeral", "ifRevision", "ifHeld", "signal");
-    return pending(this.#write(requestOf(options), options));
+    return this.#closing.call(this.#write(requestOf(options), options), options.signal);
   }
 
   set(key: string, value: Value, options: SetOptions): Promise<bigint> {
@@ -122,12 +123,12 @@ export class Keys {
         if (!(error instanceof ConflictError) || now() >= deadline) throw error;
       }
       const longestMs = Math.min(CONFLICT_PAUSE_MS[0] * 2 ** rounds, CONFLICT_PAUSE_MS[1], deadline - now());
-      await pending(pause(Math.random() * longestMs, [signal, this.#closed]));
+      await pending(pause(Math.random() * longestMs, [signal, this.#closing.over]));
     }
   }
 
   async #write(request: Request, { ifHeld, signal }: WriteOptions): Promise<bigint> {
-    const [sessions, signals, { key }] = [this.#sessions, [signal, this.#closed], request.changes[0]!];
+    const [sessions, signals, { key }] = [this.#sessions, [signal, this.#closing.over], request.changes[0]!];
     for (const change of request.changes) {
       // A release can return before its deletion has arrived, which would then undo this write.
       const removal = change.ephemeral ? this.#registry.removalOf(change.key) : undefined;
@@ -149,7 +150,7 @@ export class Keys {
           if (ifHeld instanceof Lock) ifHeld.refute(this);
           throw new LostError("unknown");
         }
-        if (sessions.isOwnedByLost(error, start)) {
+        if (sessions.isOwnedByLost(error, start) || session.queues.makesRoomAt(error)) {
           await pause(backoff(rounds++), signals);
           continue;
         }

@@ -1,20 +1,33 @@
-// Queues the callers of a session that want the same key, so that only the first few have claims at the cluster.
+// Queues the callers of a session that want the same key, so that only some have claims at the cluster.
+// Each claim beyond the first of its key is an extra claim, and must not keep another key out of the session.
 
+import { now } from "./clock.js";
+import { isSessionFull, problemOf } from "./errors.js";
 import { Queue, type Link } from "./queue.js";
 import type { Holder, Problem } from "./types.js";
-import { ignore } from "./waiting.js";
+import { after, ignore, type Trigger } from "./waiting.js";
 
 /** How many claims may wait for one key. With two, the next is in the cluster's queue before the key passes on. */
-const EXCLUSIVE_MAX = 2;
-const SHARED_MAX = 16;
-/** How many waiting claims of a session may be sent ahead, while it holds or awaits their key already. */
+const WAITING_MAX = { exclusive: 2, place: 16, shared: Infinity };
+/** How many waiting claims of a session may be sent ahead, while it holds or awaits their key. Readers do not count. */
 const AHEAD_MAX = 64;
+/** The cluster's limit for a session. Ephemeral keys and unfinished releases count too, which only a refusal shows. */
+const CLAIMS_MAX = 1000;
+/** How long such a refusal is heeded, and how long a release is expected to take at most. */
+const SETTLE_MS = 2000;
+
+/** Tells a caller to withdraw its claim, and to wait in the client's queue again. */
+export const RECALLED = new Error("the claim was withdrawn to make room for another key");
+
+type Kind = keyof typeof WAITING_MAX;
 
 /** The callers of one key. */
 class LocalQueue {
   readonly behind = new Queue<Position>();
   /** All its positions, in any state. */
   members = 0;
+  /** The claims that wait or hold. */
+  claims = 0;
   /** The claims that were sent and still wait. */
   waiting = 0;
   /** Whether those are exclusive. */
@@ -28,8 +41,8 @@ class LocalQueue {
   holder?: Holder;
   /** The request in flight of a caller that has timed out here. It gives the refusal if the key is held. */
   lastTry?: Promise<Problem | undefined>;
-  /** Set while only `AHEAD_MAX` keeps its first caller from being sent. */
-  stalled?: Link<LocalQueue>;
+  /** Set while only a limit of the session keeps its first caller from being sent. */
+  stalled?: { list: Queue<LocalQueue>; link: Link<LocalQueue> };
 
   constructor(readonly key: string) {}
 }
@@ -43,24 +56,45 @@ export class Position {
   link?: Link<Position>;
   /** Called when it is no longer `behind`, because its claim may be sent. */
   onTurn = ignore;
+  /** Ends its present request. */
+  taken?: Trigger;
 
   constructor(
     readonly queue: LocalQueue,
-    readonly isExclusive: boolean,
+    readonly kind: Kind,
   ) {}
+
+  get isExclusive(): boolean {
+    return this.kind === "exclusive";
+  }
+
+  get isWaiting(): boolean {
+    return this.state === "sent" || this.state === "ahead";
+  }
 }
 
 export class LocalQueues {
   readonly #queues = new Map<string, LocalQueue>();
-  readonly #stalled = new Queue<LocalQueue>();
+  /** The queues that `AHEAD_MAX` stalls, and those that `#room` stalls. */
+  readonly #tooFarAhead = new Queue<LocalQueue>();
+  readonly #withoutRoom = new Queue<LocalQueue>();
+  /** The claims that were sent and still wait, oldest first. */
+  readonly #waiting = new Queue<Position>();
   #ahead = 0;
+  #claims = 0;
+  #extras = 0;
+  /** An extra claim is sent only while the session has fewer claims than this. */
+  #room = CLAIMS_MAX;
+  #cancelReset = ignore;
+  /** When a claim last ended while its key had other callers. */
+  #extraEndedAt = -Infinity;
 
   /** A caller that does not wait skips the queue. */
-  enter(key: string, isExclusive: boolean, waits: boolean): Position {
+  enter(key: string, kind: Kind, waits: boolean): Position {
     let queue = this.#queues.get(key);
     if (!queue) this.#queues.set(key, (queue = new LocalQueue(key)));
     queue.members++;
-    const position = new Position(queue, isExclusive);
+    const position = new Position(queue, kind);
     if (waits) this.move(position, "behind");
     return position;
   }
@@ -69,43 +103,79 @@ export class LocalQueues {
   move(position: Position, state: "behind" | "aside" | "holding" | "left"): void {
     if (position.state === "left") return;
     const { queue } = position;
+    if (state === "left" && position.state !== "aside" && queue.members > 1) this.#extraEndedAt = now();
     this.#set(position, state);
     if (state === "left" && --queue.members === 0) this.#queues.delete(queue.key);
     this.#advance(queue);
-    while (this.#ahead < AHEAD_MAX && this.#stalled.first) this.#advance(this.#stalled.first.value);
+    this.#resume();
+  }
+
+  /**
+   * Whether to retry after this error, because the session may be full only of extra claims. One waiting extra claim
+   * then returns to the client's queue: the refused claim itself, or else the newest.
+   */
+  makesRoomAt(error: unknown, refused?: Position): boolean {
+    if (!isSessionFull(problemOf(error))) return false;
+    const isExtra = ({ isWaiting, queue }: Position): boolean => isWaiting && queue.claims > 1;
+    let extra = refused && isExtra(refused) ? refused : undefined;
+    if (!extra && this.#claims - this.#extras > CLAIMS_MAX) return false;
+    if (this.#extras === 0 && now() - this.#extraEndedAt > SETTLE_MS) return false;
+    extra ??= [...this.#waiting].filter(isExtra).at(-1);
+    this.#room = Math.min(this.#room, this.#claims - (extra ? 1 : 0));
+    this.#cancelReset();
+    this.#cancelReset = after(SETTLE_MS, () => {
+      this.#room = CLAIMS_MAX;
+      this.#resume();
+    });
+    if (extra) {
+      this.#extraEndedAt = now();
+      this.move(extra, "behind");
+      extra.taken?.abort(RECALLED);
+    }
+    return true;
+  }
+
+  #resume(): void {
+    while (this.#claims < this.#room && this.#withoutRoom.first) this.#advance(this.#withoutRoom.first.value);
+    while (this.#ahead < AHEAD_MAX && this.#tooFarAhead.first) this.#advance(this.#tooFarAhead.first.value);
   }
 
   #advance(queue: LocalQueue): void {
-    let isStalled = false;
+    let list: Queue<LocalQueue> | undefined;
     for (let first; (first = queue.behind.first?.value); ) {
-      const isAhead = queue.waiting + queue.exclusiveHolders > 0;
-      if (queue.waiting >= (first.isExclusive ? EXCLUSIVE_MAX : SHARED_MAX)) break;
+      const isAhead = first.kind !== "shared" && queue.waiting + queue.exclusiveHolders > 0;
+      if (queue.waiting >= WAITING_MAX[first.kind]) break;
       // Claims can pass each other on their way, and a reader must not pass a writer.
       if (queue.waiting > 0 && queue.isExclusive !== first.isExclusive) break;
-      if ((isStalled = isAhead && this.#ahead >= AHEAD_MAX)) break;
+      if (queue.claims > 0 && this.#claims >= this.#room) list = this.#withoutRoom;
+      else if (isAhead && this.#ahead >= AHEAD_MAX) list = this.#tooFarAhead;
+      if (list) break;
       queue.isExclusive = first.isExclusive;
       this.#set(first, isAhead ? "ahead" : "sent");
       first.onTurn();
     }
-    if (isStalled) {
-      queue.stalled ??= this.#stalled.push(queue);
-    } else if (queue.stalled) {
-      this.#stalled.remove(queue.stalled);
-      queue.stalled = undefined;
-    }
+    if (list === queue.stalled?.list) return;
+    queue.stalled?.list.remove(queue.stalled.link);
+    queue.stalled = list && { list, link: list.push(queue) };
   }
 
   #set(position: Position, state: State): void {
-    const { queue } = position;
-    if (position.link) queue.behind.remove(position.link);
+    const { queue, isWaiting: wasWaiting } = position;
+    if (position.link) (wasWaiting ? this.#waiting : queue.behind).remove(position.link);
     this.#count(position, -1);
     position.state = state;
     this.#count(position, 1);
-    position.link = state === "behind" ? queue.behind.push(position) : undefined;
+    if (state === "behind") position.link = wasWaiting ? queue.behind.unshift(position) : queue.behind.push(position);
+    else position.link = position.isWaiting ? this.#waiting.push(position) : undefined;
   }
 
-  #count({ queue, state, isExclusive }: Position, change: number): void {
-    if (state === "sent" || state === "ahead") queue.waiting += change;
+  #count({ queue, state, isExclusive, isWaiting }: Position, change: number): void {
+    if (isWaiting || state === "holding") {
+      if (Math.max(queue.claims, queue.claims + change) > 1) this.#extras += change;
+      queue.claims += change;
+      this.#claims += change;
+    }
+    if (isWaiting) queue.waiting += change;
     if (state === "ahead") this.#ahead += change;
     if (state === "holding" && isExclusive) queue.exclusiveHolders += change;
   }

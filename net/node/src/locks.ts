@@ -21,12 +21,11 @@ export class Locks {
     readonly sessions: Sessions,
     readonly keys: Keys,
     readonly callers: Callers,
-    readonly closed: Trigger,
     readonly log: Log,
   ) {}
 
   /** `earlier` are the locks that a set has taken before this one. */
-  take(key: string, options: Options, stop = this.closed, earlier?: readonly Lock[]): Promise<Lock> {
+  take(key: string, options: Options, stop: Trigger, earlier?: readonly Lock[]): Promise<Lock> {
     const { holder, timeoutMs, signal } = options;
     if (!holder) return this.#take(key, options, stop, earlier);
     const deadline = deadlineOf(timeoutMs);
@@ -35,7 +34,11 @@ export class Locks {
     );
   }
 
-  async takeSet(resources: Map<string, string | undefined>, { maxHoldMs, ...options }: Options): Promise<Lock[]> {
+  async takeSet(
+    resources: Map<string, string | undefined>,
+    { maxHoldMs, ...options }: Options,
+    closed: Trigger,
+  ): Promise<Lock[]> {
     const twice = [...resources.values()].find((resource, index, all) => resource && all.indexOf(resource) < index);
     if (twice) {
       const problem = `several keys of a set protect the resource "${twice}", which cannot compare their fences`;
@@ -44,7 +47,7 @@ export class Locks {
     const take = (key: string, timeoutMs: number, stop: Trigger, earlier: readonly Lock[]): Promise<Lock> =>
       this.take(key, { ...options, resource: resources.get(key), timeoutMs }, stop, earlier);
     const deadline = deadlineOf(options.timeoutMs);
-    const locks = await takeAll([...resources.keys()], take, deadline, options.signal, this.closed);
+    const locks = await takeAll([...resources.keys()], take, deadline, options.signal, closed);
     for (const lock of locks) if (lock.isFirstLevel) lock.grant.startMaxHold(maxHoldMs);
     return locks;
   }

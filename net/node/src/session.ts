@@ -3,6 +3,7 @@
 import type { AbandonedWrites } from "./abandoned-writes.js";
 import type { Attempt, Repeat } from "./attempts.js";
 import type { Batches } from "./batches.js";
+import { cleanUp } from "./cleanups.js";
 import { now } from "./clock.js";
 import { lossOf, LostError, problemOf } from "./errors.js";
 import type { Held } from "./held.js";
@@ -86,6 +87,11 @@ export class Session {
     return this.#lastMiss?.();
   }
 
+  /** Whether the client has given it up for lack of a renewal. The cluster may still keep it. */
+  get hasLapsed(): boolean {
+    return (this.lost.reason as LostError | undefined)?.reason === "deadline_passed";
+  }
+
   /** Reads the clock, and gives the session up if its time is over. */
   remainingMs(): number {
     if (this.lost.aborted) return 0;
@@ -155,8 +161,7 @@ export class Session {
 
   /** After an outage, the cluster gives every session a full TTL again, during which a ticket would block its key. */
   releaseAfterLapse(ticket: number): void {
-    const loss = this.lost.reason as LostError | undefined;
-    if (loss?.reason === "deadline_passed") void this.abandonedWrites.release(this, ticket);
+    if (this.hasLapsed) void cleanUp(this, "/v1/release", { ticket });
   }
 
   /** Releases a grant whose maximum hold time is over. An older proxy rejects the field, and gets a plain release. */

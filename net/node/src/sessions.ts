@@ -5,6 +5,7 @@ import { randomBytes } from "node:crypto";
 import { AbandonedWrites } from "./abandoned-writes.js";
 import { OUTAGE_MS } from "./attempts.js";
 import { Blocks, STOP_MS } from "./blocks.js";
+import { flush } from "./cleanups.js";
 import { now } from "./clock.js";
 import { LostError, problemOf, UnavailableError } from "./errors.js";
 import { Explainer } from "./explain.js";
@@ -106,6 +107,7 @@ export class Sessions {
 
   /** What to throw when the time is over, and this session is not usable. */
   unavailable({ lastMiss }: Session): Error {
+    if (lastMiss) this.#proxies.routes.warnIfUnreachable();
     return lastMiss instanceof UnavailableError ? lastMiss : this.#proxies.routes.unavailable();
   }
 
@@ -122,32 +124,40 @@ export class Sessions {
     return owner !== undefined && this.#lostIds.includes(owner) && now() < start + this.#settings.ttlMs + OUTAGE_MS;
   }
 
+  /** Asks the open blocks to stop. */
+  stopBlocks(): void {
+    // Any handle may be in an `await using` block, and only its release may lift a quarantine.
+    for (const held of this.held()) {
+      if (held instanceof Lock && held.grant.mode?.quarantine) void held.whenLeft().then(this.blocks.open([held]));
+    }
+    if (this.blocks.isIdle) return;
+    // A block may be waiting for the signal of a key that has no callback.
+    const reason = new LostError("closed");
+    for (const held of [...this.held()]) if (held.isHeld) held.askToStop(reason);
+  }
+
   /**
    * Asks the open blocks to stop, waits for them, and closes the sessions. If a block outlasts the wait, this stops the
    * renewals and returns. The close and `onClosed` then follow when the last block ends.
    */
   async close(onWaited = ignore, onClosed = ignore): Promise<void> {
-    const { blocks } = this;
-    // Any handle may be in an `await using` block, and only its release may lift a quarantine.
-    for (const held of this.held()) {
-      if (held instanceof Lock && held.grant.mode?.quarantine) void held.whenLeft().then(blocks.open([held]));
-    }
-    if (!blocks.isIdle) {
-      // A block may be waiting for the signal of a key that has no callback.
-      const reason = new LostError("closed");
-      for (const held of [...this.held()]) if (held.valid) held.askToStop(reason);
-      await blocks.whenIdle(STOP_MS);
-    }
+    const [{ blocks }, deadline] = [this, now() + STOP_MS];
+    const flushOwn = (limitMs?: number): Promise<void> => flush(({ proxies }) => proxies === this.#proxies, limitMs);
+    this.stopBlocks();
+    if (!blocks.isIdle) await blocks.whenIdle(STOP_MS);
     onWaited();
     const sessions = [...this.#entries.values()].map(({ session }) => session);
-    if (blocks.isIdle) return Promise.all(sessions.map((session) => session.close())).then(onClosed);
+    if (blocks.isIdle) {
+      await Promise.all(sessions.map((session) => session.close()));
+      return flushOwn(deadline - now()).then(onClosed);
+    }
     this.#proxies.log.warn(
       `the work for ${namesOf(blocks.held)} has not ended ${STOP_MS / 1000} s after the close, so the client's keys ` +
         "are left to expire; hint: end each callback when its `signal` aborts, and do not await close() in a callback",
     );
     for (const session of sessions) session.lose("closed");
     const closeLate = (): Promise<unknown> => pending(Promise.all(sessions.map((session) => session.sendClose())));
-    void blocks.whenIdle().then(closeLate).then(onClosed);
+    void blocks.whenIdle().then(closeLate).then(() => flushOwn()).then(onClosed);
     // Node prints a warning in a later tick, and the caller may exit next.
     await pause(1, []);
   }

@@ -48,9 +48,9 @@ describe("with open blocks", { concurrency: true }, () => {
         held.signal.addEventListener("abort", close);
         close();
         await Promise.all([held.ended(), plain.ended()]);
-        await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
+        if (name !== "once") await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
         await client.update("other", () => "saved", { ifHeld: plain });
-        assert.deepEqual([held.valid, freed()], [name !== "lead", []]);
+        assert.deepEqual([held.valid, freed()], [!["lead", "elect"].includes(name), []]);
       });
       // The work has seen the signal, so it may be only half done.
       await (name === "lead" ? call : assert.rejects(call, { reason: "closed" }));
@@ -107,6 +107,62 @@ describe("with open blocks", { concurrency: true }, () => {
       });
       assert.equal(proxy.bodies("jobs/finish")[0].status, status);
     }
+  });
+
+  test("a job takes new keys during a close, and their work is told to stop when the job has ended", async (t) => {
+    const { client, proxy } = await scene(t);
+    const { value: lock } = await BLOCKS.once(client, async () => {
+      void client.close();
+      for (const block of [BLOCKS.lock, BLOCKS.lockAll, BLOCKS.register]) {
+        await block(client, ({ signal }) => signal.throwIfAborted());
+      }
+      return client.lock("late", { ...ADVISORY, quarantine: true });
+    });
+    await assert.rejects(client.lock("new", ADVISORY), { code: "closed" });
+    await client.get("k");
+    assert.deepEqual([lock.signal.aborted, lock.valid, proxy.bodies("sessions/close")], [true, true, []]);
+    await lock.release();
+  });
+
+  for (const [name, step] of Object.entries({
+    wait: (client, close) => Promise.all([client.lock("k", ADVISORY), close()]),
+    campaign: (client, close) => (close(), client.elect("k")),
+    candidate: (client, close) => client.lead("k", {}, close),
+    watch: (client, close) => (close(), client.follow("k").next()),
+    block: (client, close) => BLOCKS.lock(client, (lock) => (close(), lock.ended())),
+    handle: (client, close) => client.lock("k", ADVISORY).then((lock) => (close(), lock.ended())),
+    job: (client, close) => (close(), client.once("k", { slot: "v1" }, assert.fail)),
+  })) {
+    test(`a job that ignores a step that the close has ended is not done: ${name}`, async (t) => {
+      const { client, proxy } = await scene(t);
+      const call = BLOCKS.once(client, async () => step(client, () => void client.close()).catch(silent));
+      await assert.rejects(call, { reason: "closed" });
+      assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
+    });
+  }
+
+  test("a job is done although the close stops a candidate and rejects another worker's job", async (t) => {
+    const [{ client, proxy }, begun, elected, end] = [await scene(t, { watch: silent }), gate(), gate(), gate()];
+    const leading = client.lead("k", {}, async (leader) => (elected.open(), leader.ended()));
+    await elected;
+    const job = BLOCKS.once(client, async () => (begun.open(), end));
+    await begun;
+    const standby = client.lead("k", { onLeader: silent }, silent);
+    void client.close();
+    const rejected = BLOCKS.once(client, assert.fail).catch(({ code }) => [code, proxy.bodies("jobs/finish").length]);
+    await Promise.all([leading, standby]);
+    end.open();
+    assert.deepEqual([(await job).ran, await rejected], [true, ["closed", 1]]);
+  });
+
+  test("an elected leader that loops on `valid` notices a close, and can still write", async (t) => {
+    const { client, proxy } = await scene(t);
+    const call = BLOCKS.elect(client, async (leader) => {
+      void client.close();
+      if (!leader.valid) await leader.setNote("saved");
+    });
+    await assert.rejects(call, { reason: "closed" });
+    assert.equal(proxy.bodies("notes/set")[0].value, "saved");
   });
 
   test("a close frees a handle with quarantine only after its release", async (t) => {

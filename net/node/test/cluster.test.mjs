@@ -7,7 +7,7 @@ import { test } from "node:test";
 
 import { BusyError, GivenUpError, LostError } from "palisade-client";
 
-import { ADVISORY, clientOf, CLUSTER, examples, fresh, program, untilWaiting } from "./support.mjs";
+import { ADVISORY, clientOf, CLUSTER, examples, fresh, program, times, untilWaiting } from "./support.mjs";
 
 process.on("warning", (warning) => assert.fail(warning));
 
@@ -138,6 +138,17 @@ test("a burst fills the session, and one more key is refused with the way out", 
   await many((key) => client.register(key, ""));
   await clientOf(t).register(`${prefix}/on the second page`, "");
   assert.equal(new Set((await client.list(prefix)).map(({ key }) => key)).size, 1001);
+});
+
+test("waiting readers that fill a session make room for other keys, and are all served", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), `{${fresh()}}`];
+  const writer = await clientOf(t).lock(key, ADVISORY);
+  const readers = times(1200, () => client.lock(key, { ...ADVISORY, shared: true }, () => {}));
+  await untilWaiting(client, key, 1000);
+  await client.lock(`${key}/lock`, ADVISORY);
+  await client.register(`${key}/registered`, "");
+  await client.write({ ephemeral: { [`${key}/written`]: "" } });
+  await Promise.all([writer.release(), ...readers]);
 });
 
 test("a leader proclaims, and is read at each consistency", CLUSTER, async (t) => {

@@ -63,6 +63,17 @@ describe("a program", { concurrency: true }, () => {
     assert.deepEqual(proxy.bodies("sessions/close"), []);
   });
 
+  test("frees the keys of ended work after a lapse, with or without a close", async (t) => {
+    for (const ending of ["", "process.exit(await client.close());"]) {
+      const proxy = await mock(t, { "sessions/renew": silent });
+      const source = `${START.replace("3_600_000", "3000")}
+        const work = async () => client.lock("k", { advisory: true }, (lock) => lock.ended());
+        await client.register("r", "", {}, work).catch(() => {}); ${ending}`;
+      await program(source, { PALISADE_URL: proxy.url });
+      assert.deepEqual([proxy.bodies("release")[0].ticket, proxy.bodies("keys/delete")[0].key], [2, "r"]);
+    }
+  });
+
   test("keeps its lock although each turn of its event loop outlasts the patience with a renewal", async (t) => {
     const proxy = await mock(t);
     const source = `${LOCK.replace("3_600_000", "6000")}

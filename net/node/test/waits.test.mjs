@@ -47,6 +47,13 @@ test("all queued claims share a wait, which brings their grants and outlasts a c
   assert.deepEqual([proxy.claims().length, proxy.bodies("release").map(({ ticket }) => ticket)], [50, [1]]);
 });
 
+test("a campaign and a claim with quarantine wait only in the shared wait", async (t) => {
+  const [proxy, client] = await queueing(t, { "elections/campaign": queued });
+  unawaited([client.elect("a"), client.lock("b", { ...ADVISORY, quarantine: true })]);
+  await proxy.untilNamed(2);
+  assert.deepEqual([proxy.claims()[0].wait_ms, proxy.bodies("elections/campaign")[0].wait_ms], [1, 1]);
+});
+
 test("a wait's grant of another key or ticket is not believed", async (t) => {
   const [proxy, client] = await queueing(t);
   const lock = client.lock("k", ADVISORY);
@@ -78,10 +85,10 @@ test("each claim waits on its own if the proxy or its leader knows no shared wai
   }
 });
 
-test("two callers of a key have claims, or sixteen if it is shared, and 64 of a session are sent ahead", async (t) => {
+test("two callers of a key have claims, or 16 of a pool, or all readers, and 64 are sent ahead", async (t) => {
   for (const [keys, options, claims] of [
     [1, {}, 2],
-    [1, { shared: true }, 16],
+    [1, { shared: true }, 400],
     [1, { of: 100 }, 16],
     [100, {}, 164],
   ]) {

@@ -1,0 +1,120 @@
+// The stages of a client's close, and which work the close has cut short.
+//
+// The library cannot always tell which calls belong to a job. So any call that begins during a job may be the job's.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { LostError, PalisadeError } from "./errors.js";
+import { newestHold, Run, type Held } from "./held.js";
+import type { Sessions } from "./sessions.js";
+import { ignore, pause, pending, Trigger } from "./waiting.js";
+
+export class Closing {
+  /** Ends campaigns, candidates, watches and waits for jobs as soon as `close` is called. */
+  readonly begun = new Trigger();
+  /** Ends the acquisitions that begin now. A close replaces the trigger, so that running jobs can still take keys. */
+  acquisitions = this.begun;
+  /** Ends reads and writes, which open blocks can still use while `close` waits. */
+  readonly over = new Trigger();
+  readonly #sessions: Sessions;
+  readonly #jobs = new Set<Run>();
+  readonly #enclosingJobs = new AsyncLocalStorage<Run[]>();
+  /** What the close has told to stop, apart from jobs: the holds with a callback, and those without. */
+  #blocks: Held[] = [];
+  #handles: Held[] = [];
+  /** The newest hold at the start of any call that the close has made fail, and of any watch that it has ended. */
+  #failedAt = 0;
+  #watchedAt = 0;
+
+  constructor(sessions: Sessions) {
+    this.#sessions = sessions;
+  }
+
+  /** The running jobs that the caller is known to be inside. */
+  get jobsOfCaller(): Run[] {
+    return this.#enclosingJobs.getStore()?.filter((run) => this.#jobs.has(run)) ?? [];
+  }
+
+  close(onClosed: () => void): Promise<void> {
+    const reason = new PalisadeError("closed", "the client is closed");
+    const held = [...this.#sessions.held()].filter((it) => !(it instanceof Run));
+    const inBlocks = new Set(this.#sessions.blocks.held);
+    this.#blocks = held.filter((it) => inBlocks.has(it));
+    this.#handles = held.filter((it) => !inBlocks.has(it));
+    if (this.#jobs.size > 0) this.acquisitions = new Trigger();
+    this.begun.abort(reason);
+    const onWaited = (): void => {
+      this.#stopAcquiring();
+      this.over.abort(reason);
+    };
+    return this.#sessions.close(onWaited, onClosed);
+  }
+
+  /** Awaits a call that the application begins now, and notes if the close makes the call fail. */
+  call<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
+    const startedAt = newestHold();
+    return pending(work).catch((error: unknown) => {
+      if (this.hasCaused(error) || this.hasCaused(signal?.reason)) this.noteFailure(startedAt);
+      throw error;
+    });
+  }
+
+  /** A close ends a watch without an error, so work that iterates over the watch can return too early. */
+  async *watch<T>(watch: AsyncGenerator<T, void>): AsyncGenerator<T, void> {
+    const startedAt = newestHold();
+    try {
+      yield* watch;
+    } catch (error) {
+      if (this.hasCaused(error)) this.noteFailure(startedAt);
+      throw error;
+    }
+    this.#watchedAt = Math.max(this.#watchedAt, startedAt);
+  }
+
+  hasCaused(error: unknown): boolean {
+    if (!this.begun.aborted) return false;
+    return error === this.begun.reason || (error instanceof LostError && error.reason === "closed");
+  }
+
+  /** The close has made a call fail, so no job that was running at the start of that call is a success. */
+  noteFailure(startedAt: number): void {
+    this.#failedAt = Math.max(this.#failedAt, startedAt);
+  }
+
+  /** Work that may have noticed the close can return although it is only half done. Returns the error of such work. */
+  interruptionOf(held: Held): LostError | undefined {
+    const { number, stopRequest } = held;
+    if (!stopRequest) return undefined;
+    if (held.wasWatchedSince(number) || number <= this.#watchedAt) return stopRequest;
+    if (!(held instanceof Run)) return undefined;
+    const inReach = [...this.jobsOfCaller, ...this.#handles, ...this.#blocks.filter((it) => it.number < number)];
+    return number <= this.#failedAt || inReach.some((it) => it.wasWatchedSince(number)) ? stopRequest : undefined;
+  }
+
+  /** Runs the work of a job. The job counts as running until `endJob`. */
+  runJob<T>(run: Run, work: () => T): T {
+    this.#jobs.add(run);
+    return this.#enclosingJobs.run([run, ...this.jobsOfCaller], work);
+  }
+
+  endJob(run: Run): void {
+    this.#jobs.delete(run);
+    if (this.#jobs.size > 0) return;
+    // Following tasks slows down every promise of the process.
+    this.#enclosingJobs.disable();
+    if (this.begun.aborted) this.#stopAcquiring();
+  }
+
+  /** Delays the error of a job that cannot start. No running job can then have seen it, so none is repeated. */
+  async rejectJob(startedAt: number, signal?: AbortSignal): Promise<void> {
+    if (this.jobsOfCaller.length > 0) return this.noteFailure(startedAt);
+    await pending(pause(Infinity, [signal, this.acquisitions])).catch(ignore);
+    if (!this.acquisitions.aborted) signal?.throwIfAborted();
+  }
+
+  #stopAcquiring(): void {
+    if (this.acquisitions.aborted) return;
+    this.acquisitions.abort(this.begun.reason);
+    this.#sessions.stopBlocks();
+  }
+}

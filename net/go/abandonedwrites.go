@@ -15,7 +15,7 @@ type abandonedWrites struct {
 	mu       sync.Mutex
 	releases map[*call]bool
 	settled  chan struct{}  // Closed when the last release is answered. Nil while there are no releases.
-	lapsed   map[*call]bool // Releases of claims, for which no write waits. Nil after a close or a move.
+	lapsed   map[*call]bool // Releases of keys, for which no write waits. Nil after a close or a move.
 }
 
 func (c *Client) abandonedLocked(at shard) *abandonedWrites {
@@ -54,10 +54,9 @@ func (a *abandonedWrites) add(s *session, ticket uint64) {
 	s.lane.add(release)
 }
 
-// releaseAfterLapse releases a claim although its lease has run out. After an outage, the cluster gives every session a
-// full TTL again, during which the claim would block its key.
-func (a *abandonedWrites) releaseAfterLapse(s *session, ticket uint64) {
-	release := s.newRelease(ticket)
+// releaseAfterLapse frees a key although its lease has run out. After an outage, the cluster gives every session a
+// full TTL again, during which the key would stay taken.
+func (a *abandonedWrites) releaseAfterLapse(release *call) {
 	release.then = func(*call) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -70,7 +69,31 @@ func (a *abandonedWrites) releaseAfterLapse(s *session, ticket uint64) {
 	}
 	a.lapsed[release] = true
 	a.mu.Unlock()
-	s.lane.add(release)
+	release.session.lane.add(release)
+}
+
+// retryLapsed gives the releases after a lapse a last chance. It sends copies in new lanes, because the originals may
+// be in a pause, or on a connection that the outage has left silent.
+func (c *Client) retryLapsed(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	c.mu.Lock()
+	shards := slices.Collect(maps.Values(c.abandoned))
+	c.mu.Unlock()
+	var copies []*call
+	for _, a := range shards {
+		first := len(copies)
+		a.mu.Lock()
+		for release := range a.lapsed {
+			copies = append(copies, newCall(release.request))
+		}
+		a.mu.Unlock()
+		newLane(c.proxies).add(copies[first:]...)
+	}
+	for _, release := range copies {
+		_ = c.proxies.await(ctx, &release.task)
+		release.abandon(ErrClosed)
+	}
 }
 
 func (a *abandonedWrites) remove(release *call) {

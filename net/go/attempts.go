@@ -286,6 +286,7 @@ func (f *flight) giveUp() {
 	}
 	if silence := f.ps.now() - a.sent - a.request.wait; silence >= silenceMin {
 		f.ps.failed(a.route, errNoAnswer)
+		f.ps.warnIfUnreachable(answerTime)
 	} else if silence > 0 {
 		f.ps.shun(a.route)
 	}

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // A block is a callback that runs under a grant: the work of WithLock, Locked, Once or Lead.
 type block struct {
-	key  string
+	hold *Hold
 	stop context.CancelCauseFunc
 }
 
@@ -21,21 +22,25 @@ type openBlocks struct {
 	settled   chan struct{} // Nil unless Close is waiting. Closed when no call is pending.
 	isSealed  bool          // Close has stopped waiting.
 	afterLast func()        // Finishes a Close that has given up on running blocks.
+
+	jobs    map[*Hold]bool // The runs that have started, until their results are recorded.
+	lastJob atomic.Uint64  // Runs are numbered from 1 in the order of their start.
+	lastCut uint64         // A close has failed a call that the runs up to this number can have made.
 }
 
-// run calls work as a block. The context of work ends with ctx, with the grant, and when the client begins to close.
+// run calls work as a block. The context of work ends with ctx, with the grant, and when a close tells it to stop.
 // The caller must be pending until the grant is released.
 func (g *Grant) run(ctx context.Context, work func(context.Context) error) error {
 	c := g.session.client
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(ErrReleased)
-	b := &block{g.key, stop}
+	b := &block{g.Hold, stop}
 	if !c.blocks.enter(b) {
 		return ErrClosed
 	}
 	defer c.blocks.leave(b)
 	// After the registration, so that either Close sees the block or the block sees Close.
-	if c.stopping.Err() != nil {
+	if g.stopping.Err() != nil {
 		return ErrClosed
 	}
 	g.hasBlock.Store(true)
@@ -45,20 +50,24 @@ func (g *Grant) run(ctx context.Context, work func(context.Context) error) error
 		}
 	}
 	defer context.AfterFunc(g.ctx, check)()
-	err := work(leaseContext{ctx, check, g.grants})
+	err := work(leaseContext{ctx, check, g.Hold, g.grants})
 	// Work that returns nil after it has seen the signal may be only half done.
-	if err == nil && c.stopping.Err() != nil && maySeeStop(g.grants) {
+	if err == nil && g.mayHaveSeenStop() {
 		return ErrClosed
 	}
 	return err
 }
 
-// asHandle makes a lock with quarantine a block until Unlock, because nothing else shows that its work has ended.
-func (c *Client) asHandle(l *Lock, err error) (*Lock, error) {
+// handle acquires a lock that the caller unlocks. A lock with quarantine is a block until then, because nothing else
+// shows that its work has ended.
+func (c *Client) handle(ctx context.Context, key string, options LockOptions, queues bool) (_ *Lock, err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
+	l, err := c.lock(ctx, wish{key: key, queues: queues, stopping: op.stopping}, options)
 	if err != nil || !l.options.Quarantine {
 		return l, err
 	}
-	b := &block{l.key, func(error) {}} // The lock's context already ends at a close.
+	b := &block{l.Hold, func(error) {}} // The lock's context already ends at a close.
 	l.hasBlock.Store(true)
 	c.blocks.addPending(1)
 	if !c.blocks.enter(b) {
@@ -66,12 +75,15 @@ func (c *Client) asHandle(l *Lock, err error) (*Lock, error) {
 		return nil, ErrClosed
 	}
 	l.endBlock = sync.OnceFunc(func() {
+		if l.mayHaveSeenStop() {
+			c.blocks.cutJobsShort(op.lastJob)
+		}
 		c.blocks.leave(b)
 		c.blocks.addPending(-1)
 	})
 	// A lock that is lost before the close may never be unlocked, and the close cannot free its key.
 	context.AfterFunc(l.ctx, func() {
-		if c.stopping.Err() == nil {
+		if l.stopping.Err() == nil {
 			l.endBlock()
 		}
 	})
@@ -79,16 +91,11 @@ func (c *Client) asHandle(l *Lock, err error) (*Lock, error) {
 }
 
 // explainStop adds [ErrClosed] to the error of work that Close has told to stop, which is often just "canceled".
-func (c *Client) explainStop(err error) error {
-	if err == nil || c.stopping.Err() == nil || errors.Is(err, ErrClosed) {
+func (h *Hold) explainStop(err error) error {
+	if err == nil || h.stopping.Err() == nil || errors.Is(err, ErrClosed) {
 		return err
 	}
 	return errors.Join(err, ErrClosed)
-}
-
-// maySeeStop includes the enclosing grants, because work can use the context of an outer block.
-func maySeeStop(grants []*Grant) bool {
-	return slices.ContainsFunc(grants, func(g *Grant) bool { return g.isWatched.Load() })
 }
 
 // anyHasBlock tells whether a caller with these grants works for a block.
@@ -102,11 +109,11 @@ type stopSignal struct {
 	ctx  context.Context
 }
 
-// get returns a context that ends with held, or when the client begins to close.
-func (s *stopSignal) get(held context.Context, c *Client) context.Context {
+// get returns a context that ends with held or with stopping.
+func (s *stopSignal) get(held, stopping context.Context) context.Context {
 	s.once.Do(func() {
 		var release func()
-		s.ctx, _, release = within(held, c.stopping)
+		s.ctx, _, release = within(held, stopping)
 		context.AfterFunc(s.ctx, release)
 	})
 	return s.ctx
@@ -140,14 +147,64 @@ func (bs *openBlocks) leave(b *block) {
 	}
 }
 
-// stop tells all blocks to stop, and waits until no call is pending or ctx ends.
-func (bs *openBlocks) stop(ctx context.Context) {
+// startJob returns the number of a new run, or false during a close.
+func (c *Client) startJob(g *Grant) (uint64, bool) {
+	c.blocks.mu.Lock()
+	defer c.blocks.mu.Unlock()
+	if c.stopping.Err() != nil {
+		return 0, false
+	}
+	c.blocks.jobs[g.Hold] = true
+	return c.blocks.lastJob.Add(1), true
+}
+
+func (c *Client) endJob(g *Grant) {
+	c.blocks.mu.Lock()
+	delete(c.blocks.jobs, g.Hold)
+	c.blocks.mu.Unlock()
+	if c.stopping.Err() != nil {
+		c.stopWork()
+	}
+}
+
+func (bs *openBlocks) anyIsJob(grants []*Grant) bool {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	return slices.ContainsFunc(grants, func(g *Grant) bool { return bs.jobs[g.Hold] })
+}
+
+func (bs *openBlocks) cutJobsShort(last uint64) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	bs.lastCut = max(bs.lastCut, last)
+}
+
+func (bs *openBlocks) isCutShort(job uint64) bool {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	return job <= bs.lastCut
+}
+
+// stopWork fails waits, and tells blocks to stop. While a job runs, it spares those that began during the close.
+func (c *Client) stopWork() {
+	c.blocks.mu.Lock()
+	defer c.blocks.mu.Unlock()
+	if len(c.blocks.jobs) == 0 {
+		c.endJobs(ErrClosed) // First, so that no acquisition is accepted in between.
+	}
+	c.beginStop(ErrClosed)
+	for b := range c.blocks.running {
+		if b.hold.stopping.Err() != nil {
+			b.stop(ErrClosed)
+		}
+	}
+}
+
+// await waits until no call is pending or ctx ends.
+func (bs *openBlocks) await(ctx context.Context) {
 	settled := make(chan struct{})
 	bs.mu.Lock()
 	bs.settled = settled
-	for b := range bs.running {
-		b.stop(ErrClosed)
-	}
 	bs.mu.Unlock()
 	bs.addPending(0)
 	select {
@@ -162,7 +219,7 @@ func (bs *openBlocks) seal(afterLast func()) (keys []string) {
 	defer bs.mu.Unlock()
 	bs.isSealed, bs.afterLast = true, afterLast
 	for b := range bs.running {
-		keys = append(keys, b.key)
+		keys = append(keys, b.hold.key)
 	}
 	slices.Sort(keys)
 	return slices.Compact(keys)

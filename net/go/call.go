@@ -74,17 +74,13 @@ func countSending(calls []*call) {
 // ask runs a call until it is answered, or ctx or life ends. Without a lane it has a request of its own.
 func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, error) {
 	began := time.Now()
-	var closing <-chan struct{} // Other calls go on while Close waits for blocks.
-	if c.isClaim {
-		closing = c.session.client.stopping.Done()
-	}
 	c.sleepers.RLock()
-	if ctx.Err() == nil && life.Err() == nil && !isClosed(closing) {
+	if ctx.Err() == nil && life.Err() == nil && !isClosed(c.closing) {
 		ps.start(in, c)
 	}
 	select {
 	case <-c.done:
-	case <-closing:
+	case <-c.closing:
 	case <-life.Done():
 	case <-ctx.Done():
 	}

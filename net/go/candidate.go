@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// candidateKey marks the context of the calls that Lead makes itself, whose failures say nothing about any job.
+type candidateKey struct{}
+
 // A Candidate tells [Client.Lead] which election to join, and what to do as the leader.
 type Candidate struct {
 	// Key names the election. Value is what other clients read while this candidate leads, such as an address.
@@ -40,7 +43,10 @@ type Candidate struct {
 // No callback is running when Lead returns. After ctx has ended, Lead waits for OnElected to return, and then waits at
 // most 2 s for the cluster to confirm the resignation. To limit how long work that hangs keeps the leadership, call
 // [Client.Close].
-func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
+func (c *Client) Lead(ctx context.Context, candidate Candidate) (err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
+	op.lastJob = 0 // Being stopped is the usual end of a candidate.
 	if candidate.OnElected == nil {
 		return errors.New("palisade: OnElected is nil; hint: set it to the function that does the leader's work")
 	}
@@ -51,13 +57,14 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	defer observer.Wait()
 	ctx, stop, cancel := within(ctx, c.stopping)
 	defer cancel()
+	own := context.WithValue(ctx, candidateKey{}, true)
 	c.proxies.candidates.Add(1)
 	defer c.proxies.candidates.Add(-1)
 	if candidate.OnLeader != nil {
 		observer.Add(1)
 		go func() {
 			defer observer.Done()
-			stop(c.outlast(ctx, candidate.Key, func() error { return c.report(ctx, candidate) }))
+			stop(c.outlast(ctx, candidate.Key, func() error { return c.report(own, candidate) }))
 		}()
 	}
 	options := CampaignOptions{MaxHold: candidate.MaxHold}
@@ -65,7 +72,7 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 		var leadership *Leadership
 		began := time.Now()
 		err := c.outlast(ctx, candidate.Key, func() (err error) {
-			leadership, err = c.CampaignWith(ctx, candidate.Key, candidate.Value, options)
+			leadership, err = c.CampaignWith(own, candidate.Key, candidate.Value, options)
 			return err
 		})
 		if err != nil {
@@ -159,7 +166,7 @@ func (c *Client) warnIfStillLeading(leadership *Leadership) {
 
 // resign waits for the release, but not for much longer than ctx lasts.
 func resign(ctx context.Context, leadership *Leadership) error {
-	if err := leadership.Resign(ctx); ctx.Err() == nil {
+	if err := leadership.releaseWithin(ctx, leadership.session.client.releaseTime); ctx.Err() == nil {
 		return err
 	}
 	return leadership.releaseWithin(context.Background(), grace)

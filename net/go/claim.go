@@ -47,7 +47,8 @@ type wish struct {
 	path, key        string
 	fields           fields
 	queues           bool
-	until            time.Time // If set: when the wait for another holder ends. Requests can go on.
+	stopping         context.Context // Ends when a close fails the call.
+	until            time.Time       // If set: when the wait for another holder ends. Requests can go on.
 	isShared, isPool bool
 	hasQuarantine    bool
 	holder           *Holder  // Who was last heard to hold the key.
@@ -56,12 +57,12 @@ type wish struct {
 
 // obtain asks until the key is granted. It returns no grant and no error for a slot that is done.
 func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
-	if c.stopping.Err() != nil {
+	if w.stopping.Err() != nil {
 		return nil, ErrClosed
 	}
 	if !w.queues || !w.until.IsZero() {
 		var cancel func()
-		ctx, cancel = c.patientWithin(ctx, c.stopping, w.queues)
+		ctx, cancel = c.patientWithin(ctx, w.stopping, w.queues)
 		defer cancel()
 	}
 	if w.queues && !w.until.IsZero() {
@@ -72,7 +73,7 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	if w.fields = w.fields.with("key", w.key); w.fields.err != nil {
 		return nil, w.fields.err
 	}
-	err = c.inSession(ctx, w.key, w.queues, func(s *session) (err error) {
+	err = c.inSession(ctx, w.stopping, w.key, w.queues, func(s *session) (err error) {
 		grant, err = w.claim(ctx, s, w.queues && !w.isOver())
 		return err
 	})
@@ -88,34 +89,72 @@ func (c *Client) obtain(ctx context.Context, w wish) (grant *Grant, err error) {
 	return grant, err
 }
 
-// claim waits for its turn, asks under a new ticket, and finishes that ticket unless it returns a grant.
+// claim waits for its turn and for room in the session, and asks for the key.
 func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, error) {
-	c := &claim{turn: turn{isShared: w.isShared || w.isPool, deadline: w.end(ctx)}}
-	c.hasQuarantine = w.hasQuarantine
-	s.queues.join(&c.turn, w.key, queues)
-	if c.admitted != nil {
+	t := &turn{isShared: w.isShared || w.isPool, isReader: w.isShared && !w.isPool, deadline: w.end(ctx)}
+	s.queues.join(t, w.key, queues)
+	for round := 0; ; round++ {
+		grant, err := w.takeTurn(ctx, s, t, queues)
+		if isSessionFull(err) {
+			if err = w.awaitRoom(ctx, s, t, err, round); err == nil {
+				continue
+			}
+		}
+		if err == errWithdrawn {
+			continue
+		}
+		if grant == nil {
+			s.queues.leave(t)
+		}
+		return grant, err
+	}
+}
+
+// awaitRoom returns nil if a claim that a full session has refused should ask again.
+func (w *wish) awaitRoom(ctx context.Context, s *session, t *turn, refusal error, round int) error {
+	ctx, _, cancel := within(ctx, w.stopping)
+	defer cancel()
+	switch {
+	case w.holder != nil && w.isOver():
+		return errWaitOver
+	case s.queues.requeue(t), s.makeRoom(ctx, refusal, round):
+		return nil
+	case ctx.Err() != nil:
+		return errors.Join(context.Cause(ctx), refusal)
+	}
+	return refusal
+}
+
+// takeTurn waits for the turn, asks under a new ticket, and finishes that ticket unless it returns a grant.
+func (w *wish) takeTurn(ctx context.Context, s *session, t *turn, queues bool) (*Grant, error) {
+	c := &claim{hasQuarantine: w.hasQuarantine}
+	if t.admitted != nil {
 		w.explain(ctx, s, c, time.Now())
 		defer s.client.explainer.forget(c)
-		if grant, isOver, err := w.awaitTurn(ctx, s, &c.turn); isOver {
-			s.queues.leave(&c.turn)
+		if grant, isOver, err := w.awaitTurn(ctx, s, t); isOver {
+			if grant != nil {
+				s.queues.leave(t) // The grant has a turn of its own.
+			}
 			return grant, err
 		}
 	}
 	s.record(c, s.tickets.Add(1), w.key)
-	answer, err := w.pursue(ctx, c, queues)
+	c.stopping = w.stopping
+	answer, err := w.pursue(ctx, c, t, queues)
 	if err == nil && answer.state == granted {
+		c.turn.Store(t)
 		if err = c.Err(); err == nil {
 			self := Holder{SessionID: s.id, Owner: s.client.owner, Epoch: answer.Epoch, Shared: w.isShared}
-			s.queues.hold(&c.turn, self)
+			s.queues.hold(t, self)
 			c.isGiven.Store(true)
 			answer.Hold, c.grants = &c.Hold, append(validGrants(ctx), &answer.Grant)
 			return &answer.Grant, nil
 		}
 	}
-	w.recall(s, &c.turn)
+	w.recall(s, t)
 	held := refused(err, "held")
 	if held != nil {
-		s.queues.hear(&c.turn, held.Holder)
+		s.queues.hear(t, held.Holder)
 	}
 	if (err == nil || held != nil || refused(err, "ticket_finished") != nil) && c.Err() != errForced {
 		s.forget(c.ticket)
@@ -159,7 +198,7 @@ func (w *wish) awaitTurn(ctx context.Context, s *session, t *turn) (grant *Grant
 			if err == nil || errors.Is(err, ErrGivenUp) || w.isOver() {
 				return grant, true, err
 			}
-		case <-s.client.stopping.Done():
+		case <-w.stopping.Done():
 			return nil, true, ErrClosed
 		case <-s.ctx.Done():
 			w.recall(s, t)
@@ -182,12 +221,14 @@ func (w *wish) recall(s *session, t *turn) {
 }
 
 // pursue asks under one ticket for as long as the claim is queued.
-func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer, error) {
+func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*claimAnswer, error) {
 	s, ps := c.session, c.session.client.proxies
 	r := request{
 		path: w.path, fields: w.fields, session: s, ticket: c.ticket, key: w.key,
-		isClaim: true, isPool: w.isPool, isHasty: !w.queues, hasQuarantine: w.hasQuarantine,
+		isClaim: true, isPool: w.isPool, isHasty: !w.queues, hasQuarantine: w.hasQuarantine, closing: w.stopping.Done(),
 	}
+	// Only a claim that is named in a wait gets an offer, which a dead caller cannot accept, instead of a grant.
+	needsOffer := w.hasQuarantine || w.path == campaignPath
 	var alarm <-chan time.Time
 	sent, isQueued := time.Now(), false
 	defer func() {
@@ -202,7 +243,7 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 		case ps.isPlain():
 			in, r.wait = nil, w.shorten(ctx, s.longestWait())
 		// Under load a request of its own would cost the claim more than it saves.
-		case isFirst && !s.lane.isCrowded() && s.waits.takeOwn():
+		case isFirst && !needsOffer && !s.lane.isCrowded() && s.waits.takeOwn():
 			in, r.wait, hasOwn = nil, w.shorten(ctx, min(s.longestWait(), ownWaitTime)), true
 		default:
 			r.wait = time.Millisecond
@@ -216,7 +257,7 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 			return answer, err
 		}
 		w.holder = answer.holder
-		s.queues.hear(&c.turn, *answer.holder)
+		s.queues.hear(t, *answer.holder)
 		if w.isOver() {
 			return nil, errWaitOver
 		}
@@ -224,6 +265,9 @@ func (w *wish) pursue(ctx context.Context, c *claim, queues bool) (*claimAnswer,
 			alarm, _ = w.alarm(ctx)
 			isQueued = true
 			w.explain(ctx, s, c, sent)
+			var done func()
+			ctx, done = s.queues.withdrawable(ctx, t)
+			defer done()
 		}
 		if ps.isPlain() {
 			continue

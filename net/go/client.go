@@ -105,6 +105,8 @@ type Client struct {
 	stopTime    time.Duration   // How long Close waits for blocks.
 	stopping    context.Context // Ends when Close is called, while the sessions are still renewed.
 	beginStop   context.CancelCauseFunc
+	jobsEnded   context.Context // Ends when a close has no job left to wait for, or has given up.
+	endJobs     context.CancelCauseFunc
 
 	blocks          openBlocks
 	explainer       explainer
@@ -155,7 +157,8 @@ func New(config Config) (*Client, error) {
 		stopTime:    10 * time.Second,
 	}
 	c.stopping, c.beginStop = context.WithCancelCause(context.Background())
-	c.blocks.running = map[*block]bool{}
+	c.jobsEnded, c.endJobs = context.WithCancelCause(context.Background())
+	c.blocks.running, c.blocks.jobs = map[*block]bool{}, map[*Hold]bool{}
 	c.explainer.client, c.explainer.waiters = c, map[*claim]*waiter{}
 	c.explainer.inherited = inheritedFences(config.getenv("PALISADE_HOLDING"))
 	c.Reader = c.Read(Linearizable)

@@ -18,7 +18,12 @@ var errLeftToExpire = fmt.Errorf("%w (%w)", ErrLost, ErrClosed)
 // lock with quarantine, which counts as a running callback until [Lock.Unlock].
 //
 // A callback that has used its context may have stopped early. Its call therefore fails with [ErrClosed] even if the
-// callback returns nil, and a job's run counts as stopped.
+// callback returns nil, and a job's run counts as stopped. Passing the context to this client is not such a use, unless
+// that call fails.
+//
+// While a job is running, new locks are still granted, under a context that has not ended. Their waits and callbacks
+// are stopped when the last job has ended. If Close makes a call fail that began during a job's run, that run counts as
+// stopped, because the call may have been the job's.
 //
 // If a callback is still running after 10 s, Close stops renewing and returns an error. All keys then count as lost,
 // but none is released until the last callback returns or the session expires. A callback that calls Close always runs
@@ -30,14 +35,16 @@ func (c *Client) Close() error {
 }
 
 func (c *Client) close() error {
-	c.beginStop(ErrClosed)
+	c.stopWork()
+	defer c.endJobs(ErrClosed)
 	ctx, cancel := context.WithTimeout(context.Background(), c.stopTime)
 	defer cancel()
-	c.blocks.stop(ctx)
+	c.blocks.await(ctx)
 
 	ended := make(chan []*session, 1)
 	keys := c.blocks.seal(func() { _ = c.disconnect(<-ended) })
 	if len(keys) == 0 {
+		c.retryLapsed(ctx)
 		return c.disconnect(c.stopRenewing(ErrClosed))
 	}
 	// A running block may rely on any key in any shard, so the sessions and their tie stay open.

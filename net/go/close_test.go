@@ -74,7 +74,7 @@ func TestCloseStopsEveryBlockAndWaitsForIt(t *testing.T) {
 				}
 				is(t, (<-waiter).err, ErrClosed)
 				_, err = client.TryLock(background, key+"new", fenced)
-				is(t, err, ErrClosed)
+				equal(t, errors.Is(err, ErrClosed), name != "Once")
 				_, err = g.Set(context.WithoutCancel(ctx), key+"checkpoint", "last")
 				check(t, errors.Join(err, g.SetNote(background, "last"), set.Err(), handle.Context().Err()))
 				equal(t, len(first)+len(second), 0)
@@ -181,4 +181,22 @@ func TestCloseEndsAWaitAtEveryStageWhileABlockRuns(t *testing.T) {
 			return nil
 		})
 	}
+}
+
+func TestCloseFreesTheKeysOfWorkThatEndedAfterALapse(t *testing.T) {
+	other, key := tagged(t)
+	client := connect(t, Config{TTL: time.Hour})
+	suspend := suspender(client)
+	held := lock(t, client, key)
+	member, err := client.Register(background, key+"member", "")
+	check(t, err)
+	suspend(time.Hour)
+	is(t, held.Unlock(background), ErrLost)
+	is(t, member.Delete(background), ErrLost)
+	check(t, client.Close())
+	isFree := func() bool {
+		_, err := other.Get(background, member.Key)
+		return errors.Is(err, ErrNotFound) && !isLocked(t, other, key)
+	}
+	until(isFree)
 }

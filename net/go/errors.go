@@ -126,7 +126,7 @@ type Problem struct {
 func (p *Problem) Error() string {
 	text := fmt.Sprintf("palisade: %s: %s", p.Code, p.Detail)
 	switch {
-	case p.Code == "limit_reached" && strings.Contains(p.Detail, "held, awaited or put"):
+	case p.isSessionFull():
 		return withHint(text, "release some keys, or use an additional client")
 	case p.Code == "not_yet":
 		return withHint(text, "finish the upgrade of the cluster")
@@ -138,6 +138,10 @@ func (p *Problem) Error() string {
 		return withHint(text, "check the token in Config.Token, Config.TokenFile or PALISADE_TOKEN_FILE")
 	}
 	return text
+}
+
+func (p *Problem) isSessionFull() bool {
+	return p.Code == "limit_reached" && strings.Contains(p.Detail, "held, awaited or put")
 }
 
 // Is reports whether the problem corresponds to target, which can be [ErrLost], [ErrUnavailable], [ErrUnauthenticated],

@@ -17,15 +17,17 @@ type Hold struct {
 	end    context.CancelCauseFunc
 	grants []*Grant // What the caller holds, including this hold's key.
 
-	hasBlock  atomic.Bool // The work under this level is a block.
-	isWatched atomic.Bool // Work under this key has asked a context for Done, or has found it ended.
-	signal    stopSignal
-	endBlock  func() // Nil except for a handle with quarantine.
+	stopping context.Context // Ends when a close tells the work under this level to stop.
+	hasBlock atomic.Bool     // The work under this level is a block.
+	reads    atomic.Int64    // How often a context under this key was asked for Done, or was found ended.
+	ownReads atomic.Int64    // How many of those reads were the library's.
+	signal   stopSignal
+	endBlock func() // Nil except for a handle with quarantine.
 }
 
 // init makes h the first level of a key.
 func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
-	h.levels = all
+	h.levels, h.stopping = all, s.client.stopping
 	h.session, h.key, h.giveUp, h.first = s, key, giveUp, h
 	h.ctx, h.end = context.WithCancelCause(s.ctx)
 }
@@ -34,13 +36,13 @@ func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
 // context has ended, [context.Cause] returns the same error as [Hold.Err].
 //
 // If the hold has quarantine, was passed to a callback, or was acquired under a callback's context, this context also
-// ends with [ErrClosed] as soon as [Client.Close] is called. The hold stays valid while Close waits for the work.
+// ends with [ErrClosed] when [Client.Close] tells the work to stop. The hold stays valid while Close waits.
 func (h *Hold) Context() context.Context {
 	ctx := h.ctx
 	if h.hasBlock.Load() || anyHasBlock(h.grants) {
-		ctx = h.signal.get(ctx, h.session.client)
+		ctx = h.signal.get(ctx, h.stopping)
 	}
-	return leaseContext{ctx, func() { h.check() }, h.grants}
+	return leaseContext{ctx, func() { h.check() }, h, h.grants}
 }
 
 // Err returns nil while the hold is valid. Afterwards, the error matches [ErrLost], [ErrReleased] or [ErrClosed].
@@ -63,7 +65,9 @@ func (h *Hold) Remaining() time.Duration {
 }
 
 // release ends this level. After the last level, it waits for the cluster.
-func (h *Hold) release(ctx context.Context) error {
+func (h *Hold) release(ctx context.Context) (err error) {
+	ctx, op := h.session.client.begin(ctx)
+	defer op.end(&err)
 	return h.releaseWithin(ctx, h.session.client.releaseTime)
 }
 
@@ -112,11 +116,13 @@ func (h *Hold) write(ctx context.Context, r request) error {
 }
 
 // writeWhileValid is write, for as long as the hold lasts.
-func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields) error {
+func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields) (err error) {
+	ctx, op := h.session.client.begin(ctx)
+	defer op.end(&err)
 	h.check()
 	ctx, _, cancel := within(ctx, h.ctx)
 	defer cancel()
-	err := h.write(ctx, request{path: path, fields: content})
+	err = h.write(ctx, request{path: path, fields: content})
 	if refused(err, "ticket_finished") != nil {
 		if h.lose(errForced); errors.Is(err, ErrUnknownOutcome) {
 			return &unknownOutcome{why: h.Err(), matches: []error{h.Err()}}
@@ -124,44 +130,4 @@ func (h *Hold) writeWhileValid(ctx context.Context, path string, content fields)
 		return h.Err()
 	}
 	return err
-}
-
-// A leaseContext reads the clock at each question. After a pause of the process, a timer may fire too late.
-type leaseContext struct {
-	context.Context
-	check  func()
-	grants []*Grant
-}
-
-func (c leaseContext) markWatched() {
-	for _, g := range c.grants {
-		g.isWatched.Store(true)
-	}
-}
-
-func (c leaseContext) Done() <-chan struct{} {
-	c.markWatched()
-	c.check()
-	return c.Context.Done()
-}
-
-func (c leaseContext) Err() error {
-	c.check()
-	err := c.Context.Err()
-	if err != nil {
-		c.markWatched()
-	}
-	return err
-}
-
-// Value is how older releases of [context.Cause] ask.
-func (c leaseContext) Value(key any) any {
-	if c.check(); key == (grantsKey{}) {
-		return c.grants
-	}
-	value := c.Context.Value(key)
-	if _, isForCause := value.(context.Context); isForCause {
-		c.markWatched()
-	}
-	return value
 }

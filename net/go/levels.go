@@ -46,13 +46,13 @@ func (ls *levels) check() time.Duration {
 }
 
 // enter adds a level, unless all levels have ended.
-func (ls *levels) enter(grants []*Grant) (*Hold, error) {
+func (ls *levels) enter(stopping context.Context, grants []*Grant) (*Hold, error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if err := ls.endedLocked(); err != nil {
 		return nil, err
 	}
-	h := &Hold{levels: ls, grants: grants}
+	h := &Hold{levels: ls, grants: grants, stopping: stopping}
 	h.ctx, h.end = context.WithCancelCause(ls.session.ctx)
 	if ls.inner == nil {
 		ls.inner = map[*Hold]bool{}

@@ -37,7 +37,9 @@ func (r Reader) List(ctx context.Context, prefix string) iter.Seq2[Item, error] 
 }
 
 // list reads pages for as long as they have the same revision.
-func (r Reader) list(ctx context.Context, prefix string) (items []Item, _ error) {
+func (r Reader) list(ctx context.Context, prefix string) (items []Item, err error) {
+	ctx, op := r.client.begin(ctx)
+	defer op.end(&err)
 	content := fields{}.with("prefix", prefix)
 	list := request{path: "/v1/keys/list", fields: content, key: cmp.Or(prefix, anyKey), isList: true}
 	canWatch := true

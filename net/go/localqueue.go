@@ -2,15 +2,17 @@ package palisade
 
 import (
 	"container/list"
+	"context"
 	"sync"
 	"time"
 )
 
 // A claim is a spare if it is sent although its session already holds or awaits the key. With a spare in the cluster's
-// queue, the key passes on without a further request.
+// queue, the key passes on without a further request. Readers need no spares: all of them are sent as far as the
+// session has room, or later writers would overtake them.
 const (
 	claimsMax       = 2  // Of a session that wait for one key.
-	sharedClaimsMax = 16 // The same for a shared lock or a pool.
+	sharedClaimsMax = 16 // The same for the key of a pool, which its holders share.
 	sparesMax       = 64 // Of a session.
 
 	// A caller with more time left than this never loses its position to a later caller.
@@ -23,6 +25,13 @@ type localQueues struct {
 	byKey   map[string]*localQueue
 	spares  int
 	starved list.List // The queues whose first caller lacks only a spare.
+	cramped list.List // The queues whose first caller lacks only room in the session.
+
+	claims, extras int         // The claims of all queues, and those that are not the first of their key.
+	extraEnded     time.Time   // When a claim has last ended that another claim of its key can overlap.
+	queued         list.List   // The turns whose claims the cluster has queued, the oldest first.
+	lacking        int         // How much of sessionRoom refusals have shown to be missing.
+	regrow         *time.Timer // Resets lacking.
 }
 
 // A localQueue is all that a session has to do with one key.
@@ -32,10 +41,12 @@ type localQueue struct {
 	late     list.List     // Callers that were passed over, because their grant would come after their deadline.
 	delay    time.Duration // The longest recent time that a claim of a queued caller has waited.
 	turns    int           // Those that have not ended.
+	claims   int           // Turns that wait in the cluster or hold.
 	waiting  int           // Claims that were sent and wait.
 	owners   int           // Exclusive grants.
 	isShared bool          // Of the claims that wait.
 	starved  *list.Element
+	lacks    *list.List // The list that starved is in.
 
 	holder   Holder // Who was last heard to hold the key, if anybody.
 	inquired time.Time
@@ -58,6 +69,8 @@ type turn struct {
 	queue             *localQueue
 	stage             stage
 	isShared, isSpare bool
+	isReader          bool // It wants a shared lock, and not a place in a pool.
+	withdraw          context.CancelCauseFunc
 	admitted          chan struct{} // Nil unless the caller had to queue. Closed when it may send its claim.
 	element           *list.Element
 	deadline          time.Time // Zero if there is none.
@@ -89,16 +102,17 @@ func (qs *localQueues) join(t *turn, key string, waits bool) {
 func (qs *localQueues) admit(t *turn) bool {
 	q := t.queue
 	switch {
-	case q.waiting == 0 && q.owners == 0:
 	case q.waiting > 0 && q.isShared != t.isShared:
 		// Claims can pass each other on their way, and a reader must not pass a writer.
 		return false
+	case q.claims > 0 && !qs.hasRoom():
+		q.starve(&qs.cramped)
+		return false
+	case t.isReader, q.waiting == 0 && q.owners == 0:
 	case q.waiting >= sharedClaimsMax || (q.waiting >= claimsMax && !t.isShared):
 		return false
 	case qs.spares == sparesMax:
-		if q.starved == nil {
-			q.starved = qs.starved.PushBack(q)
-		}
+		q.starve(&qs.starved)
 		return false
 	default:
 		t.isSpare = true
@@ -106,7 +120,14 @@ func (qs *localQueues) admit(t *turn) bool {
 	}
 	t.stage, q.isShared = waiting, t.isShared
 	q.waiting++
+	qs.countClaims(q, 1)
 	return true
+}
+
+func (qs *localQueues) countClaims(q *localQueue, change int) {
+	qs.extras += max(q.claims+change, 1) - max(q.claims, 1)
+	qs.claims += change
+	q.claims += change
 }
 
 // serve admits callers in order. On an overloaded key, the oldest caller is always about to give up, so late callers
@@ -152,10 +173,17 @@ func (qs *localQueues) leave(t *turn) {
 }
 
 func (qs *localQueues) move(t *turn, to stage) {
-	q := t.queue
-	switch {
-	case q == nil || t.stage == ended:
+	if t == nil || t.stage == ended {
 		return
+	}
+	q := t.queue
+	if t.stage == waiting || t.stage == holding {
+		if q.claims > 1 || (t.stage == holding && q.turns > 1) {
+			qs.extraEnded = time.Now()
+		}
+		qs.countClaims(q, -1)
+	}
+	switch {
 	case t.stage == inQueue:
 		q.callers.Remove(t.element)
 	case t.stage == passedOver:
@@ -165,33 +193,57 @@ func (qs *localQueues) move(t *turn, to stage) {
 			q.delay = max(time.Since(t.since), q.delay-q.delay/16)
 		}
 		if q.waiting--; t.isSpare {
+			t.isSpare = false
 			qs.spares--
 		}
 	case t.stage == holding && !t.isShared:
 		q.owners--
 	}
-	if t.stage = to; to == holding && !t.isShared {
-		q.owners++
-	} else if to == ended {
+	switch t.stage = to; to {
+	case inQueue:
+		t.admitted, t.element, t.since = make(chan struct{}), q.callers.PushFront(t), time.Now()
+	case holding:
+		if qs.countClaims(q, 1); !t.isShared {
+			q.owners++
+		}
+	case ended:
 		q.turns--
 	}
 	if q.turns == 0 {
 		delete(qs.byKey, q.key)
-		qs.unstarve(q)
+		q.unstarve()
 	}
-	// The queues that have been waiting for a spare go first, or one busy key could keep it.
-	for qs.spares < sparesMax && qs.starved.Len() > 0 {
-		first := qs.starved.Front().Value.(*localQueue)
-		qs.unstarve(first)
-		qs.serve(first)
-	}
+	// The queues that have been waiting for a spare or for room go first, or one busy key could keep it.
+	qs.serveStarved()
 	qs.serve(q)
 }
 
-func (qs *localQueues) unstarve(q *localQueue) {
-	if q.starved != nil {
-		qs.starved.Remove(q.starved)
-		q.starved = nil
+func (qs *localQueues) serveStarved() {
+	for qs.hasRoom() {
+		first := qs.cramped.Front()
+		if first == nil && qs.spares < sparesMax {
+			first = qs.starved.Front()
+		}
+		if first == nil {
+			return
+		}
+		q := first.Value.(*localQueue)
+		q.unstarve()
+		qs.serve(q)
+	}
+}
+
+func (q *localQueue) starve(in *list.List) {
+	if q.lacks != in {
+		q.unstarve()
+		q.lacks, q.starved = in, in.PushBack(q)
+	}
+}
+
+func (q *localQueue) unstarve() {
+	if q.lacks != nil {
+		q.lacks.Remove(q.starved)
+		q.lacks, q.starved = nil, nil
 	}
 }
 

@@ -35,7 +35,8 @@ type LockOptions struct {
 	// respond, the call ends 2 s later than Wait. Zero means no limit, and a negative Wait has already passed.
 	Wait time.Duration
 	// Quarantine keeps the key locked if the session expires, until an operator frees the key. Use it for work that must
-	// never run twice on a resource that cannot check a fence. Unlock and [Client.Close] release the key as usual.
+	// never run twice on a resource that cannot check a fence. Unlock releases the key as usual, and so does the end of
+	// a callback. [Client.Close] does not: it waits at most 10 s for that release, and then leaves the key to quarantine.
 	//
 	// The call fails if MaxHold is set too, if it would re-enter a lock without Quarantine, or if the server is too old.
 	Quarantine bool
@@ -60,16 +61,16 @@ type Lock struct {
 // Like a [sync.Mutex], a lock is not re-entrant by default: a goroutine that locks the same key twice blocks itself.
 // See [LockOptions.Reentrant].
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	return c.asHandle(c.lock(ctx, key, options, true))
+	return c.handle(ctx, key, options, true)
 }
 
 // TryLock acquires the lock on key without joining the key's queue. If the lock cannot be granted immediately, the
 // error is a [*BusyError]. If the cluster does not respond, the error matches [ErrUnavailable].
 func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	return c.asHandle(c.lock(ctx, key, options, false))
+	return c.handle(ctx, key, options, false)
 }
 
-func (c *Client) lock(ctx context.Context, key string, options LockOptions, queues bool) (*Lock, error) {
+func (c *Client) lock(ctx context.Context, w wish, options LockOptions) (*Lock, error) {
 	if options.Advisory == (options.Resource != "") {
 		return nil, errors.New("palisade: a lock needs either Resource (the name of what it protects) or Advisory")
 	}
@@ -81,11 +82,12 @@ func (c *Client) lock(ctx context.Context, key string, options LockOptions, queu
 			"under running work; hint: limit the work with a context's deadline")
 	}
 	if options.Reentrant {
-		if inner, err := c.reenter(ctx, key, options); inner != nil || err != nil {
+		if inner, err := c.reenter(ctx, w, options); inner != nil || err != nil {
 			return inner, err
 		}
 	}
-	return c.acquire(ctx, wish{key: key, queues: queues, until: endOfWait(options.Wait)}, options)
+	w.until = endOfWait(options.Wait)
+	return c.acquire(ctx, w, options)
 }
 
 // acquire asks the cluster for a lock.
@@ -166,13 +168,17 @@ type CampaignOptions struct {
 }
 
 // CampaignWith is [Client.Campaign] with options.
-func (c *Client) CampaignWith(ctx context.Context, key, value string, options CampaignOptions) (*Leadership, error) {
+func (c *Client) CampaignWith(
+	ctx context.Context, key, value string, options CampaignOptions,
+) (_ *Leadership, err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
 	if err := checkMaxHold(options.MaxHold); err != nil {
 		return nil, err
 	}
 	grant, err := c.obtain(ctx, wish{
 		path: campaignPath, key: key, fields: fields{}.withValue(value),
-		queues: !options.NoWait, until: endOfWait(options.Wait),
+		queues: !options.NoWait, until: endOfWait(options.Wait), stopping: c.stopping,
 	})
 	if err != nil {
 		return nil, err

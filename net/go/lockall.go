@@ -80,18 +80,20 @@ func (set LockSet) keys() ([]string, error) {
 	return keys, checkMaxHold(set.MaxHold)
 }
 
-func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (*Locks, error) {
+func (c *Client) lockAll(ctx context.Context, set LockSet, queues bool) (_ *Locks, err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
 	keys, err := set.keys()
 	if err != nil {
 		return nil, err
 	}
 	c.warnOfSharedResource(set)
-	w := wish{queues: queues, until: endOfWait(set.Wait)}
+	w := wish{queues: queues, until: endOfWait(set.Wait), stopping: op.stopping}
 	for round := 0; ; round++ {
 		ls := &Locks{ByKey: map[string]*Lock{}, grants: validGrants(ctx), client: c}
 		ls.ctx, ls.end = context.WithCancelCause(context.Background())
 		// Starting again cannot bring back a key that the caller held before.
-		if err := ls.reenter(ctx, c, set, keys); err != nil {
+		if err := ls.reenter(ctx, c, set, keys, w); err != nil {
 			_ = ls.Unlock(ctx)
 			return nil, err
 		}
@@ -132,12 +134,13 @@ func (set LockSet) options(key string) LockOptions {
 }
 
 // reenter adds a level of each key that the caller holds.
-func (ls *Locks) reenter(ctx context.Context, c *Client, set LockSet, keys []string) error {
+func (ls *Locks) reenter(ctx context.Context, c *Client, set LockSet, keys []string, w wish) error {
 	if !set.Reentrant {
 		return nil
 	}
 	for _, key := range keys {
-		if lock, err := c.reenter(ctx, key, set.options(key)); err != nil {
+		w.key = key
+		if lock, err := c.reenter(ctx, w, set.options(key)); err != nil {
 			return err
 		} else if lock != nil {
 			ls.add(lock)
@@ -174,11 +177,11 @@ func (ls *Locks) add(lock *Lock) {
 // [context.Cause] returns the same error as [Locks.Err]. [Client.Close] can end the context earlier, as described at
 // [Hold.Context].
 func (ls *Locks) Context() context.Context {
-	ctx := ls.ctx
+	ctx, last := ls.ctx, ls.holds[len(ls.holds)-1]
 	if anyHasBlock(ls.grants) {
-		ctx = ls.signal.get(ctx, ls.client)
+		ctx = ls.signal.get(ctx, last.stopping)
 	}
-	return leaseContext{ctx, func() { _ = ls.Err() }, ls.grants}
+	return leaseContext{ctx, func() { _ = ls.Err() }, last, ls.grants}
 }
 
 // Err returns nil while all locks are valid. Afterwards, Err returns the error of the first lock that ended, which
@@ -204,7 +207,9 @@ func (ls *Locks) Remaining() time.Duration {
 // Unlock ends the set's context, and unlocks all keys as [Lock.Unlock] does. It waits at most 10 s in total.
 //
 // The error matches [ErrLost] if a lock was lost before the release. It is safe to call Unlock more than once.
-func (ls *Locks) Unlock(ctx context.Context) error {
+func (ls *Locks) Unlock(ctx context.Context) (err error) {
+	ctx, op := ls.client.begin(ctx)
+	defer op.end(&err)
 	return ls.unlockWithin(ctx, ls.client.releaseTime)
 }
 

@@ -11,8 +11,10 @@ import (
 // wait, use [LockOptions.Wait]. If the lock was lost, the error matches [ErrLost], even if work returned nil.
 func (c *Client) WithLock(
 	ctx context.Context, key string, options LockOptions, work func(context.Context, *Lock) error,
-) error {
-	lock, err := c.lock(ctx, key, options, true)
+) (err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
+	lock, err := c.lock(ctx, wish{key: key, queues: true, stopping: op.stopping}, options)
 	if err != nil {
 		return err
 	}
@@ -26,13 +28,13 @@ func (l *Lock) during(ctx context.Context, work func(context.Context, *Lock) err
 	defer c.blocks.addPending(-1)
 	defer func() {
 		// If only ctx has ended, the work was done under the lock, and the release goes on in the background.
-		ended := l.Unlock(ctx)
+		ended := l.releaseWithin(ctx, c.releaseTime)
 		if (errors.Is(ended, ErrLost) || errors.Is(l.Err(), ErrClosed)) && !errors.Is(err, ended) {
 			err = errors.Join(err, ended)
 		}
 	}()
 	err = l.run(ctx, func(ctx context.Context) error { return work(ctx, l) })
-	return c.explainStop(err)
+	return l.explainStop(err)
 }
 
 // Locking tells [Locked] which lock to take for an argument of type A.
@@ -57,7 +59,9 @@ func Locked[A, R any](
 			return result, errors.New("palisade: Locking.Key is nil; hint: set it to a function that returns the key")
 		}
 		key, options := locking.Key(argument)
-		lock, err := c.lock(ctx, key, options, !locking.SkipIfBusy)
+		ctx, op := c.begin(ctx)
+		defer op.end(&err)
+		lock, err := c.lock(ctx, wish{key: key, queues: !locking.SkipIfBusy, stopping: op.stopping}, options)
 		if locking.SkipIfBusy && errors.Is(err, ErrBusy) {
 			return result, nil
 		} else if err != nil {

@@ -53,6 +53,9 @@ type Run struct {
 // continue. If ctx was canceled or Close was called by then, the run counts as stopped and does not use an attempt,
 // unless [Job.Tries] is 1.
 //
+// No run starts during a close. Once then returns [ErrClosed], but only after the running jobs have ended, unless ctx
+// is derived from the context of one of those jobs.
+//
 // Once can also return errors that match:
 //   - [ErrBusy], if the wait ended while another caller was running the job.
 //   - [ErrGivenUp], if the slot has used all its attempts, or the retry delay is longer than the remaining wait.
@@ -61,6 +64,27 @@ type Run struct {
 //   - [ErrUnavailable], if the cluster did not respond. After ctx has ended, Once waits at most 2 s for the result to
 //     be recorded, and then returns this error. The client keeps trying to record the result in the background.
 func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
+	ran, err = c.once(ctx, job, work)
+	if ran || !op.isFailedByClose(err) || c.blocks.anyIsJob(grantsOf(ctx)) {
+		return ran, err
+	}
+	// The caller may be a job, so an earlier error would make the running jobs count as stopped.
+	select {
+	case <-c.jobsEnded.Done():
+	case <-ctx.Done():
+		if errors.Is(context.Cause(ctx), ErrClosed) {
+			<-c.jobsEnded.Done()
+		} else if ctx.Err() == context.Canceled {
+			op.lastJob = 0 // The caller no longer wants the run.
+			err = errors.Join(err, context.Cause(ctx))
+		}
+	}
+	return false, err
+}
+
+func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *Run) error) (ran bool, err error) {
 	if err := checkMaxHold(job.MaxHold); err != nil {
 		return false, err
 	}
@@ -73,6 +97,7 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 	}
 	c.limitHolds(job.MaxHold, nil, grant.Hold)
 
+	defer c.endJob(grant)
 	status := 1
 	defer func() {
 		stopped := !ran || ((ctx.Err() == context.Canceled || c.stopping.Err() != nil) && job.Tries != 1)
@@ -80,14 +105,21 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 			err = errors.Join(err, unrecorded)
 		}
 	}()
+	number, mayStart := c.startJob(grant)
+	if !mayStart {
+		return false, ErrClosed
+	}
 	err = grant.run(ctx, func(ctx context.Context) error {
 		ran = true
 		return work(ctx, &Run{grant, slot})
 	})
+	if err == nil && c.blocks.isCutShort(number) {
+		err = ErrClosed
+	}
 	if err == nil {
 		status = 0
 	}
-	return ran, c.explainStop(err)
+	return ran, grant.explainStop(err)
 }
 
 func (c *Client) awaitRun(ctx context.Context, job Job) (*Grant, string, error) {
@@ -118,7 +150,7 @@ func (c *Client) awaitTurn(ctx context.Context, job Job, slot string, until time
 	}
 	for {
 		content := fields{}.with("slot", slot).with("tries", tries)
-		w := wish{path: oncePath, key: job.Key, fields: content, queues: !job.NoWait, until: until}
+		w := wish{path: oncePath, key: job.Key, fields: content, queues: !job.NoWait, until: until, stopping: c.stopping}
 		grant, err := c.obtain(ctx, w)
 		var over *givenUp
 		if !errors.As(err, &over) || over.last.Tries >= most {

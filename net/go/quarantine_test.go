@@ -50,3 +50,15 @@ func TestALapsedSessionKeepsOnlyOpenAndQuarantinedLocks(t *testing.T) {
 	is(t, open.Unlock(background), ErrLost)
 	lock(t, rival, open.Key)
 }
+
+func TestAClaimThatNeedsAnOfferDoesNotWaitOnItsOwnRequest(t *testing.T) {
+	m := newMock(t)
+	client := connect(t, Config{URL: m.URL})
+	held, err := client.Lock(background, "k", LockOptions{Advisory: true, Quarantine: true})
+	check(t, err)
+	check(t, held.Unlock(background))
+	has(t, <-m.got(acquirePath), `"wait_ms":1}`)
+	_, err = client.Campaign(background, "election", "")
+	check(t, err)
+	has(t, <-m.got(campaignPath), `"wait_ms":1}`)
+}

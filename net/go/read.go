@@ -308,8 +308,10 @@ func keyed(path, key string) request {
 
 // read sends a read with the other calls of its shard, or with the lists. A stale read needs no leader, so it must not
 // wait with calls that do.
-func read[T any](ctx context.Context, reader Reader, r request) (none T, _ error) {
+func read[T any](ctx context.Context, reader Reader, r request) (none T, err error) {
 	c := reader.client
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
 	ctx, cancel := c.patient(ctx, false)
 	defer cancel()
 	in := c.lists

@@ -21,7 +21,9 @@ type Registration struct {
 // If the key is already registered, the error matches [ErrTaken]. The exception is a key that is left over from a
 // session that this client has lost: Register then waits until the cluster has deleted the old key.
 func (c *Client) Register(ctx context.Context, key, value string) (r *Registration, err error) {
-	err = c.inSession(ctx, key, false, func(s *session) (err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
+	err = c.inSession(ctx, c.routines.ctx, key, false, func(s *session) (err error) {
 		r, err = s.register(ctx, key, value)
 		return err
 	})
@@ -39,7 +41,7 @@ func (s *session) register(ctx context.Context, key, value string) (*Registratio
 			r.isGiven.Store(true)
 			return r, nil
 		}
-		if !s.client.isOwnLeftover(err) || !pause(ctx, round) {
+		if !s.awaitRetry(ctx, err, round) {
 			r.stop(ErrReleased) // The put may have taken effect.
 			return nil, err
 		}
@@ -53,7 +55,7 @@ func (s *session) reserve(ctx context.Context, key string) (*Registration, error
 		r, stands := s.keys[key]
 		if !stands {
 			r = &Registration{Hold: &Hold{}, Key: key}
-			r.init(&levels{}, s, key, sync.OnceValue(func() *task { return s.client.start(r.remove) }))
+			r.init(&levels{}, s, key, sync.OnceValue(r.startRemoval))
 			s.keys[key] = r
 		}
 		s.mu.Unlock()
@@ -88,7 +90,27 @@ func (r *Registration) Delete(ctx context.Context) error {
 	return r.release(ctx)
 }
 
-func (r *Registration) remove() error {
+// startRemoval deletes the key even after a lapse. If the lapse is known, a Close that follows finds the deletion.
+func (r *Registration) startRemoval() *task {
+	s, deletion := r.session, request{path: "/v1/keys/delete", fields: fields{}.with("key", r.Key)}
+	afterLapse := sync.OnceFunc(func() {
+		late := s.newCall(deletion)
+		late.ticket = s.tickets.Add(1)
+		s.abandoned.releaseAfterLapse(late)
+	})
+	if s.hasLapsed() {
+		afterLapse()
+	}
+	return s.client.start(func() error {
+		err := r.remove(deletion)
+		if err != nil && s.hasLapsed() {
+			afterLapse()
+		}
+		return err
+	})
+}
+
+func (r *Registration) remove(deletion request) error {
 	s := r.session
 	defer func() {
 		s.mu.Lock()
@@ -96,7 +118,7 @@ func (r *Registration) remove() error {
 		delete(s.keys, r.Key)
 	}()
 	for round := 0; ; round++ {
-		err := r.write(s.ctx, request{path: "/v1/keys/delete", fields: fields{}.with("key", r.Key)})
+		err := r.write(s.ctx, deletion)
 		if !isDoubtful(err) || !pause(s.ctx, round) {
 			return err
 		}

@@ -48,6 +48,8 @@ type request struct {
 
 	isClaim, isPool, isRead, isList bool
 
+	closing <-chan struct{} // Of a claim: closed when a close ends it. Other calls go on while Close waits for blocks.
+
 	isHasty       bool // It fails as soon as all URLs lead to other clusters than the pin.
 	insists       bool // Only a success or status 410 ends it.
 	isOptional    bool // Its caller has another way, so it ends as soon as it is turned away.

@@ -42,6 +42,9 @@ type proxies struct {
 	mu      sync.Mutex // Also guards the endpoints and their routes.
 	cluster identity
 	last    *route // The route that has answered last.
+
+	failingSince  time.Duration // The first failure since the last answer, or 0.
+	isUnreachable bool          // That has been logged since the last answer.
 }
 
 // An endpoint is one URL.
@@ -186,6 +189,7 @@ func (ps *proxies) answered(r *route) {
 		ps.log(slog.LevelInfo, "failed over", "from", from.nameLocked(), "to", r.nameLocked(), "error", from.failure)
 	}
 	ps.last, r.failure, r.shunned, r.restUntil, r.refusesUntil = r, nil, 0, 0, 0
+	ps.failingSince, ps.isUnreachable = 0, false
 }
 
 // failed makes later attempts begin elsewhere. It drops the route's connections, which may all lead to the one bad
@@ -194,6 +198,7 @@ func (ps *proxies) failed(r *route, why error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	now := ps.now()
+	ps.failingSince = cmp.Or(ps.failingSince, now)
 	r.failure, r.shunned, r.failedAt = why, now, now
 	until := &r.refusesUntil
 	if errors.As(why, new(deferral)) {
@@ -201,6 +206,22 @@ func (ps *proxies) failed(r *route, why error) {
 	}
 	*until = max(*until, now+retryAfter(why))
 	r.hangUp()
+}
+
+// warnIfUnreachable warns once if every route has failed since the last answer. A route that accepts connections may
+// only be waiting for an election, so it counts after the failures have lasted for the given time.
+func (ps *proxies) warnIfUnreachable(after time.Duration) {
+	ps.mu.Lock()
+	isNews := !ps.isUnreachable && !slices.ContainsFunc(ps.routesLocked(), func(r *route) bool {
+		isReached := errors.As(r.failure, new(*refusal)) && !errors.Is(r.failure, ErrUnavailable)
+		mayPass := !errors.As(r.failure, new(unsent)) && ps.now()-ps.failingSince < after
+		return r.failure == nil || r.shunned < ps.failingSince || isReached || mayPass
+	})
+	ps.isUnreachable = ps.isUnreachable || isNews
+	ps.mu.Unlock()
+	if isNews {
+		ps.log(slog.LevelWarn, "cannot reach the cluster", "error", ps.failures())
+	}
 }
 
 // shun makes later attempts begin elsewhere, although the route is not known to be at fault.
@@ -225,6 +246,9 @@ func (ps *proxies) unanswered(ctx context.Context, began time.Time) error {
 	if cause != errNoAnswer && cause != errSilent && (ctx.Err() != context.DeadlineExceeded || !isSuspect) {
 		return cause
 	}
+	if cause == errNoAnswer || cause == errSilent {
+		ps.warnIfUnreachable(0)
+	}
 	return fmt.Errorf("%w: %w%s", ErrUnavailable, cause, enclose(ps.failures()))
 }
 
@@ -238,19 +262,25 @@ func enclose(failures string) string {
 	return list + hintMark + hint
 }
 
-// failures lists what is wrong with each route. The first hint moves to the end.
+// failures lists what is wrong with each route.
 func (ps *proxies) failures() string {
+	return ps.describe(func(r *route) error { return r.failure })
+}
+
+// describe lists failures with their routes. The first hint moves to the end.
+func (ps *proxies) describe(failureOf func(*route) error) string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	var list []string
 	var hint string
 	isAnyListening := false
 	for _, r := range ps.routesLocked() {
-		if r.failure != nil {
-			text, own, _ := strings.Cut(strings.TrimPrefix(r.failure.Error(), "palisade: "), hintMark)
+		failure := failureOf(r)
+		if failure != nil {
+			text, own, _ := strings.Cut(strings.TrimPrefix(failure.Error(), "palisade: "), hintMark)
 			list, hint = append(list, r.nameLocked()+": "+text), cmp.Or(hint, own)
 		}
-		if op := new(net.OpError); !errors.As(r.failure, &op) || op.Op != "dial" {
+		if op := new(net.OpError); !errors.As(failure, &op) || op.Op != "dial" {
 			isAnyListening = true
 		}
 	}

@@ -245,3 +245,39 @@ func TestAFailoverIsLogged(t *testing.T) {
 	reads(t, connect(t, Config{URL: first.URL + "," + second.URL, Logger: logger}))
 	has(t, <-log, `level=INFO msg="palisade: failed over" from=`+first.URL)
 }
+
+func TestEachOutageIsWarnedOfOnce(t *testing.T) {
+	log, logger := newJournal()
+	client := connect(t, Config{URL: newMock(t).URL + "," + newMock(t).URL, Logger: logger})
+	ps, refusedDial := client.proxies, unsent{errNoAnswer}
+	first, second := ps.endpoints[0].routes[0], ps.endpoints[1].routes[0]
+	fail := func(why error, routes ...*route) {
+		for _, r := range routes {
+			newCall(request{}).note(ps, &attempt{route: r}, why)
+		}
+	}
+	ps.now = func() time.Duration { return time.Hour }
+	fail(&refusal{Problem: Problem{Code: "unavailable"}}, first, second) // An election.
+	ps.answered(second)
+	fail(refusedDial, first) // A failover.
+	for range 2 {
+		ps.answered(second)
+		fail(refusedDial, first, second, first, second)
+	}
+	check(t, client.Close())
+	warnings := 0
+	for len(log) > 0 {
+		warnings += strings.Count(<-log, "cannot reach the cluster")
+	}
+	equal(t, warnings, 2)
+}
+
+func TestAnOldFailureDoesNotExplainALoss(t *testing.T) {
+	first, second := newMock(t), newMock(t)
+	first.always(hangUp)
+	client := connect(t, Config{URL: first.URL + "," + second.URL, TTL: time.Hour})
+	suspend := suspender(client)
+	held := lock(t, client, "k")
+	suspend(time.Hour)
+	says(t, held.Err(), "paused")
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -44,11 +45,12 @@ type session struct {
 	abandoned *abandonedWrites // Of all sessions that the client has had in this shard.
 	hasRunOut atomic.Bool      // The lease was over when the session ended.
 
-	mu      sync.Mutex
-	ttl     time.Duration
-	renewed time.Duration // When the latest renewal was sent that has succeeded, or the first attempt of the open.
-	claims  map[uint64]*claim
-	keys    map[string]*Registration
+	mu       sync.Mutex
+	ttl      time.Duration
+	renewed  time.Duration // When the latest renewal was sent that has succeeded, or the first attempt of the open.
+	claims   map[uint64]*claim
+	keys     map[string]*Registration
+	failures map[*route]error // Of the present renewal.
 }
 
 func newSessionLocked(c *Client, f *family, at shard, key string) *session {
@@ -65,6 +67,7 @@ func newSessionLocked(c *Client, f *family, at shard, key string) *session {
 		ttl:       c.ttl,
 		renewed:   c.proxies.now(),
 		claims:    map[uint64]*claim{},
+		failures:  map[*route]error{},
 		keys:      map[string]*Registration{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(c.routines.ctx)
@@ -100,12 +103,27 @@ func (s *session) remaining() time.Duration {
 	left := s.leaseLeft()
 	if left <= 0 {
 		why := "; hint: if this process was paused or the cluster was slow, use a longer TTL"
-		if failures := s.client.proxies.failures(); failures != "" {
+		if failures := s.renewalFailures(); failures != "" {
 			why = " because the cluster is unavailable" + enclose(failures)
 		}
 		s.end(&lapse{fmt.Errorf("%w: the session was not renewed in time%s", ErrLost, why), time.Now()})
 	}
 	return max(left, 0)
+}
+
+func (s *session) hasLapsed() bool { return errors.As(context.Cause(s.ctx), new(*lapse)) }
+
+func (s *session) noteRenewalFailure(r *route, why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failures[r] = why
+}
+
+func (s *session) renewalFailures() string {
+	s.mu.Lock()
+	failures := maps.Clone(s.failures)
+	s.mu.Unlock()
+	return s.client.proxies.describe(func(r *route) error { return failures[r] })
 }
 
 // end stops the belief in the session. It tells the cluster nothing, because the work may still be stopping.
@@ -237,6 +255,7 @@ func (s *session) renew() error {
 		defer s.mu.Unlock()
 		if s.leaseLeftLocked() > 0 {
 			s.renewed = sent
+			clear(s.failures)
 		}
 	}
 	_, err := s.client.proxies.ask(context.Background(), s.ctx, nil, r)

@@ -21,11 +21,17 @@ type shard struct {
 }
 
 // inSession calls work in the session of a key. It calls it again if the session is lost before work has got
-// anything, or is of another shard. If waits is set, an outage does not end it.
-func (c *Client) inSession(ctx context.Context, key string, waits bool, work func(*session) error) error {
+// anything, or is of another shard. If waits is set, an outage does not end it. The wait for a session ends with life.
+func (c *Client) inSession(ctx, life context.Context, key string, waits bool, work func(*session) error) error {
 	began := time.Now()
 	for round, misses := 0, 0; ; round++ {
-		s, err := c.session(ctx, key, waits)
+		var err error
+		s := c.readySession(key)
+		if s == nil || ctx.Err() != nil {
+			opening, _, cancel := within(ctx, life)
+			s, err = c.session(opening, key, waits)
+			cancel()
+		}
 		if err != nil {
 			return err
 		}
@@ -44,20 +50,21 @@ func (c *Client) inSession(ctx context.Context, key string, waits bool, work fun
 	}
 }
 
-// session returns the open session that takes a key. It opens one if there is none, or if the last is lost.
-func (c *Client) session(ctx context.Context, key string, waits bool) (*session, error) {
+// readySession returns nil unless the session that takes a key can be used immediately.
+func (c *Client) readySession(key string) *session {
 	c.mu.Lock()
 	at, isKnown := c.shardLocked(key)
 	s := c.sessions[at.Number]
 	c.mu.Unlock()
-	if isKnown && s != nil && isClosed(s.ready) && s.remaining() > 0 && ctx.Err() == nil {
-		return s, nil
+	if isKnown && s != nil && isClosed(s.ready) && s.remaining() > 0 {
+		return s
 	}
-	life := c.routines.ctx
-	if waits {
-		life = c.stopping
-	}
-	ctx, cancel := c.patientWithin(ctx, life, waits)
+	return nil
+}
+
+// session returns the open session that takes a key. It opens one if there is none, or if the last is lost.
+func (c *Client) session(ctx context.Context, key string, waits bool) (*session, error) {
+	ctx, cancel := c.patient(ctx, waits)
 	defer cancel()
 	began := time.Now()
 	for round := 0; ctx.Err() == nil; round++ {
@@ -177,6 +184,11 @@ func (c *Client) validSessionsLocked() []*session {
 }
 
 func (s *session) isValid() bool { return isClosed(s.opened) && s.remaining() > 0 }
+
+// awaitRetry tells whether a write was refused for a reason that will pass. If so, it returns when it is time to retry.
+func (s *session) awaitRetry(ctx context.Context, err error, round int) bool {
+	return (s.client.isOwnLeftover(err) && pause(ctx, round)) || s.makeRoom(ctx, err, round)
+}
 
 // isOwnLeftover tells whether a write was refused for an ephemeral key of a session that this client has lost. The
 // cluster deletes that key when the session expires.

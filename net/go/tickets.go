@@ -3,6 +3,7 @@ package palisade
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 )
 
 var errForced = fmt.Errorf("%w: an operator released the lock by force; "+
@@ -24,8 +25,8 @@ func (c *Client) start(work func() error) *task {
 // A claim is a ticket that asks for a key or holds it.
 type claim struct {
 	Hold
-	turn
-	shared    levels // What Hold points to, in the same allocation.
+	turn      atomic.Pointer[turn] // Nil before the grant, because a caller can need several claims for one turn.
+	shared    levels               // What Hold points to, in the same allocation.
 	ticket    uint64
 	releasing *call // Under the session's mutex.
 
@@ -61,7 +62,7 @@ func (s *session) forget(ticket uint64) {
 	s.mu.Unlock()
 	if c != nil {
 		c.endAll(ErrReleased)
-		s.queues.leave(&c.turn)
+		s.queues.leave(c.turn.Load())
 	}
 }
 
@@ -84,7 +85,7 @@ func (c *claim) giveBack() *task {
 	} else {
 		s.lane.add(release)
 	}
-	s.queues.leave(&c.turn)
+	s.queues.leave(c.turn.Load())
 	return &release.task
 }
 
@@ -94,7 +95,7 @@ func released(release *call) {
 	}
 	s := release.session
 	if _, hasLapsed := release.err.(*lapse); hasLapsed && !s.keepsQuarantine(release.ticket) {
-		s.abandoned.releaseAfterLapse(s, release.ticket)
+		s.abandoned.releaseAfterLapse(s.newRelease(release.ticket))
 	}
 	s.forget(release.ticket)
 }

@@ -28,6 +28,13 @@ func (c *call) note(ps *proxies, a *attempt, why error) {
 	t := c.tour
 	ps.failed(a.route, why)
 	t.failures[a.route] = why
+	// After the end of the lease, a pause of this process may be what has made the attempt fail.
+	if c.lease == nil || c.lease() > 0 {
+		ps.warnIfUnreachable(answerTime)
+		if c.path == renewPath {
+			c.session.noteRenewalFailure(a.route, why)
+		}
+	}
 	t.restUntil[a.endpoint] = max(t.restUntil[a.endpoint], ps.now()+c.limit(retryAfter(why)))
 	if !a.isOverdue {
 		t.attempts++
@@ -86,6 +93,7 @@ func (t *tour) verdict(isAnyOpen bool) error {
 			(isPinned && (isNew || t.request.isHasty) && errors.As(err, new(otherCluster)))
 	})
 	if isWrong {
+		t.ps.warnIfUnreachable(0)
 		return fmt.Errorf("%w: no URL serves the cluster's HTTP API%s", ErrUnavailable, enclose(t.ps.failures()))
 	}
 	return nil

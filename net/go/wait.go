@@ -62,7 +62,7 @@ func (s *session) awaitGrant(ctx, life context.Context, r request, alarm <-chan 
 		return grant, c.err
 	case <-alarm:
 		return nil, nil
-	case <-s.client.stopping.Done():
+	case <-r.closing:
 		return nil, ErrClosed
 	case <-life.Done():
 		return nil, context.Cause(life)

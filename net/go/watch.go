@@ -96,10 +96,12 @@ type Event struct {
 // indefinitely.
 func (c *Client) Watch(ctx context.Context, selector Selector) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
+		ctx, op := c.begin(ctx)
 		ctx, cancel := c.patient(ctx, true)
 		defer cancel()
 		w := watch{selector: selector, cursor: selector.Cursor, hasPast: selector.Cursor != "", yield: yield}
 		if err := w.run(ctx, c.proxies); err != errEnough {
+			op.end(&err)
 			yield(Event{}, err)
 		}
 	}

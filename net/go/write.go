@@ -67,6 +67,8 @@ func (g *Grant) Write(ctx context.Context, w Write) (uint64, error) {
 }
 
 func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint64, err error) {
+	ctx, op := c.begin(ctx)
+	defer op.end(&err)
 	if w.IfHeld != nil {
 		held = append(held, w.IfHeld)
 	}
@@ -76,7 +78,7 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 	}
 	// inSession would retry after ErrLost, so the end of a guarding grant goes past it.
 	var ended error
-	err = c.inSession(ctx, r.key, false, func(s *session) (err error) {
+	err = c.inSession(ctx, c.routines.ctx, r.key, false, func(s *session) (err error) {
 		if err := s.awaitRemovals(ctx, w.Ephemeral); err != nil {
 			return err
 		}
@@ -84,7 +86,7 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 			if ended = checkHeld(held); ended != nil {
 				return nil
 			}
-			if revision, err = s.change(ctx, r); !c.isOwnLeftover(err) || !pause(ctx, round) {
+			if revision, err = s.change(ctx, r); !s.awaitRetry(ctx, err, round) {
 				return err
 			}
 		}

@@ -29,6 +29,9 @@ func (t *thing) work(client *palisade.Client, c command) {
 	default:
 		job := palisade.Job{Key: c.Key, Slot: c.Slot, MaxHold: c.maxHold()}
 		_, err = client.Once(t.ctx, job, func(ctx context.Context, run *palisade.Run) error {
+			if c.Blind {
+				ctx = context.WithoutCancel(ctx)
+			}
 			return t.body(ctx, client, run.Grant, "steered")
 		})
 	}

@@ -1,0 +1,97 @@
+package palisade
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// The cluster limits the claims of a session, whereas the client promises that many different keys. So an extra claim,
+// which is any but the first of its key, is sent only while there is room, and gives way to another key.
+const (
+	sessionRoom  = 1000            // Ephemeral keys or a lower limit can leave less, which only a refusal shows.
+	withdrawsMax = 32              // How many extra claims give way after one refusal, because more keys often follow.
+	crampedTime  = 5 * time.Second // How long the client goes by a refusal.
+)
+
+var errWithdrawn = errors.New("the claim has given way to another key")
+
+func isSessionFull(err error) bool {
+	no := refused(err, "limit_reached")
+	return no != nil && no.isSessionFull()
+}
+
+// makeRoom tells whether err is a refusal that extra claims may have caused. If so, it pauses for a retry.
+func (s *session) makeRoom(ctx context.Context, err error, round int) bool {
+	if !isSessionFull(err) {
+		return false
+	}
+	s.mu.Lock()
+	keysMax := int(refused(err, "limit_reached").Limit) - len(s.keys)
+	s.mu.Unlock()
+	return s.queues.withdrawExtras(keysMax) && pause(ctx, round)
+}
+
+// withdrawExtras returns the newest extra claims that wait to their local queues. It tells whether to expect room.
+func (qs *localQueues) withdrawExtras(keysMax int) bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	// A claim takes up room until its release arrives.
+	if len(qs.byKey) > keysMax || (qs.extras == 0 && time.Since(qs.extraEnded) > answerTime) {
+		return false
+	}
+	for e, left := qs.queued.Back(), withdrawsMax; e != nil && left > 0; e = e.Prev() {
+		if t := e.Value.(*turn); qs.requeueLocked(t) {
+			t.withdraw(errWithdrawn)
+			left--
+		}
+	}
+	qs.shrink(qs.claims - 1)
+	return true
+}
+
+// withdrawable returns the context for a claim that the cluster has queued. Call done when the wait has ended.
+func (qs *localQueues) withdrawable(ctx context.Context, t *turn) (_ context.Context, done func()) {
+	ctx, t.withdraw = context.WithCancelCause(ctx)
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	element := qs.queued.PushBack(t)
+	return ctx, func() {
+		t.withdraw(nil)
+		qs.mu.Lock()
+		defer qs.mu.Unlock()
+		qs.queued.Remove(element)
+	}
+}
+
+// requeue tells whether a claim for which there is no room is an extra claim. If so, its caller waits for another turn.
+func (qs *localQueues) requeue(t *turn) bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return qs.requeueLocked(t)
+}
+
+func (qs *localQueues) requeueLocked(t *turn) bool {
+	if t.stage != waiting || t.queue.claims == 1 {
+		return false
+	}
+	qs.shrink(qs.claims - 1)
+	qs.move(t, inQueue)
+	return true
+}
+
+func (qs *localQueues) hasRoom() bool { return qs.claims < sessionRoom-qs.lacking }
+
+// shrink lowers the room for a while.
+func (qs *localQueues) shrink(room int) {
+	qs.lacking = max(qs.lacking, sessionRoom-room)
+	if qs.regrow != nil {
+		qs.regrow.Stop()
+	}
+	qs.regrow = time.AfterFunc(crampedTime, func() {
+		qs.mu.Lock()
+		defer qs.mu.Unlock()
+		qs.lacking = 0
+		qs.serveStarved()
+	})
+}

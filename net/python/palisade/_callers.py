@@ -72,6 +72,8 @@ class Caller:
         self._token = _probe.set(None)
         # The names under which clients have filed its places in pools.
         self.places: dict[tuple[object, bool, str], None] = {}
+        # Its open blocks whose task the library has cancelled, and when.
+        self.cancelled_blocks: dict[object, float] = {}
 
     @staticmethod
     def current() -> Caller:

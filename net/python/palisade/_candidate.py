@@ -27,7 +27,11 @@ OnLeader = Callable[[Optional[Leader]], object]
 class Candidate:
     def __init__(self, election: Handle, on_leader: OnLeader | None, stops_on_leader_error: bool) -> None:
         self._core = core = election._core()
-        core.check_not_closing()
+        self._began_at = now()
+        if core.closing.is_set:
+            core.closer.note_failed_call(self._began_at)
+        core.check_not_stopped(core.closing)
+        election._is_internal = True
         self._election = election
         self._io = election._io
         self._key = election.key
@@ -35,7 +39,7 @@ class Candidate:
         self._on_leader = on_leader
         self._stops_on_leader_error = stops_on_leader_error
         self._leader_error: Exception | None = None
-        self._leaders = Leaders(lambda: core, self._key)
+        self._leaders = Leaders(lambda: core, self._key, is_internal=True)
         self._first: Leader | None = None
         self._is_observing = on_leader is None
         self._has_warned = False
@@ -47,10 +51,11 @@ class Candidate:
         # The program may exit as soon as `lead` returns.
         if self._core.pid == os.getpid():
             await self._core.closer.wait(self._io)
-        return not self._core.closing.is_set
+        if is_closing := self._core.closing.is_set:
+            self._core.closer.note_failed_call(self._began_at)
+        return not is_closing
 
-    def begin_term(self, leadership: Handle) -> None:
-        leadership._claim().is_term = True
+    def begin_term(self) -> None:
         if self._leader_error:
             raise self._leader_error
 
@@ -107,7 +112,8 @@ class Candidate:
             await self._pause(TERM_PAUSE)
         elif not self._core.closing.is_set:
             # Only the beginning of an outage is worth a warning.
-            log(INFO if self._has_warned else WARNING, "cannot campaign for %r, retrying: %s", self._key, error)
+            is_known = self._has_warned or self._core.proxies.is_unreachable
+            log(INFO if is_known else WARNING, "cannot campaign for %r, retrying: %s", self._key, error)
             self._has_warned = True
             await self._pause(PAUSE)
 

@@ -11,15 +11,17 @@ from typing import TYPE_CHECKING, Any
 
 from ._answers import CAMPAIGN, ONCE, PUT, Request
 from ._callers import Block, Caller, current_task, is_on_loop
+from ._cancellation import is_from_library
 from ._core import Core
-from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt
+from ._errors import Busy, Error, LockLost, Refused, Unauthenticated, Unavailable, in_doubt, is_session_full
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._local_queue import Place
 from ._proxies import ANSWER_TIME, Race, Terms
 from ._records import Json, holder_of
 from ._reentry import outer_level, was_left_to_run_out
 from ._runtime import INFO, WARNING, log
-from ._session import CLOSED, FORCED, Ticket
+from ._session import CLOSED, FORCED, Session, Ticket
+from ._waits import DISPLACED, Waits
 
 if TYPE_CHECKING:
     from ._futures import ReturnedFuture
@@ -47,8 +49,8 @@ class Claim:
 
     max_hold: float | None = None
     is_reentrant = has_quarantine = False
-    # A candidate's leadership is invalid as soon as a close begins, because its work may loop on `valid` or `fence`.
-    is_term = False
+    # Whether it is a campaign that a candidate makes, and not a call of the application.
+    is_internal = False
     # A weak reference to the task that has asked.
     task: Callable[[], Any] | None = None
     # Once a grant has been re-entered, its open holds. They share this list and the ticket, which the last releases.
@@ -66,6 +68,10 @@ class Claim:
     _listeners: tuple[Callable[[], object], ...] = ()
     # Why another thread has ended its wait.
     _interruption = ""
+    # Whether a cancellation by the library has ended its block.
+    _is_interrupted = False
+    # The waits that its ticket belongs to. A close ends these, and gives the session new ones for later claims.
+    _waits: Waits
 
     def __init__(self, core: Core, key: str, path: str, is_block: bool, user: Callable[[], object]) -> None:
         self.core = core
@@ -83,6 +89,8 @@ class Claim:
         self.previous: Claim | None = None
         self.began_at = now()
         self.ended_at = NEVER
+        # Is set when a close rejects this acquisition.
+        self.stop = core.closing if path in (ONCE, CAMPAIGN) else core.closer.refusing
         # Returns the object through which it can be released, unless the application has dropped that.
         self._user = user
         self.path = path
@@ -100,6 +108,11 @@ class Claim:
         return self.ended_at != NEVER
 
     @property
+    def is_term(self) -> bool:
+        """A leadership in a block is invalid once a close begins, because its work may loop on `valid` or `fence`."""
+        return self.path == CAMPAIGN and self.is_block and bool(self.grant)
+
+    @property
     def is_confined(self) -> bool:
         """Whether it lasts until its caller leaves a block. A handle or an `ExitStack` can be passed to others."""
         if self.whole and (whole := self.whole()):
@@ -112,7 +125,9 @@ class Claim:
 
     @property
     def is_forsaken(self) -> bool:
-        """Whether its grant has ended, and the application has dropped the object that could end its block."""
+        """Whether its grant has ended, and its block cannot end or was only a handle whose keys were revoked."""
+        if not self.is_block and all(ticket and ticket.loss and ticket.given_up for ticket in self._tickets()):
+            return True
         return self._user() is None and not self.is_unfinished and not self.remaining()
 
     @property
@@ -140,7 +155,10 @@ class Claim:
     def check(self) -> Ticket:
         if self.ticket and self.remaining():
             return self.ticket
-        raise self._lost(self.why_lost() or (CLOSED if self.is_term and self.must_stop else "it was released"))
+        if self.is_term and self.must_stop and not self.why_lost():
+            self.core.closer.note_failed_call(now())
+            raise self._lost(CLOSED)
+        raise self._lost(self.why_lost() or "it was released")
 
     def read_lost(self) -> bool:
         """What the application sees as `lost`."""
@@ -159,10 +177,38 @@ class Claim:
     @property
     def may_have_stopped_early(self) -> bool:
         """Work that has seen the stop signal of a close may return half done, so its return is not a success."""
+        return self.core.closing.is_set and (self.has_seen_stop or self.core.closer.may_have_disturbed(self))
+
+    @property
+    def has_seen_stop(self) -> bool:
         if not (self.core.closing.is_set and self.must_stop):
             return False
         has_asked = not self.core.closer.noticed.isdisjoint((self.caller, *self._tickets()))
         return has_asked or self.has_callback or self.was_cancelled
+
+    def note_failed_call(self) -> None:
+        # In a forked child, the mutex of the client may belong to a thread that is gone.
+        if not self.is_internal and self.core.pid == os.getpid():
+            self.core.closer.note_failed_call(self.began_at)
+
+    def begin_work(self) -> None:
+        """Quarantine protects work, so it does not apply to a grant that never reaches the application."""
+        if self.ticket:
+            self.ticket.has_quarantine = self.has_quarantine
+
+    def note_exit(self, error: BaseException | None) -> None:
+        """Records how its block has ended."""
+        if error is not None:
+            self.is_cut_short = True
+            self._is_interrupted = self.has_quarantine and is_from_library(error, self.caller, self.began_at)
+            if self.may_have_stopped_early:
+                self.note_failed_call()
+
+    def _keep_if_interrupted(self) -> None:
+        """A returned future that has outlived the cancellation has ended by itself."""
+        if self._is_interrupted and (not self.future or self.future.last.cancelled()):
+            for ticket in filter(None, self._tickets()):
+                ticket.leave_to_quarantine()
 
     def stop_error(self) -> LockLost:
         return self._lost(self.why_lost() or CLOSED)
@@ -208,6 +254,7 @@ class Claim:
         self._patience, self._deadline = self.core.patience(), NEVER if timeout is None else now() + timeout
         queues, is_shared = self.core.queues, "of" in fields or bool(fields.get("shared"))
         self._place = place = Place((is_put, self.key), is_shared, loop, self.abandon)
+        place.is_reader = bool(fields.get("shared"))
         if timeout:
             place.late_at = self._deadline - min(timeout * 0.75, TURN_TIME)
         self._is_behind = timeout != 0 and queues.join(place, io)
@@ -263,7 +310,7 @@ class Claim:
             ticket.abandon()
 
     def _check_wanted(self) -> None:
-        self.core.check_not_closing()
+        self.core.check_not_stopped(self.stop)
         if self._interruption:
             raise LockLost(f"stopped waiting for {self.key!r}: {self._interruption}")
 
@@ -271,7 +318,8 @@ class Claim:
         """A caller whose time or patience ends here leaves the queue and asks, so that its error names the cause."""
         core = self.core
         assert place.bell is not None
-        while not (place.is_admitted or place.failure or self._interruption or core.closing.is_set):
+        self.stop.listen(core.queues.wake_all)
+        while not (place.is_admitted or place.failure or self._interruption or self.stop.is_set):
             until = self._deadline if core.proxies.cluster.is_reached else min(self._deadline, self._patience)
             if now() >= until:
                 return core.queues.leave(place)
@@ -315,37 +363,45 @@ class Claim:
         """Asks under one ticket after the other."""
         misses, last_try = 0, max(self._deadline, now() + GRACE)
         while True:
-            ticket, was_ready = None, False
+            ticket, was_ready, sent = None, False, now()
             try:
                 self._check_wanted()
                 shards = self.core.shards
-                shard = (
-                    None if shards.count == 1 else await shards.shard_of(io, self.key, self._terms(self.core.closing))
-                )
+                shard = None if shards.count == 1 else await shards.shard_of(io, self.key, self._terms(self.stop))
                 if not (ticket := await self._new_ticket(io, shard)):
                     continue
                 session = ticket.session
-                was_ready = session.is_ready or await session.until_ready(io, self._terms(session.waits_ended))
+                self._check_wanted()
+                was_ready = session.is_ready or await session.until_ready(io, self._terms(self._waits.ended))
                 if not was_ready:
                     raise session.failure()
-                session.draw(ticket)
+                if fields.get("shared") and now() < self._deadline and not session.room.admits_reader(self.key):
+                    ticket.finish()
+                    await session.room.wait(io, self.key, self._waits.ended, self._deadline)
+                    continue
+                session.room.enter(session.draw(ticket).number, self.key)
                 # The end of the program or of the wait may have passed over the ticket while it had no number.
                 self._check_wanted()
                 if answer := await (self._put if self.path == PUT else self._queue)(io, ticket, fields):
                     return answer
             except (Refused, Unavailable) as error:
-                self.core.check_not_closing()
+                self.core.check_not_stopped(self.stop)
                 if self._queued and now() >= self._deadline and isinstance(error, Unavailable):
                     raise self._busy(self._queued) from error
                 if ticket is None:
                     raise
                 code = error.code if isinstance(error, Refused) else ""
+                if isinstance(error, Refused) and code == "limit_reached":
+                    session.room.forget(ticket.number)
+                    ticket.abandon()
+                    await self._until_room(io, session, error, sent, last_try)
+                    continue
                 misses += 1
                 if isinstance(error, Refused) and code == "ticket_finished":
                     # The real answer was missed, and a new ticket gets it.
                     ticket.finish()
                     if misses < MISSES_MAX or self._deadline == NEVER or now() < self._deadline:
-                        await io.wait(self.core.closing, now() + jitter(0.02 * min(misses - 1, 25)))
+                        await io.wait(self.stop, now() + jitter(0.02 * min(misses - 1, 25)))
                         continue
                     if error.problem.get("outcome") == "denied":
                         raise self._busy({}) from None
@@ -361,8 +417,23 @@ class Claim:
                 if now() >= last_try and (misses > 1 or not code):
                     raise session.failure() from None
                 ticket.abandon()
-                await io.wait(self.core.closing, now() + jitter(0.02 * min(misses - 1, 25)))
+                await io.wait(self.stop, now() + jitter(0.02 * min(misses - 1, 25)))
             ticket.abandon()
+
+    async def _until_room(self, io: Io, session: Session, error: Refused, sent: float, last_try: float) -> None:
+        """Raises the error, unless the limit was reached only because keys have several callers."""
+        room = session.room
+        # Readers can also fill the queue of their key.
+        if room.has(self.key) and (is_session_full(error.problem) or self.fields.get("shared")):
+            until = self._deadline
+        elif room.is_taken_by_extras(error, sent):
+            until = last_try
+            room.displace_extra(self._waits.displace)
+        else:
+            raise error
+        if now() >= until:
+            raise Busy(f"timed out while {self.key!r} waited behind other callers of this client: {error}") from None
+        await room.wait(io, self.key, self._waits.ended, until)
 
     async def _new_ticket(self, io: Io, shard: int | None) -> Ticket | None:
         core, deadline = self.core, self._deadline
@@ -372,7 +443,7 @@ class Claim:
             if not (rival and rival.is_open and rival.session.remaining()):
                 session = core.session(shard, self.key)
                 self.ticket = ticket = Ticket(session, self.key if self.path == PUT else None)
-                ticket.outlasts_lease = self.path != PUT
+                ticket.outlasts_lease, self._waits = True, session.waits
                 session.tickets.add(ticket)
                 if self.path == PUT:
                     core.registered[self.key] = ticket
@@ -390,10 +461,12 @@ class Claim:
         try:
             if sent < self._deadline:
                 fields = {**fields, "wait_ms": 1}
+                # Only a claim in the shared wait gets an offer, which keeps the key from going to a dead waiter.
+                needs_offer = self.path == CAMPAIGN or "quarantine" in fields
                 # In a crowd, a batch is cheaper unless the claim is likely to wait.
-                if self._is_behind or not lane.is_busy:
+                if not needs_offer and (self._is_behind or not lane.is_busy):
                     answer = await self._poll(io, ticket, fields, SHORT_WAIT)
-            answer = answer or await ticket.send(io, self.path, fields, self._terms(session.waits_ended))
+            answer = answer or await ticket.send(io, self.path, fields, self._terms(self._waits.ended))
             while answer["state"] == "queued":
                 self._queued = answer
                 if now() >= self._deadline:
@@ -409,9 +482,13 @@ class Claim:
                 raise
             ticket.finish()
             raise self._busy(error.problem) from None
+        if answer is DISPLACED:
+            await ticket.withdraw(io, self._terms(self._waits.ended))
+            await session.room.wait(io, self.key, self._waits.ended, self._deadline)
+            return None
         if answer["state"] == "granted":
             # If a persistent session is overdue, the key may have passed to another holder since this answer.
-            is_ready = session.is_ready or await session.until_ready(io, self._terms(session.waits_ended))
+            is_ready = session.is_ready or await session.until_ready(io, self._terms(self._waits.ended))
             if not is_ready and session.remaining():
                 raise session.failure()
             return self._believe(ticket, answer)
@@ -423,16 +500,16 @@ class Claim:
         session = ticket.session
         if not session.proxies.is_plain:
             claim = Request(self.path, {"ticket": ticket.number, **fields})
-            if grant := await session.waits.wait(io, session, claim, self._deadline, self._abandon_if_orphaned):
-                if "of" in fields and grant["key"] != self.key:
+            if grant := await self._waits.wait(io, session, claim, self._deadline, self._abandon_if_orphaned):
+                if "of" in fields and grant is not DISPLACED and grant["key"] != self.key:
                     grant.update(place=int(grant["key"].rpartition("#")[2]), of=self._queued.get("of"))
                 return grant
         elif answer := await self._poll(io, ticket, fields, NEVER):
             return answer
         else:
             # All claims without a connection together ask about `PLAIN_POLLS` times a second.
-            await io.wait(session.waits_ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
-        return await ticket.send(io, self.path, fields, self._terms(session.waits_ended))
+            await io.wait(self._waits.ended, min(self._deadline, now() + jitter(len(session.tickets) / PLAIN_POLLS)))
+        return await ticket.send(io, self.path, fields, self._terms(self._waits.ended))
 
     async def _poll(self, io: Io, ticket: Ticket, fields: Json, longest: float) -> Json | None:
         """Waits on a request of its own, or returns None if too many claims do."""
@@ -442,8 +519,8 @@ class Claim:
             most = POLLS if not session.proxies.is_plain else NEVER if io is BLOCKING else PLAIN_POLLS
             if len(session.polling) > most:
                 return None
-            wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, session.waits.wait_ms)))
-            call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(session.waits_ended))
+            wait_ms = max(1, math.ceil(min(min(longest, self._deadline - now()) * 1000, self._waits.wait_ms)))
+            call = ticket.call(self.path, {**fields, "wait_ms": wait_ms}, self._terms(self._waits.ended))
             return (await Race(session.proxies, call, call.terms, session.shard).finish(io)).answer
         except Refused as error:
             session.hear(error)
@@ -458,37 +535,35 @@ class Claim:
     async def _put(self, io: Io, ticket: Ticket, fields: Json) -> Json | None:
         deadline = self._deadline
         try:
-            await self.core.shards.abandoned_writes(ticket.session.shard).settle(
-                io, self._terms(ticket.session.waits_ended)
-            )
-            await self._write(io, ticket, PUT, fields, self._terms(ticket.session.waits_ended))
+            await self.core.shards.abandoned_writes(ticket.session.shard).settle(io, self._terms(self._waits.ended))
+            await self._write(io, ticket, PUT, fields, self._terms(self._waits.ended))
         except Refused as error:
             if error.code != "owned_by_other":
                 raise
-            await ticket.withdraw(io, self._terms(ticket.session.waits_ended))
+            await ticket.withdraw(io, self._terms(self._waits.ended))
             taken = f"{self.key!r} is registered by {error.problem.get('owner') or error.problem.get('session_id')}"
             if now() >= deadline:
                 raise Busy(taken) from None
             if not self._queued:
                 log(WARNING, "%s, waiting for that registration to end", taken)
             self._queued = error.problem
-            await io.wait(self.core.closing, min(deadline, now() + jitter(1.0)))
+            await io.wait(self.stop, min(deadline, now() + jitter(1.0)))
             return None
         return self._believe(ticket, {"state": "granted"})
 
     def _believe(self, ticket: Ticket, grant: Json) -> Json | None:
         """A grant may have been overtaken by the news of its end."""
         self.grant = grant
-        if ticket.remaining() and not self.core.closing.is_set:
+        if ticket.remaining() and not self.stop.is_set:
             ticket.holds = self.key
-            ticket.has_quarantine = self.has_quarantine = "quarantine" in self.fields
+            self.has_quarantine = "quarantine" in self.fields
             for name in self._names:
                 self.core.claims[name] = self
             if "of" in self.fields:
                 self.caller.places[self._names[0]] = None
             return grant
         self.grant = {}
-        self.core.check_not_closing()
+        self.core.check_not_stopped(self.stop)
         if not ticket.session.remaining() and not ticket.session.has_lapsed:
             raise self._lost(ticket.session.end_reason)
         return None
@@ -596,7 +671,8 @@ class Claim:
 
         If its block has raised, that exception says more than the loss.
         """
-        has_stopped = self.may_have_stopped_early
+        if has_stopped := self.may_have_stopped_early:
+            self.note_failed_call()
         if self.end():
             await self.send_release(io, *self._release_times())
         if (has_stopped or self.why_lost()) and not has_raised:
@@ -604,13 +680,14 @@ class Claim:
 
     def end(self) -> bool:
         """Ends the work under this hold, so that a later outage is not a loss. Says whether to send a release."""
+        self._keep_if_interrupted()
         if self.levels:
             self._leave_level(self.levels)
         self.ended_at = min(self.ended_at, now())
         if not (ticket := self.ticket) or not self.grant or ticket.why_lost() or ticket.given_up:
             return False
         ticket.given_up = True
-        return True
+        return not ticket.is_kept
 
     def _release_times(self) -> tuple[float, float]:
         """The patience and the limit of a release. An exception may be the end of the caller's time."""
@@ -633,6 +710,7 @@ class Claim:
 
     def abandon(self) -> None:
         """Leaves to the background whatever is not yet released."""
+        self._keep_if_interrupted()
         if self.levels:
             self._leave_level(self.levels)
         if self.ticket:

@@ -88,7 +88,7 @@ class Claims(Claim):
         self.parts = parts
         for key, own_fields in fields.items():
             part = Claim(self.core, key, self.path, self.is_block, self._user)
-            part.is_reentrant, part.whole = self.is_reentrant, weakref.ref(self)
+            part.is_reentrant, part.stop, part.whole = self.is_reentrant, self.stop, weakref.ref(self)
             parts.append(part)
             if why := _first_loss(parts):
                 return why
@@ -109,7 +109,12 @@ class Claims(Claim):
                 await part.send_release(io, patience, limit)
             part.abandon()
 
+    def begin_work(self) -> None:
+        for part in self.parts:
+            part.begin_work()
+
     def end(self) -> bool:
+        self._keep_if_interrupted()
         self.ended_at = min(self.ended_at, now())
         return True
 
@@ -117,6 +122,7 @@ class Claims(Claim):
         return [part.ticket for part in self.parts]
 
     def abandon(self) -> None:
+        self._keep_if_interrupted()
         self.ended_at = min(self.ended_at, now())
         for part in self.parts:
             part.abandon()

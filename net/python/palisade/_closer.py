@@ -2,6 +2,9 @@
 
 A block is work that the library brackets: a `with` statement, a decorated function, a job's run or a leader's work.
 A handle with quarantine counts as a block until it is released, because nothing else shows that its work has ended.
+
+Any acquisition may be a step of a running job. A close therefore accepts new acquisitions until the last job has ended,
+and then interrupts the waits and the blocks a second time.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ import _thread
 import threading
 from typing import TYPE_CHECKING
 
-from ._callers import current_task
+from ._callers import Caller, current_task
 from ._io import BLOCKING, NEVER, Io, Signal, now, run
 from ._proxies import ANSWER_TIME, Proxies
 from ._runtime import WARNING, flush_log, log, spawn
@@ -29,12 +32,20 @@ KEYS_NAMED = 20
 
 class Closer:
     def __init__(self, proxies: Proxies, sessions: dict[int | None, Session], mutex: _thread.RLock) -> None:
-        # Ends acquisitions, candidates and watches.
+        # Ends candidates, watches, job calls and the acquisitions that are in progress.
         self.closing = Signal()
+        # Ends an acquisition that begins now. A close replaces it with a signal for the end of the last job.
+        self.refusing = self.closing
         # Ends reads and writes too.
         self.closed = Signal()
         # The claim of each open block.
         self.blocks: set[Claim] = set()
+        # The blocks that are running jobs, and when each began.
+        self.jobs: dict[Claim, float] = {}
+        # When the latest call began that the close has made fail.
+        self._failed_call_at = -NEVER
+        # The callers whose job calls fail as soon as the running jobs have ended.
+        self._deferred: set[Caller] = set()
         # Signals the end of each block that a close is waiting for.
         self._awaited: dict[Claim, Signal] = {}
         # The callers that have found `lost` set or a watch ended during the close, and the tickets of those grants.
@@ -52,6 +63,41 @@ class Closer:
         if ended := self._awaited.get(claim):
             ended.set()
             self._awaited.pop(claim, None)
+        if self.jobs.pop(claim, None) is not None and self.closing.is_set and not self.jobs:
+            self.refusing.set()
+            self._ask_to_stop()
+
+    def end_forsaken_blocks(self) -> None:
+        for block in self.blocks.copy():
+            if block.is_forsaken:
+                self.end_block(block)
+
+    def note_failed_call(self, began_at: float) -> None:
+        """The call may belong to any job that was running when the call began, and that job may ignore the error."""
+        with self._mutex:
+            self._failed_call_at = max(self._failed_call_at, began_at)
+
+    def may_have_disturbed(self, job: Claim) -> bool:
+        """Whether the close may have reached a running job through a failed call, or through a block around the job."""
+        if (began_at := self.jobs.get(job)) is None:
+            return False
+        around = (block for block in self.blocks.copy() if block.caller is job.caller)
+        return began_at <= self._failed_call_at or any(block.has_seen_stop for block in around)
+
+    async def defer_rejection(self, io: Io, call: Claim) -> None:
+        """Delays the failure of a job call, which would otherwise make the jobs of other workers run again."""
+        callers = (call.caller, *call.caller.ancestors)
+        if not any(job.caller in callers or _needs_caller(job, io) for job in self.jobs.copy()):
+            try:
+                self._deferred.add(call.caller)
+                await io.wait(self.refusing, self._limit)
+            finally:
+                self._deferred.discard(call.caller)
+        self.note_failed_call(call.began_at)
+
+    def _ask_to_stop(self) -> None:
+        for session in self._sessions.copy().values():
+            session.ask_to_stop()
 
     async def _until_ended(self, io: Io, blocks: set[Claim], limit: float) -> None:
         for claim in blocks:
@@ -65,12 +111,17 @@ class Closer:
         """A thread does the work, because the caller may be inside a block, or be cancelled while it waits."""
         with self._mutex:
             self._limit = min(self._limit, now() + STOP_TIME)
+            self.end_forsaken_blocks()
+            if is_first := not self.closing.is_set:
+                self.refusing = Signal()
+                self.closed.listen(self.refusing.set)
             self.closing.set()
-            if self.blocks:
-                for session in self._sessions.copy().values():
-                    session.ask_to_stop()
-            else:
+            if not self.jobs:
+                self.refusing.set()
+            if not self.blocks:
                 self._stop_renewing()
+            elif is_first or not self.jobs:
+                self._ask_to_stop()
             if self._sessions and not self._has_started:
                 self._has_started = spawn("close", lambda: run(self._finish_even_late()))
         if not (self._has_started or self._done.is_set):
@@ -84,11 +135,18 @@ class Closer:
         blocks = self.blocks.copy()
         others = {claim for claim in blocks if not _needs_caller(claim, io)}
         if len(others) < len(blocks):
-            await self._until_ended(io, others, self._limit)
+            is_in_job = any(job not in others for job in self.jobs.copy())
+            while now() < self._limit and any(
+                claim in self.blocks and not (is_in_job and self._outlasts_jobs(claim)) for claim in others
+            ):
+                await io.wait(Signal(), now() + 0.01)
         if len(others) == len(blocks) or now() >= self._limit:
             # A signal handler may have interrupted code that holds a mutex which the thread needs.
             await io.wait(self._done, self._limit + self._close_time + ANSWER_TIME)
             await until_logged(io)
+
+    def _outlasts_jobs(self, block: Claim) -> bool:
+        return block.caller in self._deferred or not block.stop.is_set
 
     async def _finish_even_late(self) -> None:
         if not await self._finish(BLOCKING):
@@ -98,8 +156,11 @@ class Closer:
     async def _finish(self, io: Io) -> bool:
         """Returns whether all blocks have ended in time."""
         try:
+            began = now()
+            await io.wait(self.refusing, self._limit)
+            self.refusing.set()
             # A block that is added from now on fails before its work begins.
-            blocks, began = self.blocks.copy(), now()
+            blocks = self.blocks.copy()
             await self._until_ended(io, blocks, self._limit)
             running = sorted({claim.key for claim in blocks if claim in self.blocks and not claim.is_over})
             if not self.closed.is_set:

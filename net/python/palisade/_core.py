@@ -9,12 +9,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from ._answers import ONCE
 from ._callers import Caller
 from ._closer import Closer
 from ._errors import Closed
 from ._exit import Exit
 from ._explain import Explainer
-from ._io import BLOCKING, Io, now, run
+from ._io import BLOCKING, Io, Signal, now, run
 from ._lanes import LISTS, Call
 from ._local_queue import LocalQueues
 from ._max_hold import MaxHolds
@@ -40,7 +41,6 @@ class Core:
         self.closer = Closer(self.proxies, self.shards.sessions, self.mutex)
         self.closing, self.closed = self.closer.closing, self.closer.closed
         self.queues = LocalQueues()
-        self.closing.listen(self.queues.wake_all)
         self.max_holds = MaxHolds()
         self.callbacks = Worker("on-lost", spawn_for_application)
         # The grants, by the caller or the thread that has taken them, the kind of key, and the key.
@@ -62,9 +62,9 @@ class Core:
         if self.closed.is_set:
             raise Closed("the client is closed")
 
-    def check_not_closing(self) -> None:
-        """While the client closes, its blocks can still read and write, but nobody can acquire a key."""
-        if self.closing.is_set:
+    def check_not_stopped(self, stop: Signal) -> None:
+        """Raises if a close has reached the step that sets this signal."""
+        if stop.is_set:
             self.check_open()
             raise Closed("the client is closed")
 
@@ -72,7 +72,10 @@ class Core:
         """Call this before the application gets a grant, so that a close either sees the block or prevents it."""
         if claim.is_block or claim.has_quarantine:
             self.closer.blocks.add(claim)
-        self.check_not_closing()
+        if claim.path == ONCE:
+            self.closer.jobs[claim] = now()
+        self.check_not_stopped(claim.stop)
+        claim.begin_work()
 
     def session(self, shard: int | None, key: str) -> Session:
         """The session of a shard, perhaps not yet open, or a new one after its end. The caller has the mutex."""
@@ -97,9 +100,7 @@ class Core:
 
             # Their threads may be greenlets, which a thread of the client must not touch.
             self.callbacks.add(warn)
-        for block in self.closer.blocks.copy():
-            if block.is_forsaken:
-                self.closer.end_block(block)
+        self.closer.end_forsaken_blocks()
         self.queues.abandon_orphans()
         self.max_holds.resume()
         self.callbacks.resume()

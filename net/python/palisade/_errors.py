@@ -37,6 +37,8 @@ class LockLost(Error):
 
     # When the session's lease ran out, if that has happened.
     _lapsed_at: float | None = None
+    # When the library cancelled the task, if this error replaces that cancellation.
+    _cancelled_at: float | None = None
 
 
 class NotRecorded(LockLost):
@@ -145,10 +147,14 @@ def in_doubt(key: str, cause: object, kind: type[Error] = Unavailable) -> Error:
     return error
 
 
+def is_session_full(problem: Json) -> bool:
+    return problem.get("code") == "limit_reached" and "held, awaited or put" in str(problem.get("detail"))
+
+
 def refusal(problem: Json) -> Refused:
     code = str(problem["code"])
     detail = str(problem.get("detail") or code)
-    if code == "limit_reached" and "held, awaited or put" in detail:
+    if is_session_full(problem):
         detail = with_hint(detail, "release some keys, or use an additional client")
     if code == "not_yet":
         detail = with_hint(detail, "finish the upgrade of the cluster")

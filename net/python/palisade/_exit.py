@@ -86,8 +86,7 @@ class Exit:
     def _leave(self) -> None:
         with suppress(KeyboardInterrupt):
             cores = {core for session in self._list() if (core := self._sessions[session]())}
-            sessions = [session for session in self._list() if session.remaining() or session.needs_close]
-            run(_leave(sessions, cores, now() + EXIT_TIME))
+            run(_leave(self._list(), cores, now() + EXIT_TIME))
             run(until_logged(BLOCKING))
 
 
@@ -115,6 +114,9 @@ async def _leave(sessions: list[Session], cores: set[Core], limit: float) -> Non
         core.is_exiting = True
         core.closing.set()
         core.closed.set()
+    # A lapsed session may still have releases to finish.
+    ended = [session for session in sessions if not (session.remaining() or session.needs_close)]
+    sessions = [session for session in sessions if session not in ended]
     # The result of a job may still be on its way.
     while not all(session.sweeper.is_idle for session in sessions) and now() < limit - EXIT_TIME / 2:
         await BLOCKING.wait(Signal(), now() + 0.01)
@@ -122,6 +124,7 @@ async def _leave(sessions: list[Session], cores: set[Core], limit: float) -> Non
     # Only a release by the application shows that the work under a quarantine has finished.
     for session in sessions:
         kept.update(ticket for ticket in session.tickets.copy() if ticket.has_quarantine and not ticket.given_up)
+        kept.update(ticket for ticket in session.tickets.copy() if ticket.is_kept)
     in_use = {ticket.session for ticket in kept}
     free = [ticket for session in sessions for ticket in session.tickets.copy() if ticket not in kept]
     for ticket in free:
@@ -131,3 +134,4 @@ async def _leave(sessions: list[Session], cores: set[Core], limit: float) -> Non
         if ticket.session in in_use:
             with suppress(Error):
                 await ticket.withdraw(BLOCKING, ticket.session.terms(limit, limit))
+    await close(BLOCKING, ended, limit)

@@ -10,7 +10,9 @@ from typing import Any
 
 from ._asyncio import call_from_anywhere
 from ._callers import is_on_loop
+from ._cancellation import Cancellation
 from ._claim import Claim
+from ._io import now
 from ._runtime import WARNING, log
 
 
@@ -85,7 +87,10 @@ class Guard:
 
     def _fire(self) -> None:
         if self._is_armed and not self._has_fired:
-            self._has_fired = self._claim.was_cancelled = self._task.cancel(str(self._claim.stop_error()))
+            claim, message = self._claim, Cancellation(self._claim.stop_error())
+            self._has_fired = claim.was_cancelled = self._task.cancel(message)
+            if self._has_fired:
+                claim.caller.cancelled_blocks[claim] = message.at = now()
 
     def has_caused(self, error: BaseException) -> bool:
         """Whether the error is this guard's cancellation, and nobody else has cancelled the task."""
@@ -98,6 +103,7 @@ class Guard:
         self._alarm.discard(self)
         # A cycle would leave the guard and the claim to the garbage collector.
         self._claim.guard = None
+        cancelled_at = self._claim.caller.cancelled_blocks.pop(self._claim, None)
         self._task.remove_done_callback(self._pass_on)
         if self._has_fired and _current_task() is self._task:
             if sys.version_info >= (3, 11):
@@ -107,7 +113,9 @@ class Guard:
                 isinstance(error, (asyncio.CancelledError, GeneratorExit))
                 and _cancellations(self._task) <= self._earlier
             ):
-                raise self._claim.stop_error()
+                loss = self._claim.stop_error()
+                loss._cancelled_at = cancelled_at
+                raise loss
 
 
 def _current_task() -> asyncio.Task[Any] | None:

@@ -104,6 +104,8 @@ class Handle:
     # The object that the application has made, if this is the handle of a grant.
     _origin: Handle | None = None
     _is_acquired = False
+    # Whether a candidate makes the calls, and not the application.
+    _is_internal = False
     _claim_type = Claim
 
     def __init__(
@@ -131,7 +133,8 @@ class Handle:
         self._grants = Grants(None)
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.key!r}, {'held' if self.valid else 'not held'}>"
+        claim = self._grants.find(must_be_sure=False)
+        return f"<{type(self).__name__} {self.key!r}, {'held' if claim and claim.remaining() else 'not held'}>"
 
     def __str__(self) -> str:
         """What `acquire` returns also prints and compares as `True`, as the result of `threading.Lock.acquire` does."""
@@ -170,7 +173,7 @@ class Handle:
 
     def _new_claim(self, is_block: bool) -> Claim:
         claim = self._claim_type(self._core(), self.key, self._path, is_block, weakref.ref(self._origin or self))
-        claim.max_hold, claim.is_reentrant = self._max_hold, self._is_reentrant
+        claim.max_hold, claim.is_reentrant, claim.is_internal = self._max_hold, self._is_reentrant, self._is_internal
         self._grants.begin(claim)
         return claim
 
@@ -196,13 +199,18 @@ class Handle:
 
     async def _take(self, claim: Claim, timeout: float | None) -> Self:
         """Returns the handle of the grant."""
-        if claim is self._grants.own:
-            claim.check()
-            claim.core.admit(claim)
-            return self
         origin = self._origin or self
-        answer = await claim.take(self._io, origin._fields, timeout)
-        claim.core.admit(claim)
+        try:
+            if claim is self._grants.own:
+                claim.check()
+                claim.stop = claim.core.closer.refusing
+                claim.core.admit(claim)
+                return self
+            answer = await claim.take(self._io, origin._fields, timeout)
+            claim.core.admit(claim)
+        except Closed:
+            claim.note_failed_call()
+            raise
         if size := answer.get("of"):
             log(WARNING, "pool %r has size %s, not the requested %s", self.key, size, self._fields.get("of"))
         self._grants.add(claim)
@@ -337,6 +345,14 @@ class BaseRun(Granted):
 
     async def _begin(self, claim: Claim, pause: float) -> bool:
         """Says whether the slot is to run here."""
+        try:
+            return await self._take_slot(claim, pause)
+        except Closed:
+            claim.abandon()
+            await claim.core.closer.defer_rejection(self._io, claim)
+            raise
+
+    async def _take_slot(self, claim: Claim, pause: float) -> bool:
         self.slot, most = self._fields["slot"], self._fields["tries"]
         self._may_repeat = most > 1
         deadline = NEVER if self._timeout is None else now() + self._timeout
@@ -360,7 +376,7 @@ class BaseRun(Granted):
             try:
                 claim.core.admit(claim)
             except Closed as closed:
-                await self._fail(claim, closed)
+                await self._record_failure(claim, closed, is_cancelled=False)
                 raise
             self._grants.own = claim
             self._listen(claim)
@@ -380,6 +396,10 @@ class BaseRun(Granted):
             raise error from cause
 
     async def _fail(self, claim: Claim, error: BaseException, is_cancelled: bool = False) -> None:
+        claim.note_exit(error)
+        await self._record_failure(claim, error, is_cancelled)
+
+    async def _record_failure(self, claim: Claim, error: BaseException, is_cancelled: bool) -> None:
         """The status is the one that the process would end with."""
         status = 130 if isinstance(error, KeyboardInterrupt) else 1
         if isinstance(error, SystemExit):

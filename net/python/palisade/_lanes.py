@@ -401,6 +401,8 @@ class _Flight(Race):
                 call.settle(Unavailable(*error.args))
             if not self._prune():
                 self.time_out()
+            for path in {call.path for call in overdue}:
+                self._note_given_up(path)
         self.hurry(soonest)
 
     def _give_up_if_due(self) -> None:
@@ -418,5 +420,6 @@ class _Flight(Race):
             if call not in tried:
                 patience = max(patience, call.began + ANSWER_TIME)
             if not call.is_over and not goes_on(time < patience + call.late, limit != NEVER, is_wait):
+                self._note_given_up(call.path)
                 call.settle(copy.copy(error))
         self._prune()

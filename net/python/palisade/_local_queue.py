@@ -1,6 +1,7 @@
 """Queues the callers of a client that want the same key.
 
 Only the first few send their claims. So they use little of the session's limit, and other processes get their turns.
+Consecutive readers all send their claims, because they share one turn.
 """
 
 from __future__ import annotations
@@ -13,19 +14,22 @@ from ._io import NEVER, Bell, Io, Loop, now
 
 # How many claims wait in the cluster for one key, so that the next holder is there when the key is released.
 AHEAD = 2
-AHEAD_SHARED = 16
-# How many of those, on all keys together, may be behind another claim of this client.
+AHEAD_IN_POOL = 16
+AHEAD_READERS = 1000
+# How many of those, on all keys together, may be behind another claim of this client. Readers do not count.
 EXTRAS_MAX = 64
 
 
 class Place:
     """The position of one caller, from when it asks until it has given the key up."""
 
-    __slots__ = ("abandon", "bell", "failure", "is_admitted", "is_shared", "late_at", "loop", "name")
+    __slots__ = ("abandon", "bell", "failure", "is_admitted", "is_reader", "is_shared", "late_at", "loop", "name")
 
     def __init__(self, name: object, is_shared: bool, loop: Loop | None, abandon: Callable[[], object]) -> None:
         self.name = name
         self.is_shared = is_shared
+        # Whether it wants a shared lock, as opposed to a place in a pool.
+        self.is_reader = False
         self.loop = loop
         self.abandon = abandon
         # Only a caller that has to queue has one.
@@ -73,7 +77,9 @@ class LocalQueues:
             place.bell = io.bell(place.loop)
             line.queued[place] = None
             self._admit(line)
-        _abandon_orphans(line)
+        # Each of a crowd of readers would check all the others, so that is left to the next renewal.
+        if not place.is_reader or len(line.sent) <= AHEAD:
+            _abandon_orphans(line)
         return True
 
     def hold(self, place: Place) -> None:
@@ -124,19 +130,21 @@ class LocalQueues:
             first = next(iter(line.queued))
             if first not in line.sent and not (first.is_orphaned or first.failure):
                 if line.sent or line.holder:
-                    if len(line.sent) >= (AHEAD_SHARED if first.is_shared else AHEAD):
+                    most = AHEAD_READERS if first.is_reader else AHEAD_IN_POOL if first.is_shared else AHEAD
+                    if len(line.sent) >= most:
                         return
                     if first.late_at < now() < next(reversed(line.queued)).late_at:
                         # A later caller can make use of the turn. This one still asks once, at its deadline.
                         line.queued.pop(first, None)
                         continue
                     # Claims can pass each other on their way, and a reader must not pass a writer.
-                    if any(other.is_shared != first.is_shared for other in line.sent.copy()):
+                    if next(iter(line.sent.copy()), first).is_shared != first.is_shared:
                         return
-                    if len(self._extras) >= EXTRAS_MAX and first not in self._extras:
-                        self._starved[line] = None
-                        return
-                    self._extras.add(first)
+                    if not first.is_reader:
+                        if len(self._extras) >= EXTRAS_MAX and first not in self._extras:
+                            self._starved[line] = None
+                            return
+                        self._extras.add(first)
                 line.sent.add(first)
             first.is_admitted = True
             _wake(first)

@@ -51,6 +51,8 @@ class Proxies:
         self.keys: dict[int | None, str] = {}
         # A candidate has no caller who would notice an outage, so an outage is then worth a warning.
         self.candidates: set[object] = set()
+        # Has an entry from the warning that no address responds until the next response. Only one thread can add it.
+        self._warned: dict[None, object] = {}
         self._plain_until = 0.0
 
     @property
@@ -60,6 +62,21 @@ class Proxies:
 
     def fall_back(self) -> None:
         self._plain_until = now() + FALLBACK_TIME
+
+    @property
+    def is_unreachable(self) -> bool:
+        return bool(self._warned)
+
+    def on_reached(self) -> None:
+        self._warned.clear()
+
+    def warn_if_unreachable(self, failures: dict[Route, Failure]) -> None:
+        """Call this when a call fails, because the application may hide the error."""
+        failures, mark = failures.copy(), object()
+        has_answer = any(failure.is_real or failure.refusal for failure in failures.values())
+        has_tried_all = all(route in failures for route in self.routes.in_order())
+        if has_tried_all and not has_answer and self._warned.setdefault(None, mark) is mark:
+            log(WARNING, "cannot reach the cluster %s", self._causes(failures))
 
     def on_identified(self, url: Url) -> None:
         """Asks the other URLs for their cluster, so that a wrong one is in the log before it is needed."""
@@ -78,6 +95,9 @@ class Proxies:
         return "; ".join(text for text, _, _ in parts), next((hint for _, _, hint in parts if hint), "")
 
     def unavailable(self, failures: dict[Route, Failure]) -> Unavailable:
+        return Unavailable(f"the cluster is unavailable {self._causes(failures)}")
+
+    def _causes(self, failures: dict[Route, Failure]) -> str:
         each = {str(route): failure for route, failure in failures.copy().items()}
         each = each or {str(url): url.failure for url in self.routes.urls if url.failure}
         text, hint = self.describe(each.items())
@@ -85,7 +105,7 @@ class Proxies:
         if is_absent and not self.settings.has_url:
             hint = "start `palisade dev`, or set PALISADE_URL"
         hint = hint or "check that the cluster is running, and check the client's URL or PALISADE_URL"
-        return Unavailable(f"the cluster is unavailable ({text or 'no response in time'}); hint: {hint}")
+        return f"({text or 'no response in time'}); hint: {hint}"
 
     def _explain(self, failure: Failure) -> str:
         text = failure.strerror or str(failure)
@@ -185,6 +205,7 @@ class Race:
         if stop.is_set or now() >= limit:
             if not stop.is_set:
                 self.time_out()
+                self._note_given_up(self._path)
             raise self._error()
         sockets, until = self.prepare(min(now() + longest, limit))
         await io.wait(stop, min(until, patience) if patience > now() else until, sockets)
@@ -302,6 +323,7 @@ class Race:
         if self._only:
             return
         proxies = self._proxies
+        proxies.on_reached()
         if self._failed:
             proxies.routes.preferred = attempt.route
             done = "retried at" if self.failures.keys() == {attempt.route} else "failed over to"
@@ -341,7 +363,13 @@ class Race:
             and self.has_failed_everywhere
             and not self._goes_on(now() < patience, limit != NEVER, is_wait)
         ):
+            self._note_given_up(self._path)
             raise self._error()
+
+    def _note_given_up(self, path: str) -> None:
+        """Probes, renewals and releases fail no call of the application."""
+        if not self._only and path not in (RENEW, *FREES):
+            self._proxies.warn_if_unreachable(self.failures)
 
     def _goes_on(self, has_patience: bool, has_limit: bool, is_wait: bool) -> bool:
         """Whether a call with such terms is tried further, now that every route has failed."""

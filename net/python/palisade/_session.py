@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import itertools
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Protocol
 
 from ._answers import CLOSE, OPEN, RELEASE, RENEW, Request
 from ._errors import Error, Refused, Unavailable
 from ._io import BLOCKING, GLANCE, NEVER, Io, Signal, jitter, now, run
 from ._lanes import Call, Lanes
+from ._late_releases import LAST_CHANCE, LateReleases
 from ._proxies import ANSWER_TIME, Proxies, Race, Terms
 from ._records import Json
+from ._room import Room
 from ._runtime import INFO, WARNING, Worker, log, persist, spawn
 from ._waits import Waits
 
@@ -49,6 +51,7 @@ class Ticket:
         "given_up",
         "has_quarantine",
         "holds",
+        "is_kept",
         "is_swept",
         "loss",
         "lost",
@@ -65,6 +68,8 @@ class Ticket:
         # The key, once the application has been told that it holds it.
         self.holds = ""
         self.given_up = self.is_swept = self.has_quarantine = False
+        # Whether it must never be released, because the library has interrupted the work under its quarantine.
+        self.is_kept = False
         # Whether it is a claim that still needs a release if the lease runs out.
         self.outlasts_lease = False
         # When its longest hold ends.
@@ -108,11 +113,20 @@ class Ticket:
 
     def finish(self) -> None:
         self.session.polling.discard(self)
+        self.session.room.leave(self.number)
         self.session.tickets.discard(self)
+
+    def leave_to_quarantine(self) -> None:
+        if self.has_quarantine and not (self.given_up or self.is_kept):
+            self.is_kept = True
+            problem = "the work under %r was cancelled, so the key stays locked, in quarantine once the session ends"
+            log(WARNING, problem + "; hint: when the work has stopped, run `palisade force-release`", self.holds)
 
     def abandon(self) -> None:
         """Leaves the withdrawal to a thread, for a caller that cannot wait."""
         self.given_up, session = True, self.session
+        if self.is_kept:
+            return
         if not self.number:
             self.finish()
         elif self.is_open and not self.is_swept and session.remaining():
@@ -130,10 +144,17 @@ class Ticket:
         session, keeps_quarantine = self.session, self.has_quarantine and self.loss
         if self.is_swept and self.outlasts_lease and self.is_open and session.may_live_on and not keeps_quarantine:
             self.outlasts_lease = False
-            call = Call(
-                RELEASE, {"session": session.handle, "ticket": self.number}, Terms(session.detached, NEVER, NEVER)
-            )
-            session.lanes.of(BLOCKING, session.shard).post(call)
+            session.late.add(self)
+
+    def late_calls(self, terms: Terms) -> Iterator[Call]:
+        """The steps of `withdraw` in a session that has ended here. Each call must be answered before the next."""
+        session = {"session": self.session.handle}
+        for ticket in (*self.updates.copy(), self):
+            release = Call(RELEASE, {**session, "ticket": ticket.number}, terms)
+            yield release
+        if self.deletes and isinstance(release.outcome, dict) and release.outcome["outcome"] in ("done", "unknown"):
+            deletion = self.session.draw(Ticket(self.session))
+            yield Call("/v1/keys/delete", {**session, "ticket": deletion.number, "key": self.deletes}, terms)
 
     def _sweep(self) -> None:
         while self.is_open and self.session.remaining():
@@ -195,10 +216,9 @@ class Session:
         shard: int | None,
         owner: Callable[[], Owner | None],
         on_open: Callable[[Session], object],
-        detached: Signal | None = None,
+        late: LateReleases | None = None,
     ) -> None:
-        # Is set when the client is closed, or has moved to another cluster.
-        self.detached = detached or Signal()
+        self.late = late or LateReleases(proxies, lanes)
         self.proxies = proxies
         self.lanes = lanes
         # None if the cluster has only one.
@@ -207,11 +227,10 @@ class Session:
         self.tickets: set[Ticket] = set()
         # The claims that wait on requests of their own.
         self.polling: set[Ticket] = set()
-        self.waits = Waits(proxies.settings.ttl / 3)
+        self.room = Room()
         self.ready = Signal()
         self.ended = Signal()
-        # Is set when the session ends, or earlier if its client closes.
-        self.waits_ended = Signal()
+        self.waits = self._new_waits()
         self.end_reason = ""
         # Whether it merely ran out, so that those who wait may go on in a new session.
         self.has_lapsed = False
@@ -234,6 +253,11 @@ class Session:
             # The interpreter is ending. One lease is still good for a handler of `atexit`.
             run(self._open(now() + self.proxies.settings.patience))
             self.ready.set()
+
+    def _new_waits(self) -> Waits:
+        waits = Waits(self.proxies.settings.ttl / 3)
+        self.ended.listen(waits.ended.set)
+        return waits
 
     def terms(self, patience: float, limit: float = NEVER) -> Terms:
         return Terms(self.ended, patience, limit)
@@ -274,8 +298,8 @@ class Session:
 
     @property
     def may_live_on(self) -> bool:
-        """Whether only this process's clock has ended the session, and the client still uses the same cluster."""
-        return self.end_reason.startswith(LAPSED) and not self.detached.is_set and self._pid == os.getpid()
+        """Whether only this process's clock has ended the session."""
+        return self.end_reason.startswith(LAPSED) and self._pid == os.getpid()
 
     @property
     def lapsed_at(self) -> float | None:
@@ -294,12 +318,12 @@ class Session:
             ticket.lose(self.end_reason)
             ticket.release_after_lapse()
         self.ended.set()
-        self.waits_ended.set()
         self.ready.set()
 
     def ask_to_stop(self) -> None:
-        """Ends the waits and tells the holders, whose grants stay valid."""
-        self.waits_ended.set()
+        """Ends the present waits and tells the holders, whose grants stay valid."""
+        waits, self.waits = self.waits, self._new_waits()
+        waits.ended.set()
         for ticket in self.tickets.copy():
             if ticket.holds and not ticket.given_up:
                 ticket.lost.set()
@@ -308,7 +332,6 @@ class Session:
         """A session that was already lost is never closed, because that would lift its quarantines."""
         if self.remaining():
             self.needs_close = True
-        self.detached.set()
         self.end(CLOSED)
 
     def fail(self, error: Error) -> None:
@@ -343,6 +366,7 @@ class Session:
         if self.end_reason or (self.handle and self.proxies.settings.tied):
             untied = "cannot tie the session; hint: check that the proxy on the Unix socket is running"
             return Unavailable(self.end_reason or untied)
+        self.proxies.warn_if_unreachable(self._race.failures)
         return self.proxies.unavailable(self._race.failures)
 
     def _keep(self) -> None:
@@ -422,6 +446,7 @@ class Session:
                 ticket = Ticket(self)
                 ticket.number = number
                 self.tickets.add(ticket)
+            ticket.is_kept = False
             ticket.lose(FORCED)
             ticket.abandon()
 
@@ -456,6 +481,17 @@ async def close(io: Io, sessions: list[Session], limit: float) -> None:
     """Belief ends first. A dead shard holds up no other, and what the cluster does not hear of, the TTL frees."""
     for session in sessions:
         session.stop_renewing()
+    late_releases, late_limit = {session.late for session in sessions}, min(limit, now() + LAST_CHANCE)
+    for late in late_releases:
+        late.retry()
+    for session in sessions:
+        tickets = session.tickets.copy()
+        if session.needs_close and any(ticket.is_kept for ticket in tickets):
+            # Closing the session would lift the quarantine, so the session frees its other keys and expires.
+            session.needs_close, late_limit = False, limit
+            for ticket in tickets:
+                if ticket.number and not ticket.is_kept:
+                    session.late.add(ticket)
     terms = Terms(Signal(), limit, limit)
     races = [
         Race(session.proxies, Request(CLOSE, {"session": session.handle}), terms, session.shard)
@@ -473,3 +509,5 @@ async def close(io: Io, sessions: list[Session], limit: float) -> None:
         race.close()
     for session in sessions:
         session.needs_close = False
+    for late in late_releases:
+        await late.finish(io, late_limit)

@@ -8,8 +8,9 @@ from collections import deque
 from collections.abc import Callable
 
 from ._abandoned_writes import AbandonedWrites
-from ._io import Io, Signal
+from ._io import Io
 from ._lanes import LOOKUPS, Call, Lane, Lanes
+from ._late_releases import LateReleases
 from ._proxies import Proxies, Terms
 from ._session import RESET, Owner, PersistentSession, Session
 from ._tie import Tie
@@ -50,7 +51,7 @@ class Shards:
         self.count = 0
         self._of_keys: dict[str, int] = {}
         self._abandoned: dict[int | None, AbandonedWrites] = {}
-        self._detached = Signal()
+        self._late = LateReleases(self._proxies, self.lanes)
         proxies.cluster.on_move = self._reset
 
     async def shard_of(self, io: Io, key: str, terms: Terms) -> int | None:
@@ -92,14 +93,14 @@ class Shards:
         owner = settings.owner or f"{socket.gethostname()}:{os.getpid()}"
         opening = {"secret": family.secret, "ttl_ms": round(settings.ttl * 1000), "owner": owner, "key": key}
         kind = PersistentSession if settings.is_persistent else Session
-        session = kind(self._proxies, self.lanes, opening, shard, self._owner, family.on_open, self._detached)
+        session = kind(self._proxies, self.lanes, opening, shard, self._owner, family.on_open, self._late)
         family.sessions[shard] = self.sessions[shard] = session
         return session
 
     def _reset(self) -> None:
         self.forget()
-        self._detached.set()
-        self._detached = Signal()
+        self._late.dropped.set()
+        self._late = LateReleases(self._proxies, self.lanes)
         self.lost_ids.clear()
         abandoned, self._abandoned = self._abandoned, {}
         for writes in abandoned.copy().values():

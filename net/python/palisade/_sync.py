@@ -133,7 +133,7 @@ class _Held(_Handle):
     ) -> None:
         claim = self._claim_of(_block)
         try:
-            claim.is_cut_short = error is not None
+            claim.note_exit(error)
             if not claim.is_unfinished:
                 run(claim.release(self._io, has_raised=claim.is_cut_short))
             self._drop(claim)
@@ -494,11 +494,11 @@ class Client(BaseClient):
                     if run(candidate.must_start_observer()):
                         spawn_for_application("on-leader", lambda: run(candidate.observe()))
                     with election as leadership:
-                        candidate.begin_term(leadership)
+                        candidate.begin_term()
                         finished(leadership._claim(), on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:
                     failure = error
-                if on_lost and leadership and leadership.lost:
+                if on_lost and leadership and leadership._claim().must_stop:
                     on_lost(leadership)
                 run(candidate.recover(failure, leadership))
         finally:
@@ -661,6 +661,7 @@ class Client(BaseClient):
 
         Open blocks are told to stop, as after a loss, and keep their keys until they end. If any block is still running
         after 10 s, the client stops renewing and releases nothing. The call does not wait for the caller's own blocks.
+        Locks can still be acquired until the running jobs have ended.
         """
         run(self._core().close(BLOCKING))
 

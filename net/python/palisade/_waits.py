@@ -20,6 +20,8 @@ WAIT_MAX = 60.0
 TICKETS_MAX = 1000
 # A new wait ends the previous one. That gets so long to return before a third takes its connection away.
 OVERLAP = 0.1
+# Tells a claim to leave the cluster's queue for now, because another key needs the session's capacity.
+DISPLACED: Json = {"state": "displaced"}
 
 
 class Waiting(Protocol):
@@ -27,7 +29,6 @@ class Waiting(Protocol):
 
     handle: str
     shard: int | None
-    waits_ended: Signal
     proxies: Proxies
 
     def hear(self, error: Refused) -> None: ...
@@ -47,6 +48,8 @@ class _Waiter:
 class Waits:
     def __init__(self, longest: float) -> None:
         self.wait_ms = int(min(longest, WAIT_MAX) * 1000)
+        # Is set when the session ends, or earlier if its client closes.
+        self.ended = Signal()
         self._waiters: dict[int, _Waiter] = {}
         self._doorbell: Doorbell | None = None
         self._busy = original("_thread", "allocate_lock")()
@@ -54,7 +57,7 @@ class Waits:
     async def wait(
         self, io: Io, session: Waiting, claim: Request, deadline: float, on_told: Callable[[], object]
     ) -> Json | None:
-        """Returns the grant of a queued claim, or None if the claim's request is to be repeated."""
+        """Returns the grant of a queued claim, `DISPLACED`, or None if the claim's request is to be repeated."""
         number, waiter = claim.body["ticket"], _Waiter(claim, io.bell(io.loop()), on_told)
         try:
             self._waiters[number] = waiter
@@ -75,16 +78,16 @@ class Waits:
             races: list[Race] = []
             try:
                 self._doorbell = doorbell = Doorbell()
-                session.waits_ended.listen(doorbell.ring)
+                self.ended.listen(doorbell.ring)
                 try:
                     run(self._serve(session, doorbell, races))
                 finally:
-                    session.waits_ended.forget(doorbell.ring)
+                    self.ended.forget(doorbell.ring)
             except BaseException as error:
                 if isinstance(error, Refused):
                     session.hear(error)
                 # Each claim now asks for itself, and so gets its own answer or error.
-                if not session.waits_ended.is_set:
+                if not self.ended.is_set:
                     session.proxies.fall_back()
                 for number in self._waiters.copy():
                     self._tell(number, None)
@@ -103,7 +106,7 @@ class Waits:
         needed_at, third_at = now(), NEVER
         while self._waiters or now() < needed_at + GLANCE:
             doorbell.clear()
-            if session.waits_ended.is_set:
+            if self.ended.is_set:
                 raise Error("the session has ended, or its client is closing")
             races[:] = [race for race in races if race is newest or race.is_open]
             if waiters := self._waiters.copy():
@@ -122,7 +125,7 @@ class Waits:
             until = min(now() + GLANCE, third_at)
             sockets, until = newest.prepare(until) if newest and waiters else ([], until)
             sockets += [each for race in races if race is not newest or not waiters for each in race.sockets()]
-            await BLOCKING.wait(session.waits_ended, until, [*sockets, doorbell.interest])
+            await BLOCKING.wait(self.ended, until, [*sockets, doorbell.interest])
             for race in races:
                 if attempt := race.read():
                     race.close()
@@ -135,10 +138,15 @@ class Waits:
     def _new_race(self, session: Waiting, claims: list[Request]) -> Race:
         tickets = [claim.body["ticket"] for claim in claims]
         request = Request(WAIT, {"session": session.handle, "tickets": tickets, "wait_ms": self.wait_ms}, claims)
-        return Race(session.proxies, request, Terms(session.waits_ended, NEVER, is_wait=True), session.shard)
+        return Race(session.proxies, request, Terms(self.ended, NEVER, is_wait=True), session.shard)
 
-    def _tell(self, number: int, grant: Json | None) -> None:
+    def displace(self, number: int) -> bool:
+        """Returns whether the claim was waiting here."""
+        return self._tell(number, DISPLACED)
+
+    def _tell(self, number: int, grant: Json | None) -> bool:
         if waiter := self._waiters.pop(number, None):
             waiter.grant, waiter.is_told = grant, True
             waiter.bell.ring()
             waiter.on_told()
+        return waiter is not None

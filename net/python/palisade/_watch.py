@@ -43,6 +43,9 @@ class Stream:
         if (key is None) == (prefix is None):
             raise ValueError('a watch needs either a key or a prefix; hint: use prefix="" to watch all keys')
         self.events: deque[Event] = deque()
+        # Whether the library watches for its own purposes, so that no work can stop because the watch ends.
+        self.is_internal = False
+        self._began_at = now()
         self._core = core
         self._selector = {"key": key, "prefix": prefix}
         self._cursor = cursor
@@ -77,7 +80,8 @@ class Stream:
                     await self._advance(core, io)
             finally:
                 core.closing.forget(self.close)
-            if core.closing.is_set:
+            if core.closing.is_set and not self.is_internal:
+                core.closer.note_failed_call(self._began_at)
                 core.closer.noticed.add(Caller.current())
         return None if self._closed.is_set else self.events.popleft()
 
@@ -244,8 +248,9 @@ def _ends_revision(event: Event) -> bool:
 class Leaders(_View):
     """The leader of an election, or None. A handover within one revision shows no gap."""
 
-    def __init__(self, core: Callable[[], Core], key: str) -> None:
+    def __init__(self, core: Callable[[], Core], key: str, is_internal: bool = False) -> None:
         super().__init__(Stream(core, key, None, None))
+        self._stream.is_internal = is_internal
         self._leader: Leader | None = None
         self._shown: tuple[Leader | None] | None = None
 

@@ -177,7 +177,7 @@ class _Held(_Handle):
 
     async def _exit(self, claim: Claim, error: BaseException | None) -> None:
         try:
-            claim.is_cut_short = error is not None
+            claim.note_exit(error)
             if claim.guard:
                 claim.guard.end(error)
             if not (isinstance(error, GeneratorExit) or claim.is_unfinished):
@@ -423,7 +423,8 @@ class Client(BaseClient):
             reentrant: Reuse the grant if this task already holds the key, instead of raising `RuntimeError`. The key is
                 released when the last hold ends. In a pool, the call gets the same place again.
             quarantine: If the session expires or the process ends without a release, keep the key locked until an
-                operator frees it. Cannot be combined with `max_hold`.
+                operator frees it. A block that the library cancels does not release the key either. Cannot be combined
+                with `max_hold`.
         """
         fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
         return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant)
@@ -511,12 +512,12 @@ class Client(BaseClient):
                     if await candidate.must_start_observer():
                         observer = asyncio.create_task(candidate.observe())
                     async with election as leadership:
-                        candidate.begin_term(leadership)
+                        candidate.begin_term()
                         claim = leadership._claim()
                         await awaited(self._io, claim, on_elected, on_elected(leadership), must_succeed=True)
                 except Exception as error:
                     failure = error
-                if on_lost and leadership and leadership.lost:
+                if on_lost and leadership and leadership._claim().must_stop:
                     await call_back(self._io, on_lost, leadership)
                 await candidate.recover(failure, leadership)
         finally:
@@ -680,6 +681,7 @@ class Client(BaseClient):
 
         Open blocks are told to stop, as after a loss, and keep their keys until they end. If any block is still running
         after 10 s, the client stops renewing and releases nothing. The call does not wait for the caller's own blocks.
+        Locks can still be acquired until the running jobs have ended.
         """
         await self._core().close(self._io)
 

@@ -74,6 +74,7 @@ class Driver:
         self.views = {}
         self.campaigns = {}
         self.wraps = set()
+        self.blind = set()
         self.followers = []
         self.callers = defaultdict(self.new_caller)
         self.caller_of = {}
@@ -160,7 +161,9 @@ class Driver:
         )
         await self.begin(name, locked(lambda: work(self.api.current_lock())))
 
-    async def op_job(self, name, key, slot, future=False, max_hold_ms=None):
+    async def op_job(self, name, key, slot, future=False, max_hold_ms=None, blind=False):
+        if blind:
+            self.blind.add(name)
         job = self.client.once(key, slot=slot, max_hold=seconds(max_hold_ms))
         await self.begin(name, partial(job.run, self.work(name, "steered", future)))
 
@@ -207,6 +210,8 @@ class Driver:
     async def op_put(self, name, key, value):
         self.held[name] = self.client.register(key, value, timeout=20)
         await self.enter(name, self.held[name])
+
+    op_register = op_put
 
     async def op_cancel(self, name):
         if cancel := self.waits.pop(name, None):
@@ -382,6 +387,8 @@ class Asyncio(Driver):
             try:
                 how = await orders.get()
             except asyncio.CancelledError as error:
+                if name in self.blind:
+                    raise
                 stop = error
                 self.tell(name)
         if how == "fail":
@@ -504,7 +511,7 @@ class Blocking(Driver):
             except KeyboardInterrupt as error:
                 stop = error
             # Work that has seen the signal of a close cannot succeed, so it looks only once `told` was asked.
-            if stop or (name in self.told and grant.lost):
+            if stop or (name in self.told and name not in self.blind and grant.lost):
                 self.tell(name)
         if how == "fail":
             raise Failed

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import os
 import sys
 import threading
 import unittest
@@ -10,6 +11,7 @@ from contextlib import ExitStack, suppress
 from unittest import mock
 
 import palisade
+from palisade.testing import Cluster
 
 from .support import HOUR, PATIENCE, Server, WithCluster, elsewhere, granting, in_thread, need, until
 
@@ -54,7 +56,6 @@ class Waiting(WithCluster, unittest.TestCase):
         def work(held):
             inside.wait()
             elsewhere(plain.lost.wait)
-            self.assertRaises(palisade.Closed, self.client.lock(self.a, advisory=True).acquire)
             self.client.update(self.b, lambda old: (old or "") + "x")
             self.assertEqual((held.valid, plain.valid), (not held.key.endswith("leader"), True))
 
@@ -178,6 +179,146 @@ class Waiting(WithCluster, unittest.TestCase):
         self.assertEqual(self.output(self.script(source)), "True\nclosed\n")
 
 
+@mock.patch(STOP_TIME, HOUR)
+class Jobs(WithCluster, unittest.TestCase):
+    def job(self, work, name="job", client=None):
+        return (client or self.client).once(f"{self.key}/{name}", slot="s").run(work)
+
+    def test_a_job_that_closes_its_client_can_wait_for_locks_until_it_ends(self):
+        def work(_):
+            self.client.close()
+            in_thread(lambda: self.until_claims(1, 1) or held.release())
+            with self.client.lock_all([self.key, self.b], advisory=True, quarantine=True) as locks:
+                self.client.close()
+                self.assertFalse(locks.lost)
+            handles.append(self.lock().acquire())
+
+        held, handles = self.lock(self.rival).acquire(), []
+        with self.client.lock(self.a, advisory=True):
+            self.assertTrue(self.job(work))
+            self.assertTrue(elsewhere(handles[0].lost.is_set))
+            self.assertRaises(palisade.Closed, self.client.lock(self.b, advisory=True).acquire)
+
+    def test_a_failure_that_the_job_ignores_makes_it_run_again(self):
+        def wait():
+            waiter = in_thread(self.lock(client).acquire)
+            self.until_claims(1, 1)
+            client.close()
+            waiter.exception(PATIENCE)
+
+        def watch():
+            client.close()
+            elsewhere(list, client.watch(self.a))
+
+        def inner_job():
+            client.close()
+            self.assertRaises(palisade.Closed, self.job, self.fail, "inner", client)
+
+        def inner_block():
+            self.assertRaises(palisade.LockLost, client.lock(self.a, advisory=True, on_lost=bool)(client.close))
+
+        self.lock(self.rival).acquire()
+        for step in (wait, watch, inner_job, inner_block):
+            client = self.new_client()
+            self.assertRaises(palisade.NotRecorded, self.job, lambda _, step=step: step(), client=client)
+
+    def test_the_callback_of_an_enclosing_block_may_have_stopped_the_job(self):
+        with self.assertRaises(palisade.NotRecorded), self.lock(on_lost=bool):
+            self.job(lambda _: self.client.close())
+
+    def test_other_workers_neither_spoil_a_job_nor_block_its_close(self):
+        def work(_):
+            calls.append(in_thread(self.client.lock(self.a, advisory=True)(self.job), self.fail))
+            until(lambda: self.claims(f"{self.key}/job") == (1, 1))
+            self.client.close()
+            calls[0].exception(PATIENCE)
+            until(lambda: self.claims(f"{self.key}/job") == (1, 0))
+            self.assertFalse(calls[1].done())
+
+        self.lock(self.rival).acquire()
+        calls = [in_thread(self.lock().acquire)]
+        self.until_claims(1, 1)
+        self.assertTrue(elsewhere(self.job, work))
+        for call in calls:
+            self.assertRaises(palisade.Closed, call.result, PATIENCE)
+
+    def test_printing_a_leadership_does_not_count_as_seeing_the_signal(self):
+        with self.assertRaises(palisade.LockLost), self.client.elect(self.key) as leader:
+            self.job(lambda _: self.client.close() or repr(leader))
+            self.assertFalse(leader.valid)
+        self.assertFalse(self.job(self.fail, client=self.rival))
+
+
+@mock.patch(STOP_TIME, HOUR)
+class Cancellations(WithCluster, unittest.TestCase):
+    async def lose(self, key):
+        await asyncio.to_thread(Cluster.attach(os.environ["PALISADE_URL"]).revoke, key)
+        await asyncio.Event().wait()
+
+    def test_a_close_frees_all_keys_except_that_of_the_cancelled_block(self):
+        async def main(client):
+            await client.lock(self.b, advisory=True).acquire()
+            await client.register(self.c, "v").acquire()
+            with self.assertRaises(palisade.LockLost):
+                async with client.lock_all([self.a], advisory=True, quarantine=True):
+                    await client.aclose()
+                    await asyncio.Event().wait()
+
+        with self.assertLogs("palisade") as logged:
+            self.run_with(main)
+        self.assertIn(self.a, str(logged.output))
+        self.assertEqual((self.claims(self.a), self.claims(self.b), self.rival.get(self.c)), ((1, 0), (0, 0), None))
+
+    def test_the_loss_of_another_lock_keeps_a_quarantine(self):
+        async def outer(plain, guarded):
+            async with plain, guarded:
+                await self.lose(plain.key)
+
+        async def inner(plain, guarded):
+            async with guarded:
+                await asyncio.gather(plain(self.lose)(plain.key))
+
+        async def parent(plain, guarded):
+            async with plain:
+                child = asyncio.create_task(guarded(self.lose)(plain.key))
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    child.cancel()
+                    await asyncio.wait([child])
+
+        async def blocking(plain, guarded):
+            async with plain:
+                with self.client.lock(guarded.key, advisory=True, quarantine=True):
+                    await self.lose(plain.key)
+
+        async def main(client):
+            for key, way in ways.items():
+                with self.assertRaises(palisade.LockLost):
+                    await way(self.lock(client), client.lock(key, advisory=True, quarantine=True))
+
+        ways = {f"{self.key}/{way.__name__}": way for way in (outer, inner, parent, blocking)}
+        self.run_with(main)
+        self.assertEqual([self.claims(key) for key in ways], [(1, 0)] * len(ways))
+
+    def test_work_that_ends_by_itself_or_by_the_application_releases(self):
+        async def main(client):
+            with suppress(asyncio.CancelledError):
+                async with client.lock(self.a, advisory=True, quarantine=True):
+                    with suppress(palisade.LockLost):
+                        await self.lock(client)(self.lose)(self.key)
+                    raise asyncio.CancelledError
+            try:
+                await self.lock(client)(self.lose)(self.key)
+            except palisade.LockLost:
+                with suppress(KeyError):
+                    async with client.lock(self.b, advisory=True, quarantine=True):
+                        raise KeyError from None
+
+        self.run_with(main)
+        self.assertEqual([self.claims(self.a), self.claims(self.b)], [(0, 0)] * 2)
+
+
 @mock.patch(STOP_TIME, 0)
 class GivingUp(WithCluster, unittest.TestCase):
     def test_nothing_is_released_until_the_last_block_of_any_kind_has_ended(self):
@@ -215,6 +356,15 @@ class Quarantine(WithCluster, unittest.TestCase):
         self.output(self.script(source), warnings="the work under .* has not stopped.*")
         until(lambda: self.claims(self.key + "/plain") == (0, 0))
         self.assertEqual([self.claims(), self.claims(self.key + "/closed")], [(1, 0)] * 2)
+
+    @mock.patch(STOP_TIME, 0)
+    def test_a_revoked_handle_does_not_keep_other_keys_held(self):
+        with Cluster.attach(os.environ["PALISADE_URL"]) as cluster:
+            client = cluster.client(ttl=HOUR)
+            held = self.lock(client, quarantine=True).acquire()
+            client.lock(self.a, advisory=True).acquire()
+            cluster.revoke(held.key)
+        self.assertEqual(self.claims(self.a), (0, 0))
 
     def test_it_is_rejected_where_it_would_not_hold(self):
         self.assertRaisesRegex(ValueError, "max_hold", self.lock, quarantine=True, max_hold=1)

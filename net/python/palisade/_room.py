@@ -1,0 +1,78 @@
+"""Shares the capacity of a session among keys.
+
+The cluster counts claims, not keys. A claim beyond the first of its key is an *extra*, and must not make a call fail.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ._errors import Refused, is_session_full
+from ._io import NEVER, Io, Signal, jitter, now
+
+# Readers leave some capacity, because they may need other keys before they can release theirs.
+READERS_MAX = 900
+# Capacity can appear unnoticed, as when a write deletes an ephemeral key, so waiting callers also retry.
+RETRY_PAUSE = 0.25
+RETRIES_PER_SECOND = 100
+
+
+class Room:
+    def __init__(self) -> None:
+        # The key of each open claim by ticket number, oldest first.
+        self._claims: dict[int, str] = {}
+        self._waiting: dict[Signal, str] = {}
+        self._freed_at = -NEVER
+
+    def enter(self, number: int, key: str) -> None:
+        self._claims[number] = key
+
+    def forget(self, number: int) -> None:
+        """For a rejected claim, whose end frees nothing."""
+        self._claims.pop(number, None)
+
+    def leave(self, number: int) -> None:
+        """Wakes one caller, and prefers one whose key has no claim."""
+        if self._claims.pop(number, None) is None:
+            return
+        self._freed_at = now()
+        if waiting := self._waiting.copy():
+            keys = self._keys()
+            turn = next((turn for turn, key in waiting.items() if key not in keys), next(iter(waiting)))
+            self._waiting.pop(turn, None)
+            turn.set()
+
+    def _keys(self) -> set[str]:
+        return set(self._claims.copy().values())
+
+    def has(self, key: str) -> bool:
+        return key in self._keys()
+
+    def admits_reader(self, key: str) -> bool:
+        count = len(self._claims)
+        return count < READERS_MAX or count - len(keys := self._keys()) < READERS_MAX or key not in keys
+
+    def is_taken_by_extras(self, error: Refused, sent: float) -> bool:
+        """Whether one more key may have fitted without the extras, which can have ended since the request was sent."""
+        if not is_session_full(error.problem):
+            return False
+        keys = len(self._keys())
+        return keys < int(error.problem.get("limit") or 0) and (keys < len(self._claims) or self._freed_at >= sent)
+
+    def displace_extra(self, displace: Callable[[int], bool]) -> None:
+        """Offers the ticket numbers of the extras, newest first, until one gives way."""
+        claims = list(self._claims.copy().items())[::-1]
+        firsts = {key: number for number, key in claims}
+        for number, key in claims:
+            if number != firsts[key] and displace(number):
+                return
+
+    async def wait(self, io: Io, key: str, stop: Signal, until: float) -> None:
+        turn, pause = Signal(), jitter(RETRY_PAUSE + len(self._waiting) / RETRIES_PER_SECOND)
+        try:
+            self._waiting[turn] = key
+            stop.listen(turn.set)
+            await io.wait(turn, min(until, now() + pause))
+        finally:
+            stop.forget(turn.set)
+            self._waiting.pop(turn, None)

@@ -5,6 +5,7 @@ import java.net.InetAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Deque;
 import java.util.List;
@@ -493,13 +494,13 @@ public final class Client extends Reads implements AutoCloseable {
         private final Map<String, String> environment;
         private String url;
         private String clusterId;
-        private Duration ttl = Duration.ofSeconds(30);
+        private Duration ttl;
         private String owner;
         private String token;
         private Path tokenFile;
         private Path authorities;
         private SSLContext sslContext;
-        private boolean isTied;
+        private Boolean isTied;
         private System.Logger logger;
 
         Builder(Map<String, String> environment) {
@@ -594,6 +595,40 @@ public final class Client extends Reads implements AutoCloseable {
         }
 
         /**
+         * Copies the other builder's settings that this builder lacks. A framework can use this method to combine its
+         * configuration with an application's builder.
+         *
+         * @return the names of the other builder's settings that this builder overrides with a different value
+         */
+        public List<String> fillFrom(Builder other) {
+            var overridden = new ArrayList<String>();
+            url = fill("url", Credential.trim(url).isEmpty() ? null : url, other.url, overridden);
+            clusterId = fill("clusterId", Credential.trim(clusterId).isEmpty() ? null : clusterId, other.clusterId,
+                    overridden);
+            ttl = fill("ttl", ttl, other.ttl, overridden);
+            owner = fill("owner", owner, other.owner, overridden);
+            isTied = fill("tied", isTied, other.isTied, overridden);
+            logger = fill("logger", logger, other.logger, overridden);
+            // Each of these two settings has two forms, and a copied form must not take precedence.
+            Object secret = fill("token", token != null ? token : tokenFile,
+                    other.token != null ? other.token : other.tokenFile, overridden);
+            token = secret instanceof String text ? text : null;
+            tokenFile = secret instanceof Path file ? file : null;
+            Object trust = fill("authorities", sslContext != null ? sslContext : authorities,
+                    other.sslContext != null ? other.sslContext : other.authorities, overridden);
+            sslContext = trust instanceof SSLContext context ? context : null;
+            authorities = trust instanceof Path file ? file : null;
+            return overridden;
+        }
+
+        private static <T> T fill(String name, T own, T other, List<String> overridden) {
+            if (own != null && other != null && !own.equals(other)) {
+                overridden.add(name);
+            }
+            return own != null ? own : other;
+        }
+
+        /**
          * Creates the client. This method reads the token file and the CA file, but the client connects only on first
          * use.
          *
@@ -607,13 +642,14 @@ public final class Client extends Reads implements AutoCloseable {
                     : new Credential<>(caFile, Credential::authorities);
             var proxies = new Proxies(hub, setting(url, "PALISADE_URL"), setting(clusterId, "PALISADE_CLUSTER_ID"),
                     token(hub), trusted);
-            if (isTied && proxies.sockets().isEmpty()) {
+            boolean tied = Boolean.TRUE.equals(isTied);
+            if (tied && proxies.sockets().isEmpty()) {
                 throw new IllegalArgumentException(
                         "a tied client needs a proxy on this host; hint: add the proxy's unix:/PATH URL");
             }
             String name = owner != null ? owner : host() + ":" + ProcessHandle.current().pid();
-            return new Client(new Sessions(proxies, ttl.toMillis() * Clock.MILLISECOND, name, isTied,
-                    setting(null, "PALISADE_HOLDING")));
+            long lease = ttl == null ? 30 * Clock.SECOND : ttl.toMillis() * Clock.MILLISECOND;
+            return new Client(new Sessions(proxies, lease, name, tied, setting(null, "PALISADE_HOLDING")));
         }
 
         private String setting(String given, String variable) {

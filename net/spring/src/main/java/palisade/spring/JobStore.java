@@ -2,7 +2,10 @@ package palisade.spring;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.time.format.DateTimeFormatter;
+import java.time.format.DateTimeFormatterBuilder;
 import java.time.format.DateTimeParseException;
+import java.util.Comparator;
 import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executors;
@@ -16,9 +19,18 @@ import palisade.Write;
 
 /** Stores each ShedLock lock as a lasting key, whose value is the lock's deadline and its holder's unique token. */
 final class JobStore {
-    private static final Duration WRITE_TIME = Duration.ofSeconds(10);
+    /**
+     * How many free jobs keep their keys, and can therefore run when the cluster has no capacity for new keys. Without
+     * a limit, an application that uses a name for each order would fill the cluster.
+     */
+    static final int KEPT_MAX = 1000;
     /** How long an expired key stays, so that a caller whose request was delayed still sees that the job has run. */
-    private static final Duration RETENTION = Duration.ofMinutes(1);
+    static final Duration RETENTION = Duration.ofMinutes(1);
+    /** How long a kept key stays, which is enough for a monthly job. */
+    private static final Duration KEPT_TIME = Duration.ofDays(40);
+    private static final Duration WRITE_TIME = Duration.ofSeconds(10);
+    /** Has a fixed width, because a full cluster also rejects a longer value. */
+    private static final DateTimeFormatter DEADLINE = new DateTimeFormatterBuilder().appendInstant(9).toFormatter();
     /** Many threads can create keys, so one deletion at a time would fall behind until the cluster is full. */
     private static final int SWEEPERS = 32;
 
@@ -50,7 +62,7 @@ final class JobStore {
     /** Returns false if another writer has changed the row. */
     boolean replace(Row row, Instant until, String token) throws InterruptedException {
         try {
-            return write(row, new Write().set(row.key, until + " " + token));
+            return write(row, new Write().set(row.key, DEADLINE.format(until) + " " + token));
         } catch (UnavailableException e) {
             if (Write.mayHaveBeenApplied(e)) {
                 var stored = read(row.key);
@@ -76,11 +88,14 @@ final class JobStore {
         }
     }
 
-    /** Deletes the keys that a minimum hold or a crash has left behind. */
+    /** Deletes the keys of free jobs, except for the jobs that ran most recently. */
     void sweep(String prefix) throws InterruptedException, ExecutionException {
-        var cutoff = ClockProvider.now().minus(RETENTION);
-        var expired = client.list(prefix).stream().flatMap(item -> Row.parse(item).stream())
-                .filter(row -> row.until.isBefore(cutoff));
+        var now = ClockProvider.now();
+        var free = client.list(prefix).stream().flatMap(item -> Row.parse(item).stream())
+                .filter(row -> row.until.isBefore(now.minus(RETENTION)))
+                .sorted(Comparator.comparing(Row::until).reversed()).toList();
+        long kept = free.stream().limit(KEPT_MAX).filter(row -> row.until.isAfter(now.minus(KEPT_TIME))).count();
+        var expired = free.stream().skip(kept);
         var sweepers = Executors.newFixedThreadPool(SWEEPERS, work -> Threads.daemon("sweep", work));
         try {
             for (var deletion : expired.map(row -> sweepers.submit(() -> delete(row))).toList()) {

@@ -24,21 +24,26 @@ import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import palisade.Client;
 import palisade.PalisadeException;
+import palisade.UnavailableException;
 
 /**
  * A ShedLock provider. A lock is a lasting key with a deadline, so it outlives its process and any outage, like a row
  * in a database. The deadlines use the clocks of the application's hosts, and count from the moment of locking.
  *
- * <p>Locking and extending throw {@link LockException} if the cluster is unavailable. A failed unlock is logged, and
- * retried in the background.
+ * <p>Locking throws {@link LockException} if the cluster is unavailable. Extending first retries until the lock's
+ * deadline. A failed unlock is logged, and retried in the background.
  */
 public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoCloseable {
     private static final Log LOG = LogFactory.getLog(PalisadeLockProvider.class);
     /** If locking takes longer than this, other instances' attempts at the same run are probably delayed too. */
     private static final Duration STALL = Duration.ofMillis(250);
+    private static final long RETRY_MILLIS = 500;
 
     private final JobStore store;
+    private final Probe probe;
     private final Keys keys;
+    /** The keys that an unlock leaves in the cluster for the next run. */
+    private final Set<String> kept = ConcurrentHashMap.newKeySet();
     private final TransactionWarning transactions = new TransactionWarning(
             "lock outside the transaction, for example with @EnableSchedulerLock(order = 0)");
     /** The locks that may still need a release. */
@@ -55,6 +60,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
      */
     public PalisadeLockProvider(Client client, String prefix) {
         store = new JobStore(Objects.requireNonNull(client, "client"));
+        probe = new Probe(client);
         keys = new Keys(prefix, "job/");
     }
 
@@ -64,11 +70,20 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             background.scheduleWithFixedDelay(this::sweep, 0, 1, TimeUnit.MINUTES);
         }
         var holder = new Holder(keys.of(configuration.getName()));
+        if (kept.size() < JobStore.KEPT_MAX) {
+            kept.add(holder.key);
+        }
         try {
-            return holder.call("lock", () -> holder.take(configuration, true));
+            return holder.call("lock", () -> {
+                // Expiry is checked against this time, so a delayed caller does not repeat a run that ended meanwhile.
+                var asked = ClockProvider.now();
+                probe.failInKnownOutage(holder.key);
+                return holder.take(configuration, true, asked);
+            });
         } catch (LockException e) {
-            // The write may have been applied, and would then block a job that nobody runs.
-            holder.releaseLater(null);
+            probe.recordFailure(e.getCause());
+            // The write may have been applied, and would then block a job that nobody runs, even for delayed callers.
+            holder.releaseLater(kept.contains(holder.key) ? ClockProvider.now().minus(JobStore.RETENTION) : null);
             throw e;
         }
     }
@@ -140,9 +155,8 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         }
 
         /** Acquires or extends the lock. */
-        Optional<SimpleLock> take(LockConfiguration configuration, boolean isNew) throws InterruptedException {
-            // Expiry is checked against this time, so a delayed caller does not repeat a run that ended meanwhile.
-            var asked = ClockProvider.now();
+        Optional<SimpleLock> take(LockConfiguration configuration, boolean isNew, Instant asked)
+                throws InterruptedException {
             boolean hasWritten = false;
             while (true) {
                 var row = store.read(key);
@@ -178,6 +192,20 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
             return Optional.empty();
         }
 
+        /** Retries through an outage, because one exception ends a KeepAliveLockProvider's extensions permanently. */
+        Optional<SimpleLock> extend(LockConfiguration configuration, Instant heldUntil) throws InterruptedException {
+            while (true) {
+                try {
+                    return take(configuration, false, ClockProvider.now());
+                } catch (UnavailableException e) {
+                    if (!ClockProvider.now().isBefore(heldUntil) || background.isShutdown()) {
+                        throw e;
+                    }
+                    Thread.sleep(RETRY_MILLIS);
+                }
+            }
+        }
+
         /** Shortens the lock to the given time, or deletes the key for null. Never changes a successor's lock. */
         void release(Instant freeAt) {
             call("unlock", () -> {
@@ -202,7 +230,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
                 } catch (LockException e) {
                     releaseLater(freeAt);
                 }
-            }, 500, TimeUnit.MILLISECONDS);
+            }, RETRY_MILLIS, TimeUnit.MILLISECONDS);
         }
     }
 
@@ -220,7 +248,7 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
         protected void doUnlock() {
             transactions.onRelease(holder.key);
             var minimum = lockConfiguration.getLockAtLeastFor();
-            var freeAt = minimum.isZero() && !holder.hasStalled ? null
+            var freeAt = minimum.isZero() && !holder.hasStalled && !kept.contains(holder.key) ? null
                     : later(lockConfiguration.getUnlockTime(), start.plus(minimum));
             try {
                 holder.release(freeAt);
@@ -232,7 +260,19 @@ public final class PalisadeLockProvider implements ExtensibleLockProvider, AutoC
 
         @Override
         protected Optional<SimpleLock> doExtend(LockConfiguration configuration) {
-            return holder.call("extend", () -> holder.take(configuration, false));
+            var until = start.plus(lockConfiguration.getLockAtMostFor());
+            try {
+                var extended = holder.call("extend", () -> holder.extend(configuration, until));
+                if (extended.isEmpty()) {
+                    LOG.warn("cannot extend `" + holder.key + "`: the lock has expired or was deleted, so another "
+                            + "instance can start the job");
+                }
+                return extended;
+            } catch (LockException e) {
+                // A periodic task would swallow the exception.
+                LOG.warn(e.getMessage() + "; another instance can start the job after " + until);
+                throw e;
+            }
         }
     }
 

@@ -8,7 +8,9 @@ import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
+import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.support.LockException;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -47,7 +49,6 @@ final class ProviderTest extends NodeTest {
         lock.unlock();
         assertThrows(IllegalStateException.class, lock::unlock);
         second.lock(job()).orElseThrow().unlock();
-        assertEquals(List.of(), client.list(prefix));
     }
 
     @Test
@@ -121,6 +122,7 @@ final class ProviderTest extends NodeTest {
         assertTrue(replaced.extend(HOUR, MINUTE).isEmpty());
         pass(HOUR);
         assertTrue(expired.extend(HOUR, MINUTE).isEmpty());
+        assertEquals(2, warningsWith("cannot extend"));
     }
 
     @Test
@@ -267,10 +269,58 @@ final class ProviderTest extends NodeTest {
         client.set(prefix + "job/foreign", "not a lock");
         first.lock(job("order/1", MINUTE, MINUTE)).orElseThrow().unlock();
         first.lock(job("order/2", MINUTE, MINUTE)).orElseThrow();
-        first.lock(job()).orElseThrow();
-        pass(MINUTE.multipliedBy(3));
+        first.lock(job("job", Duration.ofDays(41).plus(HOUR), Duration.ZERO)).orElseThrow();
+        pass(Duration.ofDays(41));
         assertThrows(LockException.class, () -> second.lock(job("foreign", HOUR, MINUTE)));
         until(() -> client.list(prefix + "job/order/").isEmpty());
         assertEquals(2, client.list(prefix).size());
+    }
+
+    @Test
+    void aMonthlyJobNeedsNeitherANewKeyNorALongerValue() throws Exception {
+        pass(Duration.ofSeconds(1).minusNanos(ClockProvider.now().getNano()));
+        first.lock(job()).orElseThrow().unlock();
+        pass(Duration.ofDays(31).plus(TICK));
+        first.sweep();
+        int length = client.get(prefix + "job/job").orElseThrow().value().length();
+        first.lock(job()).orElseThrow();
+        assertEquals(length, client.get(prefix + "job/job").orElseThrow().value().length());
+    }
+
+    @Test
+    void aNameForEachOrderDoesNotFillTheCluster() throws Exception {
+        var workers = IntStream.range(0, 50).mapToObj(worker -> aside(() -> {
+            for (int order = worker; order < JobStore.KEPT_MAX; order += 50) {
+                second.lock(job("order/" + order, HOUR, Duration.ZERO)).orElseThrow().unlock();
+            }
+            return null;
+        })).toList();
+        for (var worker : workers) {
+            worker.get();
+        }
+        second.lock(job("further", HOUR, Duration.ZERO)).orElseThrow().unlock();
+        assertTrue(client.get(prefix + "job/further").isEmpty());
+        second.lock(job("newest", HOUR, MINUTE)).orElseThrow().unlock();
+        pass(HOUR);
+        second.sweep();
+        assertEquals(JobStore.KEPT_MAX, client.list(prefix).size());
+        assertTrue(client.get(prefix + "job/newest").isPresent());
+    }
+
+    @Test
+    void anExtensionIsRetriedUntilItsDeadlineAndALockOnlyBrieflyInAKnownOutage() throws Exception {
+        var lasting = first.lock(job()).orElseThrow();
+        var expired = first.lock(job("brief", MINUTE, Duration.ZERO)).orElseThrow();
+        pass(MINUTE);
+        relay.isDown = true;
+        var extension = aside(() -> lasting.extend(HOUR, Duration.ZERO));
+        var skipped = aside(() -> assertThrows(LockException.class, () -> first.lock(job())));
+        assertThrows(LockException.class, () -> expired.extend(HOUR, Duration.ZERO));
+        assertEquals(1, warningsWith("cannot extend"));
+        skipped.get();
+        assertTrue(assertThrows(LockException.class, () -> first.lock(job())).getMessage().contains("within 1 s"));
+        relay.isDown = false;
+        extension.get().orElseThrow();
+        assertHeldForExactly(HOUR);
     }
 }

@@ -21,7 +21,10 @@
     <maven.compiler.parameters>true</maven.compiler.parameters>
     <!-- The jar is compiled against the oldest supported version. -->
     <boot.version>3.5.16</boot.version>
+    <boot4.version>4.2.0</boot4.version>
     <shedlock.version>7.9.0</shedlock.version>
+    <!-- This artifact's auto-configuration does not start on Boot 3. -->
+    <test.excluded>spring-boot-health</test.excluded>
   </properties>
 
   <dependencyManagement>
@@ -45,6 +48,24 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-autoconfigure</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-actuator-autoconfigure</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <!-- Boot 4 has its health indicators in this artifact. -->
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-health</artifactId>
+      <version>${boot4.version}</version>
+      <optional>true</optional>
+    </dependency>
+    <!-- The compiler warns unless it finds the annotations of Boot's health classes. -->
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-annotations</artifactId>
       <optional>true</optional>
     </dependency>
     <dependency>
@@ -118,6 +139,7 @@
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <failIfNoTests>true</failIfNoTests>
+          <classpathDependencyExcludes>org.springframework.boot:${test.excluded}</classpathDependencyExcludes>
         </configuration>
       </plugin>
       <plugin>
@@ -144,8 +166,9 @@
     <profile>
       <id>boot4</id>
       <properties>
-        <boot.version>4.2.0</boot.version>
+        <boot.version>${boot4.version}</boot.version>
         <maven.main.skip>true</maven.main.skip>
+        <test.excluded>none</test.excluded>
       </properties>
     </profile>
     <!-- Adds the jars with the sources and the Javadoc. -->

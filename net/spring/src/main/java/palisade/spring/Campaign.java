@@ -14,35 +14,49 @@ import palisade.Grant;
 /** The thread that takes a role's lock and runs the candidate's callbacks, from an initiator's start to its stop. */
 final class Campaign {
     private static final Log LOG = LogFactory.getLog(PalisadeLeaderInitiator.class);
-    /** A standby joins the queue again after this time, so that monitoring does not report a stuck waiter. */
-    private static final long WAIT_SECONDS = 30;
-    private static final long RETRY_NANOS = TimeUnit.SECONDS.toNanos(1);
-    private static final long YIELD_MILLIS = 50;
+    /** A standby polls, because the queue would grant the lock to a dead standby until its session expires. */
+    private static final long POLL_MILLIS = 200;
+    /** The pause after a term or a failure. It spans several polls, so that a yield lets another instance lead. */
+    private static final long REST_MILLIS = 1000;
 
     private final Object source;
-    private final PalisadeLock lock;
+    private final RegistryLock lock;
     private final Candidate candidate;
     private final LeaderEventPublisher events;
     private final Thread thread = new Thread(this::run, "palisade-leader");
     private final CompletableFuture<Void> ended = new CompletableFuture<>();
+    /** A revoked leader keeps the lock until this has completed. */
+    private volatile CompletableFuture<Void> drained = CompletableFuture.completedFuture(null);
     private volatile boolean isStopped;
     /** Null unless the thread has the lock. */
     private volatile Term term;
 
     final class Term implements Context {
         final Grant grant = lock.grant();
+        private final CompletableFuture<Void> lost = new CompletableFuture<>();
+        private final CompletableFuture<Void> revoked = new CompletableFuture<>();
         private volatile boolean isOver;
+        private boolean wasInterrupted;
 
         @Override
         public boolean isLeader() {
             return !isOver && grant.isValid();
         }
 
-        /** Interrupts at most once, so that nothing cuts the revocation short. */
         @Override
-        public synchronized void yield() {
-            if (!isOver) {
+        public void yield() {
+            if (Thread.currentThread() == thread) {
                 isOver = true;
+            } else {
+                interrupt();
+            }
+        }
+
+        /** Ends the term. Interrupts at most once, so that nothing cuts the revocation short. */
+        private synchronized void interrupt() {
+            isOver = true;
+            if (!wasInterrupted) {
+                wasInterrupted = true;
                 thread.interrupt();
             }
         }
@@ -58,7 +72,7 @@ final class Campaign {
         }
     }
 
-    Campaign(Object source, PalisadeLock lock, Candidate candidate, LeaderEventPublisher events) {
+    Campaign(Object source, RegistryLock lock, Candidate candidate, LeaderEventPublisher events) {
         this.source = source;
         this.lock = lock;
         this.candidate = candidate;
@@ -79,12 +93,28 @@ final class Campaign {
         isStopped = true;
         var current = term;
         if (current != null) {
-            current.yield();
+            current.interrupt();
         } else {
             thread.interrupt();
         }
         boolean mustWait = Thread.currentThread() != thread && (current == null || current.grant.isValid());
-        return mustWait ? ended : CompletableFuture.completedFuture(null);
+        var end = current == null || drained.isDone() ? ended : current.revoked;
+        return mustWait ? end : CompletableFuture.completedFuture(null);
+    }
+
+    /** Stops, but a leader keeps the lock until {@link #release}. Until then, a stop ends with the revocation. */
+    synchronized CompletableFuture<Void> revoke() {
+        drained = new CompletableFuture<>();
+        return stop();
+    }
+
+    /** Does not wait for a revocation that is still running, which has had its time or may be the caller. */
+    void release() {
+        var current = term;
+        drained.complete(null);
+        if (current != null && current.revoked.isDone()) {
+            Threads.awaitAtShutdown(ended);
+        }
     }
 
     boolean isStopped() {
@@ -97,14 +127,16 @@ final class Campaign {
 
     private void run() {
         boolean isFailing = false;
-        long notBefore = System.nanoTime();
+        long pause = 0;
         try {
             while (!isStopped) {
                 try {
-                    TimeUnit.NANOSECONDS.sleep(notBefore - System.nanoTime());
-                    notBefore = System.nanoTime() + RETRY_NANOS;
-                    if (lock.tryLock(WAIT_SECONDS, TimeUnit.SECONDS) && serve()) {
-                        notBefore = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(YIELD_MILLIS);
+                    Thread.sleep(pause);
+                    pause = REST_MILLIS;
+                    if (!lock.isKnownBusy() && lock.tryLock(0, TimeUnit.SECONDS)) {
+                        serve();
+                    } else {
+                        pause = POLL_MILLIS;
                     }
                     isFailing = false;
                 } catch (InterruptedException e) {
@@ -122,23 +154,27 @@ final class Campaign {
         }
     }
 
-    /** Serves one term, and releases the lock. Returns false if the candidate has failed. */
-    private boolean serve() {
+    /** Serves one term, and releases the lock. */
+    private void serve() {
         try {
             synchronized (this) {
                 if (isStopped) {
-                    return true;
+                    return;
                 }
                 term = new Term();
             }
             var current = term;
-            current.grant.onLost(loss -> current.yield());
-            boolean hasLed = call("onGranted", () -> lead(current));
-            current.yield();
+            current.grant.onLost(loss -> {
+                current.interrupt();
+                current.lost.complete(null);
+            });
+            call("onGranted", () -> lead(current));
+            current.interrupt();
             Thread.interrupted();
             call("onRevoked", () -> candidate.onRevoked(current));
             call("a listener", () -> events.publishOnRevoked(source, current, current.getRole()));
-            return hasLed;
+            current.revoked.complete(null);
+            CompletableFuture.anyOf(drained, current.lost).join();
         } finally {
             try {
                 lock.unlock();
@@ -161,16 +197,14 @@ final class Campaign {
         }
     }
 
-    /** Returns false if the callback has failed. An interrupt is the normal end of a term. */
-    private boolean call(String name, CheckedRunnable<InterruptedException> callback) {
+    /** An interrupt is the normal end of a term. */
+    private void call(String name, CheckedRunnable<InterruptedException> callback) {
         try {
             callback.run();
-            return true;
         } catch (InterruptedException e) {
-            return true;
+            LOG.debug(name + " was interrupted");
         } catch (Throwable e) {
             LOG.warn(name + " failed for the role `" + candidate.getRole() + "`", e);
-            return false;
         }
     }
 }

@@ -1,13 +1,18 @@
 package palisade.spring;
 
-import java.util.ArrayDeque;
+import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Deque;
+import java.util.Collections;
+import java.util.ConcurrentModificationException;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.LinkedList;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
+import java.util.concurrent.ScheduledFuture;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import org.apache.commons.logging.Log;
@@ -21,15 +26,25 @@ final class LockTable {
     private static final Log LOG = LogFactory.getLog(LockTable.class);
     /** Half of a session's limit. The rest is for unconfirmed releases and for the application's own use. */
     private static final int KEYS_PER_CLIENT = 500;
-    private static final Executor NEXT_CHECK = CompletableFuture.delayedExecutor(2, TimeUnit.SECONDS,
-            work -> Threads.daemon("registry", work).start());
+    /** Limits the memory of an application that lets its locks expire, and never unlocks. */
+    private static final int EXPIRED_MAX = 10_000;
+    private static final long CHECK_SECONDS = 2;
 
+    final Client client;
+    final Probe probe;
+    private final ScheduledThreadPoolExecutor timer =
+            new ScheduledThreadPoolExecutor(1, work -> Threads.daemon("registry", work));
     private final Map<String, Entry> entries = new HashMap<>();
+    /** The holds that have expired, oldest first. Their threads learn of the loss when they unlock. */
+    private final Map<Owner, Hold> expired = new LinkedHashMap<>();
     /** The first client belongs to the application. */
     private final List<Carrier> carriers = new ArrayList<>();
     /** Null if the table must not create clients. */
     private Client.Builder overflow;
     private boolean isCheckScheduled;
+    private boolean hasLocked;
+
+    private record Owner(Thread thread, String key) { }
 
     private static final class Carrier {
         final Client client;
@@ -44,12 +59,12 @@ final class LockTable {
         /** Keeps this process's threads apart even after the cluster's lock is lost, as the JDBC registry does. */
         final Semaphore local = new Semaphore(1, true);
         final Client client;
-        /** One for each time that the holder has locked. The local permit guards them. */
-        final Deque<Lock> holds = new ArrayDeque<>(1);
-        volatile Thread holder;
+        private final long created = System.nanoTime();
         private final String key;
         private final Carrier carrier;
         private int uses;
+        /** Null unless a thread has the lock. */
+        private Hold hold;
 
         private Entry(String key, Carrier carrier) {
             this.key = key;
@@ -59,9 +74,62 @@ final class LockTable {
         }
     }
 
+    /** One grant, with all re-entries of its thread. The table's monitor guards the state. */
+    final class Hold {
+        final Entry entry;
+        final Lock grant;
+        private final Owner owner;
+        /** Whether each open call has a TTL, innermost first. A call without a TTL suspends the expiry. */
+        private final List<Boolean> levels = new LinkedList<>();
+        /** The latest TTL, and the deadline. Both are null if no call had a TTL. */
+        private Duration ttl;
+        private ScheduledFuture<?> expiry;
+
+        private Hold(Entry entry, Lock grant) {
+            this.entry = entry;
+            this.grant = grant;
+            owner = new Owner(Thread.currentThread(), entry.key);
+        }
+
+        /** Never shortens the time that an outer call has asked for. */
+        private void enter(Duration wanted) {
+            levels.add(0, wanted != null);
+            if (wanted != null && wanted.compareTo(remaining()) > 0) {
+                restart(wanted);
+            }
+        }
+
+        private Duration remaining() {
+            return Duration.ofNanos(expiry == null ? 0 : Math.max(expiry.getDelay(TimeUnit.NANOSECONDS), 0));
+        }
+
+        private void restart(Duration wanted) {
+            cancelExpiry();
+            ttl = wanted;
+            expiry = timer.schedule(() -> releaseIfDue(this), TimeUnit.NANOSECONDS.convert(ttl), TimeUnit.NANOSECONDS);
+        }
+
+        private void cancelExpiry() {
+            if (expiry != null) {
+                expiry.cancel(false);
+            }
+        }
+
+        /** Without a TTL, only the end of the thread shows that nobody will unlock. */
+        private boolean isDue() {
+            return entry.hold == this && remaining().isZero() && !(levels.contains(false) && owner.thread.isAlive());
+        }
+    }
+
     LockTable(Client client, Client.Builder overflow) {
         carriers.add(new Carrier(client));
+        this.client = client;
         this.overflow = overflow;
+        probe = new Probe(client);
+        timer.setRemoveOnCancelPolicy(true);
+        // Locks can outlive the registry, so the thread ends when it is idle instead of at the close.
+        timer.setKeepAliveTime(1, TimeUnit.SECONDS);
+        timer.allowCoreThreadTimeOut(true);
     }
 
     /** Counts a wait or a hold. The entry stays until each has called {@link #leave}. */
@@ -72,10 +140,9 @@ final class LockTable {
         return entry;
     }
 
-    /** Ends a wait or a hold, and returns the local permit unless an outer hold needs it. */
+    /** Ends a wait or a hold. */
     synchronized void leave(Entry entry, boolean hasLocal) {
-        if (hasLocal && entry.holds.isEmpty()) {
-            entry.holder = null;
+        if (hasLocal) {
             entry.local.release();
         }
         if (--entry.uses == 0) {
@@ -83,41 +150,132 @@ final class LockTable {
         }
     }
 
+    /** Turns this thread's wait into a hold. The TTL may be null. */
+    synchronized void hold(Entry entry, Lock grant, Duration ttl) {
+        hasLocked = true;
+        entry.hold = new Hold(entry, grant);
+        entry.hold.enter(ttl);
+    }
+
+    /**
+     * Returns false if this thread needs a new grant. That includes an expired lock, because a pooled thread may be
+     * running another task by now.
+     */
+    boolean reenter(String key, Duration ttl) {
+        var hold = current(key);
+        if (hold == null) {
+            return false;
+        }
+        hold.grant.check();
+        synchronized (this) {
+            if (hold.entry.hold != hold) {
+                return false;
+            }
+            hold.enter(ttl);
+            return true;
+        }
+    }
+
+    /** Restarts the TTL of this thread's lock. Null stands for the TTL that the lock has, if any. */
+    synchronized void renew(String key, Duration ttl) {
+        var hold = heldByThisThread(key);
+        if (hold.entry.hold != hold) {
+            throw new IllegalStateException(expiryOf(hold));
+        } else if (ttl != null) {
+            Collections.fill(hold.levels, true);
+            hold.restart(ttl);
+        } else if (hold.ttl != null) {
+            hold.restart(hold.ttl);
+        }
+    }
+
+    /** Ends this thread's innermost call. Returns the hold if the caller must now release it, and otherwise null. */
+    synchronized Hold exit(String key) {
+        var hold = heldByThisThread(key);
+        hold.levels.remove(0);
+        if (!hold.levels.isEmpty()) {
+            return null;
+        } else if (expired.remove(hold.owner, hold)) {
+            throw new ConcurrentModificationException(expiryOf(hold));
+        }
+        hold.cancelExpiry();
+        hold.entry.hold = null;
+        return hold;
+    }
+
+    private static String expiryOf(Hold hold) {
+        return "`" + hold.entry.key + "` has expired after its TTL of " + hold.ttl.toMillis() + " ms; "
+                + "hint: unlock sooner, raise the TTL, or call renewLock";
+    }
+
     private void scheduleCheck() {
         if (!isCheckScheduled && !entries.isEmpty()) {
-            NEXT_CHECK.execute(() -> takeOrphans().forEach(this::releaseOrphan));
+            timer.schedule(() -> holdsToCheck().forEach(this::releaseIfDue), CHECK_SECONDS, TimeUnit.SECONDS);
             isCheckScheduled = true;
         }
     }
 
-    /** Finds the locks of threads that have ended. On JDBC they would expire, but the client keeps renewing them. */
-    private synchronized List<Entry> takeOrphans() {
+    private synchronized List<Hold> holdsToCheck() {
         isCheckScheduled = false;
         scheduleCheck();
-        var orphans = entries.values().stream().filter(each -> each.holder != null && !each.holder.isAlive()).toList();
-        orphans.forEach(entry -> entry.holder = Thread.currentThread());
-        return orphans;
+        return entries.values().stream().map(entry -> entry.hold).filter(Objects::nonNull).toList();
     }
 
-    private void releaseOrphan(Entry entry) {
-        LOG.warn("releasing `" + entry.key + "`, because its thread has ended; hint: unlock in a finally block");
-        for (int left = entry.holds.size(); left > 0; left--) {
-            try {
-                entry.holds.pop().close();
-            } catch (PalisadeException e) {
-                LOG.debug(e.getMessage());
-            } finally {
-                leave(entry, true);
+    private void releaseIfDue(Hold hold) {
+        String reason;
+        synchronized (this) {
+            if (!hold.isDue()) {
+                return;
+            }
+            reason = !hold.levels.contains(false) ? expiryOf(hold) : "releasing `" + hold.entry.key
+                    + "`, because its thread has ended; hint: unlock in a finally block";
+            hold.entry.hold = null;
+            if (hold.owner.thread.isAlive()) {
+                expired.remove(hold.owner);
+                expired.put(hold.owner, hold);
+            }
+            if (expired.size() > EXPIRED_MAX) {
+                expired.remove(expired.keySet().iterator().next());
             }
         }
+        LOG.warn(reason);
+        // An interrupted thread does not wait for the confirmation, which would delay the other deadlines.
+        Thread.currentThread().interrupt();
+        try {
+            hold.grant.close();
+        } catch (PalisadeException e) {
+            LOG.debug(e.getMessage());
+        } finally {
+            Thread.interrupted();
+            leave(hold.entry, true);
+        }
     }
 
-    synchronized Entry heldByThisThread(String key) {
+    private synchronized Hold current(String key) {
         var entry = entries.get(key);
-        if (entry == null || entry.holder != Thread.currentThread()) {
+        return entry != null && entry.hold != null && entry.hold.owner.thread == Thread.currentThread()
+                ? entry.hold : null;
+    }
+
+    /** Returns what this thread has yet to unlock, which may have expired. */
+    synchronized Hold heldByThisThread(String key) {
+        var current = current(key);
+        var hold = current != null ? current : expired.get(new Owner(Thread.currentThread(), key));
+        if (hold == null) {
             throw new IllegalMonitorStateException("this thread does not hold `" + key + "`");
         }
-        return entry;
+        return hold;
+    }
+
+    /**
+     * Whether the first client would have kept waiting where the entry's client has given up. A client gives up if it
+     * has never reached the cluster, which is true of any client that was added during an outage. An earlier grant, or
+     * an older wait that continues, shows that the first client has reached the cluster.
+     */
+    synchronized boolean hasGivenUpEarly(Entry entry) {
+        var first = carriers.get(0);
+        return entry.carrier != first && (hasLocked || entries.values().stream()
+                .anyMatch(other -> other.carrier == first && other.created - entry.created < 0));
     }
 
     synchronized int size() {

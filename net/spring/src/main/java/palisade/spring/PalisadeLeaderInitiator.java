@@ -1,9 +1,14 @@
 package palisade.spring;
 
 import java.util.Optional;
+import java.util.UUID;
 import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.support.DefaultListableBeanFactory;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.ApplicationContextAware;
 import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.ApplicationEventPublisherAware;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.integration.leader.Candidate;
 import org.springframework.integration.leader.Context;
@@ -19,11 +24,16 @@ import palisade.Grant;
  * <p>When a term ends, {@code isLeader()} becomes false, and an {@code onGranted} that still runs is interrupted. Then
  * {@code onRevoked} and the listeners of the revoked event run. The lock is released only after they have returned. No
  * failure of a callback or of the cluster stops the campaign.
+ *
+ * <p>When the application context closes, the lock is also kept until the context's executors and schedulers have shut
+ * down, because stopping an endpoint does not wait for its messages.
  */
-public final class PalisadeLeaderInitiator implements SmartLifecycle, DisposableBean, ApplicationEventPublisherAware {
-    private final PalisadeLock lock;
+public final class PalisadeLeaderInitiator
+        implements SmartLifecycle, DisposableBean, ApplicationEventPublisherAware, ApplicationContextAware {
+    private final RegistryLock lock;
     private final Candidate candidate;
     private LeaderEventPublisher events;
+    private volatile ApplicationContext application;
     private boolean isAutoStartup = true;
     /** The same phase as Spring's initiator has. */
     private int phase = Integer.MAX_VALUE - 1000;
@@ -37,7 +47,7 @@ public final class PalisadeLeaderInitiator implements SmartLifecycle, Disposable
 
     /** Creates an initiator for the candidate's role. */
     public PalisadeLeaderInitiator(PalisadeLockRegistry registry, Candidate candidate) {
-        lock = registry.obtain(candidate.getRole());
+        lock = registry.lockFor(candidate.getRole(), null);
         this.candidate = candidate;
     }
 
@@ -90,6 +100,13 @@ public final class PalisadeLeaderInitiator implements SmartLifecycle, Disposable
     public void stop(Runnable callback) {
         if (campaign == null) {
             callback.run();
+        } else if (isRunning() && application instanceof ConfigurableApplicationContext context && context.isClosed()
+                && context.getBeanFactory() instanceof DefaultListableBeanFactory beans) {
+            // This bean's own destruction can come too early, because its candidate may depend on an executor.
+            String name = "palisadeLeadership-" + UUID.randomUUID();
+            beans.registerDisposableBean(name, campaign::release);
+            ShutdownOrder.destroyAfterExecutors(beans, name);
+            campaign.revoke().thenRun(callback);
         } else {
             campaign.stop().thenRun(callback);
         }
@@ -137,5 +154,10 @@ public final class PalisadeLeaderInitiator implements SmartLifecycle, Disposable
         if (events == null) {
             events = new DefaultLeaderEventPublisher(publisher);
         }
+    }
+
+    @Override
+    public void setApplicationContext(ApplicationContext context) {
+        application = context;
     }
 }

@@ -3,6 +3,9 @@ package palisade.spring;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.regex.Pattern;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.integration.support.locks.ExpirableLockRegistry;
 import org.springframework.integration.support.locks.RenewableLockRegistry;
 import org.springframework.integration.util.CheckedCallable;
@@ -12,13 +15,18 @@ import palisade.LostException;
 
 /**
  * A lock registry for Spring Integration 6.5 and 7. The locks are fenced, and the client renews them until they are
- * unlocked. The registry keeps state only for the locks that a thread holds or waits for.
+ * unlocked or their TTL has passed. The registry keeps no state for a lock that was unlocked.
  */
 public final class PalisadeLockRegistry implements ExpirableLockRegistry, RenewableLockRegistry, AutoCloseable {
+    private static final Pattern UPPER_CASE_UUID =
+            Pattern.compile("(?=.{0,35}[A-F])\\p{XDigit}{8}(-\\p{XDigit}{4}){3}-\\p{XDigit}{12}");
+
     final LockTable table;
     private final Keys keys;
     private final TransactionWarning transactions = new TransactionWarning(
             "take the lock outside the @Transactional method");
+    private final AtomicBoolean hasWarnedOfCase = new AtomicBoolean();
+    private volatile Duration defaultTtl;
 
     /**
      * Creates a registry with one client, which can hold or wait for 1,000 keys in each shard.
@@ -41,13 +49,31 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
     }
 
     /**
+     * Sets the TTL for calls that pass none, on the locks that are obtained from now on. With null, which is the
+     * default, such a lock does not expire. The lock of a {@link PalisadeLeaderInitiator} never has a TTL.
+     */
+    public void setDefaultLockTtl(Duration ttl) {
+        defaultTtl = RegistryLock.checked(ttl);
+    }
+
+    /**
      * Returns the lock whose name is {@code lockKey.toString()}, without acquiring the lock.
      *
      * @throws IllegalArgumentException if the key is null, or its class does not override {@code toString}
      */
     @Override
     public PalisadeLock obtain(Object lockKey) {
-        return DistributedLocks.adapt(new RegistryLock(keys.of(lockKey), table, transactions));
+        return DistributedLocks.adapt(lockFor(lockKey, defaultTtl));
+    }
+
+    RegistryLock lockFor(Object name, Duration ttl) {
+        // Converting the name would let instances of two versions hold the lock under different keys.
+        if (name instanceof String text && UPPER_CASE_UUID.matcher(text).matches()
+                && !hasWarnedOfCase.getAndSet(true)) {
+            LogFactory.getLog(PalisadeLockRegistry.class).warn("unlike on JDBC, `" + text + "` and the same UUID in "
+                    + "lower case are different locks; hint: spell each UUID the same way in all callers");
+        }
+        return new RegistryLock(keys.of(name), table, transactions, ttl);
     }
 
     // Integration 7 sees this class implement raw interfaces, which erases the types of inherited methods.
@@ -81,23 +107,28 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
     public void expireUnusedOlderThan(long age) { }
 
     /**
-     * Only checks this thread's lock, because the client renews the lock automatically.
+     * Checks this thread's lock, and restarts the lock's TTL if it has one.
      *
      * @throws IllegalStateException if the lock was lost
      * @throws IllegalMonitorStateException if this thread does not hold the lock
      */
     @Override
     public void renewLock(Object lockKey) {
+        renewLock(lockKey, null);
+    }
+
+    /**
+     * Checks this thread's lock as {@link #renewLock(Object)} does, and lets it expire this long from now, even if it
+     * had no TTL. Spring Integration 7 declares this method.
+     */
+    public void renewLock(Object lockKey, Duration ttl) {
+        String key = keys.of(lockKey);
         try {
-            obtain(lockKey).grant().check();
+            table.heldByThisThread(key).grant.check();
         } catch (LostException e) {
             throw new IllegalStateException(e.getMessage(), e);
         }
-    }
-
-    /** Does the same as {@link #renewLock(Object)}, and ignores the TTL. Spring Integration 7 declares this method. */
-    public void renewLock(Object lockKey, Duration ttl) {
-        renewLock(lockKey);
+        table.renew(key, RegistryLock.checked(ttl));
     }
 
     /** Closes the clients that the registry has added, as {@link Client#close} describes. Your client stays open. */

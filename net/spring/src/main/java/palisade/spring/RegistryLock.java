@@ -5,41 +5,67 @@ import java.util.ConcurrentModificationException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import org.springframework.dao.CannotAcquireLockException;
+import org.springframework.util.Assert;
 import palisade.Grant;
+import palisade.Lock;
 import palisade.LockOptions;
 import palisade.LostException;
 import palisade.PalisadeException;
+import palisade.RefusedException;
+import palisade.UnavailableException;
 
-/** Takes a key's local lock and then the cluster's lock. All state is in the table. */
-record RegistryLock(String key, LockTable table, TransactionWarning transactions) implements PalisadeLock {
+/**
+ * Takes a key's local lock and then the cluster's lock. All state is in the table.
+ *
+ * @param defaultTtl the TTL for calls that pass none, or null if their locks do not expire
+ */
+record RegistryLock(String key, LockTable table, TransactionWarning transactions, Duration defaultTtl)
+        implements PalisadeLock {
     private static final LockOptions OPTIONS = LockOptions.resourceOf(key -> key).reentrant().confined();
+    private static final long RETRY_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
+
+    static Duration checked(Duration ttl) {
+        Assert.isTrue(ttl == null || ttl.compareTo(Duration.ZERO) > 0,
+                () -> "the TTL of a lock must be greater than 0, not " + ttl);
+        return ttl;
+    }
 
     @Override
     public void lock() {
-        acquireUninterruptibly(null);
+        acquireUninterruptibly(null, defaultTtl);
+    }
+
+    @Override
+    public void lock(Duration ttl) {
+        acquireUninterruptibly(null, checked(ttl));
     }
 
     @Override
     public void lockInterruptibly() throws InterruptedException {
-        acquire(null);
+        acquire(null, defaultTtl);
     }
 
     @Override
     public boolean tryLock() {
-        return acquireUninterruptibly(0L);
+        return acquireUninterruptibly(0L, defaultTtl);
     }
 
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
-        return acquire(Math.max(unit.toNanos(time), 0));
+        return acquire(Math.max(unit.toNanos(time), 0), defaultTtl);
     }
 
-    private boolean acquireUninterruptibly(Long nanos) {
+    @Override
+    public boolean tryLock(Duration waitTime, Duration ttl) throws InterruptedException {
+        return acquire(Math.max(TimeUnit.NANOSECONDS.convert(waitTime), 0), checked(ttl));
+    }
+
+    private boolean acquireUninterruptibly(Long nanos, Duration ttl) {
         boolean wasInterrupted = false;
         try {
             while (true) {
                 try {
-                    return acquire(nanos);
+                    return acquire(nanos, ttl);
                 } catch (InterruptedException e) {
                     wasInterrupted = true;
                 }
@@ -52,58 +78,91 @@ record RegistryLock(String key, LockTable table, TransactionWarning transactions
     }
 
     /** Waits without a limit for null. */
-    private boolean acquire(Long nanos) throws InterruptedException {
+    private boolean acquire(Long nanos, Duration ttl) throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+        try {
+            return table.reenter(key, ttl) || acquireBoth(nanos, ttl);
+        } catch (PalisadeException | IllegalStateException e) {
+            table.probe.recordFailure(e);
+            throw new CannotAcquireLockException("cannot lock `" + key + "`: " + e.getMessage(), e);
+        }
+    }
+
+    private boolean acquireBoth(Long nanos, Duration ttl) throws InterruptedException {
         long began = System.nanoTime();
         var entry = table.enter(key);
         boolean hasLocal = false;
-        boolean hasBoth = false;
+        Lock grant = null;
         try {
-            hasLocal = entry.holder == Thread.currentThread()
-                    || entry.local.tryAcquire(nanos == null ? Long.MAX_VALUE : nanos, TimeUnit.NANOSECONDS);
-            if (!hasLocal) {
-                return false;
-            }
-            var hold = nanos == null ? entry.client.lock(key, OPTIONS) : entry.client.tryLock(key,
-                    OPTIONS.timeout(Duration.ofNanos(Math.max(nanos - (System.nanoTime() - began), 0)))).orElse(null);
-            if (hold != null) {
-                entry.holds.push(hold);
-                entry.holder = Thread.currentThread();
-                hasBoth = true;
-            }
-            return hasBoth;
-        } catch (PalisadeException | IllegalStateException e) {
-            throw new CannotAcquireLockException("cannot lock `" + key + "`: " + e.getMessage(), e);
+            hasLocal = entry.local.tryAcquire(nanos == null ? Long.MAX_VALUE : nanos, TimeUnit.NANOSECONDS);
+            grant = hasLocal ? askCluster(entry, nanos, began) : null;
+            return grant != null;
         } finally {
-            if (!hasBoth) {
+            if (grant != null) {
+                table.hold(entry, grant, ttl);
+            } else {
                 table.leave(entry, hasLocal);
             }
         }
     }
 
-    @Override
-    public void unlock() {
-        var entry = table.heldByThisThread(key);
-        boolean isLast = entry.holds.size() == 1;
-        try {
-            Threads.despiteInterrupt(() -> {
-                entry.holds.pop().close();
-                return null;
-            });
-        } catch (LostException e) {
-            if (isLast) {
-                throw new ConcurrentModificationException(e.getMessage(), e);
+    /** Returns null if the key is busy. */
+    private Lock askCluster(LockTable.Entry entry, Long nanos, long began) throws InterruptedException {
+        while (true) {
+            long left = left(nanos, began);
+            if (left == 0) {
+                table.probe.failInKnownOutage(key);
             }
-        } finally {
-            table.leave(entry, true);
+            try {
+                return nanos == null ? entry.client.lock(key, OPTIONS)
+                        : entry.client.tryLock(key, OPTIONS.timeout(Duration.ofNanos(left))).orElse(null);
+            } catch (UnavailableException e) {
+                if (left(nanos, began) <= RETRY_NANOS || !table.hasGivenUpEarly(entry)) {
+                    throw e;
+                }
+                TimeUnit.NANOSECONDS.sleep(RETRY_NANOS);
+            }
         }
-        if (isLast) {
-            transactions.onRelease(key);
+    }
+
+    private static long left(Long nanos, long began) {
+        return nanos == null ? Long.MAX_VALUE : Math.max(nanos - (System.nanoTime() - began), 0);
+    }
+
+    /** Only reads, whereas even a failed attempt to lock is written to the cluster's log. */
+    boolean isKnownBusy() throws InterruptedException {
+        try {
+            return table.client.isLocked(key);
+        } catch (RefusedException e) {
+            // The application may be allowed to lock, but not to read.
+            return false;
         }
     }
 
     @Override
+    public void unlock() {
+        var hold = table.exit(key);
+        if (hold == null) {
+            return;
+        }
+        try {
+            Threads.despiteInterrupt(() -> {
+                hold.grant.close();
+                return null;
+            });
+        } catch (LostException e) {
+            throw new ConcurrentModificationException(e.getMessage(), e);
+        } finally {
+            table.leave(hold.entry, true);
+        }
+        transactions.onRelease(key);
+    }
+
+    @Override
     public Grant grant() {
-        return table.heldByThisThread(key).holds.element();
+        return table.heldByThisThread(key).grant;
     }
 
     @Override

@@ -73,7 +73,7 @@ final class ApplicationTest extends NodeTest {
     private Object runWithout(String jars) throws Exception {
         var path = new ArrayList<URL>();
         for (String entry : System.getProperty("java.class.path").split(File.pathSeparator)) {
-            if (!Path.of(entry).getFileName().toString().matches(".*(jdbc|" + jars + ").*")) {
+            if (!Path.of(entry).getFileName().toString().matches(".*(jdbc|actuator|health|" + jars + ").*")) {
                 path.add(Path.of(entry).toUri().toURL());
             }
         }
@@ -151,5 +151,22 @@ final class ApplicationTest extends NodeTest {
         });
         application.close();
         assertTrue(task.get());
+    }
+
+    @Test
+    void theHealthIndicatorFollowsTheClusterAndCanBeRemoved() throws Exception {
+        var relay = closing(new Relay());
+        var application = application(Map.of("palisade.url", relay.url()));
+        application.refresh();
+        var indicator = application.getBean("palisadeHealthIndicator");
+        var health = indicator.getClass().getInterfaces()[0].getMethod("health");
+        relay.isDown = true;
+        assertTrue(health.invoke(indicator).toString().startsWith("DOWN"));
+        relay.isDown = false;
+        until(() -> health.invoke(indicator).toString().startsWith("UP"));
+
+        var without = application(Map.of("palisade.url", relay.url(), "management.health.palisade.enabled", false));
+        without.refresh();
+        assertFalse(without.containsBean("palisadeHealthIndicator"));
     }
 }

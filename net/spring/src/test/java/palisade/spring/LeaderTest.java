@@ -16,6 +16,7 @@ import org.springframework.integration.leader.DefaultCandidate;
 import org.springframework.integration.leader.event.OnRevokedEvent;
 import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
 import org.springframework.integration.util.CheckedRunnable;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 import palisade.Grant;
 
 final class LeaderTest extends NodeTest {
@@ -55,9 +56,12 @@ final class LeaderTest extends NodeTest {
     }
 
     private Member standby() throws Exception {
-        var member = new Member(registry());
+        var relay = closing(new Relay());
+        var hasAsked = new CountDownLatch(1);
+        relay.beforeResponseTo("/locks/describe", hasAsked::countDown);
+        var member = new Member(registry(relay.builder()));
         member.initiator.start();
-        until(() -> client.describe(lockKey("leader")).waiting() == 1);
+        hasAsked.await();
         return member;
     }
 
@@ -180,5 +184,65 @@ final class LeaderTest extends NodeTest {
         var next = standby();
         old.stop();
         next.granted.take();
+    }
+
+    @Test
+    void aStandbyStaysOutOfTheQueueWhereItCouldBeElectedAfterItsDeath() throws Exception {
+        new Member(registry()).lead();
+        standby();
+        assertEquals(0, client.describe(lockKey("leader")).waiting());
+    }
+
+    @Test
+    void aCallbackThatYieldsIsInterruptedOnlyByALaterStop() throws Exception {
+        var leader = new Member(registry());
+        var wasInterrupted = new CompletableFuture<Boolean>();
+        leader.work = () -> {
+            leader.initiator.getContext().yield();
+            wasInterrupted.complete(Thread.currentThread().isInterrupted());
+            new CountDownLatch(1).await();
+        };
+        var term = leader.lead();
+        assertFalse(wasInterrupted.get() || term.isLeader());
+        leader.initiator.stop();
+        leader.revoked.take();
+    }
+
+    @Test
+    void theDefaultTtlDoesNotEndALeadership() throws Exception {
+        var registry = registry();
+        registry.setDefaultLockTtl(Duration.ofMillis(1));
+        var term = new Member(registry).lead();
+        registry.obtain("later").lock();
+        until(() -> !client.isLocked(lockKey("later")));
+        assertTrue(term.isLeader());
+    }
+
+    @Test
+    void aClosingApplicationRevokesFirstAndKeepsTheLockUntilItsExecutorsHaveDrained() throws Exception {
+        for (boolean drainsWhenDestroyed : new boolean[] {false, true}) {
+            var executor = new ThreadPoolTaskExecutor();
+            executor.setWaitForTasksToCompleteOnShutdown(drainsWhenDestroyed);
+            executor.setAwaitTerminationSeconds(100);
+            var leader = new Member(registry());
+            var application = application(properties());
+            application.registerBean("executor", ThreadPoolTaskExecutor.class, () -> executor);
+            application.registerBean(PalisadeLeaderInitiator.class, () -> leader.initiator,
+                    definition -> definition.setDependsOn("executor"));
+            application.refresh();
+            leader.granted.take();
+            var started = new CountDownLatch(1);
+            var wasHeld = executor.submit(() -> {
+                started.countDown();
+                leader.revoked.take();
+                until(() -> drainsWhenDestroyed ? executor.getThreadPoolExecutor().isShutdown()
+                        : !executor.isRunning());
+                return client.isLocked(lockKey("leader"));
+            });
+            started.await();
+            application.close();
+            assertTrue(wasHeld.get());
+            assertFalse(client.isLocked(lockKey("leader")));
+        }
     }
 }

@@ -9,6 +9,7 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
@@ -39,7 +40,7 @@ final class ManualTest extends NodeTest {
             org.springframework.scheduling.annotation org.springframework.stereotype java.util.concurrent.locks
             org.springframework.integration.leader org.springframework.integration.support.locks
             org.springframework.integration.jdbc.lock org.springframework.jdbc.core
-            org.springframework.transaction.support""";
+            org.springframework.transaction.support org.springframework.boot.ssl java.util.function""";
     private static final String REST = """
             import org.springframework.context.annotation.Bean;
             import org.springframework.context.annotation.Configuration;
@@ -54,13 +55,22 @@ final class ManualTest extends NodeTest {
     static void compile(@TempDir Path folder) throws IOException {
         var source = new StringBuilder(PACKAGES.replaceAll("\\S+", "import $0.*;")).append(REST);
         Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("../../docs/clients/spring.md")))
-                .results().forEach(block -> source.append(block.group(1)));
+                .results().forEach(block -> add(source, block.group(1)));
         // Applications name the registry's type differently in the two versions of Spring Integration.
         source.append(LockRegistry.class.getTypeParameters().length == 0 ? "record Typed(LockRegistry plain) { }"
                 : "record Typed(LockRegistry<?> any, ExpirableLockRegistry<DistributedLock> jdbc) { }");
         var file = Files.writeString(folder.resolve("Guide.java"), source);
         assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-proc:none", file.toString()));
         guide = new URLClassLoader(new URL[] {folder.toUri().toURL()});
+    }
+
+    /** An indented block replaces a part of the switch-over on Boot 4. */
+    private static void add(StringBuilder source, String block) {
+        if (!block.startsWith(" ")) {
+            source.append(block);
+        } else if (LockRegistry.class.getTypeParameters().length > 0) {
+            source.replace(source.lastIndexOf("@Bean"), source.indexOf("interface Attempt"), block);
+        }
     }
 
     private AnnotationConfigApplicationContext applicationOf(String... names) {
@@ -108,6 +118,14 @@ final class ManualTest extends NodeTest {
         var deploys = List.of(jdbc, both, palisade, both, jdbc);
         for (int step = 1; step < deploys.size(); step++) {
             assertExcludes(deploys.get(step - 1), deploys.get(step));
+        }
+        var type = JdbcLockRegistry.class.getMethod("obtain", Object.class).getReturnType();
+        if (type != Lock.class) {
+            type.getMethod("lock", Duration.class).invoke(both.order, HOUR);
+            assertFalse(isFree(jdbc.order) || isFree(palisade.order));
+            both.order.unlock();
+            type.getMethod("tryLock", Duration.class, Duration.class).invoke(both.order, HOUR, Duration.ofSeconds(1));
+            until(() -> isFree(jdbc.order) && isFree(palisade.order));
         }
     }
 

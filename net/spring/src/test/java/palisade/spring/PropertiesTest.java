@@ -10,6 +10,7 @@ import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
+import palisade.Client;
 
 /** The ways in which people write, misspell and omit the properties. */
 final class PropertiesTest extends NodeTest {
@@ -52,5 +53,57 @@ final class PropertiesTest extends NodeTest {
     void aMissingUrlIsLogged() {
         application(Map.of("palisade.urls", url)).refresh();
         assertEquals(1, warningsWith("palisade.url is not set"));
+    }
+
+    @Test
+    void theAdapterCanBeTurnedOffSilently() {
+        var application = application(Map.of("palisade.url", "", "palisade.enabled", "false"));
+        application.refresh();
+        assertEquals(Map.of(), application.getBeansOfType(Client.class));
+        assertTrue(bound(Map.of("palisade.url", url, "palisade.enabled", "true"), Map.of()).enabled());
+        assertEquals(0, warningsWith(""));
+    }
+
+    @Test
+    void theDefaultTtlAppliesToCallsWithoutOne() throws Exception {
+        var application = application(
+                Map.of("palisade.url", url, "palisade.prefix", prefix, "palisade.default-lock-ttl", "1ms"));
+        application.refresh();
+        application.getBean(PalisadeLockRegistry.class).obtain("a").lock();
+        registry().executeLocked("a", () -> { });
+    }
+
+    @Test
+    void propertiesCompleteABuilderBeanAndCustomizersComeLast() throws Exception {
+        var application = application(Map.of("palisade.url", url + "/other", "palisade.prefix", prefix,
+                "palisade.ttl", "1h", "palisade.owner", "property"));
+        application.registerBean(Client.Builder.class, () -> Client.builder().url(url));
+        application.registerBean(PalisadeClientCustomizer.class, () -> builder -> builder.owner("customizer"));
+        application.refresh();
+        var lock = application.getBean(PalisadeLockRegistry.class).obtain("a");
+        lock.lock();
+        assertTrue(lock.grant().remaining().toMinutes() > 1);
+        assertEquals("customizer", client.describe(lockKey("a")).holders().get(0).owner());
+        lock.unlock();
+        assertEquals(1, warningsWith("properties for [url]"));
+    }
+
+    @Test
+    void aBuilderTakesEachMissingSettingAndKeepsItsOwnFormOfTheToken() {
+        var all = new PalisadeProperties(List.of(url), prefix, HOUR, "a", "1", "a", null, "a", true).builder();
+        var other = new PalisadeProperties(List.of("b"), prefix, HOUR.dividedBy(2), "b", "2", null, "b", "b", false);
+        var builder = Client.builder();
+        assertEquals(List.of(), builder.fillFrom(other.builder()));
+        assertEquals(List.of("url", "clusterId", "ttl", "owner", "tied", "token", "authorities"),
+                builder.fillFrom(all));
+        assertEquals(List.of(), builder.fillFrom(other.builder()));
+    }
+
+    @Test
+    void propertiesThatAClientBeanBypassesAreLogged() {
+        var application = application(Map.of("palisade.url", url, "palisade.clusterId", "1".repeat(32)));
+        application.registerBean(Client.class, cluster::client);
+        application.refresh();
+        assertEquals(1, warningsWith("does not apply palisade.url, palisade.cluster-id"));
     }
 }

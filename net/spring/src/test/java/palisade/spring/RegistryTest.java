@@ -19,12 +19,15 @@ import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.integration.jdbc.lock.JdbcLockRegistry;
 import org.springframework.integration.support.locks.RenewableLockRegistry;
 import palisade.LostException;
 
 final class RegistryTest extends NodeTest {
+    private static final Duration TICK = Duration.ofMillis(1);
+
     private final PalisadeLockRegistry first = registry();
     private final PalisadeLockRegistry second = registry();
 
@@ -157,5 +160,67 @@ final class RegistryTest extends NodeTest {
             lock.unlock();
             lock.unlock();
         }
+    }
+
+    @Test
+    void everyMethodWithATtlFreesTheLockOfALiveThread() throws Throwable {
+        var lock = first.obtain("a");
+        for (var take : List.<Executable>of(() -> lock.lock(TICK), () -> lock.tryLock(HOUR, TICK), () -> {
+            lock.lock();
+            first.renewLock("a", TICK);
+        })) {
+            take.execute();
+            second.executeLocked("a", () -> assertThrows(LostException.class, lock::fence));
+            assertThrows(IllegalStateException.class, () -> first.renewLock("a", HOUR));
+            first.executeLocked("a", lock::fence);
+            assertThrows(ConcurrentModificationException.class, lock::unlock);
+            assertThrows(IllegalMonitorStateException.class, lock::unlock);
+        }
+        assertEquals(3, warningsWith("has expired"));
+        assertThrows(IllegalArgumentException.class, () -> lock.lock(Duration.ZERO));
+    }
+
+    @Test
+    void neitherTheEndOfItsThreadNorAReentryShortensALock() throws Exception {
+        var ended = new Thread(() -> first.obtain("ended").lock(HOUR));
+        ended.start();
+        ended.join();
+        first.obtain("endless").lock();
+        first.obtain("long").lock(Duration.ofSeconds(Long.MAX_VALUE));
+        List.of("endless", "long").forEach(name -> first.obtain(name).lock(TICK));
+        aside(first.obtain("orphan")::tryLock).get();
+        second.executeLocked("orphan", () -> { });
+        for (String name : List.of("ended", "endless", "long")) {
+            assertFalse(isFree(second.obtain(name)));
+        }
+        List.of("endless", "endless", "long", "long").forEach(name -> first.obtain(name).unlock());
+    }
+
+    @Test
+    void aClientThatIsAddedInAnOutageWaitsLikeTheFirst() throws Exception {
+        var relay = closing(new Relay());
+        var registry = registry(relay.builder());
+        registry.executeLocked("before", () -> { });
+        relay.isDown = true;
+        var waiters = IntStream.range(0, 510).mapToObj(order -> aside(() -> registry.executeLocked(order, () -> true)))
+                .toList();
+        until(() -> registry.table.size() == waiters.size());
+        var lock = registry.obtain("a");
+        assertThrows(CannotAcquireLockException.class, lock::tryLock);
+        assertTrue(assertThrows(CannotAcquireLockException.class, lock::tryLock).getMessage().contains("within 1 s"));
+        relay.isDown = false;
+        for (var waiter : waiters) {
+            assertTrue(waiter.get());
+        }
+    }
+
+    @Test
+    void aUuidInUpperCaseKeepsItsKeyAndCausesOneWarning() throws Exception {
+        first.obtain(UUID.randomUUID().toString());
+        assertEquals(0, warningsWith("UUID"));
+        String name = "0F8FAD5B-D9CB-469F-A165-70867728950E";
+        first.obtain(name);
+        assertTrue(first.executeLocked(name, () -> client.isLocked(lockKey(name))));
+        assertEquals(1, warningsWith("UUID"));
     }
 }

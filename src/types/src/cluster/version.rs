@@ -19,6 +19,7 @@ use core::fmt;
 /// | 7 | digests of finished writes, reusable tokens of unused sessions, a record of the longest TTL, lasting keys and guarded writes, drained places and paused jobs, and snapshots of format 5 |
 /// | 8 | acquires that register their resource, budgets for the records of free keys, a record of pauses and drains, details for the history, tags in the access policy, and snapshots of format 6 |
 /// | 9 | a reserve for the keys that are in use when the state is full, and for the resources of held locks; snapshot format 7 |
+/// | 10 | offers of leaderships and of locks with quarantine |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u16);
 
@@ -64,8 +65,10 @@ impl ClusterVersion {
     pub const PACKING: ClusterVersion = ClusterVersion::RESERVES;
     /// The first version in which a proxy can ask for quarantine, because no leader lets a broken tie lift it.
     pub const PROXY_QUARANTINE: ClusterVersion = ClusterVersion::RESERVES;
+    /// The first version in which a waiter for a leadership, or for a lock with quarantine, can get its turn as an offer.
+    pub const OFFERS: ClusterVersion = ClusterVersion(10);
     /// The highest version that this build supports.
-    pub const NEWEST: ClusterVersion = ClusterVersion::RESERVES;
+    pub const NEWEST: ClusterVersion = ClusterVersion::OFFERS;
 }
 
 impl Default for ClusterVersion {

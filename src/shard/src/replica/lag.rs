@@ -210,6 +210,11 @@ impl Replica {
         self.lag.term.1 + MISSED_AFTER <= self.seen
     }
 
+    /// How long a commit should take at most, judging by the recent ones.
+    pub(crate) fn expected_commit(&self) -> Duration {
+        self.lag.for_commit.expected()
+    }
+
     /// How long an entry may wait for its commit.
     pub(crate) fn commit_patience(&self) -> Duration {
         self.lag.for_commit.limit()

@@ -9,7 +9,7 @@ pub(crate) mod budget;
 mod cluster_clock;
 pub(crate) mod disk_full;
 pub(crate) mod fitness;
-mod hold_off;
+pub(crate) mod hold_off;
 pub(crate) mod lag;
 mod leaderships;
 pub(crate) mod members;

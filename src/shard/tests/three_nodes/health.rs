@@ -336,6 +336,8 @@ fn a_leader_stays_in_a_stall_of_all_disks_and_goes_if_only_the_others_recover() 
         c.pass(seconds * SECOND);
         assert_eq!(c.leader(), Some(old), "{is_later}, {seconds} s");
         followers.into_iter().for_each(|at| c.unhang(at));
+        c.pass(SECOND / 2);
+        assert_eq!(c.leader(), Some(old), "the stall may come back");
         c.pass_until(|c| c.leader().is_some_and(|new| new != old));
     }
 }

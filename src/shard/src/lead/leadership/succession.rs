@@ -16,6 +16,7 @@ use crate::action::Actions;
 use crate::lead::Lead;
 use crate::replica::Replica;
 use crate::replica::fitness::Unfit;
+use crate::replica::hold_off::HoldOff;
 
 /// So many clients move the leadership after [`GRACE`].
 const STRANDED_MIN: u32 = 2;
@@ -139,7 +140,15 @@ impl Lead {
             self.push_no_op(replica);
         }
         if self.begin_hand_over(replica, now, to, Some(why), out).is_ok() {
-            replica.raft.let_transfer_await_commits(if replica.space.is_full { 0 } else { COMMIT_TIMEOUTS });
+            let mut timeouts = if replica.space.is_full { 0 } else { COMMIT_TIMEOUTS };
+            if why == Unfit::DiskStalled {
+                // A commit that is unusually late may have come between two stalls of all disks.
+                timeouts = timeouts
+                    .min(replica.expected_commit().div_duration_f32(replica.config.raft.election_min) as u32);
+                // Unwritten entries pile up in memory, so this pause must not grow.
+                replica.hold_offs[why as usize] = HoldOff::default();
+            }
+            replica.raft.let_transfer_await_commits(timeouts);
             replica.hold_offs[why as usize].begin(now);
             replica.counters.unfit_hand_overs[why as usize] += 1;
         }

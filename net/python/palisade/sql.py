@@ -7,7 +7,6 @@ can share one database.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncIterator, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
 from typing import Any, Protocol, TypeVar, overload
@@ -15,6 +14,7 @@ from typing import Any, Protocol, TypeVar, overload
 from ._databases import Database, Psycopg, check_idle, database, is_of, sqlstate
 from ._errors import Superseded
 from ._records import Fence
+from ._runtime import WARNING, log
 
 __all__ = ["admit", "create_tables", "fenced", "first_time"]
 
@@ -71,8 +71,9 @@ def create_tables(connection: Any) -> None:
             return
         db.run("SELECT pg_advisory_xact_lock(hashtext('palisade_floor'))")
         if db.run("SELECT count(*) FROM pg_tables WHERE tablename = 'palisade_floor'") > 1:
-            logging.getLogger("palisade").warning(
-                "several schemas have a palisade_floor, and writers that use different ones do not fence each other"
+            log(
+                WARNING,
+                "several schemas have a palisade_floor, and writers that use different ones do not fence each other",
             )
         if db.run("SELECT current_setting('server_version_num')::int < 140000"):
             for statement in () if db.run(_HAS_TABLES) else _POSTGRES_TABLES:
@@ -256,7 +257,9 @@ def _counted(statement: str) -> str:
 
 def _check_transaction(db: Database) -> None:
     if db.commits_each_statement():
-        raise RuntimeError("cannot check a fence outside a transaction; hint: use palisade.fenced, or turn autocommit off")
+        raise RuntimeError(
+            "cannot check a fence outside a transaction; hint: use palisade.fenced, or turn autocommit off"
+        )
 
 
 def _superseded(message: str) -> Superseded:

@@ -12,7 +12,9 @@ BEGIN
     DECLARE i int DEFAULT if(locate('@', fence), 0, locate('%', fence));
     DECLARE numbers text CHARACTER SET latin1;
     WHILE i > 0 DO
-        SET fence = concat(left(fence, i - 1), unhex(substr(fence, i + 1, 2)), substr(fence, i + 3));
+        SET numbers = substr(fence, i + 1, 2);
+        SET fence = if(numbers REGEXP '^[0-9A-Fa-f]{2}$',
+            concat(left(fence, i - 1), unhex(numbers), substr(fence, i + 3)), NULL);
         SET i = locate('%', fence, i + 1);
     END WHILE;
     SET numbers = substring_index(fence, '@', -1);

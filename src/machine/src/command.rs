@@ -70,6 +70,10 @@ pub enum CommandRef<'a> {
     },
     /// See [`Command::ReleaseOverheld`].
     ReleaseOverheld { session: SessionId, ticket: Ticket },
+    /// See [`Command::ExpectOffer`].
+    ExpectOffer { session: SessionId, ticket: Ticket },
+    /// See [`Command::WithdrawOffer`].
+    WithdrawOffer { session: SessionId, ticket: Ticket },
     /// See [`Command::Cancel`].
     Cancel {
         session: SessionId,

@@ -337,6 +337,8 @@ impl Model {
             Command::Release { session, ticket } | Command::ReleaseOverheld { session, ticket } => {
                 self.release(at, session, ticket, effects)
             }
+            Command::ExpectOffer { session, ticket } => self.expect_offer(session, ticket),
+            Command::WithdrawOffer { session, ticket } => self.withdraw_offer(at, session, ticket, effects),
             Command::Cancel { session, ticket, timeout } => {
                 let outcome = if timeout { Outcome::TimedOut } else { Outcome::Cancelled };
                 self.cancel(at, session, ticket, outcome, effects);

@@ -107,6 +107,8 @@ impl World {
                 | Command::RaiseVersion { .. }
                 | Command::Date { .. }
                 | Command::PinResource { .. }
+                | Command::ExpectOffer { .. }
+                | Command::WithdrawOffer { .. }
                 | Command::Heard { .. }
                 | Command::Leaderships { .. }
         );

@@ -32,6 +32,8 @@ mod deferral;
 mod health;
 #[path = "three_nodes/members.rs"]
 mod members;
+#[path = "three_nodes/offers.rs"]
+mod offers;
 #[path = "three_nodes/outages.rs"]
 mod outages;
 #[path = "three_nodes/pace.rs"]

@@ -157,6 +157,8 @@ fn history(machine: &Machine) -> Vec<Vec<u8>> {
         Command::Cancel { session: b, ticket: t(2), timeout: false },
         Command::Release { session: b, ticket: t(4) },
         Command::ReleaseOverheld { session: b, ticket: t(4) },
+        Command::ExpectOffer { session: b, ticket: t(4) },
+        Command::WithdrawOffer { session: b, ticket: t(4) },
         Command::ClaimResource { resource: name("r"), key: name("k") },
         Command::PinResource { resource: name("r"), key: name("k"), pinned: true },
         Command::PinResource { resource: name("r"), key: name("k"), pinned: false },

@@ -6,8 +6,8 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use palisade_types::time::millis;
 use palisade_types::{
-    Class, Fence, Mode, Name, Note, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId, ShardId,
-    Signature, SlotRun, Ticket, Time,
+    Class, Fence, Mode, Name, Note, OnDeath, Outcome, PoolSize, Refusal, Reply, RequestId, SessionId,
+    ShardId, Signature, SlotRun, Ticket, Time,
 };
 use palisade_wire::{ClaimConflict, Keys, Push, Request, Wait};
 
@@ -63,6 +63,8 @@ pub(super) struct Claim {
     pub(super) note: Option<Note>,
     /// An offer came while its request was not answered. A place in the queue that comes next is out of date.
     is_offered: bool,
+    /// It is queued, and has yet to send the `Await` that makes its turn an offer.
+    wants_offer: bool,
     attempts: Attempts,
     /// Of its key for its resource, once that has been asked for.
     registration: Option<RegistrationId>,
@@ -91,6 +93,7 @@ impl Claim {
             signature: None,
             note: None,
             is_offered: false,
+            wants_offer: false,
             attempts: Attempts::default(),
             registration: None,
             is_warned: false,
@@ -102,8 +105,11 @@ impl Claim {
 
     /// Whether its caller holds the key, or waits for it in the queue or on the way there.
     pub(super) fn holds_or_waits(&self) -> bool {
+        self.is_granted() || self.waits() && self.spec.wait != Wait::No
+    }
+
+    pub(super) fn is_granted(&self) -> bool {
         matches!(self.phase, Phase::Held | Phase::Downgrading { .. })
-            || self.waits() && self.spec.wait != Wait::No
     }
 
     /// The part and the ticket of a claim that holds its key.
@@ -318,8 +324,7 @@ impl Claims {
         leader: Peer,
     ) -> Option<()> {
         let now = out.now();
-        let claim =
-            self.all.get_mut(&id).filter(|claim| !matches!(claim.phase, Phase::Queued | Phase::Held))?;
+        let claim = self.all.get_mut(&id).filter(|claim| claim.phase != Phase::Held)?;
         let part = parts.get_mut(claim.part).filter(|_| claim.attempts.is_due(now))?;
         let session = part.usable_id()?;
         let ticket = *claim.ticket.get_or_insert_with(|| {
@@ -327,6 +332,12 @@ impl Claims {
             part.tickets.insert(ticket, id);
             ticket
         });
+        if claim.phase == Phase::Queued {
+            let request = ::core::mem::take(&mut claim.wants_offer)
+                .then(|| Request::Await { session, tickets: [ticket].into() })?;
+            out.send(claim.part.shard, Subject::Claim(id), &leader.translate(request).ok()?);
+            return Some(());
+        }
         match leader.translate(claim.request(now, session, ticket)) {
             Err(refusal) => self.hopeless(out, parts, id, refusal),
             Ok(request) => {
@@ -361,6 +372,8 @@ impl Claims {
                 }
                 return Ok(());
             }
+            // The end of the wait is pushed to this link anyway.
+            Reply::Awaiting { .. } => return Ok(()),
             Reply::GrantedWithNote(ref grant) => (grant.session, grant.ticket),
             Reply::Granted { session, ticket, .. }
             | Reply::SlotOver { session, ticket, .. }
@@ -391,6 +404,11 @@ impl Claims {
                     let now = out.now();
                     out.channel.touch(ConnectionId::first(claim.part.shard)).expect_push(now);
                     out.emit(Event::ClaimQueued { claim: id, place, holder });
+                    claim.wants_offer =
+                        claim.spec.class == Class::Election || claim.spec.on_death == OnDeath::Quarantine;
+                    if claim.wants_offer {
+                        out.queue(claim.part.shard, Item::Claim(id));
+                    }
                 }
             }
             _ => {}
@@ -427,7 +445,7 @@ impl Claims {
             Push::GrantedWithNote(grant) => {
                 self.granted(out, parts, id, (grant.fence, signature, Some(grant.note)))
             }
-            // It is the turn of a claim to a job. Asking again shows that this process is still there, and starts the run.
+            // An offer. Asking again shows that this process is still there, and accepts it.
             _ if claim.phase == Phase::Queued => claim.turn_to(out, id, Phase::Asking),
             _ => claim.is_offered = claim.phase == Phase::Asking,
         }

@@ -97,6 +97,7 @@ impl Server {
             {
                 ended(session)
             }
+            Request::Await { .. } => Reply::Awaiting { ask_again: Vec::new() },
             Request::Acquire { session, ticket, ref key, wait, .. } => {
                 self.acquire((session, ticket), key, wait != Wait::No)
             }
@@ -136,7 +137,6 @@ impl Server {
             | Request::AttachMany { .. }
             | Request::WithToken { .. }
             | Request::RenewWithTokens { .. }
-            | Request::Await { .. }
             | Request::ExplainWait { .. }
             | Request::SetAccess { .. }
             | Request::SetLimits { .. }

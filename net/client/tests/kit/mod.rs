@@ -280,6 +280,7 @@ pub(crate) fn answer(request: &Request) -> Option<Reply> {
             let fence = Fence::new(key.clone(), Epoch(9), Epoch(9)).expect("a fence");
             Reply::Granted { session: *session, ticket: *ticket, fence }
         }
+        Request::Await { .. } => Reply::Awaiting { ask_again: Vec::new() },
         // The resource "shared" is protected by another key too.
         Request::ClaimResource { resource, .. } => {
             let other = (&**resource == "shared").then(|| Name::new("other").expect("a name"));

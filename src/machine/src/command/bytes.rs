@@ -34,6 +34,8 @@
 //! 28 end session, after an outage  as 2, then from_ms u64, until_ms u64
 //! 29 pin resource    as 13
 //! 30 unpin resource  as 13
+//! 31 expect offer    as 5
+//! 32 withdraw offer  as 5
 //! session: shard u32, opened u64
 //! ```
 
@@ -80,6 +82,8 @@ const RELEASE_OVERHELD: u8 = 27;
 const END_AFTER_OUTAGE: u8 = 28;
 const PIN_RESOURCE: u8 = 29;
 const UNPIN_RESOURCE: u8 = 30;
+const EXPECT_OFFER: u8 = 31;
+const WITHDRAW_OFFER: u8 = 32;
 
 const CAUSE_CLOSED: u8 = 1;
 const CAUSE_EXPIRED: u8 = 2;
@@ -138,6 +142,10 @@ impl<'a> CommandRef<'a> {
             CommandRef::Release { session, ticket } => put_claim(&mut w, RELEASE, session, ticket),
             CommandRef::ReleaseOverheld { session, ticket } => {
                 put_claim(&mut w, RELEASE_OVERHELD, session, ticket)
+            }
+            CommandRef::ExpectOffer { session, ticket } => put_claim(&mut w, EXPECT_OFFER, session, ticket),
+            CommandRef::WithdrawOffer { session, ticket } => {
+                put_claim(&mut w, WITHDRAW_OFFER, session, ticket)
             }
             CommandRef::Cancel { session, ticket, timeout } => {
                 put_claim(&mut w, CANCEL, session, ticket);
@@ -251,10 +259,7 @@ impl<'a> CommandRef<'a> {
                 let (session, ticket) = get_claim(&mut r)?;
                 CommandRef::Release { session, ticket }
             }
-            RELEASE_OVERHELD => {
-                let (session, ticket) = get_claim(&mut r)?;
-                CommandRef::ReleaseOverheld { session, ticket }
-            }
+            kind @ (RELEASE_OVERHELD | EXPECT_OFFER | WITHDRAW_OFFER) => of_claim(kind, get_claim(&mut r)?),
             CANCEL => {
                 let (session, ticket) = get_claim(&mut r)?;
                 CommandRef::Cancel { session, ticket, timeout: r.bool("timeout")? }
@@ -436,6 +441,14 @@ fn put_claim(w: &mut Writer<'_>, kind: u8, session: SessionId, ticket: Ticket) {
 
 fn get_value<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
     r.bytes("value", VALUE_BYTES_MAX)
+}
+
+fn of_claim(kind: u8, (session, ticket): (SessionId, Ticket)) -> CommandRef<'static> {
+    match kind {
+        EXPECT_OFFER => CommandRef::ExpectOffer { session, ticket },
+        WITHDRAW_OFFER => CommandRef::WithdrawOffer { session, ticket },
+        _ => CommandRef::ReleaseOverheld { session, ticket },
+    }
 }
 
 fn get_claim(r: &mut Reader<'_>) -> Result<(SessionId, Ticket), DecodeError> {

@@ -67,6 +67,10 @@ pub enum Command {
     },
     /// A release after the maximum hold time. Only the history tells it from another release.
     ReleaseOverheld { session: SessionId, ticket: Ticket },
+    /// Makes the turn of a queued claim an offer, if the claim is for a leadership or has quarantine.
+    ExpectOffer { session: SessionId, ticket: Ticket },
+    /// Takes such an offer back, unless it was accepted. The ticket can be used for the same claim again.
+    WithdrawOffer { session: SessionId, ticket: Ticket },
     /// Gives a claim up unless it holds.
     Cancel {
         session: SessionId,
@@ -284,6 +288,8 @@ impl Command {
             }
             Command::Release { session, ticket } => CommandRef::Release { session, ticket },
             Command::ReleaseOverheld { session, ticket } => CommandRef::ReleaseOverheld { session, ticket },
+            Command::ExpectOffer { session, ticket } => CommandRef::ExpectOffer { session, ticket },
+            Command::WithdrawOffer { session, ticket } => CommandRef::WithdrawOffer { session, ticket },
             Command::Cancel { session, ticket, timeout } => CommandRef::Cancel { session, ticket, timeout },
             Command::Operator { ref by, ref reason, ref act, release_now } => {
                 CommandRef::Operator { by, reason, act: act.as_ref(), release_now }
@@ -361,6 +367,8 @@ impl CommandRef<'_> {
             }
             CommandRef::Release { session, ticket } => Command::Release { session, ticket },
             CommandRef::ReleaseOverheld { session, ticket } => Command::ReleaseOverheld { session, ticket },
+            CommandRef::ExpectOffer { session, ticket } => Command::ExpectOffer { session, ticket },
+            CommandRef::WithdrawOffer { session, ticket } => Command::WithdrawOffer { session, ticket },
             CommandRef::Cancel { session, ticket, timeout } => Command::Cancel { session, ticket, timeout },
             CommandRef::Operator { by, reason, act, release_now } => Command::Operator {
                 by: Name::new(by)?,

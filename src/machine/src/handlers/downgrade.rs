@@ -63,7 +63,7 @@ impl Machine {
         let (before, lock, granted) = (record.ticket, record.lock, record.since);
         self.stopwatch.stop(Phase::Hold, record, &self.locks.records[lock], &self.calendar);
         (record.ticket, record.since) = (ticket, at.when());
-        record.flags |= flag::SHARED | flag::DOWNGRADED;
+        record.flags = record.flags & !flag::ON_OFFER | flag::SHARED | flag::DOWNGRADED;
         self.locks.records[lock].holder = NONE;
         if self.mutants.has(Mutant::DowngradeKeepsEpoch) {
             self.locks.records[lock].epoch.0 -= 1;

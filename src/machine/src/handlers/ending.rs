@@ -15,7 +15,7 @@ use palisade_types::{
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Effect, Machine};
 use crate::queries::details::leads_to_quarantine;
-use crate::records::claims::{State, flag};
+use crate::records::claims::State;
 use crate::records::ended::EndedSession;
 use crate::records::history::Death;
 use crate::records::open::Open;
@@ -187,7 +187,7 @@ impl Machine {
         let mut closed = 0;
         for (_, claim) in sessions.records[slot].open.iter() {
             let record = &claims.records[claim];
-            if record.state == State::Held && record.flags & flag::QUARANTINE != 0 {
+            if record.state == State::Held && record.guards_work() {
                 claims.set_quarantined(claim, true);
                 closed += 1;
             }

@@ -199,14 +199,7 @@ impl Machine {
             }
             self.count_claim(self.claims.records[next].session, lock, Use::Waiter, -1);
             let fence = self.grant(at, lock, next);
-            let record = &self.claims.records[next];
-            let (session, ticket) = (self.id(self.sessions.records[record.session].opened), record.ticket);
-            if record.flags & flag::ON_OFFER != 0 {
-                effects.push(Effect::Offered { session, ticket });
-            } else {
-                self.start_run(at, next);
-                effects.push(Effect::Granted { session, ticket, fence });
-            }
+            effects.push(self.announce_turn(at, next, fence));
         }
         let record = &self.locks.records[lock];
         if record.holder == NONE {

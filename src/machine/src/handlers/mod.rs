@@ -13,6 +13,7 @@ pub(crate) mod limits;
 pub(crate) mod lost;
 pub(crate) mod news;
 pub(crate) mod notes;
+mod offers;
 pub(crate) mod once;
 pub(crate) mod operate;
 pub(crate) mod pools;

@@ -200,7 +200,9 @@ impl Machine {
     /// Whether a claim has a bid exactly if its key is a job, and a holder runs its slot or may still take its offer.
     pub(crate) fn bid_fits(&self, slot: Slot, claim: &Claim) -> bool {
         let (lock, on_offer) = (&self.locks.records[claim.lock], claim.flags & flag::ON_OFFER != 0);
-        let Some(bid) = self.jobs.bids.get(&slot) else { return !lock.is_job() && !on_offer };
+        let Some(bid) = self.jobs.bids.get(&slot) else {
+            return !lock.is_job() && (!on_offer || self.is_worth_an_offer(claim));
+        };
         let fits = |(_, run): (_, &Run)| {
             if run.state == RunState::Running { run.slot == bid.slot } else { on_offer }
         };

@@ -194,14 +194,9 @@ impl Machine {
             if self.dismiss_waiter(next, effects) {
                 continue;
             }
-            let Claim { session, ticket, .. } = self.claims.records[next];
-            self.count_claim(session, pool, Use::Waiter, -1);
+            self.count_claim(self.claims.records[next].session, pool, Use::Waiter, -1);
             let fence = self.grant_place(at, pool, next);
-            effects.push(Effect::Granted {
-                session: self.id(self.sessions.records[session].opened),
-                ticket,
-                fence,
-            });
+            effects.push(self.announce_turn(at, next, fence));
             is_first = false;
         }
         self.set_due(pool, false);

@@ -80,7 +80,7 @@ impl Machine {
         let outcome = if timeout { Outcome::TimedOut } else { Outcome::Cancelled };
         if self.claims.records[claim].state == State::Queued {
             self.withdraw(at, claim, outcome, effects);
-        } else if self.is_offered(claim) {
+        } else if self.is_offered(claim) || self.has_offer(session, ticket) {
             self.sessions.records[owner].tickets.finish(ticket, outcome);
             effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
             self.end_hold(at, claim, TransitionKind::Released, effects);

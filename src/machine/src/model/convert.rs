@@ -53,7 +53,8 @@ impl Model {
         keep(lock, Tenure { session, epoch: claim.epoch, granted, ended, how });
         self.tell_release(&key, &claim, how);
         let lock = self.locks.get_mut(&key).expect("held");
-        lock.queue.insert(0, Claim { ticket, mode: Mode::Shared, was: Some(holds), ..claim });
+        lock.queue
+            .insert(0, Claim { ticket, mode: Mode::Shared, was: Some(holds), on_offer: false, ..claim });
         let fence = self.grant(at, &key);
         effects.push(Effect::Reply(Reply::Granted { session, ticket, fence }));
         self.admit(at, &key, effects);

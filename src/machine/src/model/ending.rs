@@ -70,7 +70,7 @@ impl Model {
         let closes = matches!(cause, Cause::Expired { .. } | Cause::Evicted { .. });
         let mut is_closed = false;
         for claim in self.locks.values_mut().flat_map(|l| &mut l.holders).filter(|c| c.session == session) {
-            if closes && claim.on_death == OnDeath::Quarantine {
+            if closes && claim.on_death == OnDeath::Quarantine && !claim.on_offer {
                 claim.standing = Standing::Quarantined;
                 is_closed = true;
             }

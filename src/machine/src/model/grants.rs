@@ -35,6 +35,7 @@ impl Model {
         if let Some(reply) = self.old_or_bad_ticket(at, s, &key, class, &claim) {
             if let (Reply::Granted { .. }, Some(lock)) = (&reply, self.locks.get_mut(&key)) {
                 lock.start_run(at, &key, self.version);
+                self.accept_offer(session, ticket);
             }
             return reply;
         }

@@ -33,7 +33,7 @@ impl Model {
         effects: &mut Vec<Effect>,
     ) {
         match self.held_by(session, ticket) {
-            Some((key, claim)) if self.locks[&key].is_offered() => {
+            Some((key, claim)) if self.locks[&key].is_offered() || claim.on_offer && claim.once.is_none() => {
                 self.finish(session, ticket, outcome);
                 effects.push(Effect::Reply(Reply::Finished { session, ticket, outcome }));
                 self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
@@ -42,6 +42,40 @@ impl Model {
                 effects.push(Effect::Reply(Reply::Granted { session, ticket, fence: fence(&key, &claim) }))
             }
             None => self.withdraw(at, session, ticket, outcome, effects),
+        }
+    }
+
+    /// The fence of a lock or a leadership that is offered to a claim, and not yet accepted.
+    pub fn offer_of(&self, session: SessionId, ticket: Ticket) -> Option<Fence> {
+        let offer = self.held_by(session, ticket).filter(|(_, it)| it.on_offer && it.once.is_none());
+        offer.map(|(key, claim)| fence(&key, &claim))
+    }
+
+    pub(super) fn expect_offer(&mut self, session: SessionId, ticket: Ticket) {
+        for lock in self.locks.values_mut() {
+            for claim in lock.queue.iter_mut().filter(|it| (it.session, it.ticket) == (session, ticket)) {
+                claim.on_offer |= lock.class == Class::Election || claim.on_death == OnDeath::Quarantine;
+            }
+        }
+    }
+
+    pub(super) fn accept_offer(&mut self, session: SessionId, ticket: Ticket) {
+        for claim in self.locks.values_mut().flat_map(|lock| &mut lock.holders) {
+            claim.on_offer &= claim.once.is_some() || (claim.session, claim.ticket) != (session, ticket);
+        }
+    }
+
+    pub(super) fn withdraw_offer(
+        &mut self,
+        at: Applied,
+        session: SessionId,
+        ticket: Ticket,
+        effects: &mut Vec<Effect>,
+    ) {
+        if let Some((key, claim)) =
+            self.held_by(session, ticket).filter(|(_, it)| it.on_offer && it.once.is_none())
+        {
+            self.free(at, &key, claim.epoch, TransitionKind::Released, effects);
         }
     }
 

@@ -11,7 +11,7 @@ use palisade_types::{
 use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Machine, SessionView};
 use crate::queries::page::page;
-use crate::records::claims::{State, flag};
+use crate::records::claims::State;
 use crate::records::lookup::{Found, View};
 use crate::records::packed::By;
 use crate::records::past::When;
@@ -56,7 +56,7 @@ impl Machine {
         let claims = record.filter(|it| it.token == token).into_iter().flat_map(|it| it.open.iter());
         claims.filter_map(|(ticket, claim)| {
             let claim = &self.claims.records[claim];
-            (claim.state == State::Held && claim.flags & flag::QUARANTINE != 0).then_some(ticket)
+            (claim.state == State::Held && claim.guards_work()).then_some(ticket)
         })
     }
 

@@ -6,7 +6,7 @@ use palisade_types::history::{Quarantine, TenureDetails, TenureRun};
 use palisade_types::{Cause, Class, RunState};
 
 use crate::machine::Machine;
-use crate::records::claims::{Claim, flag};
+use crate::records::claims::Claim;
 
 /// Whether the holder of a session that ended so may still be at work.
 pub(crate) fn leads_to_quarantine(cause: Cause) -> bool {
@@ -27,7 +27,7 @@ impl Machine {
         let Some(last_cause) = session.ended() else { return details };
         let death = self.deaths.get(&session.opened);
         details.outage = death.and_then(|death| death.outage);
-        if claim.flags & flag::QUARANTINE != 0 {
+        if claim.guards_work() {
             // The report that ends a quarantine replaces the cause in the session's record.
             let remembered = || self.ended.find(session.opened).map(|ended| ended.cause);
             let cause = death.map(|death| death.cause).or_else(remembered).unwrap_or(last_cause);

@@ -46,7 +46,7 @@ pub(crate) mod flag {
     pub(crate) const DOWNGRADED: u8 = 8;
     /// It waits in a pool, or holds a place of one.
     pub(crate) const PLACE: u8 = 16;
-    /// If it has to wait for its job, its run starts only when it asks again. A repetition need not say the same.
+    /// Its turn is only an offer, until it asks again. A repetition need not say the same.
     pub(crate) const ON_OFFER: u8 = 32;
     pub(crate) const ALL: u8 = 63;
 }
@@ -73,6 +73,11 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
+    /// Whether it asked for quarantine, and may know its fence.
+    pub(crate) fn guards_work(&self) -> bool {
+        self.flags & (flag::QUARANTINE | flag::ON_OFFER) == flag::QUARANTINE
+    }
+
     pub(crate) fn new(
         session: Slot,
         lock: Slot,

@@ -83,6 +83,8 @@ fn samples_up_to_version_8() -> Vec<Command> {
         Command::ClaimResource { resource: name("db"), key: name("a@b") },
         Command::Release { session, ticket },
         Command::ReleaseOverheld { session, ticket },
+        Command::ExpectOffer { session, ticket },
+        Command::WithdrawOffer { session, ticket },
         notes::set(session, 9, 8, b"", false),
         notes::set(session, 9, 8, b"v", true),
         notes::set(session, 9, 8, &[0xff; VALUE_BYTES_MAX], true),

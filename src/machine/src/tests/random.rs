@@ -126,7 +126,14 @@ impl Run {
         let other = (1..next).rev().find(held).filter(|_| rng.per_mille(800));
         let other = Ticket(other.unwrap_or_else(|| rng.between(low.min(next), next + 1)));
         let value = |rng: &mut Rng| Value::from(["", "v", "w"][rng.below(3) as usize].as_bytes());
+        let machine = &self.world.machine;
+        if let Some(ticket) = (1..next).map(Ticket).find(|it| machine.should_expect_offer(session, *it))
+            && rng.per_mille(300)
+        {
+            return Command::ExpectOffer { session, ticket };
+        }
         match rng.below(26) {
+            19 if rng.per_mille(300) => Command::WithdrawOffer { session, ticket: other },
             20 | 21 => {
                 let key = self.keys[rng.below(shape.keys) as usize].clone();
                 let value = std::vec![rng.below(250) as u8; [0, 1, 9, 16_384][rng.below(4) as usize]];

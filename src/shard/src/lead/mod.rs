@@ -85,6 +85,8 @@ pub(crate) struct Lead {
     drains: Drains,
     ends: Ends,
     waits: Waits,
+    /// The live sessions that have missed an offer.
+    slow_waiters: BTreeSet<palisade_types::SessionId>,
     handover: HandOver,
     pub(crate) succession: Succession,
     /// Operators that wait for members to change.
@@ -134,6 +136,7 @@ impl Lead {
             drains: Drains::new(replica.config.client_cores),
             ends: Ends::default(),
             waits: Waits::default(),
+            slow_waiters: BTreeSet::new(),
             handover: HandOver::default(),
             succession: Succession::default(),
             orders: Vec::new(),

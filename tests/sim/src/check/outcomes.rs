@@ -83,6 +83,8 @@ pub const OUTCOMES: &[Row] = &[
     ("force release", &["acted", "not held"]),
     ("retire", &["acted", "not at epoch", "in use"]),
     ("transfer", &["acted"]),
+    ("wait", &["offered"]),
+    ("offer", &["accepted", "withdrawn"]),
 ];
 
 const ACQUIRED: &[&str] = &[
@@ -169,6 +171,7 @@ pub const SERVED: &[Row] = &[
     ),
     ("attach", &["attached", "session ended", "not leader", "bad request"]),
     ("renew", &["renewed", "session ended", "not attached", "not leader"]),
+    ("await", &["awaiting"]),
     ("status", &["status"]),
     ("stand by", &["leader"]),
     ("unreached", &["leader"]),
@@ -184,8 +187,10 @@ pub const SERVED: &[Row] = &[
 ];
 
 /// Answers of nodes that are possible, but too rare to be demanded. A client releases an abandoned write of a lost
-/// session with that session's token, which an old cluster version does not accept.
-pub const RARELY_SERVED: &[Row] = &[("release", &["not yet"])];
+/// session with that session's token, which an old cluster version does not accept. A wait is named only just after a
+/// leader has queued its claim.
+pub const RARELY_SERVED: &[Row] =
+    &[("release", &["not yet"]), ("await", &["session ended", "not attached", "not leader", "busy"])];
 
 /// Of commands that free something: the limit of the log does not stop them.
 const COMMANDED: &[&str] = &["not leader", "interrupted", "busy", "not attached", "bad request"];
@@ -238,6 +243,7 @@ pub(crate) fn kind_of_command(command: &Command) -> &'static str {
         Command::AcquirePlace { .. } => "acquire place",
         Command::PinResource { .. } => "pin resource",
         Command::Date { .. } => "date",
+        Command::ExpectOffer { .. } | Command::WithdrawOffer { .. } => "offer",
         Command::Release { .. } | Command::ReleaseOverheld { .. } => "release",
         Command::Cancel { timeout: true, .. } => "time out",
         Command::Cancel { .. } => "cancel",

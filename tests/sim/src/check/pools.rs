@@ -38,6 +38,11 @@ impl PoolsCheck {
     /// A command is committed.
     pub(crate) fn on_command(&mut self, at: Applied, bytes: &[u8]) -> Checked {
         let mut effects = Vec::new();
+        if let Ok(Command::WithdrawOffer { session, ticket }) = Command::decode(bytes)
+            && self.machine.has_offer(session, ticket)
+        {
+            self.told.let_go((session, ticket));
+        }
         self.machine.apply(at, bytes, &mut effects).map_err(|e| Violation::new("R5", e.to_string()))?;
         let told = &mut self.told;
         if let (Ok(command), Some(Effect::Reply(reply))) = (Command::decode(bytes), effects.first()) {
@@ -58,6 +63,11 @@ impl PoolsCheck {
         effects.iter().try_for_each(|effect| match effect {
             Effect::Reply(Reply::Granted { session, ticket, fence })
             | Effect::Granted { session, ticket, fence } => told.on_grant((*session, *ticket), fence),
+            // The place is taken from the offer on, so a pool that shrinks afterwards does not take it back.
+            &Effect::Offered { session, ticket } => self
+                .machine
+                .offer_of(session, ticket)
+                .map_or(Ok(()), |fence| told.on_grant((session, ticket), &fence)),
             _ => Ok(()),
         })
     }
@@ -78,7 +88,10 @@ impl Told {
                     self.sizes.insert(key, to);
                 }
             }
-            (Command::Release { session, ticket: holds }, Reply::Finished { .. })
+            (
+                Command::Release { session, ticket: holds } | Command::Cancel { session, ticket: holds, .. },
+                Reply::Finished { .. },
+            )
             | (Command::Downgrade { session, holds, .. }, Reply::Granted { .. })
             | (
                 Command::SetNote { session, holds, release: true, .. },

@@ -69,6 +69,8 @@ pub struct Witness {
     granted: BTreeMap<(SessionId, Ticket), Fence>,
     /// Those of them that the log made as offers.
     offered: BTreeSet<(SessionId, Ticket)>,
+    /// The offers whose fence no push may tell: those of jobs, and others until they are accepted.
+    untold: BTreeSet<(SessionId, Ticket)>,
     /// Grants that an operator ended, of which their holders may not know yet.
     ousted: BTreeSet<(Key, Epoch)>,
     /// Claims whose key an operator took away.
@@ -110,6 +112,7 @@ impl Witness {
             said: BTreeMap::new(),
             granted: BTreeMap::new(),
             offered: BTreeSet::new(),
+            untold: BTreeSet::new(),
             ousted: BTreeSet::new(),
             forced: BTreeSet::new(),
             epochs: BTreeMap::new(),
@@ -232,6 +235,9 @@ impl Witness {
                 Effect::Reply(reply) => {
                     if let Reply::Granted { session, ticket, fence } = &reply {
                         self.on_grant(*session, *ticket, fence)?;
+                        if kind != "once" && self.untold.remove(&(*session, *ticket)) {
+                            *self.outcomes.entry(("offer", "accepted")).or_default() += 1;
+                        }
                     }
                     *self.outcomes.entry((kind, kind_of_reply(&reply))).or_default() += 1;
                     if let Some(subject) = subject.clone() {
@@ -332,6 +338,9 @@ impl Witness {
             }
             // T2 judges which claims it names.
             (Request::Await { .. }, Reply::Awaiting { .. }) => Ok(()),
+            (Request::Await { session, .. }, Reply::Refused(Refusal::SessionEnded { cause, .. })) => {
+                self.is_ended(*session, *cause)
+            }
             (Request::Attach { session, token }, reply) => self.attached(*session, *token, reply),
             (Request::AttachMany { sessions }, Reply::AttachedMany { refused }) => {
                 sessions.iter().try_for_each(|&(token, session)| self.attached_among(session, token, refused))

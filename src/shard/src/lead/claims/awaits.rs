@@ -32,8 +32,13 @@ impl Lead {
         out.pushes.extend(replaced.map(|before| (before, Push::AwaitedElsewhere { session })));
         let mut grants = 0;
         tickets.retain(|&ticket| match machine.claim(session, ticket) {
-            Some(ClaimView::Queued) => false,
-            Some(ClaimView::Held(fence)) if !machine.is_job(session, ticket) => {
+            Some(ClaimView::Queued) => {
+                self.expect_offer(replica, session, ticket);
+                false
+            }
+            Some(ClaimView::Held(fence))
+                if !machine.is_job(session, ticket) && !machine.has_offer(session, ticket) =>
+            {
                 grants += 1;
                 if grants <= GRANTS_MAX {
                     out.pushes.push((conn, grant_push(replica, session, ticket, fence)));

@@ -50,6 +50,10 @@ pub(in crate::lead) fn admits(replica: &mut Replica, request: &Request) -> bool 
             }
             after < before || after == 0
         }
+        // Accepting an offer completes the release before it.
+        Request::Acquire { session, ticket, .. }
+        | Request::AcquirePlace { session, ticket, .. }
+        | Request::Campaign { session, ticket, .. } => return machine.has_offer(*session, *ticket),
         Request::Put { key, value, .. } => size(key, value) < stored(machine, key),
         Request::SetNote { value, .. } => value.is_empty(),
         Request::ResizePool { from, to, .. } => to.get() < from.get(),

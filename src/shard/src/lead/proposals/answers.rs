@@ -59,7 +59,8 @@ impl Lead {
                 self.end_wait(session, ticket, || grant_push(replica, session, ticket, fence), out)
             }
             Effect::Offered { session, ticket } => {
-                self.end_wait(session, ticket, || Push::Offered { session, ticket }, out)
+                self.end_wait(session, ticket, || Push::Offered { session, ticket }, out);
+                self.time_offer(replica, now, session, ticket);
             }
             Effect::SlotOver { session, ticket, run } => {
                 self.end_wait(session, ticket, || Push::SlotOver { session, ticket, run }, out)
@@ -86,6 +87,7 @@ impl Lead {
             Effect::SessionEnded { session, cause } => {
                 self.clocks.remove(session);
                 self.waits.stop_session(session);
+                self.slow_waiters.remove(&session);
                 let (waiter_conns, attached) =
                     (self.waiter_conns.take_session(session), self.attachments.conn_of(session));
                 let conns = waiter_conns.into_iter().filter(|conn| Some(*conn) != attached).chain(attached);
@@ -199,6 +201,7 @@ impl Lead {
                 | Origin::Raise
                 | Origin::Date
                 | Origin::Pin
+                | Origin::Offer
                 | Origin::Ages
                 | Origin::Roll { .. },
             )

@@ -61,6 +61,8 @@ pub(crate) enum Origin {
     Date,
     /// The leader's own: a resource claim is pinned or unpinned.
     Pin,
+    /// The leader's own: an offer is expected or withdrawn.
+    Offer,
     /// The leader's own: how long ago leaderships began.
     Ages,
     /// The leader's own: who was heard.
@@ -95,6 +97,7 @@ impl Origin {
             | Origin::Raise
             | Origin::Date
             | Origin::Pin
+            | Origin::Offer
             | Origin::Ages
             | Origin::Roll { .. } => None,
         }

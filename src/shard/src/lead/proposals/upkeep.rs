@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use palisade_machine::CommandRef;
+use palisade_machine::{ClaimView, CommandRef};
 use palisade_types::limits::RELEASES_PER_ENTRY;
 use palisade_types::{ClusterVersion, SessionId, Ticket, Time};
 
@@ -65,8 +65,15 @@ impl Lead {
     }
 
     fn propose_wait_over(&mut self, replica: &Replica, session: SessionId, ticket: Ticket) {
-        let command = CommandRef::Cancel { session, ticket, timeout: true };
-        self.push(replica, command, Origin::WaitOver { session, ticket });
+        if replica.machine.has_offer(session, ticket) {
+            self.withdraw_offer(replica, session, ticket);
+        } else if matches!(replica.machine.claim(session, ticket), Some(ClaimView::Queued)) {
+            let command = CommandRef::Cancel { session, ticket, timeout: true };
+            self.push(replica, command, Origin::WaitOver { session, ticket });
+        } else {
+            // The offer was accepted in time.
+            return;
+        }
         self.own.waits += 1;
     }
 

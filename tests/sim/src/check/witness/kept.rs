@@ -59,6 +59,11 @@ impl Witness {
         self.slots.on_command(command);
         match command {
             Command::Date { .. } => *self.outcomes.entry(("date", "told")).or_default() += 1,
+            &Command::WithdrawOffer { session, ticket } if self.model.offer_of(session, ticket).is_some() => {
+                self.granted.remove(&(session, ticket));
+                self.untold.remove(&(session, ticket));
+                *self.outcomes.entry(("offer", "withdrawn")).or_default() += 1
+            }
             Command::Operator { act: OperatorAct::Retire { key, epoch }, .. }
                 if self.model.pools().iter().any(|row| row.key == *key && row.held == 0)
                     && self.epoch_of(key) == *epoch =>
@@ -86,15 +91,17 @@ impl Witness {
         }
     }
 
-    /// The log offers a run. Its claim holds the job from here on, though nobody is told the fence yet.
+    /// The log makes an offer. Its claim holds the key from here on, though nobody is told the fence yet.
     pub(super) fn on_offer(&mut self, session: SessionId, ticket: Ticket) -> Checked {
-        let fence = self.slots.job_of(session, ticket).and_then(|job| {
+        let fence = self.model.offer_of(session, ticket).or_else(|| {
+            let job = self.slots.job_of(session, ticket)?;
             let epoch = self.model.describe(job, 0).epoch;
             Fence::new(job.clone(), epoch, epoch).ok()
         });
         let fence =
             fence.ok_or_else(|| Violation::new("S8", format!("{session}/{ticket} asked for no slot")))?;
         self.offered.insert((session, ticket));
+        self.untold.insert((session, ticket));
         *self.outcomes.entry(("wait", "offered")).or_default() += 1;
         self.on_grant(session, ticket, &fence)
     }
@@ -124,8 +131,8 @@ impl Witness {
             _ => {
                 let grant = Grant::of_push(push);
                 let is_offer =
-                    grant.as_ref().is_some_and(|it| self.offered.contains(&(it.session, it.ticket)));
-                demand(!is_offer, "S8", || format!("{push:?} starts a run that is only offered"))?;
+                    grant.as_ref().is_some_and(|it| self.untold.contains(&(it.session, it.ticket)));
+                demand(!is_offer, "S8", || format!("{push:?} tells a fence that is only offered"))?;
                 self.kept_grant(grant, LogIndex(0))
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! This file has the calls. They record work and queue it (`outbox`), and the next poll sends it. `dispatch` joins the
 //! router to its channel. Each of the other modules imports only those that come after it here: `calls`, `sessions`,
-//! `writes`, `abandoned`, `claims`, `registry`, `parts`, `part`, `outbox`.
+//! `leftovers`, `writes`, `abandoned`, `claims`, `registry`, `parts`, `part`, `outbox`.
 //!
 //! Until a hello has told the layout, all work waits in the home shard. Nothing has been sent by then, so it can be moved.
 
@@ -10,6 +10,7 @@ mod abandoned;
 mod calls;
 mod claims;
 mod dispatch;
+mod leftovers;
 mod one_shard;
 mod outbox;
 mod part;
@@ -18,6 +19,7 @@ mod registry;
 mod sessions;
 mod writes;
 
+use alloc::vec::Vec;
 use palisade_types::waits::HeldGrants;
 use palisade_types::{
     Class, Mutants, NodeId, Note, PoolSize, Rng, SessionId, SessionToken, ShardId, Signature, Ticket, Time,
@@ -34,7 +36,7 @@ use crate::io::Output;
 use calls::{Call, Calls};
 use claims::{Claim, Kind};
 pub use one_shard::Core;
-use outbox::Outbox;
+use outbox::{Outbox, PartId};
 pub use part::margin;
 use sessions::Sessions;
 use writes::Write;
@@ -146,6 +148,35 @@ impl Router {
         self.sessions.forget(&mut self.out, handle, &LostReason::Closed);
     }
 
+    /// Remembers the keys of a session that passes its deadline, because the cluster may keep that session for another
+    /// TTL. The caller must call [`Router::free_leftovers`] regularly, and must close such a session in the end.
+    pub fn keep_leftovers(&mut self) {
+        self.sessions.leftovers.are_kept = true;
+    }
+
+    /// Begins the calls that free the leftovers which no work needs: waits, and whatever was released, deleted or
+    /// closed. A lock with quarantine that was held at the deadline is never freed.
+    pub fn free_leftovers(&mut self, now: Time) -> Vec<CallId> {
+        let due = ::core::mem::take(&mut self.sessions.leftovers.due);
+        due.into_iter().map(|request| self.begin_call(now, Call::to_leader(request))).collect()
+    }
+
+    /// Forgets a session, and frees its keys as leftovers. Unlike a close, this keeps its held locks with quarantine.
+    pub fn leave_session(&mut self, now: Time, handle: SessionHandle) {
+        self.enter(now);
+        drive::advance_all(self);
+        self.sessions.keep_leftovers(handle, false);
+        self.sessions.forget(&mut self.out, handle, &LostReason::Closed);
+        self.sessions.leftovers.free_session(handle);
+    }
+
+    /// The shard of a key, and how many claims and ephemeral keys the session has there.
+    pub fn room_used(&self, session: SessionHandle, key: &str) -> (ShardId, usize) {
+        let shard = self.out.channel.cluster.shard_of(key);
+        let part = self.sessions.parts.get(PartId { shard, session });
+        (shard, part.map_or(0, |part| part.claims.len() + part.keys.len()))
+    }
+
     /// Renews a session no more. It lasts until it is closed or its deadline passes, so that what it holds can be released
     /// one by one. Close a session that is not open yet instead.
     pub fn stop_renewing(&mut self, now: Time, handle: SessionHandle) {
@@ -216,6 +247,7 @@ impl Router {
     /// Deadlines wait for the next tick, so that a claim that is abandoned now is not reported any more.
     fn give_up(&mut self, now: Time, claim: ClaimId, report: bool) {
         self.out.channel.now = now;
+        self.sessions.leftovers.free_claim(claim);
         self.sessions.claims.give_up(&mut self.out, &mut self.sessions.parts, claim, report);
     }
 
@@ -273,6 +305,9 @@ impl Router {
     /// is an answer. A write that names a ticket in place of a key goes to the session's first part.
     pub fn write(&mut self, now: Time, session: SessionHandle, spec: WriteSpec) -> WriteId {
         let id = WriteId(self.enter(now));
+        if let WriteSpec::Delete { key } = &spec {
+            self.sessions.leftovers.free_key(session, key);
+        }
         self.sessions.add_write(&mut self.out, id, Write::new(session, spec), None);
         id
     }

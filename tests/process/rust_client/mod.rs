@@ -4,5 +4,6 @@ mod examples;
 mod features;
 mod fixture;
 mod forked;
+mod interruptions;
 mod services;
 mod watches;

@@ -38,12 +38,17 @@ impl Call {
                     | CallRequest::ReadStale { .. }
                     | CallRequest::Status
             );
+        let (needs_leader, keeps_follower) = (!is_for_any_node, is_for_any_node);
+        Call { needs_leader, is_greeting, shard, keeps_follower, ..Call::to_leader(request.into()) }
+    }
+
+    pub(super) fn to_leader(request: Request) -> Call {
         Call {
-            request: request.into(),
-            needs_leader: !is_for_any_node,
-            is_greeting,
-            shard,
-            keeps_follower: is_for_any_node,
+            request,
+            needs_leader: true,
+            is_greeting: false,
+            shard: None,
+            keeps_follower: false,
             attempts: Attempts::default(),
             timer: Time::FAR,
         }
@@ -167,6 +172,7 @@ impl Calls {
             }
             (Request::Status, reply @ Reply::Status(_)) => Ok(reply),
             (Request::ExplainWait { .. }, reply @ Reply::WaitExplained) => Ok(reply),
+            (Request::WithToken { .. }, reply) => Ok(reply),
             (Request::Read { .. } | Request::Status, _) => return Err(LinkError::wrong_answer()),
             (_, reply @ Reply::OperatorDone { .. }) => Ok(reply),
             _ => return Err(LinkError::wrong_answer()),

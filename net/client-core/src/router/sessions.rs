@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use palisade_types::{Cause, Mutant, Refusal, SessionToken, ShardId, Time, shard_of};
 
 use super::claims::{Claim, Claims};
+use super::leftovers::Leftovers;
 use super::outbox::{Item, Outbox, PartId, Subject, Table};
 use super::part::{Change, Joining, Part};
 use super::parts::Parts;
@@ -49,14 +50,15 @@ pub(super) struct Sessions {
     pub(super) parts: Parts,
     pub(super) claims: Claims,
     pub(super) writes: Writes,
+    pub(super) leftovers: Leftovers,
     /// Modulo the number of shards, where a session is opened that may begin anywhere.
     any_home: u32,
 }
 
 impl Sessions {
     pub(super) fn new(seed: u64, any_home: u32) -> Sessions {
-        let (all, parts, writes) = Default::default();
-        Sessions { all, parts, claims: Claims::new(seed), writes, any_home }
+        let (all, parts, writes, leftovers) = Default::default();
+        Sessions { all, parts, claims: Claims::new(seed), writes, leftovers, any_home }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -100,7 +102,17 @@ impl Sessions {
         self.all.insert(handle, session);
     }
 
+    pub(super) fn keep_leftovers(&mut self, handle: SessionHandle, is_closing: bool) {
+        for name in self.parts.names(handle) {
+            if let Some(part) = self.parts.get_mut(name) {
+                self.leftovers.take_over(part, &self.claims, is_closing);
+            }
+        }
+    }
+
     pub(super) fn close(&mut self, out: &mut Outbox, handle: SessionHandle) {
+        self.leftovers.free_session(handle);
+        self.keep_leftovers(handle, true);
         if let Some(session) = self.all.get_mut(&handle) {
             session.is_closing = true;
         }
@@ -244,6 +256,11 @@ impl Sessions {
     /// A part is over. Unless the session is being closed, so is the session.
     fn end_part(&mut self, out: &mut Outbox, name: PartId, reason: LostReason) {
         let handle = name.session;
+        if reason == LostReason::DeadlinePassed {
+            self.keep_leftovers(handle, false);
+        }
+        self.leftovers
+            .end_close(name, self.parts.get(name).and_then(|part| part.overdue(out.now())).is_some());
         self.lose_work(out, name, &reason);
         let Some((_, session)) = self.parts.remove(out, name).zip(self.all.get(&handle)) else { return };
         let event = match session {

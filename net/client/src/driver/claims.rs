@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use palisade_client_core::{CallId, ClaimId, ClaimResult, SessionHandle};
-use palisade_types::{Class, Fence, HolderInfo, OnDeath, Refusal, Time};
+use palisade_types::{Class, Fence, HolderInfo, LimitKind, OnDeath, Refusal, Time};
 use palisade_wire::Wait;
 use tokio::sync::oneshot;
 
@@ -29,7 +29,7 @@ pub(super) struct ClaimEntry {
     pub(super) explaining: Option<CallId>,
     is_job: bool,
     is_campaign: bool,
-    has_quarantine: bool,
+    pub(super) has_quarantine: bool,
     /// The cluster has said why the claim must wait.
     was_answered: bool,
     since: Time,
@@ -50,6 +50,11 @@ impl ClaimEntry {
             && (!self.is_granted() || self.reporter.has_unseen_grant() || self.reporter.caller.has_closure)
     }
 
+    /// Whether its key must stay blocked, because whatever its dropped work has started may still be running.
+    fn is_interrupted(&self) -> bool {
+        self.has_quarantine && self.reporter.is_interrupted()
+    }
+
     /// Whether its guard has been told that it is lost.
     pub(super) fn is_lost(&self) -> bool {
         self.reporter.lost_now().is_some()
@@ -65,15 +70,16 @@ impl Driver {
         is_late: bool,
         reporter: Reporter,
     ) {
-        if let Err(refused) = self.admit(session) {
+        if let Err(refused) = self.admit(session, &reporter.caller) {
             return reporter.end(End::failed(refused));
         }
         let queue = QueueId::of(session, &spec);
         if spec.wait() == Wait::No {
-            self.send_claim(now, queue, spec, is_late, reporter);
-        } else if let Some((spec, reporter)) = self.queues.join(now, &queue, spec, reporter) {
-            self.send_claim(now, queue, spec, is_late, reporter);
+            self.make_room(now, &queue);
+        } else if !self.queues.is_next(&queue, &spec) || !self.make_room(now, &queue) {
+            return self.queues.park(now, queue, spec, reporter);
         }
+        self.send_claim(now, queue, spec, is_late, reporter);
     }
 
     pub(super) fn send_claim(
@@ -99,6 +105,9 @@ impl Driver {
             ClaimSpec::Place(spec, size) => self.router.acquire_place(now, session, spec, size),
             ClaimSpec::Once(spec) => self.router.once(now, session, spec),
         });
+        if self.queues.enter(&queue, is_in_queue) && self.sessions.contains_key(&session) {
+            self.rooms.entry(session).or_default().extras.insert(claim);
+        }
         let (fence, explaining, downgrading) = (None, None, None);
         let entry = ClaimEntry {
             queue,
@@ -157,7 +166,10 @@ impl Driver {
     }
 
     pub(super) fn release(&mut self, now: Time, report: &Report) {
-        let Some((claim, entry)) = self.claim_of(report) else { return };
+        let Some((claim, entry)) = self.claim_of(report) else { return self.abandon(now, report) };
+        if entry.is_interrupted() {
+            return self.give_up(now, claim, End::Released);
+        }
         if entry.limit <= now {
             return self.end_overheld(now, claim);
         }
@@ -183,9 +195,15 @@ impl Driver {
 
     pub(super) fn abandon(&mut self, now: Time, report: &Report) {
         match self.claim_of(report) {
-            Some((claim, entry)) if entry.is_granted() && entry.limit <= now => self.end_overheld(now, claim),
+            Some((claim, entry)) if entry.is_granted() && entry.limit <= now && !entry.is_interrupted() => {
+                self.end_overheld(now, claim)
+            }
             Some((claim, _)) => self.give_up(now, claim, End::Released),
-            None => self.queues.withdraw(report),
+            None => match report.id.get() {
+                // Its session may have lapsed, and left the key behind.
+                Some(claim) if self.router.holder(*claim).is_none() => self.router.abandon(now, *claim),
+                _ => self.queues.withdraw(report),
+            },
         }
     }
 
@@ -194,6 +212,10 @@ impl Driver {
         match self.claims.get(&claim) {
             Some(entry) if entry.is_unused_run() => {
                 self.withdraw_job(now, claim, entry.queue.session, entry.is_granted());
+            }
+            Some(entry) if entry.is_interrupted() => {
+                tracing::warn!(key = %entry.queue.key, "work with quarantine was dropped, so its key stays blocked");
+                self.sessions.entry(entry.queue.session).and_modify(|it| it.has_interrupted_work = true);
             }
             _ => self.router.abandon(now, claim),
         }
@@ -223,7 +245,7 @@ impl Driver {
         self.job_answered(now, claim, true);
         if let Some(entry) = self.claims.get_mut(&claim) {
             if std::mem::take(&mut entry.is_in_queue) {
-                self.queues.leave(&entry.queue, !entry.was_answered);
+                self.queues.note_granted(&entry.queue, !entry.was_answered);
             }
             entry.fence = Some(fence.clone());
             entry.explaining.take().inspect(|call| self.router.drop_call(*call));
@@ -267,6 +289,15 @@ impl Driver {
                 End::Unanswered
             }
             ClaimResult::TimedOut | ClaimResult::Cancelled => End::failed(AcquireError::TimedOut),
+            ClaimResult::Refused(ref refusal @ Refusal::SessionFull { limit, .. })
+                if refusal.limit_kind() == Some(LimitKind::KeysPerSession)
+                    && self.claims.get(&claim).filter(|entry| !entry.is_granted()).is_some_and(|entry| {
+                        let room = self.rooms.get_mut(&entry.queue.session);
+                        room.is_some_and(|room| room.learn(now, limit as usize, entry.since))
+                    }) =>
+            {
+                End::Displaced
+            }
             ClaimResult::Refused(refusal) => {
                 End::failed(self.refused(refusal, self.claims.get(&claim).map(|entry| entry.queue.session)))
             }
@@ -303,9 +334,8 @@ impl Driver {
             self.limits.remove(&(entry.limit, claim));
             entry.explaining.inspect(|call| self.router.drop_call(*call));
             entry.reporter.end(end);
-            if entry.is_in_queue {
-                self.queues.leave(&entry.queue, false);
-            }
+            self.queues.leave(&entry.queue, entry.is_in_queue);
+            self.rooms.get_mut(&entry.queue.session).map(|room| room.extras.remove(&claim));
             self.note_guard_gone(entry.queue.session, claim);
         }
     }

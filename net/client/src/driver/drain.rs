@@ -6,13 +6,17 @@ use tokio::sync::{oneshot, watch};
 
 use super::Driver;
 use crate::errors::error::{CallError, LostReason};
+use crate::state::caller::Caller;
 use crate::state::claim::End;
 use crate::state::command::{Drain, Scope, Tag};
 
 impl Driver {
-    /// A session that is about to close makes no new claims. If a session is over, the router says so.
-    pub(super) fn admit(&self, session: SessionHandle) -> Result<(), CallError> {
-        let stopping = self.sessions.get(&session).and_then(|entry| entry.stopping.clone());
+    /// A session that is about to close makes no new claims, except for a job. If a session is over, the router says so.
+    pub(super) fn admit(&self, session: SessionHandle, caller: &Caller) -> Result<(), CallError> {
+        let stopping = self.sessions.get(&session).and_then(|entry| {
+            let is_spared = caller.may_be_job && !entry.lease.is_given_up();
+            entry.stopping.clone().filter(|reason| !is_spared || *reason != LostReason::Closed)
+        });
         stopping.map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))
     }
 
@@ -37,7 +41,12 @@ impl Driver {
         self.is_closed |= scope == Scope::Client;
         let sessions = self.sessions_in(scope);
         sessions.iter().for_each(|(_, session)| self.stop(now, *session, &LostReason::Closed));
-        sessions.into_iter().map(|(tag, _)| tag).collect()
+        match scope {
+            Scope::Client => {
+                self.session_tags.keys().chain(self.leftovers.sessions.keys()).copied().collect()
+            }
+            Scope::Session(tag) => vec![tag],
+        }
     }
 
     /// Fails the waits and all later claims. The grants stay, and the session is still renewed.
@@ -45,15 +54,17 @@ impl Driver {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         entry.stopping.get_or_insert_with(|| reason.clone());
         entry.lose(reason.clone());
+        self.wake_starved(session);
         for claim in self.claims_of(session, false) {
+            self.queues.fail_parked(&self.claims[&claim].queue, reason);
             self.give_up(now, claim, End::failed(CallError::SessionLost(reason.clone())));
         }
     }
 
-    /// Records the runs that were granted to a closure that will never be called.
-    pub(super) fn withdraw_unused_runs(&mut self, now: Time, session: SessionHandle) {
+    /// Ends the grants that the close of their session must not simply free.
+    pub(super) fn settle_grants(&mut self, now: Time, session: SessionHandle) {
         for claim in self.claims_of(session, true) {
-            if self.claims[&claim].is_unused_run() {
+            if self.claims[&claim].is_unused_run() || self.claims[&claim].has_quarantine {
                 self.give_up(now, claim, End::failed(CallError::SessionLost(LostReason::Closed)));
             }
         }

@@ -27,6 +27,7 @@ pub(super) struct Recording {
 impl Driver {
     pub(super) fn finish_run(&mut self, now: Time, report: &Report, result: RunResult, reply: Answer<()>) {
         let Some((claim, entry)) = self.claim_of(report) else {
+            self.abandon(now, report);
             let reason = report.lost_now().unwrap_or(LostReason::Closed);
             return drop(reply.send(Err(CallError::SessionLost(reason))));
         };
@@ -99,7 +100,7 @@ impl Driver {
         let Some(entry) = self.sessions.get_mut(&session) else { return };
         entry.unsettled_jobs -= 1;
         if entry.unsettled_jobs == 0 && entry.is_closing() {
-            self.router.close_session(now, session);
+            self.end_session(now, session);
         }
     }
 }

@@ -5,8 +5,10 @@ mod claims;
 mod drain;
 mod explain;
 mod jobs;
+mod leftovers;
 mod notices;
 mod queues;
+mod room;
 mod sessions;
 
 use std::collections::{BTreeSet, HashMap};
@@ -31,8 +33,10 @@ use crate::transport::links::{Links, Notice};
 use claims::ClaimEntry;
 use explain::Explanations;
 use jobs::{Recording, Unsettled};
+use leftovers::Leftovers;
 use notices::Notices;
 use queues::Queues;
+use room::Room;
 use sessions::SessionEntry;
 
 /// Commands taken in one turn before the router's actions are carried out.
@@ -65,6 +69,9 @@ pub(crate) struct Driver {
     /// When claims with a limit on their wait end, unless a leader is at work on them; and when longest holds end.
     limits: BTreeSet<(Time, ClaimId)>,
     queues: Queues,
+    /// Only for sessions that have had several claims to one key.
+    rooms: Map<SessionHandle, Room>,
+    leftovers: Leftovers,
     unsettled: Map<ClaimId, Unsettled>,
     recordings: Map<WriteId, Recording>,
     /// When to warn that a session's renewals are failing.
@@ -92,6 +99,7 @@ impl Driver {
     ) -> Result<Driver, ConnectError> {
         let mut router = Router::new(config.for_core(), u64::from_le_bytes(random()?), clock::now())?;
         router.allow_side_links(side_links);
+        router.keep_leftovers();
         Ok(Driver {
             router,
             orders,
@@ -109,6 +117,8 @@ impl Driver {
             conflict_lines: Throttle::default(),
             loss_lines: Throttle::default(),
             queues: Queues::default(),
+            rooms: Map::default(),
+            leftovers: Leftovers::default(),
             unsettled: Map::default(),
             recordings: Map::default(),
             renewal_warnings: BTreeSet::new(),
@@ -161,7 +171,7 @@ impl Driver {
         if self.end_unserved_claims(now) | self.explain_waits(now) {
             self.poll(now);
         }
-        while self.advance_queues(now) {
+        while self.advance_queues(now) | self.leftovers.advance(&mut self.router, now) {
             self.poll(now);
         }
         self.warn_of_late_renewals(now);
@@ -181,6 +191,7 @@ impl Driver {
                 self.let_all_expire(now, scope);
                 let _ = reply.send(());
             }
+            Command::AwaitLeftovers(reply) => self.leftovers.waiters.push(reply),
             Command::FinishRun { claim, result, reply } => self.finish_run(now, &claim, result, reply),
             Command::Drain { tag, reply } => self.drain(now, tag, reply),
             Command::Acquire { session, spec, is_late, reporter } => {
@@ -307,7 +318,7 @@ impl Driver {
                 (Some(Waiter::Greeting(reply)), Err(refusal)) => {
                     _ = reply.send(Err(CallError::Refused(refusal)))
                 }
-                _ => {}
+                _ => _ = self.leftovers.calls.remove(&call),
             },
             Event::Greeted { call } => {
                 if let Some(Waiter::Greeting(reply)) = self.replies.remove(&call.0) {

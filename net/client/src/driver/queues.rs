@@ -1,5 +1,5 @@
-//! Callers of one key queue inside the client. Only the first few are sent to the cluster, where each counts against the
-//! session's limit on keys. The others are *parked* here.
+//! Callers of one key queue inside the client. Only those that may get the key next are sent to the cluster, where each
+//! counts against the session's limit on keys. The others are *parked* here.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -8,17 +8,17 @@ use palisade_client_core::SessionHandle;
 use palisade_types::{HolderInfo, Key, Mode, Name, Time};
 
 use super::{Driver, Map};
-use crate::errors::error::AcquireError;
+use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::state::caller::Caller;
 use crate::state::claim::{End, Report, Reporter};
 use crate::state::command::{ClaimSpec, time_of, wait_of};
 
 /// With two claims in the cluster's queue, the key passes on without waiting for this client.
 const SENT_EXCLUSIVE: u32 = 2;
-/// Shared locks and pools can grant several claims together.
-const SENT_SHARED: u32 = 16;
-/// Their limit grows to this while no claim has to wait, so that a free key is not slowed down.
-const SENT_SHARED_MAX: u32 = 256;
+/// A pool can grant several claims together.
+const SENT_PLACES: u32 = 16;
+/// That limit grows to this while no claim has to wait, so that a free key is not slowed down.
+const SENT_PLACES_MAX: u32 = 256;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct QueueId {
@@ -43,6 +43,10 @@ impl QueueId {
 struct Queue {
     /// The claims that the router has, and that are not granted yet.
     sent: u32,
+    /// All claims that the router has.
+    open: u32,
+    /// It is among the queues that wait for room in their session.
+    is_starved: bool,
     /// How many claims in a row were granted without waiting.
     prompt_grants: u32,
     parked: BTreeSet<u64>,
@@ -52,10 +56,13 @@ struct Queue {
 
 impl Queue {
     fn has_room_for(&self, spec: &ClaimSpec) -> bool {
-        let is_shared = matches!(spec, ClaimSpec::Acquire(it) if it.mode == Mode::Shared);
-        match is_shared || matches!(spec, ClaimSpec::Place(..)) {
-            true => self.sent < SENT_SHARED.saturating_add(self.prompt_grants).min(SENT_SHARED_MAX),
-            false => self.sent < SENT_EXCLUSIVE,
+        match spec {
+            // Writers of other clients would overtake the readers that are kept back.
+            ClaimSpec::Acquire(it) if it.mode == Mode::Shared => true,
+            ClaimSpec::Place(..) => {
+                self.sent < SENT_PLACES.saturating_add(self.prompt_grants).min(SENT_PLACES_MAX)
+            }
+            _ => self.sent < SENT_EXCLUSIVE,
         }
     }
 }
@@ -76,6 +83,8 @@ pub(super) struct Queues {
     deadlines: BTreeSet<(Time, u64)>,
     /// Queues that may have room for a parked caller.
     ready: Vec<QueueId>,
+    /// The sessions that may have starved queues.
+    crowded: BTreeSet<SessionHandle>,
 }
 
 impl Queues {
@@ -83,18 +92,27 @@ impl Queues {
         self.deadlines.first().map_or(Time::FAR, |(at, _)| *at)
     }
 
-    /// Returns the claim if it is to be sent now, and otherwise parks it.
-    pub(super) fn join(
-        &mut self,
-        now: Time,
-        id: &QueueId,
-        spec: ClaimSpec,
-        reporter: Reporter,
-    ) -> Option<(ClaimSpec, Reporter)> {
+    pub(super) fn open_claims(&self, id: &QueueId) -> u32 {
+        self.all.get(id).map_or(0, |queue| queue.open)
+    }
+
+    /// Whether the other callers of its key allow a new claim to be sent.
+    pub(super) fn is_next(&self, id: &QueueId, spec: &ClaimSpec) -> bool {
+        self.all.get(id).is_none_or(|queue| queue.parked.is_empty() && queue.has_room_for(spec))
+    }
+
+    /// Counts a claim that is being sent, and returns whether its key has other claims.
+    pub(super) fn enter(&mut self, id: &QueueId, waits: bool) -> bool {
         let queue = self.all.entry(id.clone()).or_default();
-        if queue.parked.is_empty() && queue.has_room_for(&spec) {
-            queue.sent += 1;
-            return Some((spec, reporter));
+        queue.sent += u32::from(waits);
+        queue.open += 1;
+        queue.open > 1
+    }
+
+    pub(super) fn park(&mut self, now: Time, id: QueueId, spec: ClaimSpec, reporter: Reporter) {
+        let queue = self.all.entry(id.clone()).or_default();
+        if queue.parked.is_empty() {
+            self.ready.push(id.clone());
         }
         self.arrivals += 1;
         let (number, deadline) = (*reporter.parked.get_or_init(|| self.arrivals), now + time_of(spec.wait()));
@@ -103,22 +121,30 @@ impl Queues {
             reporter.queue(place.saturating_add(queue.parked.len() as u32), holder.clone());
         }
         self.deadlines.insert((deadline, number));
-        self.parked.insert(number, Parked { queue: id.clone(), spec, reporter, deadline });
-        None
+        self.parked.insert(number, Parked { queue: id, spec, reporter, deadline });
     }
 
-    /// A claim that was sent has been granted, or has ended.
-    pub(super) fn leave(&mut self, id: &QueueId, is_prompt_grant: bool) {
-        let Some((id, mut queue)) = self.all.remove_entry(id) else { return };
+    pub(super) fn note_granted(&mut self, id: &QueueId, is_prompt: bool) {
+        let Some(queue) = self.all.get_mut(id) else { return };
         queue.sent -= 1;
-        if is_prompt_grant {
+        if is_prompt {
             (queue.prompt_grants, queue.last_queued) = (queue.prompt_grants.saturating_add(1), None);
         }
         if !queue.parked.is_empty() {
             self.ready.push(id.clone());
         }
+    }
+
+    /// A claim that was sent has ended.
+    pub(super) fn leave(&mut self, id: &QueueId, was_waiting: bool) {
+        let Some((id, mut queue)) = self.all.remove_entry(id) else { return };
+        queue.sent -= u32::from(was_waiting);
+        queue.open -= 1;
+        if !queue.parked.is_empty() {
+            self.ready.push(id.clone());
+        }
         // Most keys have only one caller, so removing first saves a lookup or a clone.
-        if queue.sent > 0 || !queue.parked.is_empty() {
+        if queue.open > 0 || !queue.parked.is_empty() {
             self.all.insert(id, queue);
         }
     }
@@ -144,6 +170,14 @@ impl Queues {
         report.parked.get().and_then(|number| self.unpark(*number));
     }
 
+    pub(super) fn fail_parked(&mut self, id: &QueueId, reason: &LostReason) {
+        while let Some(first) = self.all.get(id).and_then(|queue| queue.parked.first().copied())
+            && let Some(Parked { reporter, .. }) = self.unpark(first)
+        {
+            reporter.end(End::failed(CallError::SessionLost(reason.clone())));
+        }
+    }
+
     fn unpark(&mut self, number: u64) -> Option<Parked> {
         let parked = self.parked.remove(&number)?;
         self.deadlines.remove(&(parked.deadline, number));
@@ -157,16 +191,14 @@ impl Queues {
         self.unpark(number)
     }
 
-    fn next_to_send(&mut self) -> Option<Parked> {
+    /// The next caller that the other callers of its key allow to be sent.
+    fn next_to_send(&mut self) -> Option<(QueueId, u64)> {
         loop {
             let id = self.ready.pop()?;
             let Some(queue) = self.all.get_mut(&id) else { continue };
             match queue.parked.first() {
-                Some(&first) if queue.has_room_for(&self.parked[&first].spec) => {
-                    queue.sent += 1;
-                    return self.unpark(first);
-                }
-                None if queue.sent == 0 => _ = self.all.remove(&id),
+                Some(&first) if queue.has_room_for(&self.parked[&first].spec) => return Some((id, first)),
+                None if queue.open == 0 => _ = self.all.remove(&id),
                 _ => {}
             }
         }
@@ -184,10 +216,23 @@ impl Driver {
             });
             reporter.end(if is_held { End::failed(AcquireError::TimedOut) } else { End::Unanswered });
         }
+        // Room also appears without an event, when the cluster confirms a release that nobody waits for.
+        for session in std::mem::take(&mut self.queues.crowded) {
+            if self.wake_one(session) {
+                self.queues.crowded.insert(session);
+            }
+        }
         let mut has_sent = false;
-        while let Some(Parked { queue, mut spec, reporter, deadline }) = self.queues.next_to_send() {
-            if let Err(refused) = self.admit(queue.session) {
-                self.queues.leave(&queue, false);
+        while let Some((id, first)) = self.queues.next_to_send() {
+            let admission = self.admit(id.session, &self.queues.parked[&first].reporter.caller);
+            if admission.is_ok() && !self.make_room(now, &id) {
+                self.starve(id);
+                continue;
+            }
+            let Some(Parked { queue, mut spec, reporter, deadline }) = self.queues.unpark(first) else {
+                continue;
+            };
+            if let Err(refused) = admission {
                 reporter.end(End::failed(refused));
                 continue;
             }
@@ -197,5 +242,31 @@ impl Driver {
             has_sent = true;
         }
         has_sent
+    }
+
+    fn starve(&mut self, id: QueueId) {
+        if self.queues.all.get_mut(&id).is_some_and(|queue| !std::mem::replace(&mut queue.is_starved, true)) {
+            self.queues.crowded.insert(id.session);
+            let starved = &mut self.rooms.entry(id.session).or_default().starved;
+            // An extra is also woken by the other claims to its key, but a first claim only from here.
+            if self.queues.open_claims(&id) == 0 { starved.push_front(id) } else { starved.push_back(id) }
+        }
+    }
+
+    /// Lets one starved caller try again. Returns `false` if there is none.
+    fn wake_one(&mut self, session: SessionHandle) -> bool {
+        while let Some(id) = self.rooms.get_mut(&session).and_then(|room| room.starved.pop_front()) {
+            let Some(queue) = self.queues.all.get_mut(&id) else { continue };
+            queue.is_starved = false;
+            if queue.parked.first().is_some_and(|first| queue.has_room_for(&self.queues.parked[first].spec)) {
+                self.queues.ready.push(id);
+                return true;
+            }
+        }
+        false
+    }
+
+    pub(super) fn wake_starved(&mut self, session: SessionHandle) {
+        while self.wake_one(session) {}
     }
 }

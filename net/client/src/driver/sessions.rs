@@ -21,6 +21,8 @@ pub(super) struct SessionEntry {
     /// Why the session makes no new claims.
     pub(super) stopping: Option<LostReason>,
     pub(super) unsettled_jobs: usize,
+    /// It holds a lock with quarantine whose work the client has dropped.
+    pub(super) has_interrupted_work: bool,
     /// Its place in [`Driver::renewal_warnings`].
     warn_at: Time,
     pub(super) ttl: Duration,
@@ -37,10 +39,16 @@ impl SessionEntry {
             closing: None,
             stopping: None,
             unsettled_jobs: 0,
+            has_interrupted_work: false,
             warn_at: Time::FAR,
             ttl: Duration::ZERO,
             id: None,
         }
+    }
+
+    /// When its last successful renewal was sent.
+    fn renewed(&self) -> Time {
+        self.warn_at + self.ttl / 3 + margin(self.ttl) - self.ttl
     }
 
     pub(super) fn is_closing(&self) -> bool {
@@ -82,20 +90,30 @@ impl Driver {
 
     pub(super) fn close(&mut self, now: Time, tag: Tag, reply: Option<Answer<()>>) {
         let Some(&handle) = self.session_tags.get(&tag) else {
+            self.leftovers.sessions.remove(&tag).inspect(|lapsed| self.router.close_session(now, *lapsed));
             if let Some(reply) = reply {
                 let _ = reply.send(Ok(()));
             }
             return;
         };
         self.stop(now, handle, &LostReason::Closed);
-        self.withdraw_unused_runs(now, handle);
+        self.settle_grants(now, handle);
         let Some(entry) = self.sessions.get_mut(&handle) else { return };
         entry.end(LostReason::Closed);
         entry.closing.get_or_insert_default().extend(reply);
         match entry.unsettled_jobs {
-            0 => self.router.close_session(now, handle),
+            0 => self.end_session(now, handle),
             // The last job to be settled closes the session. The lease limits how long that can take.
             _ => self.let_expire(now, handle),
+        }
+    }
+
+    pub(super) fn end_session(&mut self, now: Time, handle: SessionHandle) {
+        if self.sessions.get(&handle).is_some_and(|entry| entry.has_interrupted_work) {
+            self.router.leave_session(now, handle);
+            self.session_over(handle, LostReason::Closed);
+        } else {
+            self.router.close_session(now, handle);
         }
     }
 
@@ -125,10 +143,11 @@ impl Driver {
     pub(super) fn warn_of_late_renewals(&mut self, now: Time) {
         while let Some(&(_, handle)) = self.renewal_warnings.first().filter(|(at, _)| *at <= now) {
             self.renewal_warnings.pop_first();
-            if let Some(SessionEntry { id: Some(session), lease, .. }) = self.sessions.get(&handle)
+            if let Some(entry @ SessionEntry { id: Some(session), lease, .. }) = self.sessions.get(&handle)
                 && !lease.is_given_up()
             {
-                let (left, last_problem) = (lease.remaining(), self.links.diagnosis.text());
+                let (left, last_problem) =
+                    (lease.remaining(), self.links.diagnosis.text_since(entry.renewed()));
                 tracing::warn!(%session, ?left, last_problem, "cannot renew a session; retrying");
             }
         }
@@ -136,13 +155,23 @@ impl Driver {
 
     /// Its holders are told first, because a log may block.
     pub(super) fn session_lost(&mut self, handle: SessionHandle, reason: LostReason) {
-        let id = self.sessions.get(&handle).and_then(|entry| entry.id);
+        let Some(entry) = self.sessions.get(&handle) else { return };
+        let (id, mut last_problem) = (entry.id, None);
+        if reason == LostReason::DeadlinePassed {
+            if !entry.is_closing() {
+                self.leftovers.sessions.insert(entry.tag, handle);
+            }
+            // If the warning is still to come, this task has not run for a third of the TTL.
+            last_problem = Some(match self.renewal_warnings.contains(&(entry.warn_at, handle)) {
+                true => "this process was paused; hint: use a longer TTL".to_owned(),
+                false => self.links.diagnosis.text_since(entry.renewed()),
+            });
+        }
         if reason.is_expiry() {
             self.links.diagnosis.note_outage();
         }
         self.session_over(handle, reason.clone());
         if let Some(session) = id {
-            let last_problem = (reason == LostReason::DeadlinePassed).then(|| self.links.diagnosis.text());
             tracing::warn!(%session, %reason, last_problem, "lost a session and all its locks");
         }
     }
@@ -150,6 +179,8 @@ impl Driver {
     pub(super) fn session_over(&mut self, handle: SessionHandle, reason: LostReason) {
         let Some(mut entry) = self.sessions.remove(&handle) else { return };
         self.session_tags.remove(&entry.tag);
+        self.wake_starved(handle);
+        self.rooms.remove(&handle);
         self.renewal_warnings.remove(&(entry.warn_at, handle));
         entry.end(reason.clone());
         if let Some(reply) = entry.opening.take() {

@@ -257,9 +257,15 @@ impl Candidate {
     ) -> Result<(), Result<(), LeadError<E>>> {
         let leadership = self.elected().await?;
         let (block, _watcher) = self.begin_term(&leadership);
+        let canceller = self.canceller();
+        let pass_on = async {
+            canceller.ended().await;
+            leadership.guard.report().ask_to_stop(LostReason::ShuttingDown);
+            std::future::pending().await
+        };
         let worked = tokio::select! {
             biased;
-            () = self.canceller.ended() => Ok(()),
+            never = pass_on => never,
             worked = block.drive(async { work(&leadership).await }) => worked.unwrap_or(Ok(())),
         };
         let term = self.resign(block, leadership).await;
@@ -334,7 +340,7 @@ impl Candidate {
         let was_cancelled = self.canceller.0.borrow().is_some();
         let lost = block.end().or(leadership.guard.release_after_work().await);
         // Canceling and closing are not losses.
-        let lost = lost.filter(|it| !matches!(it, LostReason::ShuttingDown | LostReason::Closed));
+        let lost = lost.filter(|it| !it.is_close());
         Term { lost, met_outage, was_cancelled }
     }
 

@@ -60,6 +60,11 @@ pub enum LostReason {
 }
 
 impl LostReason {
+    /// Whether the application has asked for this loss.
+    pub(crate) fn is_close(&self) -> bool {
+        matches!(self, LostReason::Closed | LostReason::ShuttingDown)
+    }
+
     /// Always returns `true`. To continue, you need a new session or a new grant, with a new fence.
     pub fn is_final(&self) -> bool {
         true

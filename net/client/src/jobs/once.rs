@@ -16,6 +16,7 @@ use crate::locks::block::{Block, on_thread};
 use crate::locks::guard::Guard;
 use crate::locks::lock::{Claimed, Queued, Request, check_max_hold, waiting_methods};
 use crate::locks::notes::as_loss;
+use crate::sessions::closing::STOP_WITHIN;
 use crate::sessions::session::Session;
 use crate::sessions::source::Source;
 use crate::state::command::{ClaimSpec, Command, RunResult, time_of, wait_of};
@@ -185,6 +186,20 @@ impl JobRequest {
     /// a node runs an older release. The request is rejected immediately if the cluster is at capacity or the job [is
     /// paused](AcquireError::is_paused). Also fails for the same reasons as [`crate::FencedRequest::acquire`].
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
+        let source = self.0.source.clone();
+        let (shared, began) = (source.shared(), source.shared().next_tag());
+        let turn = self.await_turn().await;
+        if let Err(AcquireError::Call(error @ CallError::SessionLost(reason))) = &turn {
+            // While this caller is kept waiting, a job that ends cannot have depended on it, and need not run again.
+            if reason.is_close() && !shared.blocks.is_inside_job() {
+                shared.runtime.timeout(STOP_WITHIN, shared.blocks.stopping_jobs_ended()).await;
+            }
+            shared.note_failure(began, error);
+        }
+        turn
+    }
+
+    async fn await_turn(self) -> Result<Turn<Run>, AcquireError> {
         let JobRequest(mut request, mut slot) = self;
         check_max_hold(request.max_hold)?;
         let no_tries =
@@ -302,7 +317,7 @@ pub(crate) struct Running<'a> {
 
 impl<'a> Running<'a> {
     pub(crate) fn begin<E>(guard: &'a Guard, may_repeat: bool) -> Result<Running<'a>, OnceError<E>> {
-        let block = Block::open(slice::from_ref(guard));
+        let block = Block::open_as(slice::from_ref(guard), true);
         match block.reason_to_stop() {
             Some(reason) => Err(OnceError::Lost(reason)),
             None => Ok(Running { block, guard, may_repeat, has_result: false }),
@@ -314,13 +329,13 @@ impl<'a> Running<'a> {
         result: Result<T, E>,
     ) -> impl Future<Output = Result<Once<T>, OnceError<E>>> + use<T, E> {
         self.has_result = true;
-        let is_close = |reason: &LostReason| matches!(reason, LostReason::Closed | LostReason::ShuttingDown);
-        let result = match (result, self.block.interruption().filter(is_close)) {
+        let result = match (result, self.block.interruption().filter(LostReason::is_close)) {
             (Ok(_), Some(reason)) => Err(OnceError::Lost(reason)),
             (result, _) => result.map_err(OnceError::Failed),
         };
-        let stopped =
-            result.is_err() && self.may_repeat && self.block.reason_to_stop().as_ref().is_some_and(is_close);
+        let report = self.guard.report();
+        let is_closing = report.is_stopping() || report.lapse().is_some_and(|reason| reason.is_close());
+        let stopped = result.is_err() && self.may_repeat && is_closing;
         let recorded = record(self.guard, RunResult { status: result.is_err().into(), stopped });
         async move {
             let recorded = recorded.await;

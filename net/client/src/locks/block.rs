@@ -9,12 +9,13 @@ use std::task::{Poll, ready};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use palisade_types::Class;
 
 use crate::errors::error::{CallError, LostReason};
 use crate::locks::guard::Guard;
 use crate::sessions::shared::Shared;
 use crate::state::caller::enclose;
-use crate::state::claim::LOSSES_SEEN;
+use crate::state::claim::{IS_INTERRUPTING, LOSSES_SEEN};
 use crate::state::hold::Hold;
 use crate::state::open_blocks::BlockId;
 use crate::system::clock;
@@ -24,21 +25,28 @@ pub(crate) struct Block {
     shared: Arc<Shared>,
     id: BlockId,
     holds: Arc<[Hold]>,
+    /// It is a candidate's work, which is no call of a job.
+    is_term: bool,
     has_seen_loss: AtomicBool,
 }
 
 impl Block {
     /// There must be at least one guard, and all must belong to one session.
     pub(crate) fn open(guards: &[Guard]) -> Block {
+        Block::open_as(guards, false)
+    }
+
+    pub(crate) fn open_as(guards: &[Guard], is_job: bool) -> Block {
         let (session, holds) = (guards[0].handle(), Arc::from_iter(guards.iter().map(Guard::hold)));
         let shared = Arc::clone(&session.shared);
         let id = (session.tag, shared.next_tag());
-        shared.blocks.insert(id, Arc::clone(&holds));
+        shared.blocks.insert(id, Arc::clone(&holds), is_job);
         // A close sets its deadline before it looks for blocks, so either it sees this block, or the block sees it.
-        if session.closes_by.get().or(shared.closes_by.get()).is_some() {
+        let is_term = guards[0].class == Class::Election;
+        if session.closing_scope().is_some() && (is_job || is_term || !session.awaits_job()) {
             holds.iter().for_each(|hold| hold.report.ask_to_stop(LostReason::Closed));
         }
-        Block { shared, id, holds, has_seen_loss: AtomicBool::new(false) }
+        Block { shared, id, holds, is_term, has_seen_loss: AtomicBool::new(false) }
     }
 
     /// Makes closing wait for a plain guard, until its grant has ended.
@@ -76,15 +84,24 @@ impl Block {
 
     /// Polls `work` until it is ready, but never after there is a reason to stop.
     pub(crate) async fn drive<T>(&self, work: impl Future<Output = T>) -> Result<T, LostReason> {
-        let (mut work, mut losses) = (pin!(work), None::<FuturesUnordered<_>>);
-        poll_fn(|context| {
-            if let Poll::Ready(value) = self.call(|| work.as_mut().poll(context))? {
+        let (mut work, mut losses) = (pin!(Some(work)), None::<FuturesUnordered<_>>);
+        let end = poll_fn(|context| {
+            if let Some(Poll::Ready(value)) =
+                self.call(|| work.as_mut().as_pin_mut().map(|it| it.poll(context)))?
+            {
                 return Poll::Ready(Ok(value));
             }
             let losses = losses.get_or_insert_with(|| self.holds.iter().cloned().map(Hold::lost).collect());
             ready!(losses.poll_next_unpin(context)).map_or(Poll::Pending, |reason| Poll::Ready(Err(reason)))
         })
-        .await
+        .await;
+        // What the work has started may go on, so neither these grants nor those inside it may leave their quarantine.
+        if end.is_err() && losses.is_some() {
+            self.holds.iter().for_each(|hold| hold.report.interrupt());
+            let _interruption = Interruption(IS_INTERRUPTING.replace(true));
+            work.set(None);
+        }
+        end
     }
 
     /// Returns why the work is not a success: its grants did not last until now, or it was interrupted.
@@ -96,7 +113,22 @@ impl Block {
 
 impl Drop for Block {
     fn drop(&mut self) {
+        if IS_INTERRUPTING.get() {
+            self.holds.iter().for_each(|hold| hold.report.interrupt());
+        }
+        if !self.is_term && self.interruption().is_some_and(|reason| reason.is_close()) {
+            self.shared.blocks.cut_jobs_short(self.id.1);
+        }
         self.shared.blocks.remove(self.id);
+    }
+}
+
+/// Restores [`IS_INTERRUPTING`], even if a destructor of the work panics.
+struct Interruption(bool);
+
+impl Drop for Interruption {
+    fn drop(&mut self) {
+        IS_INTERRUPTING.set(self.0);
     }
 }
 

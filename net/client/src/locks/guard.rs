@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::errors::error::{CallError, LostReason, TooLate};
 use crate::sessions::renewals::Renewals;
 use crate::sessions::session::Handle;
-use crate::state::claim::{Report, Shown};
+use crate::state::claim::{IS_INTERRUPTING, Report, Shown};
 use crate::state::command::Command;
 use crate::state::hold::Hold;
 use crate::system::clock;
@@ -50,6 +50,9 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if !self.is_settled {
+            if IS_INTERRUPTING.get() {
+                self.report.interrupt();
+            }
             // Without a driver nothing is renewed, and the claim ends with its session.
             let _ = self.handle.shared.send(Command::Abandon(self.report.clone()));
         }

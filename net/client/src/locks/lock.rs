@@ -98,6 +98,7 @@ impl Request {
     pub(crate) async fn acquire(mut self) -> Result<Guard, AcquireError> {
         let spec = self.spec()?;
         check_max_hold(self.max_hold)?;
+        let began = self.source.shared().next_tag();
         let claimed = match self.place.take() {
             None => self.claim(ClaimSpec::Acquire(spec)).await,
             Some(place) => {
@@ -106,6 +107,9 @@ impl Request {
                 Box::pin(place.compare_during(self.claim(spec), &shared, key)).await
             }
         };
+        if let Err(AcquireError::Call(error)) = &claimed {
+            self.source.shared().note_failure(began, error);
+        }
         match claimed? {
             Claimed::Granted(mut guard) => {
                 guard.limit_hold(self.max_hold);
@@ -148,15 +152,16 @@ impl Request {
         }
     }
 
-    async fn claim_in(&mut self, handle: Arc<Handle>, spec: ClaimSpec) -> Result<Claimed, AcquireError> {
+    async fn claim_in(&mut self, handle: Arc<Handle>, mut spec: ClaimSpec) -> Result<Claimed, AcquireError> {
         let (class, mode, on_death) = (self.class, self.mode, self.on_death);
         let names_resource =
             matches!(&spec, ClaimSpec::Acquire(it) | ClaimSpec::Place(it, _) if it.resource.is_some());
         let is_place = matches!(spec, ClaimSpec::Place(..));
         // The spec has copies, and the wait may be long.
         (self.key, self.resource, self.value) = Default::default();
-        let (mut timed, mut is_late) = (matches!(spec.wait(), Wait::Millis(_)).then(|| spec.clone()), false);
-        let mut claim = self.send(handle, spec, is_late)?;
+        let (deadline, mut is_late) =
+            (matches!(spec.wait(), Wait::Millis(_)).then(|| clock::now() + time_of(spec.wait())), false);
+        let mut claim = self.send(handle, spec.clone(), is_late)?;
         let end = loop {
             match claim.report.progress().await {
                 Progress::Queued { place, holder } => {
@@ -180,11 +185,17 @@ impl Request {
                     return Ok(Claimed::Granted(guard));
                 }
                 // A timeout limits only the wait for a holder, and no holder is known yet.
-                Progress::Over(End::Unanswered) => {
+                Progress::Over(End::Unanswered) if deadline.is_some() && !is_late => {
                     (claim.is_settled, is_late) = (true, true);
-                    let mut spec = timed.take().ok_or(AcquireError::TimedOut)?;
                     spec.set_wait(Wait::No);
-                    claim = self.send(claim.handle.clone(), spec, is_late)?;
+                    claim = self.send(claim.handle.clone(), spec.clone(), is_late)?;
+                }
+                Progress::Over(End::Displaced) => {
+                    claim.is_settled = true;
+                    if let Some(deadline) = deadline.filter(|_| !is_late) {
+                        spec.set_wait(wait_of(deadline.since(clock::now()) + Duration::from_millis(1)));
+                    }
+                    claim = self.send(claim.handle.clone(), spec.clone(), is_late)?;
                 }
                 Progress::Over(end) => break end,
             }
@@ -196,14 +207,16 @@ impl Request {
                 AcquireError::Held { .. } if is_late => AcquireError::TimedOut,
                 error => explain(error, &claim.handle),
             }),
-            End::Released | End::Unanswered => Err(AcquireError::TimedOut),
+            End::Released | End::Unanswered | End::Displaced => Err(AcquireError::TimedOut),
             End::Stopped => Err(CallError::Stopped.into()),
         }
     }
 
     /// Dropping the result abandons the claim, also one that is granted meanwhile.
     fn send(&self, handle: Arc<Handle>, spec: ClaimSpec, is_late: bool) -> Result<Claim, CallError> {
-        let report = Arc::new(Report::new(Caller::current(self.has_closure)));
+        let is_lock = self.class != Class::Election && !matches!(spec, ClaimSpec::Once(_));
+        let may_be_job = is_lock && handle.awaits_job();
+        let report = Arc::new(Report::new(Caller { may_be_job, ..Caller::current(self.has_closure) }));
         let reporter = Reporter::of(report.clone());
         handle.shared.send(Command::Acquire { session: handle.opened().handle, spec, is_late, reporter })?;
         Ok(Claim { handle, report, is_settled: false })
@@ -313,7 +326,7 @@ macro_rules! request_methods {
             ///
             /// Use it for at-most-once work on a resource that cannot check a fence. The drawback is that an operator
             /// must step in after a crash. [Closing](crate::Session::close) waits for such a guard as for a closure, so
-            /// release the guard first.
+            /// release the guard first. If the client drops the async work that holds the lock, the key stays blocked.
             pub fn quarantine(mut self) -> $name {
                 self.0.on_death = OnDeath::Quarantine;
                 self
@@ -324,7 +337,7 @@ macro_rules! request_methods {
             /// The guard first reports [`LostReason::MaxHold`], and then the key is released. The session and its other
             /// locks are not affected. A time of zero is rejected.
             ///
-            /// With [`Self::quarantine`], the guard reports the loss, but the key stays held until the guard is dropped.
+            /// With [`Self::quarantine`], the guard reports the loss, but the key stays held until you drop the guard.
             pub fn max_hold(mut self, time: Duration) -> $name {
                 self.0.max_hold = Some(time);
                 self

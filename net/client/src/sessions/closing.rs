@@ -14,6 +14,8 @@ use crate::system::clock;
 
 /// How long blocks that were asked to stop keep their leases renewed.
 pub(crate) const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// How long a close waits until the keys of lapsed sessions are freed.
+const LEFTOVERS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Asks the blocks to stop, waits for them, and closes the sessions. The first call sets `deadline` for all calls.
 pub(crate) async fn close(
@@ -21,24 +23,30 @@ pub(crate) async fn close(
     scope: Scope,
     deadline: &OnceLock<Time>,
 ) -> Result<(), CallError> {
+    let is_first = deadline.get().is_none();
     let deadline = *deadline.get_or_init(|| clock::now() + STOP_WITHIN);
     if let Scope::Session(tag) = scope
         && !shared.blocks.any(scope)
     {
-        return close_now(shared, tag).await;
+        return close_sessions(shared, vec![tag]).await;
     }
-    let ((reply, sessions), (tell, outcome)) = (oneshot::channel(), oneshot::channel());
-    // The blocks come first, so that work that notices the close in any way already has a reason to stop.
-    shared.blocks.ask_to_stop(scope, &LostReason::Closed);
-    shared.closing.notify_waiters();
-    shared.send(Command::Stop { scope, reply })?;
+    let (tell, outcome) = oneshot::channel();
+    // A second close must not stop what a job has begun since the first.
+    if is_first {
+        drop(stop(shared, scope)?);
+    }
+    if shared.runtime.was_missing() {
+        return Err(CallError::Stopped);
+    }
     let (runtime, shared) = (&shared.runtime, Arc::clone(shared));
     // The caller may be one of the blocks, and is then about to be dropped.
     runtime.spawn(async move {
-        let Ok(sessions) = sessions.await else { return };
+        shared.runtime.timeout(deadline.since(clock::now()), shared.blocks.jobs_ended(scope)).await;
+        let Ok(stopped) = stop(&shared, scope) else { return };
+        let Ok(sessions) = stopped.await else { return };
         let close_all = async {
             shared.blocks.ended(scope).await;
-            join_all(sessions.into_iter().map(|tag| close_now(&shared, tag))).await.into_iter().collect()
+            close_sessions(&shared, sessions).await
         };
         match await_blocks(&shared, scope, deadline.since(clock::now())).await {
             Ok(()) => _ = tell.send(close_all.await),
@@ -49,6 +57,15 @@ pub(crate) async fn close(
         }
     });
     outcome.await.unwrap_or(Err(CallError::Stopped))
+}
+
+/// Tells the blocks to stop, and fails the waits. The answer names the sessions.
+fn stop(shared: &Shared, scope: Scope) -> Result<oneshot::Receiver<Vec<Tag>>, CallError> {
+    let (reply, sessions) = oneshot::channel();
+    // The blocks come first, so that work that notices the close in any way already has a reason to stop.
+    shared.blocks.ask_to_stop(scope, &LostReason::Closed);
+    shared.closing.notify_waiters();
+    shared.send(Command::Stop { scope, reply }).map(|()| sessions)
 }
 
 /// Waits for blocks that were asked to stop. If any takes longer than `time`, the sessions are left to expire.
@@ -66,7 +83,18 @@ pub(crate) async fn await_blocks(shared: &Shared, scope: Scope, time: Duration) 
     Err(CallError::StillRunning { keys })
 }
 
-pub(crate) async fn close_now(shared: &Shared, tag: Tag) -> Result<(), CallError> {
+pub(crate) async fn close_sessions(shared: &Shared, sessions: Vec<Tag>) -> Result<(), CallError> {
+    join_all(sessions.into_iter().map(|tag| close_now(shared, tag)))
+        .await
+        .into_iter()
+        .try_for_each(|end| end)?;
+    let (reply, freed) = oneshot::channel();
+    shared.send(Command::AwaitLeftovers(reply))?;
+    shared.runtime.timeout(LEFTOVERS_WITHIN, freed).await;
+    Ok(())
+}
+
+async fn close_now(shared: &Shared, tag: Tag) -> Result<(), CallError> {
     let (reply, answer) = oneshot::channel();
     shared.send(Command::Close { tag, reply: Some(reply) })?;
     shared.answer(answer).await

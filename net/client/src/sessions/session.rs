@@ -107,7 +107,8 @@ impl SessionBuilder {
             opened: None,
         };
         handle.shared.send(Command::Open { tag, spec, lease, lost: lost_in, reply })?;
-        let opened = handle.shared.answer(answer).await?;
+        let opened =
+            handle.shared.answer(answer).await.inspect_err(|error| handle.shared.note_failure(tag, error))?;
         handle.opened = Some(opened);
         Ok(Session { handle: Arc::new(handle) })
     }
@@ -133,6 +134,17 @@ pub(crate) struct Handle {
 }
 
 impl Handle {
+    /// What is being closed, if this session is.
+    pub(crate) fn closing_scope(&self) -> Option<Scope> {
+        let own = || self.closes_by.get().map(|_| Scope::Session(self.tag));
+        self.shared.closes_by.get().map(|_| Scope::Client).or_else(own)
+    }
+
+    /// Whether a close is waiting for a job, which may need further locks.
+    pub(crate) fn awaits_job(&self) -> bool {
+        self.closing_scope().is_some_and(|scope| self.shared.blocks.any_job(scope))
+    }
+
     pub(crate) fn opened(&self) -> &Opened {
         self.opened.as_ref().expect("a session is handed out only after its open was answered")
     }

@@ -121,8 +121,15 @@ impl Shared {
     /// Begins work, and waits for its answer as long as calls may take.
     pub(crate) async fn ask<T>(&self, work: impl FnOnce(Answer<T>) -> Work) -> Result<T, CallError> {
         let (reply, answer) = oneshot::channel();
-        let _awaited = self.begin(work(reply))?;
-        self.answer(answer).await
+        let awaited = self.begin(work(reply))?;
+        self.answer(answer).await.inspect_err(|error| self.note_failure(awaited.1, error))
+    }
+
+    /// A job that carries on after a close has failed one of its calls is only half done.
+    pub(crate) fn note_failure(&self, began: Tag, error: &CallError) {
+        if matches!(error, CallError::SessionLost(reason) if reason.is_close()) {
+            self.blocks.cut_jobs_short(began);
+        }
     }
 
     /// Waits for an answer as long as calls may take.

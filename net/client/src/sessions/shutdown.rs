@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::errors::error::{CallError, LostReason, ShutDownError};
-use crate::sessions::closing::{STOP_WITHIN, await_blocks, close_now};
+use crate::sessions::closing::{STOP_WITHIN, await_blocks, close_sessions};
 use crate::sessions::session::{Handle, Session};
 use crate::state::command::{Command, Scope};
 use crate::system::termination::Termination;
@@ -21,8 +21,9 @@ impl Session {
     /// while other tasks hold guards.
     ///
     /// Every guard, leadership and waiting request immediately gets [`LostReason::ShuttingDown`]. The session gets
-    /// no new grants. Renewals continue only while the closure of `locked` or of a job runs, and for at most `within`
-    /// or 10 s. Each lock stays held until its guard is dropped or the lease ends.
+    /// no new grants, and a default session is not replaced. Renewals continue only while the closure of `locked` or of
+    /// a job runs, and for at most `within` or 10 s. Each lock stays held until its guard is dropped or the lease
+    /// ends.
     ///
     /// The call waits up to `within` for the guards to be dropped. It then closes the session, and waits for
     /// confirmation for up to 3 s or the call timeout, whichever is shorter. If any guards remain, the session is left
@@ -127,7 +128,9 @@ async fn shut_down(handle: &Handle, within: Duration) -> Result<(), ShutDownErro
         return Err(ShutDownError::GuardsRemain { left, gone_within: handle.opened().gone_within });
     };
     match over {
-        None => Ok(handle.shared.limit(CLOSE_WITHIN, close_now(&handle.shared, handle.tag)).await?),
+        None => {
+            Ok(handle.shared.limit(CLOSE_WITHIN, close_sessions(&handle.shared, vec![handle.tag])).await?)
+        }
         Some(LostReason::Closed) => Ok(()),
         Some(LostReason::Stopped) => Err(CallError::Stopped.into()),
         Some(reason) => Err(CallError::SessionLost(reason).into()),

@@ -40,12 +40,7 @@ impl DefaultSession {
         let mut opening = {
             let mut latest = self.lock();
             match latest.as_ref().map(|opening| (opening, opening.borrow().clone())) {
-                // Blocks can still write while the client closes.
-                Some((_, Some(Ok(session))))
-                    if self.shared.closes_by.get().is_some() || session.is_valid() =>
-                {
-                    return Ok(session);
-                }
+                Some((_, Some(Ok(session)))) if self.keeps(&session.handle) => return Ok(session),
                 _ if self.shared.runtime.is_missing() => return Err(CallError::Stopped),
                 Some((opening, None)) => opening.clone(),
                 _ => latest.insert(self.open()).clone(),
@@ -53,6 +48,15 @@ impl DefaultSession {
         };
         let opened = opening.wait_for(Option::is_some).await.ok().and_then(|opened| opened.clone());
         opened.unwrap_or(Err(CallError::Stopped))
+    }
+
+    /// Blocks can still write while the client closes. After a shutdown, a new session would let the workers go on.
+    fn keeps(&self, session: &Handle) -> bool {
+        self.shared.closes_by.get().is_some()
+            || match session.lost_now() {
+                Some(reason) => reason == LostReason::ShuttingDown,
+                None => !session.lease.remaining().is_zero(),
+            }
     }
 
     /// A task does this, so that no caller depends on another caller being polled.

@@ -18,6 +18,8 @@ use crate::state::caller::Caller;
 thread_local! {
     /// How often a guard has shown this thread a loss. Work may stop because of another guard than its own.
     pub(crate) static LOSSES_SEEN: Cell<u64> = const { Cell::new(0) };
+    /// The client is dropping the application's work on this thread.
+    pub(crate) static IS_INTERRUPTING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// What a grant gives its holder to show: a fence, and its signature if the cluster signs.
@@ -45,6 +47,8 @@ pub(crate) enum End {
     Failed(Box<AcquireError>),
     /// The time to wait ran out before the cluster said whether the key is free.
     Unanswered,
+    /// Its session had no room for it. The caller asks again, and then waits inside the client.
+    Displaced,
     /// The driver has ended.
     Stopped,
 }
@@ -69,6 +73,9 @@ struct State {
     /// The work may know of the loss.
     was_seen: bool,
     was_queued: bool,
+    /// The application has been given the grant.
+    was_used: bool,
+    is_interrupted: bool,
     end: Option<End>,
     /// The acquire or the release that waits. Only one can, so it is spared the cost of [`Report::changed`].
     owner: Option<Waker>,
@@ -148,6 +155,20 @@ impl Report {
         });
     }
 
+    /// Notes that the client has dropped the work under this claim, if there was any.
+    pub(crate) fn interrupt(&self) {
+        let mut state = self.state();
+        state.is_interrupted = state.was_used;
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.state().is_stopping
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.state().is_interrupted
+    }
+
     pub(crate) fn was_queued(&self) -> bool {
         self.state().was_queued
     }
@@ -187,6 +208,7 @@ impl Report {
                 let (place, holder) = state.places.remove(0);
                 return Some(Progress::Queued { place, holder });
             }
+            state.was_used |= state.grant.is_some();
             let granted = state.grant.take().map(|(shown, note)| Progress::Granted(shown, note));
             granted.or_else(|| state.end.clone().map(Progress::Over))
         })
@@ -199,7 +221,7 @@ impl Report {
     /// Waits for the result of a release. Only the caller that has given up the guard may do so.
     pub(crate) async fn released(&self) -> Result<(), CallError> {
         match self.wait_as_owner(|state| state.end.clone()).await {
-            End::Released | End::SlotOver(_) | End::Unanswered => Ok(()),
+            End::Released | End::SlotOver(_) | End::Unanswered | End::Displaced => Ok(()),
             End::Failed(error) => match *error {
                 AcquireError::Call(error) => Err(error),
                 _ => Ok(()),

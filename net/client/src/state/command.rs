@@ -90,6 +90,8 @@ pub(crate) enum Command {
     },
     /// Releases a granted claim, which ends when that is done.
     Release(Arc<Report>),
+    /// The sender is dropped when the keys that lapsed sessions have left behind are freed.
+    AwaitLeftovers(oneshot::Sender<()>),
     /// Loses and releases a granted claim at this time.
     LimitHold(Arc<Report>, Time),
     /// Downgrades a granted claim and says under which fence it holds from then on.

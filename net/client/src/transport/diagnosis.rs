@@ -15,6 +15,8 @@ use crate::errors::error::{ANSWERS_IN_HTTP, CallError, IS_FULL};
 use crate::errors::rejections::AuthenticationError;
 use crate::system::clock;
 
+const FAILOVER: Duration = Duration::from_secs(2);
+
 /// The description of the cluster that a node sends to each client on connection. Returned by
 /// [`crate::Client::known_cluster`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +45,10 @@ struct Notes {
     problems: BTreeMap<Option<ShardId>, String>,
     /// Which of those is the newest.
     newest: Option<ShardId>,
+    noted: Time,
+    /// When a node last let the client in, and when the client last warned that none does.
+    greeted: Option<Time>,
+    warned: Option<Time>,
     /// It says that a node has no room. Other nodes only say which one that is.
     is_full: bool,
     /// Why an acquire last had to wait for room in the cluster.
@@ -72,7 +78,7 @@ impl Diagnosis {
     pub(crate) fn note(&self, shard: Option<ShardId>, problem: String) {
         let mut notes = self.lock();
         notes.problems.insert(shard, problem);
-        (notes.newest, notes.is_full) = (shard, false);
+        (notes.newest, notes.noted, notes.is_full) = (shard, clock::now(), false);
     }
 
     pub(crate) fn note_delay(&self, refusal: &Refusal) {
@@ -87,7 +93,7 @@ impl Diagnosis {
     /// A node has let the client in.
     pub(crate) fn note_hello(&self, layout: Option<Layout>) {
         let mut notes = self.lock();
-        (notes.layout, notes.rejection) = (layout, None);
+        (notes.layout, notes.rejection, notes.greeted) = (layout, None, Some(clock::now()));
     }
 
     /// The members may have changed since the last hello.
@@ -184,7 +190,20 @@ impl Diagnosis {
     /// The error for a call that the cluster has not answered in time.
     pub(crate) fn unavailable(&self, waited: Duration) -> CallError {
         self.note_outage();
-        CallError::Unavailable { waited, last: self.text() }
+        let (last, now, mut notes) = (self.text(), clock::now(), self.lock());
+        // A call that is shorter than a failover proves nothing.
+        let is_cut_off =
+            waited >= FAILOVER && notes.greeted.is_none_or(|at| now.since(at) > waited && notes.noted > at);
+        if is_cut_off && notes.warned <= notes.greeted {
+            notes.warned = Some(now);
+            drop(notes);
+            tracing::warn!(
+                endpoints = self.0.endpoints.join(","),
+                last_problem = last,
+                "cannot reach the cluster"
+            );
+        }
+        CallError::Unavailable { waited, last }
     }
 
     pub(crate) fn note_outage(&self) {
@@ -198,6 +217,12 @@ impl Diagnosis {
     /// The last problem of a shard.
     pub(crate) fn problem_of(&self, shard: Option<ShardId>) -> String {
         self.lock().problems.get(&shard).map_or("no answer", String::as_str).to_owned()
+    }
+
+    /// The last problem of all, unless it is older than the attempt that it should explain.
+    pub(crate) fn text_since(&self, began: Time) -> String {
+        let is_recent = self.lock().noted >= began;
+        if is_recent { self.text() } else { "no answer".to_owned() }
     }
 
     /// The last problem of all, with its shard if there are several.

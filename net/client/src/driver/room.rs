@@ -1,0 +1,56 @@
+//! The cluster limits a session's claims, but the limit is meant for its keys. A claim is an *extra* if the session
+//! already has a claim to the same key. Extras take only the room that other keys do not need.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use palisade_client_core::ClaimId;
+use palisade_types::Time;
+
+use super::Driver;
+use super::queues::QueueId;
+use crate::state::claim::End;
+
+/// Readers cannot give their room back, so they leave some of the default limit to the keys that their work needs.
+const EXTRAS_MAX: usize = 900;
+/// A key with fewer claims than this does not wait because of the readers of another key.
+const CLAIMS_MIN: u32 = 16;
+
+#[derive(Default)]
+pub(super) struct Room {
+    /// The claims that were extras when they were sent.
+    pub(super) extras: BTreeSet<ClaimId>,
+    /// The cluster's limit, and when a refusal revealed it.
+    limit: Option<(usize, Time)>,
+    /// The queues whose next caller waits for room.
+    pub(super) starved: VecDeque<QueueId>,
+}
+
+impl Room {
+    /// The cluster has refused a claim that was sent at `sent`. Returns whether knowing the limit can help that claim.
+    pub(super) fn learn(&mut self, now: Time, limit: usize, sent: Time) -> bool {
+        self.limit.take_if(|(known, _)| *known != limit);
+        sent <= self.limit.get_or_insert((limit, now)).1
+    }
+}
+
+impl Driver {
+    /// Whether another claim to this key may be sent. For the key's first claim, a waiting extra gives way.
+    pub(super) fn make_room(&mut self, now: Time, queue: &QueueId) -> bool {
+        let Some(room) = self.rooms.get_mut(&queue.session) else { return true };
+        let open = self.queues.open_claims(queue);
+        let (shard, used) = self.router.room_used(queue.session, &queue.key);
+        let is_full = room.limit.is_some_and(|(limit, _)| used >= limit);
+        if open > 0 || !is_full {
+            return !is_full && (open < CLAIMS_MIN || room.extras.len() < EXTRAS_MAX);
+        }
+        room.extras.retain(|claim| self.queues.open_claims(&self.claims[claim].queue) > 1);
+        let is_in_shard = |claim: &&ClaimId| self.router.holder(**claim).is_some_and(|it| it.shard == shard);
+        let mut extras = room.extras.iter().rev().filter(is_in_shard).peekable();
+        // The session really has too many keys, and the cluster will say so.
+        if extras.peek().is_none() {
+            return true;
+        }
+        let waiting = extras.find(|claim| !self.claims[claim].is_granted()).copied();
+        waiting.inspect(|claim| self.give_up(now, *claim, End::Displaced)).is_some()
+    }
+}

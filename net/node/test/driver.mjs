@@ -230,7 +230,6 @@ const operations = {
     if (earlier?.valid && earlier.key === key) await earlier.set(value);
     else held.set(name, await client.register(key, value));
   },
-  register: async ({ name, key, value }) => void held.set(name, await client.register(key, value)),
   async once({ key, slot, schedule, zone, tries, retry_after_ms: retryAfterMs, fail, stop }) {
     const shutdown = new AbortController();
     const options = { slot, schedule, zone, tries, retryAfterMs, signal: shutdown.signal };

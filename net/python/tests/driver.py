@@ -211,8 +211,6 @@ class Driver:
         self.held[name] = self.client.register(key, value, timeout=20)
         await self.enter(name, self.held[name])
 
-    op_register = op_put
-
     async def op_cancel(self, name):
         if cancel := self.waits.pop(name, None):
             cancel()

@@ -144,7 +144,7 @@ func (d *driver) start(c command) {
 		d.client, err = palisade.New(palisade.Config{TTL: ttl, Owner: c.Owner, Tied: c.Tied, ClusterID: c.ClusterID})
 		d.answer(c, nil, err)
 		return
-	case "lock", "lock_all", "nest", "elect", "put", "register", "follow", "lead", "observe", "wrap", "job", "watch":
+	case "lock", "lock_all", "nest", "elect", "put", "follow", "lead", "observe", "wrap", "job", "watch":
 		t := &thing{op: c.Op, settled: make(chan struct{}), stream: stream{changed: make(chan struct{})}}
 		if c.Op == "lead" || c.Op == "wrap" || c.Op == "job" {
 			t.ended = make(chan struct{})
@@ -205,7 +205,7 @@ func kind(err error) string {
 func run(client *palisade.Client, t *thing, c command) (result, error) {
 	ctx := context.Background()
 	switch c.Op {
-	case "lock", "lock_all", "elect", "put", "register":
+	case "lock", "lock_all", "elect", "put":
 		defer close(t.settled)
 		r, err := t.acquire(client, c)
 		if err == nil {
@@ -332,7 +332,7 @@ func (t *thing) acquire(client *palisade.Client, c command) (result, error) {
 	var grant *palisade.Grant
 	r := result{"note": nil, "place": nil}
 	switch c.Op {
-	case "put", "register":
+	case "put":
 		registration, err := client.Register(ctx, c.Key, c.value())
 		if err == nil {
 			t.hold, t.release, t.publish = registration.Hold, registration.Delete, registration.Set

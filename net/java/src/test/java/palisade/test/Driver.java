@@ -47,10 +47,9 @@ import palisade.Write;
  * and answers each with one line.
  */
 public final class Driver {
-    private static final List<String> NAMING = List.of("lock", "lock_all", "nest", "elect", "put", "register", "follow",
+    private static final List<String> NAMING = List.of("lock", "lock_all", "nest", "elect", "put", "follow",
             "lead", "observe", "watch", "wrap", "job");
-    private static final List<String> WRITING =
-            List.of("write", "increment", "set_note", "proclaim", "put", "register");
+    private static final List<String> WRITING = List.of("write", "increment", "set_note", "proclaim", "put");
 
     private final PrintStream output =
             new PrintStream(new FileOutputStream(FileDescriptor.out), false, StandardCharsets.UTF_8);
@@ -204,7 +203,7 @@ public final class Driver {
             case "client" -> client = Client.builder().ttl(command.millis("ttl_ms")).owner(command.text("owner"))
                     .tied(command.flag("tied")).clusterId(command.text("cluster_id")).build();
             case "nest" -> nest(command.list("keys"), options(command), command.flag("detach"));
-            case "put", "register" -> thing.made.complete(client.register(key, value));
+            case "put" -> thing.made.complete(client.register(key, value));
             case "release" -> thing.as(AutoCloseable.class).close();
             case "set_note" -> thing.as(Grant.class).setNote(value);
             case "proclaim" -> thing.as(Leadership.class).proclaim(value);

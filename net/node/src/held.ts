@@ -46,8 +46,10 @@ export abstract class Held implements AsyncDisposable {
   /** Why the work was first asked to stop. The key can still be valid. */
   #stoppedBy?: LostError;
   readonly #number = ++holdCount;
-  /** The newest hold when the application last used `signal` or `ended()`, or found the hold stepping down. */
+  /** The newest hold when the application last used `ended()`, or found the hold stepping down. */
   #watchedAt = 0;
+  /** The application can keep the signal in a variable, and look at it unnoticed at any later time. */
+  #hasGivenSignal = false;
   /** The controller and the promise are made when the application first asks for them. */
   #lost?: AbortController;
   #ended?: Promise<void>;
@@ -95,7 +97,7 @@ export abstract class Held implements AsyncDisposable {
    * signal to your work. Releasing the key does not abort the signal.
    */
   get signal(): AbortSignal {
-    this.#watchedAt = holdCount;
+    this.#hasGivenSignal = true;
     return this.ownSignal;
   }
 
@@ -193,9 +195,9 @@ export abstract class Held implements AsyncDisposable {
     return this.#lostBy ? undefined : this.#stoppedBy;
   }
 
-  /** @internal Whether the application has looked for a request to stop since the hold with that number began. */
+  /** @internal Whether the application may have looked for a request to stop since the hold with that number began. */
   wasWatchedSince(number: number): boolean {
-    return number <= this.#watchedAt;
+    return this.#hasGivenSignal || number <= this.#watchedAt;
   }
 
   /** @internal For work that may loop on `valid`. Unlike `stepDown`, this lets the work write until it has ended. */

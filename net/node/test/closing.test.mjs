@@ -109,6 +109,16 @@ describe("with open blocks", { concurrency: true }, () => {
     }
   });
 
+  test("a job that stops for a signal that was saved before the job began is not done", async (t) => {
+    const handle = (client, work) => client.elect("mine").then(work);
+    for (const around of [...Object.values(BLOCKS), handle]) {
+      const { client, proxy } = await scene(t);
+      const job = async ({ signal }) => client.once("job", { slot: "v1" }, () => (client.close(), signal.aborted));
+      await around(client, job).catch(silent);
+      assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
+    }
+  });
+
   test("a job takes new keys during a close, and their work is told to stop when the job has ended", async (t) => {
     const { client, proxy } = await scene(t);
     const { value: lock } = await BLOCKS.once(client, async () => {

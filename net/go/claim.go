@@ -100,7 +100,8 @@ func (w *wish) claim(ctx context.Context, s *session, queues bool) (*Grant, erro
 				continue
 			}
 		}
-		if err == errWithdrawn {
+		// Readers can also fill the queue of their key.
+		if err == errWithdrawn || (t.isReader && refused(err, "limit_reached") != nil && s.queues.requeue(t)) {
 			continue
 		}
 		if grant == nil {

@@ -12,7 +12,7 @@ import (
 // session has room, or later writers would overtake them.
 const (
 	claimsMax       = 2  // Of a session that wait for one key.
-	sharedClaimsMax = 16 // The same for the key of a pool, which its holders share.
+	sharedClaimsMax = 16 // The same for a pool, and for readers until one has to wait.
 	sparesMax       = 64 // Of a session.
 
 	// A caller with more time left than this never loses its position to a later caller.
@@ -26,12 +26,14 @@ type localQueues struct {
 	spares  int
 	starved list.List // The queues whose first caller lacks only a spare.
 	cramped list.List // The queues whose first caller lacks only room in the session.
+	crowded list.List // The queues whose first caller is a reader, while readers have used their share of the room.
 
 	claims, extras int         // The claims of all queues, and those that are not the first of their key.
 	extraEnded     time.Time   // When a claim has last ended that another claim of its key can overlap.
 	queued         list.List   // The turns whose claims the cluster has queued, the oldest first.
 	lacking        int         // How much of sessionRoom refusals have shown to be missing.
-	regrow         *time.Timer // Resets lacking.
+	limit          int         // Of the cluster, as a recent refusal has named it, or 0.
+	regrow         *time.Timer // Resets lacking and limit.
 }
 
 // A localQueue is all that a session has to do with one key.
@@ -47,6 +49,9 @@ type localQueue struct {
 	isShared bool          // Of the claims that wait.
 	starved  *list.Element
 	lacks    *list.List // The list that starved is in.
+
+	// Whether the latest answer has queued a claim. Otherwise readers are paced, so that they fill no session.
+	isBlocked bool
 
 	holder   Holder // Who was last heard to hold the key, if anybody.
 	inquired time.Time
@@ -108,7 +113,10 @@ func (qs *localQueues) admit(t *turn) bool {
 	case q.claims > 0 && !qs.hasRoom():
 		q.starve(&qs.cramped)
 		return false
-	case t.isReader, q.waiting == 0 && q.owners == 0:
+	case q.claims > 0 && t.isReader && !qs.admitsReaders():
+		q.starve(&qs.crowded)
+		return false
+	case t.isReader && (q.isBlocked || q.waiting < sharedClaimsMax), q.waiting == 0 && q.owners == 0:
 	case q.waiting >= sharedClaimsMax || (q.waiting >= claimsMax && !t.isShared):
 		return false
 	case qs.spares == sparesMax:
@@ -161,7 +169,7 @@ func (qs *localQueues) admitFirst(callers *list.List) bool {
 func (qs *localQueues) hold(t *turn, self Holder) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	t.queue.holder = self
+	t.queue.holder, t.queue.isBlocked = self, false
 	qs.move(t, holding)
 }
 
@@ -221,6 +229,9 @@ func (qs *localQueues) move(t *turn, to stage) {
 func (qs *localQueues) serveStarved() {
 	for qs.hasRoom() {
 		first := qs.cramped.Front()
+		if first == nil && qs.admitsReaders() {
+			first = qs.crowded.Front()
+		}
 		if first == nil && qs.spares < sparesMax {
 			first = qs.starved.Front()
 		}

@@ -1,6 +1,7 @@
 package palisade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -26,18 +27,18 @@ func (s *session) makeRoom(ctx context.Context, err error, round int) bool {
 	if !isSessionFull(err) {
 		return false
 	}
+	limit := int(refused(err, "limit_reached").Limit)
 	s.mu.Lock()
-	keysMax := int(refused(err, "limit_reached").Limit) - len(s.keys)
+	keysMax := limit - len(s.keys)
 	s.mu.Unlock()
-	return s.queues.withdrawExtras(keysMax) && pause(ctx, round)
+	return s.queues.withdrawExtras(limit, keysMax) && pause(ctx, round)
 }
 
 // withdrawExtras returns the newest extra claims that wait to their local queues. It tells whether to expect room.
-func (qs *localQueues) withdrawExtras(keysMax int) bool {
+func (qs *localQueues) withdrawExtras(limit, keysMax int) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	// A claim takes up room until its release arrives.
-	if len(qs.byKey) > keysMax || (qs.extras == 0 && time.Since(qs.extraEnded) > answerTime) {
+	if len(qs.byKey) > keysMax {
 		return false
 	}
 	for e, left := qs.queued.Back(), withdrawsMax; e != nil && left > 0; e = e.Prev() {
@@ -46,6 +47,13 @@ func (qs *localQueues) withdrawExtras(keysMax int) bool {
 			left--
 		}
 	}
+	// Readers can use up a lowered limit before it is known, and then all wait for another key.
+	expectsRoom := qs.extras > 0 && limit >= sessionRoom
+	// A claim takes up room until its release arrives.
+	if !expectsRoom && time.Since(qs.extraEnded) > answerTime {
+		return false
+	}
+	qs.limit = limit
 	qs.shrink(qs.claims - 1)
 	return true
 }
@@ -56,6 +64,8 @@ func (qs *localQueues) withdrawable(ctx context.Context, t *turn) (_ context.Con
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	element := qs.queued.PushBack(t)
+	t.queue.isBlocked = true
+	qs.serve(t.queue)
 	return ctx, func() {
 		t.withdraw(nil)
 		qs.mu.Lock()
@@ -82,6 +92,9 @@ func (qs *localQueues) requeueLocked(t *turn) bool {
 
 func (qs *localQueues) hasRoom() bool { return qs.claims < sessionRoom-qs.lacking }
 
+// admitsReaders leaves some room, because readers may need other keys before they can release theirs.
+func (qs *localQueues) admitsReaders() bool { return qs.extras < cmp.Or(qs.limit, sessionRoom)*9/10 }
+
 // shrink lowers the room for a while.
 func (qs *localQueues) shrink(room int) {
 	qs.lacking = max(qs.lacking, sessionRoom-room)
@@ -91,7 +104,7 @@ func (qs *localQueues) shrink(room int) {
 	qs.regrow = time.AfterFunc(crampedTime, func() {
 		qs.mu.Lock()
 		defer qs.mu.Unlock()
-		qs.lacking = 0
+		qs.lacking, qs.limit = 0, 0
 		qs.serveStarved()
 	})
 }

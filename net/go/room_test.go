@@ -1,11 +1,56 @@
 package palisade
 
 import (
+	"context"
 	"fmt"
 	"testing"
+	"time"
 )
 
-func TestWaitingReadersFillTheSessionAndGiveWayToOtherKeys(t *testing.T) {
+func TestReadersArePacedUntilOneHasToWait(t *testing.T) {
+	qs, readers := localQueues{byKey: map[string]*localQueue{}}, make([]turn, 100)
+	for n := range readers {
+		readers[n] = turn{isShared: true, isReader: true}
+		qs.join(&readers[n], "k", true)
+	}
+	equal(t, qs.claims, sharedClaimsMax)
+	_, done := qs.withdrawable(background, &readers[0])
+	defer done()
+	equal(t, qs.claims, len(readers))
+}
+
+func TestNoRoomIsExpectedIfGrantedReadersFillALoweredLimit(t *testing.T) {
+	qs := localQueues{byKey: map[string]*localQueue{}}
+	for range 2 {
+		reader := &turn{isShared: true, isReader: true}
+		qs.join(reader, "k", true)
+		qs.hold(reader, Holder{})
+	}
+	qs.extraEnded = time.Time{}
+	equal(t, qs.withdrawExtras(2, 2), false)
+}
+
+func TestReadersLeaveRoomForTheirInnerLocks(t *testing.T) {
+	client, key := tagged(t)
+	writer, err := connect(t, Config{}).Lock(background, key, LockOptions{Advisory: true})
+	check(t, err)
+	ended, shared := make(chan error), LockOptions{Advisory: true, Shared: true}
+	const readers = sessionRoom + 200
+	for n := range readers {
+		go func() {
+			ended <- client.WithLock(background, key, shared, func(ctx context.Context, _ *Lock) error {
+				return client.WithLock(ctx, fmt.Sprint(key, n%50), shared, func(context.Context, *Lock) error { return nil })
+			})
+		}()
+	}
+	awaitWaiters(t, client, key, 901)
+	check(t, writer.Unlock(background))
+	for range readers {
+		check(t, <-ended)
+	}
+}
+
+func TestWaitingReadersGiveWayToOtherKeys(t *testing.T) {
 	client, key := tagged(t)
 	writer := lock(t, connect(t, Config{}), key)
 	ended := make(chan error)
@@ -19,7 +64,7 @@ func TestWaitingReadersFillTheSessionAndGiveWayToOtherKeys(t *testing.T) {
 			ended <- err
 		}()
 	}
-	awaitWaiters(t, client, key, sessionRoom)
+	awaitWaiters(t, client, key, 901)
 	_, err := client.Register(background, key+"member", "")
 	check(t, err)
 	var others []<-chan outcome

@@ -243,6 +243,7 @@ async function wait(
   wish.explainer?.add(wish, new Wait(session, fields.key, ticket, sentAt, wish.earlier));
   while (answer.state === "queued") {
     [wish.queuedIn, queue.isBusy, queue.holder] = [session, true, answer.holder];
+    session.queues.noteQueued(queue);
     if (deadline - now() < 1) throw new BusyError(fields.key, answer.holder);
     if (proxies.isPlain) {
       answer = await poll(deadline + GRACE_MS);

@@ -8,13 +8,15 @@ import type { Holder, Problem } from "./types.js";
 import { after, ignore, type Trigger } from "./waiting.js";
 
 /** How many claims may wait for one key. With two, the next is in the cluster's queue before the key passes on. */
-const WAITING_MAX = { exclusive: 2, place: 16, shared: Infinity };
+const WAITING_MAX = { exclusive: 2, place: 16, shared: 16 };
 /** How many waiting claims of a session may be sent ahead, while it holds or awaits their key. Readers do not count. */
 const AHEAD_MAX = 64;
 /** The cluster's limit for a session. Ephemeral keys and unfinished releases count too, which only a refusal shows. */
 const CLAIMS_MAX = 1000;
 /** How long such a refusal is heeded, and how long a release is expected to take at most. */
 const SETTLE_MS = 2000;
+/** Readers leave some room, because they may need other keys before they can release theirs. */
+const READERS_SHARE = 0.9;
 
 /** Tells a caller to withdraw its claim, and to wait in the client's queue again. */
 export const RECALLED = new Error("the claim was withdrawn to make room for another key");
@@ -35,6 +37,8 @@ class LocalQueue {
   exclusiveHolders = 0;
   /** Whether the cluster has queued or granted one of the claims. */
   isBusy = false;
+  /** Whether the latest answer has queued a claim. Otherwise readers are paced, so that they fill no session. */
+  isBlocked = false;
   /** When a claim was last granted while callers were behind it. */
   grantedAt = -Infinity;
   /** As the cluster has named it last. */
@@ -75,9 +79,10 @@ export class Position {
 
 export class LocalQueues {
   readonly #queues = new Map<string, LocalQueue>();
-  /** The queues that `AHEAD_MAX` stalls, and those that `#room` stalls. */
+  /** The queues that `AHEAD_MAX` stalls, those that `#room` stalls, and those that `READERS_SHARE` stalls. */
   readonly #tooFarAhead = new Queue<LocalQueue>();
   readonly #withoutRoom = new Queue<LocalQueue>();
+  readonly #beyondShare = new Queue<LocalQueue>();
   /** The claims that were sent and still wait, oldest first. */
   readonly #waiting = new Queue<Position>();
   #ahead = 0;
@@ -85,6 +90,8 @@ export class LocalQueues {
   #extras = 0;
   /** An extra claim is sent only while the session has fewer claims than this. */
   #room = CLAIMS_MAX;
+  /** The cluster's limit, as a recent refusal has named it. */
+  #limit = CLAIMS_MAX;
   #cancelReset = ignore;
   /** When a claim last ended while its key had other callers. */
   #extraEndedAt = -Infinity;
@@ -99,11 +106,18 @@ export class LocalQueues {
     return position;
   }
 
+  /** Sends all consecutive readers, so that no later writer passes them. */
+  noteQueued(queue: LocalQueue): void {
+    queue.isBlocked = true;
+    this.#advance(queue);
+  }
+
   /** Sends the callers whose turn has come by this change. */
   move(position: Position, state: "behind" | "aside" | "holding" | "left"): void {
     if (position.state === "left") return;
     const { queue } = position;
     if (state === "left" && position.state !== "aside" && queue.members > 1) this.#extraEndedAt = now();
+    if (state === "holding") queue.isBlocked = false;
     this.#set(position, state);
     if (state === "left" && --queue.members === 0) this.#queues.delete(queue.key);
     this.#advance(queue);
@@ -115,16 +129,23 @@ export class LocalQueues {
    * then returns to the client's queue: the refused claim itself, or else the newest.
    */
   makesRoomAt(error: unknown, refused?: Position): boolean {
-    if (!isSessionFull(problemOf(error))) return false;
+    const problem = problemOf(error);
+    if (problem?.code !== "limit_reached") return false;
     const isExtra = ({ isWaiting, queue }: Position): boolean => isWaiting && queue.claims > 1;
     let extra = refused && isExtra(refused) ? refused : undefined;
-    if (!extra && this.#claims - this.#extras > CLAIMS_MAX) return false;
-    if (this.#extras === 0 && now() - this.#extraEndedAt > SETTLE_MS) return false;
+    // Readers can also fill the queue of their key.
+    if (!isSessionFull(problem) && extra?.kind !== "shared") return false;
+    const limit = isSessionFull(problem) ? (problem.limit ?? CLAIMS_MAX) : this.#limit;
+    if (!extra && this.#claims - this.#extras > limit) return false;
     extra ??= [...this.#waiting].filter(isExtra).at(-1);
+    // Readers can use up a lowered limit before it is known, and then all wait for another key.
+    const expectsRoom = extra !== undefined || (this.#extras > 0 && limit >= CLAIMS_MAX);
+    if (!expectsRoom && now() - this.#extraEndedAt > SETTLE_MS) return false;
+    this.#limit = limit;
     this.#room = Math.min(this.#room, this.#claims - (extra ? 1 : 0));
     this.#cancelReset();
     this.#cancelReset = after(SETTLE_MS, () => {
-      this.#room = CLAIMS_MAX;
+      this.#room = this.#limit = CLAIMS_MAX;
       this.#resume();
     });
     if (extra) {
@@ -135,7 +156,12 @@ export class LocalQueues {
     return true;
   }
 
+  get #admitsReaders(): boolean {
+    return this.#extras < this.#limit * READERS_SHARE;
+  }
+
   #resume(): void {
+    while (this.#admitsReaders && this.#beyondShare.first) this.#advance(this.#beyondShare.first.value);
     while (this.#claims < this.#room && this.#withoutRoom.first) this.#advance(this.#withoutRoom.first.value);
     while (this.#ahead < AHEAD_MAX && this.#tooFarAhead.first) this.#advance(this.#tooFarAhead.first.value);
   }
@@ -144,10 +170,11 @@ export class LocalQueues {
     let list: Queue<LocalQueue> | undefined;
     for (let first; (first = queue.behind.first?.value); ) {
       const isAhead = first.kind !== "shared" && queue.waiting + queue.exclusiveHolders > 0;
-      if (queue.waiting >= WAITING_MAX[first.kind]) break;
+      if (queue.waiting >= WAITING_MAX[first.kind] && !(first.kind === "shared" && queue.isBlocked)) break;
       // Claims can pass each other on their way, and a reader must not pass a writer.
       if (queue.waiting > 0 && queue.isExclusive !== first.isExclusive) break;
       if (queue.claims > 0 && this.#claims >= this.#room) list = this.#withoutRoom;
+      else if (queue.claims > 0 && first.kind === "shared" && !this.#admitsReaders) list = this.#beyondShare;
       else if (isAhead && this.#ahead >= AHEAD_MAX) list = this.#tooFarAhead;
       if (list) break;
       queue.isExclusive = first.isExclusive;

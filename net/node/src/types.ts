@@ -560,6 +560,8 @@ export interface Problem extends Partial<Owned> {
   detail?: string;
   /** For `bad_request`, the invalid field of the request. */
   field?: string;
+  /** For `limit_reached`, the value of the limit. */
+  limit?: number;
   /** For `held`, the holder of the key. */
   holder?: Holder;
   /** For `ticket_finished` and `ticket_mismatch`, the number that identifies the request within its session. */

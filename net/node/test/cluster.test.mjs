@@ -144,10 +144,19 @@ test("waiting readers that fill a session make room for other keys, and are all 
   const [client, key] = [clientOf(t), `{${fresh()}}`];
   const writer = await clientOf(t).lock(key, ADVISORY);
   const readers = times(1200, () => client.lock(key, { ...ADVISORY, shared: true }, () => {}));
-  await untilWaiting(client, key, 1000);
-  await client.lock(`${key}/lock`, ADVISORY);
+  await untilWaiting(client, key, 901);
+  await Promise.all(times(100, (n) => client.lock(`${key}/${n}`, ADVISORY)));
   await client.register(`${key}/registered`, "");
   await client.write({ ephemeral: { [`${key}/written`]: "" } });
+  await Promise.all([writer.release(), ...readers]);
+});
+
+test("readers leave room for their inner locks", CLUSTER, async (t) => {
+  const [client, key] = [clientOf(t), `{${fresh()}}`];
+  const inner = (n) => async () => client.lock(`${key}/${n % 50}`, ADVISORY, () => {});
+  const writer = await clientOf(t).lock(key, ADVISORY);
+  const readers = times(1200, (n) => client.lock(key, { ...ADVISORY, shared: true }, inner(n)));
+  await untilWaiting(client, key, 901);
   await Promise.all([writer.release(), ...readers]);
 });
 

@@ -47,6 +47,20 @@ test("all queued claims share a wait, which brings their grants and outlasts a c
   assert.deepEqual([proxy.claims().length, proxy.bodies("release").map(({ ticket }) => ticket)], [50, [1]]);
 });
 
+test("a lock fails if granted readers fill a lowered limit", async (t) => {
+  const full = { status: 409, code: "limit_reached", limit: 2, detail: "keys held, awaited or put" };
+  const [, client] = await queueing(t, { "locks/acquire": (body) => (body.shared ? granted(body) : full) });
+  await Promise.all(times(2, () => client.lock("k", { ...ADVISORY, shared: true })));
+  await assert.rejects(client.lock("inner", ADVISORY), { code: "limit_reached" });
+});
+
+test("an extra reader asks again if the queue of its key is full", async (t) => {
+  const full = { status: 409, code: "limit_reached", limit: 1, detail: "the queue of this key" };
+  const [proxy, client] = await queueing(t, { "locks/acquire": (body) => (body.ticket === 2 ? full : queued(body)) });
+  const readers = unawaited(times(2, () => client.lock("k", { ...ADVISORY, shared: true })));
+  await Promise.race([proxy.untilNamed(2), ...readers]);
+});
+
 test("a campaign and a claim with quarantine wait only in the shared wait", async (t) => {
   const [proxy, client] = await queueing(t, { "elections/campaign": queued });
   unawaited([client.elect("a"), client.lock("b", { ...ADVISORY, quarantine: true })]);

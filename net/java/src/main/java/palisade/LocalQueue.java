@@ -17,13 +17,17 @@ import java.util.Set;
 final class LocalQueue {
     /** Of the claims of a session that wait for one key. */
     private static final int CLAIMS_MAX = 2;
-    /** The same for a pool, and for a shared lock if each wait needs a connection. */
+    /** The same for a pool, and for a shared lock until a reader has to wait. */
     private static final int SHARED_CLAIMS_MAX = 16;
     private static final int SPARES_MAX = 64;
     /** The cluster's default limit for the claims and ephemeral keys of a session. */
     private static final int ROOM_MAX = 1000;
     /** Longer than the pause after which a rejected call is retried. */
     private static final long YIELD_TIME = 2 * Clock.SECOND;
+    /** How many extra claims give way after one refusal, because more keys often follow. */
+    private static final int RECALLS_MAX = 32;
+    /** As after any loss before the grant, the caller asks again. */
+    private static final Failure RECALLED = Failure.lost("the claim has given way to another key");
 
     private final Session session;
     private final Map<String, Line> byKey = new HashMap<>();
@@ -31,11 +35,17 @@ final class LocalQueue {
     private final Set<Line> starved = new LinkedHashSet<>();
     /** The lines whose first caller lacks room for an extra claim. */
     private final Set<Line> cramped = new LinkedHashSet<>();
+    /** The turns whose claims the cluster has queued, the oldest first. */
+    private final Set<Turn> queued = new LinkedHashSet<>();
     private int spares;
     private int claims;
     private long extrasBegun;
     private long extrasEnded;
     private int room = ROOM_MAX;
+    /** The cluster's limit, as a recent refusal has named it. */
+    private long limit = ROOM_MAX;
+    /** Since when calls are rejected, while no grant or queued claim has ended. */
+    private long fullSince = Clock.NEVER;
     private Timer.Task endOfYield;
 
     /** How far a caller has got. One that is trying skips the line, because it does not want to wait. */
@@ -51,10 +61,13 @@ final class LocalQueue {
         int claims;
         /** Claims that were sent and wait. */
         int waiting;
+        int grants;
         /** Exclusive grants. */
         int owners;
         /** Of the claims that wait. */
         boolean isShared;
+        /** Whether the latest answer has queued a claim. Otherwise readers are paced, so that they fill no session. */
+        boolean isBlocked;
         Holder holder;
         long heardAt;
         /** If set: a caller whose time is over asks who holds the key, until this signal. */
@@ -67,6 +80,7 @@ final class LocalQueue {
         final Signal admitted = new Signal();
         final String key;
 
+        private final Signal recalled = new Signal();
         private final Line line;
         private final boolean isShared;
         /** It joins the cluster's queue behind any number of other readers, so that no later writer passes it. */
@@ -89,8 +103,27 @@ final class LocalQueue {
             admitted.set();
         }
 
+        /** Returns the signal at which a queued claim gives way to another key. */
+        Signal allowRecall() {
+            if (stage == Stage.WAITING) {
+                queued.add(this);
+                line.isBlocked = true;
+                serve(line);
+            }
+            return recalled;
+        }
+
+        /** Readers can also fill the queue of their key. An extra reader then waits in the line again. */
+        void retryIfCrowdedOut(Failure failure) {
+            if (isReader && stage == Stage.WAITING && line.waiting > 1 && failure.is("limit_reached")) {
+                holdBackExtras();
+                throw RECALLED;
+            }
+        }
+
         void hold(Holder self) {
             hear(self);
+            line.isBlocked = false;
             move(this, Stage.HOLDING);
         }
 
@@ -154,21 +187,44 @@ final class LocalQueue {
     }
 
     /**
-     * Holds back extra claims for a while, after the cluster has found the session full. Returns false if the session
-     * has had no extra claim since the mark, and so is full of different keys.
+     * Recalls some extra claims, and holds back others for a while, after the cluster has found the session full.
+     * Returns whether to expect room. A session that has had no extra claim since the mark is full of different keys.
      */
-    boolean makeRoom(long mark) {
+    boolean makeRoom(Failure refusal, long mark) {
         if (extrasBegun == mark) {
             return false;
-        } else if (endOfYield != null) {
+        }
+        limit = refusal.problem.get("limit").number(ROOM_MAX);
+        holdBackExtras();
+        recallExtras();
+        fullSince = Math.min(fullSince, Clock.now());
+        // Readers can use up a lowered limit before it is known, and then all wait for another key.
+        return limit >= ROOM_MAX || Clock.now() - fullSince < YIELD_TIME;
+    }
+
+    private void holdBackExtras() {
+        if (endOfYield != null) {
             endOfYield.cancel();
         }
         room = Math.min(room, used() * 7 / 8);
         endOfYield = session.proxies.hub.after(YIELD_TIME, () -> {
             room = ROOM_MAX;
+            limit = ROOM_MAX;
+            fullSince = Clock.NEVER;
             serveCramped();
         });
-        return true;
+    }
+
+    private void recallExtras() {
+        var turns = List.copyOf(queued);
+        for (int index = turns.size() - 1, left = RECALLS_MAX; index >= 0 && left > 0; index--) {
+            var turn = turns.get(index);
+            if (turn.line.waiting + turn.line.grants > 1) {
+                turn.leave();
+                turn.recalled.set(RECALLED);
+                left--;
+            }
+        }
     }
 
     private int used() {
@@ -201,12 +257,14 @@ final class LocalQueue {
             var turn = line.callers.iterator().next();
             // Claims can pass each other on their way, and a reader must not pass a writer.
             if (line.waiting > 0 && line.isShared != turn.isShared
-                    || !turn.isReader && line.waiting >= (turn.isShared ? SHARED_CLAIMS_MAX : CLAIMS_MAX)) {
+                    || !(turn.isReader && line.isBlocked)
+                    && line.waiting >= (turn.isShared ? SHARED_CLAIMS_MAX : CLAIMS_MAX)) {
                 return;
             }
             boolean isSpare = line.waiting > 0 || line.owners > 0;
-            // Spares can wait for a long time, so they leave some room for other keys.
-            if (line.claims > 0 && used() >= (isSpare ? room - room / 16 : room)) {
+            // Readers leave some room, because they may need other keys before they can release theirs.
+            boolean isBeyondShare = turn.isReader && extrasBegun - extrasEnded >= limit * 9 / 10;
+            if (line.claims > 0 && (used() >= room || isBeyondShare)) {
                 cramped.add(line);
                 return;
             } else if (isSpare && !turn.isReader && spares == SPARES_MAX) {
@@ -230,13 +288,18 @@ final class LocalQueue {
         } else if (turn.stage == Stage.WAITING) {
             line.waiting--;
             spares -= turn.isSpare ? 1 : 0;
-        } else if (turn.stage == Stage.HOLDING && !turn.isShared) {
-            line.owners--;
+        } else if (turn.stage == Stage.HOLDING) {
+            line.grants--;
+            line.owners -= turn.isShared ? 0 : 1;
+        }
+        if (queued.remove(turn) || turn.stage == Stage.HOLDING) {
+            fullSince = Clock.NEVER;
         }
         line.callers.remove(turn);
         turn.stage = to;
-        if (to == Stage.HOLDING && !turn.isShared) {
-            line.owners++;
+        if (to == Stage.HOLDING) {
+            line.grants++;
+            line.owners += turn.isShared ? 0 : 1;
         }
         // The lines that have been waiting for a spare go first, or one busy key could keep it.
         while (spares < SPARES_MAX && !starved.isEmpty()) {

@@ -69,7 +69,7 @@ final class Sessions {
             } catch (Failure failure) {
                 if (failure.is("other_shard") && misses++ < 3) {
                     forgetShards();
-                } else if (failure.isSessionFull() && session.localQueue.makeRoom(mark)) {
+                } else if (failure.isSessionFull() && session.localQueue.makeRoom(failure, mark)) {
                     limit.awaitUntil(Clock.now() + Clock.backoff(round));
                     limit.checkStops();
                     if (limit.isOver()) {

@@ -90,6 +90,7 @@ final class Wish {
             if (claim != null && (failure.is("held") || failure.is("ticket_finished"))) {
                 claim.forget();
             }
+            turn.retryIfCrowdedOut(failure);
             throw failure;
         } finally {
             session.all.explainer.forget(turn);
@@ -176,7 +177,8 @@ final class Wish {
                 limit = limit.notBefore(Clock.now() + Math.min(4 * roundTrip, LAST_RESPONSE_TIME));
             }
             alarm = isFirst ? alarm() : alarm > Clock.now() ? alarm : Clock.NEVER;
-            var grant = session.proxies.isPlain() ? null : session.waits.awaitGrant(call, claim.over, limit, alarm);
+            var grant = session.proxies.isPlain() ? null
+                    : session.waits.awaitGrant(call, claim.over, limit.or(turn.allowRecall()), alarm);
             if (grant != null) {
                 grant.poolSize = answer.poolSize;
                 return grant;

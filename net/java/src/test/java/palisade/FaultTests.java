@@ -34,6 +34,28 @@ final class FaultTests {
         grant.hub.run(() -> grant.claim.session.end(Failure.LAPSED));
     }
 
+    void aWaitWithoutATimeoutWarnsOfALastingOutage() throws Exception {
+        var log = new Log();
+        try (var proxy = new FakeProxy(); var client = proxy.builder().logger(log).ttl(Duration.ofHours(1)).build()) {
+            proxy.script("/v1/locks/acquire", problem(503, "unavailable", ""));
+            proxy.script(Request.RENEW, problem(503, "unavailable", ""));
+            new Suite.Aside<>(() -> client.lock("k", LockOptions.advisory()));
+            log.await("cannot reach the cluster");
+        }
+    }
+
+    void aLockFailsIfGrantedReadersFillALoweredLimit() throws Exception {
+        try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+            String full = problem(409, "limit_reached", ",'limit':2,'detail':'keys held, awaited or put'");
+            String second = FakeProxy.GRANTED.replace("'ticket':1", "'ticket':2");
+            proxy.script("/v1/locks/acquire", FakeProxy.GRANTED, second, full);
+            for (int reader = 0; reader < 2; reader++) {
+                new Suite.Aside<>(() -> client.lock("k", LockOptions.advisory().shared())).get();
+            }
+            fails(RefusedException.class, () -> client.lock("inner", LockOptions.advisory()));
+        }
+    }
+
     void aReleaseOutlastsTheLease() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
             proxy.script("/v1/locks/acquire", FakeProxy.GRANTED);

@@ -16,6 +16,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.stream.Stream;
 import palisade.Suite.Aside;
 
 /** What the conformance suite cannot ask of a driver. */
@@ -39,6 +40,24 @@ final class LockTests {
             fails(LostException.class, () -> inner.setNote("late"));
             outer.close();
             check(!client.holds(key) && !client.isLocked(key), "the outer has released the key");
+        }
+    }
+
+    void waitingReadersGiveWayToOtherKeys() throws Exception {
+        try (var client = client()) {
+            var writer = client.lock(key, ADVISORY);
+            var readers = Stream.generate(() -> new Aside<>(() -> client.lock(key, ADVISORY.shared()))).limit(100)
+                    .toList();
+            until(() -> client.describe(key).waiting() == readers.size());
+            var others = new ArrayList<Lock>();
+            while (others.size() < 999) {
+                others.add(client.lock(key + others.size(), ADVISORY));
+            }
+            others.forEach(Lock::close);
+            writer.close();
+            for (var reader : readers) {
+                reader.get().close();
+            }
         }
     }
 

@@ -263,7 +263,7 @@ def error_of(problem: Json, request: Request) -> Exception:
     failure = Failure(str(problem.get("detail") or code))
     failure.status = status
     if status in (408, 421, 429) or status >= 500:
-        failure.is_real = True
+        failure.is_real, failure.is_unavailable = True, code == "unavailable"
     elif status == 401 or code == "foreign_origin" or (code == "bad_request" and not problem.get("field")):
         failure.refusal = refusal(problem)
     else:

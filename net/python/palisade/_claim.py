@@ -109,7 +109,7 @@ class Claim:
 
     @property
     def is_term(self) -> bool:
-        """A leadership in a block is invalid once a close begins, because its work may loop on `valid` or `fence`."""
+        """A leadership in a block shows a close in `valid`, because its work may loop on that."""
         return self.path == CAMPAIGN and self.is_block and bool(self.grant)
 
     @property
@@ -145,7 +145,8 @@ class Claim:
         self.signal.listen(on_loss)
 
     def remaining(self) -> float:
-        if self.is_term and self.signal.is_set:
+        # A candidate's work may also loop on `fence`.
+        if self.is_internal and self.is_term and self.signal.is_set:
             return 0.0
         return self.ticket.remaining() if self.ticket and self.grant else 0.0
 
@@ -155,7 +156,7 @@ class Claim:
     def check(self) -> Ticket:
         if self.ticket and self.remaining():
             return self.ticket
-        if self.is_term and self.must_stop and not self.why_lost():
+        if self.is_internal and self.must_stop and not self.why_lost():
             self.core.closer.note_failed_call(now())
             raise self._lost(CLOSED)
         raise self._lost(self.why_lost() or "it was released")
@@ -423,12 +424,12 @@ class Claim:
     async def _until_room(self, io: Io, session: Session, error: Refused, sent: float, last_try: float) -> None:
         """Raises the error, unless the limit was reached only because keys have several callers."""
         room = session.room
+        room.hear(error)
         # Readers can also fill the queue of their key.
         if room.has(self.key) and (is_session_full(error.problem) or self.fields.get("shared")):
             until = self._deadline
-        elif room.is_taken_by_extras(error, sent):
+        elif room.is_taken_by_extras(error, sent) and (room.displace_extra(self._waits.displace) or not room.is_stuck):
             until = last_try
-            room.displace_extra(self._waits.displace)
         else:
             raise error
         if now() >= until:
@@ -469,6 +470,8 @@ class Claim:
             answer = answer or await ticket.send(io, self.path, fields, self._terms(self._waits.ended))
             while answer["state"] == "queued":
                 self._queued = answer
+                if self._place:
+                    self.core.queues.note_queued(self._place)
                 if now() >= self._deadline:
                     try:
                         await ticket.withdraw(io, session.terms(now(), now() + HURRY))

@@ -123,6 +123,8 @@ class Failure(OSError):
     pauses_frees = False
     # Whether a proxy of the cluster has asked for a retry.
     is_real = False
+    # Whether that proxy cannot reach a leader.
+    is_unavailable = False
     # What to report if no route does better.
     refusal: Refused | None = None
 

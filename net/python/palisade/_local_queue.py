@@ -1,7 +1,7 @@
 """Queues the callers of a client that want the same key.
 
 Only the first few send their claims. So they use little of the session's limit, and other processes get their turns.
-Consecutive readers all send their claims, because they share one turn.
+Consecutive readers that have to wait all send their claims, because they share one turn.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from ._io import NEVER, Bell, Io, Loop, now
 
 # How many claims wait in the cluster for one key, so that the next holder is there when the key is released.
 AHEAD = 2
-AHEAD_IN_POOL = 16
+AHEAD_SHARED = 16
 AHEAD_READERS = 1000
 # How many of those, on all keys together, may be behind another claim of this client. Readers do not count.
 EXTRAS_MAX = 64
@@ -47,12 +47,14 @@ class Place:
 
 
 class _Line:
-    __slots__ = ("holder", "queued", "sent")
+    __slots__ = ("holder", "is_blocked", "queued", "sent")
 
     def __init__(self) -> None:
         self.queued: OrderedDict[Place, None] = OrderedDict()
         self.sent: set[Place] = set()
         self.holder: Place | None = None
+        # Whether the latest answer has queued a claim. Otherwise readers are paced, so that they fill no session.
+        self.is_blocked = False
 
 
 class LocalQueues:
@@ -82,8 +84,16 @@ class LocalQueues:
             _abandon_orphans(line)
         return True
 
+    def note_queued(self, place: Place) -> None:
+        with self._mutex:
+            if line := self._lines.get(place.name):
+                line.is_blocked = True
+                self._admit(line)
+
     def hold(self, place: Place) -> None:
         with self._mutex:
+            if line := self._lines.get(place.name):
+                line.is_blocked = False
             if not place.is_shared:
                 line = self._lines.get(place.name) or self._lines.setdefault(place.name, _Line())
                 line.holder = place
@@ -130,8 +140,8 @@ class LocalQueues:
             first = next(iter(line.queued))
             if first not in line.sent and not (first.is_orphaned or first.failure):
                 if line.sent or line.holder:
-                    most = AHEAD_READERS if first.is_reader else AHEAD_IN_POOL if first.is_shared else AHEAD
-                    if len(line.sent) >= most:
+                    most = AHEAD_SHARED if first.is_shared else AHEAD
+                    if len(line.sent) >= (AHEAD_READERS if first.is_reader and line.is_blocked else most):
                         return
                     if first.late_at < now() < next(reversed(line.queued)).late_at:
                         # A later caller can make use of the turn. This one still asks once, at its deadline.

@@ -22,6 +22,8 @@ from ._settings import Settings
 # How long an attempt may take beyond the wait that it has asked for, before the next one starts beside it.
 ANSWER_TIME = 5.0
 ATTEMPTS_MAX = 8
+# After failures for this long, an election no longer explains them.
+ELECTION_TIME = 5.0
 # For how long a client does without batches and shared waits when a proxy has none.
 FALLBACK_TIME = 60.0
 
@@ -53,6 +55,7 @@ class Proxies:
         self.candidates: set[object] = set()
         # Has an entry from the warning that no address responds until the next response. Only one thread can add it.
         self._warned: dict[None, object] = {}
+        self._failing_since = NEVER
         self._plain_until = 0.0
 
     @property
@@ -68,12 +71,26 @@ class Proxies:
         return bool(self._warned)
 
     def on_reached(self) -> None:
+        self._failing_since = NEVER
         self._warned.clear()
+
+    def on_failed(self, failures: dict[Route, Failure]) -> None:
+        """A wait without a timeout never fails, and would hide the outage."""
+        self._failing_since = min(self._failing_since, now())
+        if self._has_lasted:
+            self.warn_if_unreachable(failures)
+
+    @property
+    def _has_lasted(self) -> bool:
+        return now() >= self._failing_since + ELECTION_TIME
 
     def warn_if_unreachable(self, failures: dict[Route, Failure]) -> None:
         """Call this when a call fails, because the application may hide the error."""
         failures, mark = failures.copy(), object()
-        has_answer = any(failure.is_real or failure.refusal for failure in failures.values())
+        has_answer = any(
+            failure.refusal or (failure.is_real and not (failure.is_unavailable and self._has_lasted))
+            for failure in failures.values()
+        )
         has_tried_all = all(route in failures for route in self.routes.in_order())
         if has_tried_all and not has_answer and self._warned.setdefault(None, mark) is mark:
             log(WARNING, "cannot reach the cluster %s", self._causes(failures))
@@ -349,6 +366,8 @@ class Race:
         self._round.add(route)
         self.failures[route] = failure
         self._failed += 1
+        if not self._only:
+            proxies.on_failed(self.failures)
         is_outage = self._failed > 1 and proxies.cluster.is_reached and self.has_failed_everywhere
         level = WARNING if proxies.candidates or self.is_urgent() else INFO
         if is_outage and not self._only and level > proxies.outages.get(self._shard, 0):

@@ -10,8 +10,11 @@ from collections.abc import Callable
 from ._errors import Refused, is_session_full
 from ._io import NEVER, Io, Signal, jitter, now
 
+# The cluster's default and highest limit. Only a refusal shows a lower limit, which is then heeded for a while.
+CLAIMS_MAX = 1000
+SETTLE_TIME = 5.0
 # Readers leave some capacity, because they may need other keys before they can release theirs.
-READERS_MAX = 900
+READERS_SHARE = 0.9
 # Capacity can appear unnoticed, as when a write deletes an ephemeral key, so waiting callers also retry.
 RETRY_PAUSE = 0.25
 RETRIES_PER_SECOND = 100
@@ -23,6 +26,19 @@ class Room:
         self._claims: dict[int, str] = {}
         self._waiting: dict[Signal, str] = {}
         self._freed_at = -NEVER
+        self._limit = CLAIMS_MAX
+        self._refused_at = self._full_since = -NEVER
+
+    def hear(self, error: Refused) -> None:
+        if is_session_full(error.problem):
+            if self._full_since <= self._freed_at:
+                self._full_since = now()
+            self._limit, self._refused_at = int(error.problem.get("limit") or CLAIMS_MAX), now()
+
+    @property
+    def is_stuck(self) -> bool:
+        """Readers can use up a lowered limit before it is known, and then all wait for another key."""
+        return self._limit < CLAIMS_MAX and now() >= self._full_since + SETTLE_TIME
 
     def enter(self, number: int, key: str) -> None:
         self._claims[number] = key
@@ -50,7 +66,8 @@ class Room:
 
     def admits_reader(self, key: str) -> bool:
         count = len(self._claims)
-        return count < READERS_MAX or count - len(keys := self._keys()) < READERS_MAX or key not in keys
+        most = READERS_SHARE * (self._limit if now() < self._refused_at + SETTLE_TIME else CLAIMS_MAX)
+        return count < most or count - len(keys := self._keys()) < most or key not in keys
 
     def is_taken_by_extras(self, error: Refused, sent: float) -> bool:
         """Whether one more key may have fitted without the extras, which can have ended since the request was sent."""
@@ -59,13 +76,11 @@ class Room:
         keys = len(self._keys())
         return keys < int(error.problem.get("limit") or 0) and (keys < len(self._claims) or self._freed_at >= sent)
 
-    def displace_extra(self, displace: Callable[[int], bool]) -> None:
-        """Offers the ticket numbers of the extras, newest first, until one gives way."""
+    def displace_extra(self, displace: Callable[[int], bool]) -> bool:
+        """Offers the ticket numbers of the extras, newest first, until one gives way. Returns whether one did."""
         claims = list(self._claims.copy().items())[::-1]
         firsts = {key: number for number, key in claims}
-        for number, key in claims:
-            if number != firsts[key] and displace(number):
-                return
+        return any(number != firsts[key] and displace(number) for number, key in claims)
 
     async def wait(self, io: Io, key: str, stop: Signal, until: float) -> None:
         turn, pause = Signal(), jitter(RETRY_PAUSE + len(self._waiting) / RETRIES_PER_SECOND)

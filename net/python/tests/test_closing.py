@@ -242,6 +242,14 @@ class Jobs(WithCluster, unittest.TestCase):
         for call in calls:
             self.assertRaises(palisade.Closed, call.result, PATIENCE)
 
+    def test_an_elected_leader_can_write_during_a_close(self):
+        with self.assertRaises(palisade.LockLost), self.client.elect(self.a) as leader:
+            self.client.close()
+            self.assertFalse(leader.valid)
+            leader.set_note("saved")
+            self.client.write(set={self.b: leader.fence}, if_held=leader)
+        self.assertTrue(self.rival.get(self.b))
+
     def test_printing_a_leadership_does_not_count_as_seeing_the_signal(self):
         with self.assertRaises(palisade.LockLost), self.client.elect(self.key) as leader:
             self.job(lambda _: self.client.close() or repr(leader))

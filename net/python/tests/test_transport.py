@@ -33,6 +33,24 @@ class Transport(Programs, unittest.TestCase):
         self.addCleanup(folder.cleanup)
         return Path(folder.name)
 
+    @mock.patch("palisade._proxies.ELECTION_TIME", 0)
+    def test_a_lasting_outage_causes_one_warning_although_no_call_fails(self):
+        for failure in (None, problem(503, "unavailable")):
+            replies = [failure] * 4
+            server = Server(self, lambda *request, left=replies: left.pop() if left else granting(*request))
+            with self.assertLogs("palisade") as logged, palisade.Client(server.url, patience=PATIENCE) as client:
+                client.lock("k", advisory=True).acquire()
+            self.assertEqual(str(logged.output).count("cannot reach the cluster"), 1)
+
+    @mock.patch("palisade._room.SETTLE_TIME", 0)
+    def test_a_lock_fails_if_granted_readers_fill_a_lowered_limit(self):
+        full = {"status": 409, "code": "limit_reached", "limit": 2, "detail": "keys held, awaited or put"}
+        server = Server(self, lambda path, body: response(full, 409) if "resource" in body else granting(path, body))
+        with palisade.Client(server.url) as client:
+            for _ in range(2):
+                in_thread(client.lock("k", advisory=True, shared=True).acquire).result(PATIENCE)
+            self.assertRaises(palisade.Refused, client.lock("inner", resource="test://r", timeout=PATIENCE).acquire)
+
     def test_requests_share_a_connection(self):
         server = Server(self, granting)
         client = palisade.Client(server.url)

@@ -4,7 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 )
+
+// windUpTime is what is left of a close when rejected job calls fail at the latest, so that a job that waits for one
+// can still end.
+const windUpTime = 1500 * time.Millisecond
 
 // errLeftToExpire ends the sessions of a client whose blocks have outlasted Close.
 var errLeftToExpire = fmt.Errorf("%w (%w)", ErrLost, ErrClosed)
@@ -37,6 +42,7 @@ func (c *Client) Close() error {
 func (c *Client) close() error {
 	c.stopWork()
 	defer c.endJobs(ErrClosed)
+	defer time.AfterFunc(c.stopTime-windUpTime, c.endDeferral).Stop()
 	ctx, cancel := context.WithTimeout(context.Background(), c.stopTime)
 	defer cancel()
 	c.blocks.await(ctx)

@@ -34,6 +34,9 @@ type localQueues struct {
 	lacking        int         // How much of sessionRoom refusals have shown to be missing.
 	limit          int         // Of the cluster, as a recent refusal has named it, or 0.
 	regrow         *time.Timer // Resets lacking and limit.
+
+	fullSince        time.Time // The first refusal since an extra claim has ended.
+	refused, stalled time.Time // The latest refusal, and the latest that came at least stallTime after fullSince.
 }
 
 // A localQueue is all that a session has to do with one key.

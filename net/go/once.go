@@ -53,8 +53,8 @@ type Run struct {
 // continue. If ctx was canceled or Close was called by then, the run counts as stopped and does not use an attempt,
 // unless [Job.Tries] is 1.
 //
-// No run starts during a close. Once then returns [ErrClosed], but only after the running jobs have ended, unless ctx
-// is derived from the context of one of those jobs.
+// No run starts during a close. Once then returns [ErrClosed], but only after the running jobs have ended or 8.5 s
+// of the close have passed, unless ctx is derived from the context of one of those jobs.
 //
 // Once can also return errors that match:
 //   - [ErrBusy], if the wait ended while another caller was running the job.
@@ -72,10 +72,10 @@ func (c *Client) Once(ctx context.Context, job Job, work func(context.Context, *
 	}
 	// The caller may be a job, so an earlier error would make the running jobs count as stopped.
 	select {
-	case <-c.jobsEnded.Done():
+	case <-c.deferring.Done():
 	case <-ctx.Done():
 		if errors.Is(context.Cause(ctx), ErrClosed) {
-			<-c.jobsEnded.Done()
+			<-c.deferring.Done()
 		} else if ctx.Err() == context.Canceled {
 			op.lastJob = 0 // The caller no longer wants the run.
 			err = errors.Join(err, context.Cause(ctx))

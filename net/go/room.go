@@ -13,6 +13,11 @@ const (
 	sessionRoom  = 1000            // Ephemeral keys or a lower limit can leave less, which only a refusal shows.
 	withdrawsMax = 32              // How many extra claims give way after one refusal, because more keys often follow.
 	crampedTime  = 5 * time.Second // How long the client goes by a refusal.
+
+	// How long callers wait for room while no extra claim ends.
+	stallTime = 10 * time.Second
+	// Longer than the pause after which a refused caller retries.
+	retriesTime = 2 * time.Second
 )
 
 var errWithdrawn = errors.New("the claim has given way to another key")
@@ -38,7 +43,7 @@ func (s *session) makeRoom(ctx context.Context, err error, round int) bool {
 func (qs *localQueues) withdrawExtras(limit, keysMax int) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	if len(qs.byKey) > keysMax {
+	if qs.extras == 0 && len(qs.byKey) > keysMax {
 		return false
 	}
 	for e, left := qs.queued.Back(), withdrawsMax; e != nil && left > 0; e = e.Prev() {
@@ -47,15 +52,27 @@ func (qs *localQueues) withdrawExtras(limit, keysMax int) bool {
 			left--
 		}
 	}
-	// Readers can use up a lowered limit before it is known, and then all wait for another key.
-	expectsRoom := qs.extras > 0 && limit >= sessionRoom
 	// A claim takes up room until its release arrives.
-	if !expectsRoom && time.Since(qs.extraEnded) > answerTime {
+	if (qs.extras == 0 && time.Since(qs.extraEnded) > answerTime) || qs.noteRefusal() {
 		return false
 	}
 	qs.limit = limit
 	qs.shrink(qs.claims - 1)
 	return true
+}
+
+// noteRefusal tells whether the session has stalled, as when the readers that fill it all wait for other keys.
+func (qs *localQueues) noteRefusal() (hasStalled bool) {
+	now := time.Now()
+	if qs.extraEnded.After(qs.fullSince) || now.Sub(qs.refused) > stallTime {
+		qs.fullSince = now
+	}
+	qs.refused = now
+	if now.Sub(qs.fullSince) >= stallTime {
+		qs.stalled = now
+	}
+	// A stall lasts until all callers have retried, or each reader that fails would restart the wait of the others.
+	return now.Sub(qs.stalled) < retriesTime
 }
 
 // withdrawable returns the context for a claim that the cluster has queued. Call done when the wait has ended.

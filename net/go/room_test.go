@@ -19,7 +19,7 @@ func TestReadersArePacedUntilOneHasToWait(t *testing.T) {
 	equal(t, qs.claims, len(readers))
 }
 
-func TestNoRoomIsExpectedIfGrantedReadersFillALoweredLimit(t *testing.T) {
+func TestNoRoomIsExpectedIfGrantedReadersKeepTheSessionFull(t *testing.T) {
 	qs := localQueues{byKey: map[string]*localQueue{}}
 	for range 2 {
 		reader := &turn{isShared: true, isReader: true}
@@ -27,7 +27,11 @@ func TestNoRoomIsExpectedIfGrantedReadersFillALoweredLimit(t *testing.T) {
 		qs.hold(reader, Holder{})
 	}
 	qs.extraEnded = time.Time{}
-	equal(t, qs.withdrawExtras(2, 2), false)
+	equal(t, qs.withdrawExtras(2, 2), true)
+	qs.fullSince, qs.extraEnded = time.Now().Add(-stallTime), time.Now()
+	equal(t, qs.withdrawExtras(2, 2), true)
+	qs.fullSince, qs.extraEnded = time.Now().Add(-stallTime), time.Time{}
+	equal(t, qs.withdrawExtras(sessionRoom, sessionRoom), false)
 }
 
 func TestReadersLeaveRoomForTheirInnerLocks(t *testing.T) {

@@ -90,6 +90,18 @@ func TestALockFromDuringACloseIsToldToStopAfterTheLastJob(t *testing.T) {
 	check(t, late.Unlock(background))
 }
 
+func TestAJobCallFromAPoolFailsInTimeForTheOuterJobToStop(t *testing.T) {
+	client, shutDown := closable(t)
+	client.stopTime = windUpTime
+	is(t, wrappers["Once"](client, "job", func(context.Context, *Grant) error {
+		shutDown()
+		_, err := client.Once(background, Job{Key: "inner", Slot: "v1"}, nil)
+		is(t, err, ErrClosed)
+		check(t, client.jobsEnded.Err())
+		return nil
+	}), ErrClosed)
+}
+
 func TestALeadersRejectedJobWaitsForTheRunningJob(t *testing.T) {
 	first, key := cluster(t)
 	other, rejected := connect(t, Config{}), make(chan error, 1)

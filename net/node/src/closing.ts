@@ -4,10 +4,15 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
+import { STOP_MS } from "./blocks.js";
+import { now } from "./clock.js";
 import { LostError, PalisadeError } from "./errors.js";
 import { newestHold, Run, type Held } from "./held.js";
 import type { Sessions } from "./sessions.js";
 import { ignore, pause, pending, Trigger } from "./waiting.js";
+
+/** What is left of a close when rejected job calls fail at the latest, so that a job that awaits one can still end. */
+const WIND_UP_MS = 1500;
 
 export class Closing {
   /** Ends campaigns, candidates, watches and waits for jobs as soon as `close` is called. */
@@ -25,6 +30,7 @@ export class Closing {
   /** The newest hold at the start of any call that the close has made fail, and of any watch that it has ended. */
   #failedAt = 0;
   #watchedAt = 0;
+  #defersUntil = Infinity;
 
   constructor(sessions: Sessions) {
     this.#sessions = sessions;
@@ -42,6 +48,7 @@ export class Closing {
     this.#blocks = held.filter((it) => inBlocks.has(it));
     this.#handles = held.filter((it) => !inBlocks.has(it));
     if (this.#jobs.size > 0) this.acquisitions = new Trigger();
+    this.#defersUntil = now() + STOP_MS - WIND_UP_MS;
     this.begun.abort(reason);
     const onWaited = (): void => {
       this.#stopAcquiring();
@@ -105,11 +112,13 @@ export class Closing {
     if (this.begun.aborted) this.#stopAcquiring();
   }
 
-  /** Delays the error of a job that cannot start. No running job can then have seen it, so none is repeated. */
+  /** Delays the error of a job that cannot start. A job that ends meanwhile cannot have seen it, so is not repeated. */
   async rejectJob(startedAt: number, signal?: AbortSignal): Promise<void> {
     if (this.jobsOfCaller.length > 0) return this.noteFailure(startedAt);
-    await pending(pause(Infinity, [signal, this.acquisitions])).catch(ignore);
-    if (!this.acquisitions.aborted) signal?.throwIfAborted();
+    await pending(pause(this.#defersUntil - now(), [signal, this.acquisitions])).catch(ignore);
+    if (this.acquisitions.aborted) return;
+    signal?.throwIfAborted();
+    this.noteFailure(startedAt);
   }
 
   #stopAcquiring(): void {

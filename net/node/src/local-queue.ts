@@ -15,6 +15,8 @@ const AHEAD_MAX = 64;
 const CLAIMS_MAX = 1000;
 /** How long such a refusal is heeded, and how long a release is expected to take at most. */
 const SETTLE_MS = 2000;
+/** How long callers wait for room while no extra claim ends. */
+const STALL_MS = 10_000;
 /** Readers leave some room, because they may need other keys before they can release theirs. */
 const READERS_SHARE = 0.9;
 
@@ -95,6 +97,10 @@ export class LocalQueues {
   #cancelReset = ignore;
   /** When a claim last ended while its key had other callers. */
   #extraEndedAt = -Infinity;
+  /** The first refusal since then, the latest refusal, and the latest that came at least `STALL_MS` after the first. */
+  #fullSince = -Infinity;
+  #refusedAt = -Infinity;
+  #stalledAt = -Infinity;
 
   /** A caller that does not wait skips the queue. */
   enter(key: string, kind: Kind, waits: boolean): Position {
@@ -116,7 +122,8 @@ export class LocalQueues {
   move(position: Position, state: "behind" | "aside" | "holding" | "left"): void {
     if (position.state === "left") return;
     const { queue } = position;
-    if (state === "left" && position.state !== "aside" && queue.members > 1) this.#extraEndedAt = now();
+    const hasClaim = position.isWaiting || position.state === "holding";
+    if (state === "left" && hasClaim && queue.members > 1) this.#extraEndedAt = now();
     if (state === "holding") queue.isBlocked = false;
     this.#set(position, state);
     if (state === "left" && --queue.members === 0) this.#queues.delete(queue.key);
@@ -136,11 +143,10 @@ export class LocalQueues {
     // Readers can also fill the queue of their key.
     if (!isSessionFull(problem) && extra?.kind !== "shared") return false;
     const limit = isSessionFull(problem) ? (problem.limit ?? CLAIMS_MAX) : this.#limit;
-    if (!extra && this.#claims - this.#extras > limit) return false;
+    if (this.#extras === 0 && this.#claims > limit) return false;
     extra ??= [...this.#waiting].filter(isExtra).at(-1);
-    // Readers can use up a lowered limit before it is known, and then all wait for another key.
-    const expectsRoom = extra !== undefined || (this.#extras > 0 && limit >= CLAIMS_MAX);
-    if (!expectsRoom && now() - this.#extraEndedAt > SETTLE_MS) return false;
+    if (this.#extras === 0 && now() - this.#extraEndedAt > SETTLE_MS) return false;
+    if (!extra && this.#noteRefusal()) return false;
     this.#limit = limit;
     this.#room = Math.min(this.#room, this.#claims - (extra ? 1 : 0));
     this.#cancelReset();
@@ -154,6 +160,16 @@ export class LocalQueues {
       extra.taken?.abort(RECALLED);
     }
     return true;
+  }
+
+  /** Returns whether the session has stalled, as when the readers that fill it all wait for other keys. */
+  #noteRefusal(): boolean {
+    const time = now();
+    if (this.#extraEndedAt > this.#fullSince || time - this.#refusedAt > STALL_MS) this.#fullSince = time;
+    this.#refusedAt = time;
+    if (time - this.#fullSince >= STALL_MS) this.#stalledAt = time;
+    // A stall lasts until all callers have retried, or each reader that fails would restart the wait of the others.
+    return time - this.#stalledAt < SETTLE_MS;
   }
 
   get #admitsReaders(): boolean {

@@ -216,6 +216,13 @@ describe("with open blocks", { concurrency: true }, () => {
     await closed;
   });
 
+  test("a job call from a pool fails in time for the outer job to stop", async (t) => {
+    const [{ client, proxy }, asked] = [await scene(t), gate()];
+    const inner = assert.rejects(asked.then(() => client.once("inner", { slot: "v1" }, assert.fail)), /closed/);
+    await assert.rejects(BLOCKS.once(client, () => (void client.close(), asked.open(), inner)), { code: "lost" });
+    assert.equal(proxy.bodies("jobs/finish")[0].stopped, true);
+  });
+
   test("a close ends in an outage, and the unrecorded job is not a success", async (t) => {
     const { client } = await scene(t, { "jobs/finish": silent, "sessions/close": silent });
     await assert.rejects(BLOCKS.once(client, () => void client.close()), { code: "lost" });

@@ -47,8 +47,8 @@ test("all queued claims share a wait, which brings their grants and outlasts a c
   assert.deepEqual([proxy.claims().length, proxy.bodies("release").map(({ ticket }) => ticket)], [50, [1]]);
 });
 
-test("a lock fails if granted readers fill a lowered limit", async (t) => {
-  const full = { status: 409, code: "limit_reached", limit: 2, detail: "keys held, awaited or put" };
+test("a lock fails if granted readers keep the session full", async (t) => {
+  const full = { status: 409, code: "limit_reached", limit: 1000, detail: "keys held, awaited or put" };
   const [, client] = await queueing(t, { "locks/acquire": (body) => (body.shared ? granted(body) : full) });
   await Promise.all(times(2, () => client.lock("k", { ...ADVISORY, shared: true })));
   await assert.rejects(client.lock("inner", ADVISORY), { code: "limit_reached" });

@@ -428,7 +428,9 @@ class Claim:
         # Readers can also fill the queue of their key.
         if room.has(self.key) and (is_session_full(error.problem) or self.fields.get("shared")):
             until = self._deadline
-        elif room.is_taken_by_extras(error, sent) and (room.displace_extra(self._waits.displace) or not room.is_stuck):
+        elif room.is_taken_by_extras(error, sent) and (
+            room.displace_extra(self._waits.displace) or not room.has_stalled_since(self.began_at)
+        ):
             until = last_try
         else:
             raise error

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 # How long a close waits for all blocks together.
 STOP_TIME = 10.0
+# How much of that is left when rejected job calls fail at the latest, so that a job that waits for one can still end.
+WIND_UP_TIME = 1.5
 # The least time that the cluster gets to confirm a close.
 CLOSE_TIME = 2.0
 LOG_TIME = 0.5
@@ -90,7 +92,7 @@ class Closer:
         if not any(job.caller in callers or _needs_caller(job, io) for job in self.jobs.copy()):
             try:
                 self._deferred.add(call.caller)
-                await io.wait(self.refusing, self._limit)
+                await io.wait(self.refusing, self._limit - WIND_UP_TIME)
             finally:
                 self._deferred.discard(call.caller)
         self.note_failed_call(call.began_at)

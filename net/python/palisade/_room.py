@@ -13,6 +13,8 @@ from ._io import NEVER, Io, Signal, jitter, now
 # The cluster's default and highest limit. Only a refusal shows a lower limit, which is then heeded for a while.
 CLAIMS_MAX = 1000
 SETTLE_TIME = 5.0
+# How long callers wait for room while no extra ends. The readers that fill a session may all wait for other keys.
+STALL_TIME = 10.0
 # Readers leave some capacity, because they may need other keys before they can release theirs.
 READERS_SHARE = 0.9
 # Capacity can appear unnoticed, as when a write deletes an ephemeral key, so waiting callers also retry.
@@ -27,18 +29,21 @@ class Room:
         self._waiting: dict[Signal, str] = {}
         self._freed_at = -NEVER
         self._limit = CLAIMS_MAX
-        self._refused_at = self._full_since = -NEVER
+        self._refused_at = self._stalled_at = -NEVER
+        # The first refusal since an extra has ended.
+        self._full_since = NEVER
 
     def hear(self, error: Refused) -> None:
         if is_session_full(error.problem):
-            if self._full_since <= self._freed_at:
+            if self._full_since == NEVER or now() > self._refused_at + STALL_TIME:
                 self._full_since = now()
+            if now() >= self._full_since + STALL_TIME:
+                self._stalled_at = now()
             self._limit, self._refused_at = int(error.problem.get("limit") or CLAIMS_MAX), now()
 
-    @property
-    def is_stuck(self) -> bool:
-        """Readers can use up a lowered limit before it is known, and then all wait for another key."""
-        return self._limit < CLAIMS_MAX and now() >= self._full_since + SETTLE_TIME
+    def has_stalled_since(self, began_at: float) -> bool:
+        """A stall counts for all who waited, or each reader that fails would restart the wait of the others."""
+        return began_at <= self._stalled_at
 
     def enter(self, number: int, key: str) -> None:
         self._claims[number] = key
@@ -49,8 +54,10 @@ class Room:
 
     def leave(self, number: int) -> None:
         """Wakes one caller, and prefers one whose key has no claim."""
-        if self._claims.pop(number, None) is None:
+        if (freed := self._claims.pop(number, None)) is None:
             return
+        if self._full_since != NEVER and now() <= self._refused_at + STALL_TIME and self.has(freed):
+            self._full_since = NEVER
         self._freed_at = now()
         if waiting := self._waiting.copy():
             keys = self._keys()

@@ -222,6 +222,15 @@ class Jobs(WithCluster, unittest.TestCase):
             client = self.new_client()
             self.assertRaises(palisade.NotRecorded, self.job, lambda _, step=step: step(), client=client)
 
+    @mock.patch("palisade._closer.WIND_UP_TIME", HOUR)
+    def test_a_job_call_from_a_pool_fails_in_time_for_the_outer_job_to_stop(self):
+        def work(_):
+            self.client.close()
+            inner = in_thread(contextvars.Context().run, self.job, self.fail, "inner")
+            self.assertRaises(palisade.Closed, inner.result, PATIENCE)
+
+        self.assertRaises(palisade.NotRecorded, self.job, work)
+
     def test_the_callback_of_an_enclosing_block_may_have_stopped_the_job(self):
         with self.assertRaises(palisade.NotRecorded), self.lock(on_lost=bool):
             self.job(lambda _: self.client.close())

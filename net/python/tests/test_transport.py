@@ -42,9 +42,9 @@ class Transport(Programs, unittest.TestCase):
                 client.lock("k", advisory=True).acquire()
             self.assertEqual(str(logged.output).count("cannot reach the cluster"), 1)
 
-    @mock.patch("palisade._room.SETTLE_TIME", 0)
-    def test_a_lock_fails_if_granted_readers_fill_a_lowered_limit(self):
-        full = {"status": 409, "code": "limit_reached", "limit": 2, "detail": "keys held, awaited or put"}
+    @mock.patch("palisade._room.STALL_TIME", 0)
+    def test_a_lock_fails_if_granted_readers_keep_the_session_full(self):
+        full = {"status": 409, "code": "limit_reached", "limit": 1000, "detail": "keys held, awaited or put"}
         server = Server(self, lambda path, body: response(full, 409) if "resource" in body else granting(path, body))
         with palisade.Client(server.url) as client:
             for _ in range(2):

@@ -13,6 +13,8 @@ final class Closing {
 
     /** How long closing waits for the releases of sessions that it cannot close. */
     private static final long RELEASE_TIME = 2 * Clock.SECOND;
+    /** How much of their time the blocks have left when rejected job calls fail at the latest. */
+    private static final long WIND_UP_TIME = 1500 * Clock.MILLISECOND;
     private static final int KEYS_SHOWN = 20;
 
     final Blocks blocks = new Blocks(this::advance);
@@ -48,6 +50,7 @@ final class Closing {
     private void begin(long workTime) {
         if (!hub.closing.isSet()) {
             began = Clock.now();
+            hub.after(Math.max(workTime - WIND_UP_TIME, 0), hub.jobs.windingUp::set);
             hub.after(workTime, () -> {
                 stopRenewing();
                 advance();

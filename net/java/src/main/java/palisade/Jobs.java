@@ -11,6 +11,8 @@ import java.util.function.Predicate;
 final class Jobs {
     /** Set when the client is closing and the last job has ended, or has had its time. */
     final Signal ended = new Signal();
+    /** Set shortly before closing gives up, so that a job that waits for a rejected job call can still end. */
+    final Signal windingUp = new Signal();
 
     private final Set<Run> running = new HashSet<>();
     private volatile long started;

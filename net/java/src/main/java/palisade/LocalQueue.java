@@ -24,6 +24,8 @@ final class LocalQueue {
     private static final int ROOM_MAX = 1000;
     /** Longer than the pause after which a rejected call is retried. */
     private static final long YIELD_TIME = 2 * Clock.SECOND;
+    /** How long callers wait for room while no extra claim ends. */
+    private static final long STALL_TIME = 10 * Clock.SECOND;
     /** How many extra claims give way after one refusal, because more keys often follow. */
     private static final int RECALLS_MAX = 32;
     /** As after any loss before the grant, the caller asks again. */
@@ -44,8 +46,10 @@ final class LocalQueue {
     private int room = ROOM_MAX;
     /** The cluster's limit, as a recent refusal has named it. */
     private long limit = ROOM_MAX;
-    /** Since when calls are rejected, while no grant or queued claim has ended. */
+    /** Since when calls are rejected, while no granted or queued extra claim has ended. */
     private long fullSince = Clock.NEVER;
+    private long refusedAt;
+    private long stalledUntil = Long.MIN_VALUE;
     private Timer.Task endOfYield;
 
     /** How far a caller has got. One that is trying skips the line, because it does not want to wait. */
@@ -197,9 +201,19 @@ final class LocalQueue {
         limit = refusal.problem.get("limit").number(ROOM_MAX);
         holdBackExtras();
         recallExtras();
-        fullSince = Math.min(fullSince, Clock.now());
-        // Readers can use up a lowered limit before it is known, and then all wait for another key.
-        return limit >= ROOM_MAX || Clock.now() - fullSince < YIELD_TIME;
+        return !noteRefusal();
+    }
+
+    /** Returns whether the session has stalled, as when the readers that fill it all wait for other keys. */
+    private boolean noteRefusal() {
+        long now = Clock.now();
+        fullSince = now - refusedAt > STALL_TIME ? now : Math.min(fullSince, now);
+        refusedAt = now;
+        if (now - fullSince >= STALL_TIME) {
+            // All callers retry in this time. Otherwise each reader that fails would restart the wait of the others.
+            stalledUntil = now + YIELD_TIME;
+        }
+        return now < stalledUntil;
     }
 
     private void holdBackExtras() {
@@ -210,7 +224,6 @@ final class LocalQueue {
         endOfYield = session.proxies.hub.after(YIELD_TIME, () -> {
             room = ROOM_MAX;
             limit = ROOM_MAX;
-            fullSince = Clock.NEVER;
             serveCramped();
         });
     }
@@ -292,7 +305,7 @@ final class LocalQueue {
             line.grants--;
             line.owners -= turn.isShared ? 0 : 1;
         }
-        if (queued.remove(turn) || turn.stage == Stage.HOLDING) {
+        if ((queued.remove(turn) || turn.stage == Stage.HOLDING) && line.claims > 1) {
             fullSince = Clock.NEVER;
         }
         line.callers.remove(turn);

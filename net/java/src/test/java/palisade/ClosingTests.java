@@ -281,6 +281,16 @@ final class ClosingTests {
         }
     }
 
+    void aJobCallFromAPoolFailsInTimeForTheOuterJobToStop() throws Exception {
+        var client = lasting();
+        String key = Suite.prefix();
+        fails(LostException.class, () -> client.once(Job.of(key, "v1"), run -> {
+            client.closing.close(2 * Clock.SECOND);
+            new Aside<>(() -> client.once(Job.of(key + 2, "v1"), inner -> { })).fails(IllegalStateException.class);
+            equal(client.hub.get(client.hub.closed::isSet), false);
+        }));
+    }
+
     void onlyABlockThatTheLeadersInterruptEndsKeepsItsQuarantine() throws Exception {
         try (var other = client()) {
             for (boolean isHandle : List.of(false, true)) {

@@ -44,9 +44,9 @@ final class FaultTests {
         }
     }
 
-    void aLockFailsIfGrantedReadersFillALoweredLimit() throws Exception {
+    void aLockFailsIfGrantedReadersKeepTheSessionFull() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
-            String full = problem(409, "limit_reached", ",'limit':2,'detail':'keys held, awaited or put'");
+            String full = problem(409, "limit_reached", ",'limit':1000,'detail':'keys held, awaited or put'");
             String second = FakeProxy.GRANTED.replace("'ticket':1", "'ticket':2");
             proxy.script("/v1/locks/acquire", FakeProxy.GRANTED, second, full);
             for (int reader = 0; reader < 2; reader++) {

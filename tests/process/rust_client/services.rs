@@ -89,6 +89,23 @@ fn no_kind_of_crowd_fills_the_session_and_a_close_ends_every_wait() {
 }
 
 #[test]
+fn a_thousand_keys_fit_with_several_callers_each_in_any_order() {
+    with_session(async |client, _| {
+        for (is_shared, is_grouped) in [(false, false), (false, true), (true, false), (true, true)] {
+            let (session, mut callers) = (client.session().open().await.unwrap(), JoinSet::new());
+            for caller in 0..3_000 {
+                let request =
+                    session.advisory(if is_grouped { caller / 3 } else { caller % 1_000 }.to_string());
+                callers.spawn(
+                    if is_shared { request.shared() } else { request }.locked(async |_| Ok::<_, ()>(())),
+                );
+            }
+            assert_eq!(callers.join_all().await.into_iter().find(Result::is_err), None);
+        }
+    });
+}
+
+#[test]
 fn a_shutdown_uses_no_attempt_of_a_job_but_a_panic_does() {
     with_session(async |client, session| {
         let stopped = session.once("job", "slot", async |_| session.shut_down(Duration::MAX).await).await;

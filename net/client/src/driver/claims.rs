@@ -335,7 +335,9 @@ impl Driver {
             entry.explaining.inspect(|call| self.router.drop_call(*call));
             entry.reporter.end(end);
             self.queues.leave(&entry.queue, entry.is_in_queue);
-            self.rooms.get_mut(&entry.queue.session).map(|room| room.extras.remove(&claim));
+            self.rooms
+                .entry(entry.queue.session)
+                .and_modify(|room| room.note_end(claim, self.queues.open_claims(&entry.queue) > 0));
             self.note_guard_gone(entry.queue.session, claim);
         }
     }

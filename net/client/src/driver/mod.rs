@@ -148,7 +148,7 @@ impl Driver {
     async fn turn(&mut self) -> io::Result<()> {
         let limit = self.limits.first().map_or(Time::FAR, |(at, _)| *at).min(self.explanations.next());
         let warning = self.renewal_warnings.first().map_or(Time::FAR, |(at, _)| *at);
-        let limit = limit.min(warning).min(self.queues.next_deadline());
+        let limit = limit.min(warning).min(self.queues.next_deadline()).min(self.next_stall());
         let expiry = self.router.next_expiry();
         let first = tokio::select! {
             biased;

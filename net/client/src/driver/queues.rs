@@ -12,6 +12,7 @@ use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::state::caller::Caller;
 use crate::state::claim::{End, Report, Reporter};
 use crate::state::command::{ClaimSpec, time_of, wait_of};
+use crate::system::clock;
 
 /// With two claims in the cluster's queue, the key passes on without waiting for this client.
 const SENT_EXCLUSIVE: u32 = 2;
@@ -206,6 +207,12 @@ impl Queues {
 }
 
 impl Driver {
+    /// When a caller that waits for room gives up.
+    pub(super) fn next_stall(&self) -> Time {
+        let ends = self.queues.crowded.iter().filter_map(|session| self.rooms.get(session)?.gives_up);
+        ends.filter(|end| *end > clock::now()).min().unwrap_or(Time::FAR)
+    }
+
     /// Ends the parked waits that have timed out, and sends those whose turn has come. Returns whether any was sent.
     pub(super) fn advance_queues(&mut self, now: Time) -> bool {
         while let Some(Parked { queue, reporter, .. }) = self.queues.next_overdue(now) {

@@ -2,6 +2,7 @@
 //! already has a claim to the same key. Extras take only the room that other keys do not need.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use palisade_client_core::ClaimId;
 use palisade_types::Time;
@@ -9,27 +10,41 @@ use palisade_types::Time;
 use super::Driver;
 use super::queues::QueueId;
 use crate::state::claim::End;
+use crate::system::clock;
 
 /// Readers cannot give their room back, so they leave some of the default limit to the keys that their work needs.
 const EXTRAS_MAX: usize = 900;
 /// A key with fewer claims than this does not wait because of the readers of another key.
 const CLAIMS_MIN: u32 = 16;
+/// Readers that fill the session may all be waiting for further keys. If none ends in this time, those calls fail.
+const STALL_MAX: Duration = Duration::from_secs(10);
+/// An extra that has ended can still take up room for about this long.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Room {
     /// The claims that were extras when they were sent.
     pub(super) extras: BTreeSet<ClaimId>,
+    extra_ended: Time,
     /// The cluster's limit, and when a refusal revealed it.
     limit: Option<(usize, Time)>,
+    /// When the first claims that wait for room give up, unless an extra ends before then.
+    pub(super) gives_up: Option<Time>,
     /// The queues whose next caller waits for room.
     pub(super) starved: VecDeque<QueueId>,
 }
 
 impl Room {
-    /// The cluster has refused a claim that was sent at `sent`. Returns whether knowing the limit can help that claim.
+    pub(super) fn note_end(&mut self, claim: ClaimId, has_siblings: bool) {
+        if self.extras.remove(&claim) || has_siblings {
+            (self.gives_up, self.extra_ended) = (None, clock::now());
+        }
+    }
+
+    /// The cluster has refused a claim that was sent at `sent`. Returns whether asking again can help.
     pub(super) fn learn(&mut self, now: Time, limit: usize, sent: Time) -> bool {
         self.limit.take_if(|(known, _)| *known != limit);
-        sent <= self.limit.get_or_insert((limit, now)).1
+        sent <= self.limit.get_or_insert((limit, now)).1.max(self.extra_ended + RELEASE_TIME)
     }
 }
 
@@ -51,6 +66,8 @@ impl Driver {
             return true;
         }
         let waiting = extras.find(|claim| !self.claims[claim].is_granted()).copied();
-        waiting.inspect(|claim| self.give_up(now, *claim, End::Displaced)).is_some()
+        let Some(waiting) = waiting else { return now >= *room.gives_up.get_or_insert(now + STALL_MAX) };
+        self.give_up(now, waiting, End::Displaced);
+        true
     }
 }

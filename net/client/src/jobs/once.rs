@@ -24,6 +24,8 @@ use crate::system::clock;
 
 const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
+/// A job that does wait for a refused caller gets this part of a close's time to end.
+const WIND_UP_TIME: Duration = Duration::from_millis(1500);
 
 impl Session {
     /// Runs `work` unless this slot of the job has already succeeded.
@@ -192,7 +194,9 @@ impl JobRequest {
         if let Err(AcquireError::Call(error @ CallError::SessionLost(reason))) = &turn {
             // While this caller is kept waiting, a job that ends cannot have depended on it, and need not run again.
             if reason.is_close() && !shared.blocks.is_inside_job() {
-                shared.runtime.timeout(STOP_WITHIN, shared.blocks.stopping_jobs_ended()).await;
+                let closes_by = shared.closes_by.get().copied().unwrap_or(clock::now() + STOP_WITHIN);
+                let time = closes_by.since(clock::now()).saturating_sub(WIND_UP_TIME);
+                shared.runtime.timeout(time, shared.blocks.stopping_jobs_ended()).await;
             }
             shared.note_failure(began, error);
         }

@@ -101,6 +101,7 @@ mod operations {
 }
 
 mod contract;
+mod deploys;
 mod java;
 mod judge;
 mod own;

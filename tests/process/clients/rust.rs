@@ -197,6 +197,7 @@ impl Driver {
             "finish" => work::finish(&command, &named),
             "ended" => self.wait(work::ended(&named))??,
             "cancel" => self.wait(work::cancel(&named))?,
+            "put" => call!(self, self.session()?, |it| it.put(command.text("key"), command.text("value")))?,
             "write" => return self.write(&command),
             "increment" => return self.increment(&command),
             "get" | "read" => return self.read(&command),

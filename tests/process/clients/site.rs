@@ -41,9 +41,13 @@ fn endpoint(node: usize) -> String {
     format!("{}:{PORT}", Victim::Node(node).address())
 }
 
+pub(super) fn endpoints() -> Vec<String> {
+    (0..NODES).map(endpoint).collect()
+}
+
 fn with_endpoints() -> Command {
     let mut command = palisade();
-    command.env("PALISADE_ENDPOINTS", (0..NODES).map(endpoint).collect::<Vec<_>>().join(","));
+    command.env("PALISADE_ENDPOINTS", endpoints().join(","));
     command
 }
 

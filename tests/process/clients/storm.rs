@@ -11,14 +11,17 @@ use palisade_types::Rng;
 use serde_json::json;
 
 use super::balancer::Kind;
+use super::deploys::{audit, deploy_repeatedly};
+use super::driver::Driver;
 use super::http::Answer;
 use super::judge::{TWO_BELIEVERS, judge};
 use super::language::Language;
 use super::meddler::{Call, RENEW, locked, opens};
-use super::site::{Fault, PROXIES, Site, Victim};
+use super::rust;
+use super::site::{Fault, PROXIES, Site, Victim, endpoints};
 use super::weather::weather;
 use super::worker::{EndsStorm, Field, TTL, Worker};
-use crate::support::network::Switch;
+use crate::support::network::{Switch, enter};
 use crate::support::{half_the_host, note, until};
 
 const FAULTS: [Fault; 3] = [Fault::Killed, Fault::Paused, Fault::CutOff];
@@ -85,7 +88,22 @@ fn storm(length: Duration, renewals: fn(Call)) -> Option<Vec<String>> {
     };
     let _rules: Vec<_> = workers.iter().map(rules).collect();
     let began = Instant::now();
+    let urls = Vec::from_iter((0..PROXIES).map(|n| site.proxy(n))).join(",");
+    let rust_host = switch.plug("10.78.0.21").expect("a host");
     std::thread::scope(|threads| {
+        for language in &languages {
+            let start = |name: &str| Driver::start(language.driver().env("PALISADE_URL", &urls), name, TTL);
+            let (field, random) = (&field, random.fork());
+            threads.spawn(move || deploy_repeatedly(&format!("{language:?}"), start, field, random));
+        }
+        for (kind, is_blocking) in [("RustAsync", false), ("RustBlocking", true)] {
+            let serve = move |input, output| rust::serve(is_blocking, endpoints(), input, output);
+            let (field, host, random) = (&field, rust_host.name(), random.fork());
+            threads.spawn(move || {
+                enter(host);
+                deploy_repeatedly(kind, |name| Driver::on_thread(serve, name, TTL), field, random);
+            });
+        }
         for worker in &workers {
             let (field, random) = (&field, random.fork());
             threads.spawn(move || worker.work(field, random));
@@ -93,8 +111,9 @@ fn storm(length: Duration, renewals: fn(Call)) -> Option<Vec<String>> {
         strike(&mut site, &field, &workers, length, random.fork());
     });
 
+    let mut faults = audit(&field, &site.proxy(0));
     let (counts, losses) = (locked(&field.counts), locked(&field.losses));
-    let mut faults: Vec<String> = field.grants.iter().flat_map(|grants| judge(&locked(grants))).collect();
+    faults.extend(field.grants.iter().chain(&field.items).flat_map(|grants| judge(&locked(grants))));
     let lines: String =
         counts.iter().flat_map(|(what, count)| [format!("\n{count:>8} "), what.clone()]).collect();
     note(&format!(

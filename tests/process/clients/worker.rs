@@ -9,6 +9,7 @@ use palisade_types::Rng;
 use serde_json::json;
 
 use super::balancer::{Balancer, Kind};
+use super::deploys::ITEMS;
 use super::driver::{Driver, Held};
 use super::judge::Grant;
 use super::language::Language;
@@ -34,6 +35,10 @@ pub(super) struct Field<'a> {
     /// How many holders have been cut off and succeeded by another. The worker of this number is the next.
     pub(super) hand_overs: AtomicUsize,
     pub(super) grants: [Mutex<Vec<Grant>>; KEYS],
+    /// The grants to the jobs of the workers that are restarted.
+    pub(super) items: [Mutex<Vec<Grant>>; ITEMS],
+    /// Each job's key, and whether it got all its items.
+    pub(super) jobs: Mutex<Vec<(String, bool)>>,
     /// Sessions that were lost by workers with a way to the leader.
     pub(super) losses: Mutex<Vec<String>>,
     pub(super) counts: Mutex<BTreeMap<String, u64>>,
@@ -41,8 +46,8 @@ pub(super) struct Field<'a> {
 
 impl Field<'_> {
     pub(super) fn new(switch: &Switch, proxies: Vec<String>, workers: usize) -> Field<'_> {
-        let (is_over, hand_overs, grants, losses, counts) = Default::default();
-        Field { switch, proxies, workers, is_over, hand_overs, grants, losses, counts }
+        let (is_over, hand_overs, grants, items, jobs, losses, counts) = Default::default();
+        Field { switch, proxies, workers, is_over, hand_overs, grants, items, jobs, losses, counts }
     }
 
     pub(super) fn count(&self, what: String) {

@@ -6,6 +6,7 @@ mod fences;
 mod full;
 mod power;
 mod slow;
+mod ties;
 
 use std::fs;
 use std::time::{Duration, Instant};

@@ -14,7 +14,7 @@ for_each_client!(
     shards = 1;
     many_waiters_on_one_key_are_served_in_order_and_starve_nobody,
     many_waiters_on_many_keys_share_one_wait,
-    shared_waiters_beyond_those_in_the_cluster_are_served_too,
+    shared_waiters_all_join_the_queue_and_are_served_together,
     a_new_claim_joins_the_wait_before_that_is_answered,
     a_false_answer_to_a_wait_grants_nothing,
     status_410_for_a_wait_ends_the_session,
@@ -114,11 +114,11 @@ fn many_waiters_on_many_keys_share_one_wait(scene: &Scene) {
         .for_each(|(one, key)| assert_eq!(one.done().answer["fence"], format!("{key}@2/2")));
 }
 
-fn shared_waiters_beyond_those_in_the_cluster_are_served_too(scene: &Scene) {
+fn shared_waiters_all_join_the_queue_and_are_served_together(scene: &Scene) {
     let (client, rival, key) = (scene.client(HOUR), scene.rival(), scene.key("k"));
     let held = rival.claim(&key);
     let readers: Vec<Asked> = (0..40).map(|_| client.ask_lock(&key, true, None)).collect();
-    scene.until_claims(&key, 1, 16);
+    scene.until_claims(&key, 1, 40);
     rival.release(held);
     let locks: Vec<Held> = readers.into_iter().map(Asked::done).collect();
     assert_eq!(scene.describe(&key)["holding"], locks.len());

@@ -11,6 +11,12 @@ rows!(
     a_close_that_gives_up_frees_nothing_until_the_last_block_ends,
     a_run_that_a_close_stops_uses_no_attempt,
 );
+// A close cancels the jobs of asyncio and async Rust.
+rows!(
+    [python_sync PythonSync, node Node, go Go, java Java, rust_blocking RustBlocking];
+    a_job_gets_its_locks_during_a_close_and_is_not_repeated,
+    a_job_is_no_success_if_the_close_has_failed_a_call_that_may_be_its_own,
+);
 
 /// A block of each kind that can go on after it is told to stop, and its key.
 fn open_blocks<'a>(row: &Row, client: &'a Driver) -> Vec<(Held<'a>, String)> {
@@ -84,5 +90,50 @@ fn a_run_that_a_close_stops_uses_no_attempt(row: &Row) {
         run.until_told();
         run.ask("finish", json!({ "how": "stop" })).answer();
         close.done();
+    }
+}
+
+fn blind_job(key: &str) -> serde_json::Value {
+    json!({ "key": key, "slot": "a", "blind": true })
+}
+
+fn a_job_gets_its_locks_during_a_close_and_is_not_repeated(row: &Row) {
+    let (client, [job, busy]) = (row.client(), ["job", "busy"].map(|name| row.key(name)));
+    row.rival().lock(&busy);
+    // This wait is older than the job, so the job cannot have made it.
+    let waiter = client.wait_for(&busy);
+    row.until_waiting(&busy);
+    let run = client.begin("job", blind_job(&job));
+    let close = client.ask("close", json!({}));
+    waiter.outcome().expect_err("a wait outlasts the close");
+    let next = client.ask("job", blind_job(&row.key("next"))).done();
+    client.lock(&row.key("customer")).release();
+    client.ask("lock_all", json!({ "keys": [row.key("a"), row.key("b")] })).done().release();
+    run.finish("return");
+    run.ended().done();
+    close.done();
+    assert_eq!(row.result_of(&job), "done");
+    next.ended().outcome().expect_err("a job has started during the close");
+}
+
+fn a_job_is_no_success_if_the_close_has_failed_a_call_that_may_be_its_own(row: &Row) {
+    let [job, busy] = ["job", "busy"].map(|name| row.key(name));
+    row.rival().lock(&busy);
+    // A slot has two attempts, and these runs use none.
+    for (op, command) in [
+        ("lock", json!({ "key": busy })),
+        ("lock_all", json!({ "keys": [busy] })),
+        ("lock", json!({ "key": busy, "shared": true })),
+    ] {
+        let client = row.client();
+        let run = client.begin("job", blind_job(&job));
+        let waiter = client.ask(op, command);
+        row.until_waiting(&busy);
+        let close = client.ask("close", json!({}));
+        waiter.outcome().expect_err("a wait outlasts the close");
+        run.finish("return");
+        run.ended().outcome().expect_err("a job that was cut short has succeeded");
+        close.done();
+        assert_ne!(row.result_of(&job), "done");
     }
 }

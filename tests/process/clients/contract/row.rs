@@ -135,6 +135,21 @@ impl Row {
         )
     }
 
+    /// A client of the HTTP API with several addresses.
+    pub(super) fn client_at(&self, relays: &[&Relay], ttl: Duration) -> Driver {
+        let urls = Vec::from_iter(relays.iter().map(|relay| format!("http://{}", relay.address)));
+        let mut driver = self.flavour.language().expect("a client of the HTTP API").driver();
+        Driver::start(driver.env("PALISADE_URL", urls.join(",")), &unique("client"), ttl)
+    }
+
+    /// Kills a node that no other scenario uses, and starts it again afterwards.
+    pub(super) fn without_node<T>(&self, during: impl FnOnce() -> T) -> T {
+        locked(&self.node.alone).kill();
+        let result = during();
+        locked(&self.node.alone).restart();
+        result
+    }
+
     /// A client of the HTTP API that is behind a meddler instead of the relay.
     pub(super) fn meddled(&self, ttl: Duration) -> (Meddler, Driver) {
         let meddler = Meddler::start(&self.name, vec![self.http.clone()], 0);

@@ -59,7 +59,7 @@ async fn steer(command: &Command, named: &Named, guard: &Guard) -> Answer<String
         (|| named.until(|state| state.work.how.clone()), Unfinished(Some(named)));
     let how = tokio::select! {
         how = finished() => how,
-        _ = guard.lost() => {
+        _ = guard.lost(), if command.0["blind"] != true => {
             named.tell();
             if is_steered { finished().await } else { "return".to_owned() }
         }

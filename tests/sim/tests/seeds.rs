@@ -192,6 +192,7 @@ fn whole_clusters_break_no_rule() {
     assert!(sum(|r| r.stale_reads) > 1_000, "too few stale reads");
     let (outcomes, served) = Report::counts(reports.iter().copied());
     println!("seen most seldom: {:?} {:?}", scarcest(&outcomes, OUTCOMES, 4), scarcest(&served, SERVED, 4));
+    assert!(outcomes.get(&("offer", "withdrawn")) > Some(&20), "too few offers were withdrawn");
     let mut short = shortcomings(&outcomes, OUTCOMES, RARE, EACH_ANSWER);
     short.extend(shortcomings(&served, SERVED, RARELY_SERVED, EACH_ANSWER));
     assert!(short.is_empty(), "answers of the log and of nodes:\n{}", short.join("\n"));

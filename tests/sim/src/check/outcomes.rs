@@ -84,7 +84,7 @@ pub const OUTCOMES: &[Row] = &[
     ("retire", &["acted", "not at epoch", "in use"]),
     ("transfer", &["acted"]),
     ("wait", &["offered"]),
-    ("offer", &["accepted", "withdrawn"]),
+    ("offer", &["accepted"]),
 ];
 
 const ACQUIRED: &[&str] = &[
@@ -133,8 +133,9 @@ const CANCELLED: &[&str] = &[
 
 /// Answers that can be, and are not asked for: the end of a wait is answered so only if 256 tickets of
 /// its session finish while it is on its way to the log, and a silent session is found ended only if another command has
-/// ended it just before.
-pub const RARE: &[Row] = &[("time out", &["long finished"]), ("expire", &["session ended"])];
+/// ended it just before. A withdrawn offer needs a waiter that fails just before its turn, and has a minimum of its own.
+pub const RARE: &[Row] =
+    &[("time out", &["long finished"]), ("expire", &["session ended"]), ("offer", &["withdrawn"])];
 
 /// How a request is refused that makes the log grow which has reached its limit.
 pub const LOG_FULL: &str = "the log is full";

@@ -1,10 +1,10 @@
-//! Async work that the client drops.
+//! Work that the client stops.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::future::pending;
 use std::time::Duration;
 
-use palisade_client::{CallError, LockedError, LostReason};
+use palisade_client::{CallError, LockedError, LostReason, Turn};
 use tokio::sync::{Notify, oneshot};
 
 use super::features::with_session;
@@ -80,5 +80,36 @@ fn a_default_session_that_was_shut_down_is_not_replaced() {
         client.default_session().await.unwrap().shut_down(Duration::MAX).await.unwrap();
         let refused = client.advisory("k").acquire().await.unwrap_err();
         assert_eq!(refused, CallError::SessionLost(LostReason::ShuttingDown).into());
+    });
+}
+
+#[test]
+fn work_that_is_aborted_during_a_close_keeps_its_quarantine() {
+    with_session(async |client, session| {
+        let begun = Notify::new();
+        let work = session.advisory("k").quarantine().locked(async |_| {
+            begun.notify_one();
+            pending::<Result<(), ()>>().await
+        });
+        let (mut work, mut close) = (Box::pin(work), Box::pin(session.close()));
+        tokio::select! { _ = &mut work => unreachable!(), () = begun.notified() => {} }
+        tokio::select! { biased; _ = &mut close => unreachable!(), () = async {} => {} }
+        drop(work);
+        close.await.unwrap();
+        assert!(client.is_locked("k").await.unwrap());
+    });
+}
+
+#[test]
+fn a_run_without_a_closure_is_no_success_after_a_shutdown_has_refused_its_lock() {
+    with_session(async |client, session| {
+        let Ok(Turn::Run(run)) = session.job("job", "slot").begin().await else { panic!("it is new") };
+        let work = async {
+            session.lost().await;
+            session.advisory("customer").acquire().await.unwrap_err();
+            run.finish(0).await.unwrap_err();
+        };
+        tokio::join!(work, session.shut_down(Duration::MAX)).1.unwrap();
+        assert!(matches!(client.job("job", "slot").begin().await, Ok(Turn::Run(_))));
     });
 }

@@ -106,6 +106,17 @@ fn a_thousand_keys_fit_with_several_callers_each_in_any_order() {
 }
 
 #[test]
+fn a_session_that_is_full_of_keys_refuses_more() {
+    with_session(async |_, session| {
+        let reader = |key: u32| session.advisory(key.to_string()).shared();
+        let _held = JoinSet::from_iter((0..1_000).map(|key| reader(key).acquire())).join_all().await;
+        for request in [reader(0).no_wait(), reader(0).wait(Duration::from_millis(20)), reader(1_000)] {
+            request.acquire().await.unwrap_err();
+        }
+    });
+}
+
+#[test]
 fn a_shutdown_uses_no_attempt_of_a_job_but_a_panic_does() {
     with_session(async |client, session| {
         let stopped = session.once("job", "slot", async |_| session.shut_down(Duration::MAX).await).await;

@@ -32,6 +32,8 @@ pub(super) struct ClaimEntry {
     pub(super) has_quarantine: bool,
     /// The cluster has said why the claim must wait.
     was_answered: bool,
+    /// It never took up room in its session.
+    was_refused: bool,
     since: Time,
     /// Its place in [`Driver::limits`], or `FAR`: the end of its wait, and after the grant that of its longest hold.
     limit: Time,
@@ -119,6 +121,7 @@ impl Driver {
             is_job,
             is_campaign,
             was_answered: false,
+            was_refused: false,
             since: now,
             limit,
             downgrading,
@@ -280,6 +283,9 @@ impl Driver {
 
     pub(super) fn claim_done(&mut self, now: Time, claim: ClaimId, result: ClaimResult) {
         self.job_answered(now, claim, false);
+        if let ClaimResult::Refused(_) = result {
+            self.claims.entry(claim).and_modify(|entry| entry.was_refused = true);
+        }
         let end = match result {
             ClaimResult::Released => End::Released,
             ClaimResult::SlotOver(run) => End::SlotOver(run),
@@ -335,9 +341,9 @@ impl Driver {
             entry.explaining.inspect(|call| self.router.drop_call(*call));
             entry.reporter.end(end);
             self.queues.leave(&entry.queue, entry.is_in_queue);
-            self.rooms
-                .entry(entry.queue.session)
-                .and_modify(|room| room.note_end(claim, self.queues.open_claims(&entry.queue) > 0));
+            self.rooms.entry(entry.queue.session).and_modify(|room| {
+                room.note_end(claim, self.queues.open_claims(&entry.queue) > 0, entry.was_refused)
+            });
             self.note_guard_gone(entry.queue.session, claim);
         }
     }

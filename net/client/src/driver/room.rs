@@ -35,8 +35,8 @@ pub(super) struct Room {
 }
 
 impl Room {
-    pub(super) fn note_end(&mut self, claim: ClaimId, has_siblings: bool) {
-        if self.extras.remove(&claim) || has_siblings {
+    pub(super) fn note_end(&mut self, claim: ClaimId, has_siblings: bool, was_refused: bool) {
+        if (self.extras.remove(&claim) || has_siblings) && !was_refused {
             (self.gives_up, self.extra_ended) = (None, clock::now());
         }
     }

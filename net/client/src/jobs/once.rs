@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::errors::error::{AcquireError, CallError, LostReason, name};
 use crate::errors::work_error::boxed_method;
-use crate::locks::block::{Block, on_thread};
+use crate::locks::block::{Block, OnDrop, on_thread};
 use crate::locks::guard::Guard;
 use crate::locks::lock::{Claimed, Queued, Request, check_max_hold, waiting_methods};
 use crate::locks::notes::as_loss;
@@ -192,13 +192,13 @@ impl JobRequest {
         let (shared, began) = (source.shared(), source.shared().next_tag());
         let turn = self.await_turn().await;
         if let Err(AcquireError::Call(error @ CallError::SessionLost(reason))) = &turn {
+            let _failure = OnDrop(Some(|| shared.note_failure(began, error)));
             // While this caller is kept waiting, a job that ends cannot have depended on it, and need not run again.
             if reason.is_close() && !shared.blocks.is_inside_job() {
-                let closes_by = shared.closes_by.get().copied().unwrap_or(clock::now() + STOP_WITHIN);
+                let closes_by = source.closes_by().unwrap_or(clock::now() + STOP_WITHIN);
                 let time = closes_by.since(clock::now()).saturating_sub(WIND_UP_TIME);
                 shared.runtime.timeout(time, shared.blocks.stopping_jobs_ended()).await;
             }
-            shared.note_failure(began, error);
         }
         turn
     }
@@ -222,6 +222,7 @@ impl JobRequest {
             let last = match request.claim(ClaimSpec::Once(spec.clone())).await? {
                 Claimed::Granted(mut guard) => {
                     guard.limit_hold(request.max_hold);
+                    guard.report().run_began.get_or_init(|| guard.handle().shared.next_tag().0);
                     return Ok(Turn::Run(Run { guard, may_repeat: most.get() > 1 }));
                 }
                 Claimed::SlotOver(last) => *last,
@@ -278,8 +279,19 @@ impl Run {
     /// # Errors
     /// Returns [`CallError::SessionLost`] if the lock was lost before the cluster confirmed the result. The slot may
     /// then run again.
+    ///
+    /// A success also fails, and is recorded as [stopped](Run::stopped), if a close has failed a call during the run.
     pub fn finish(self, status: u8) -> impl Future<Output = Result<(), CallError>> {
-        record(&self, RunResult { status, stopped: false })
+        let session = self.handle();
+        let is_cut_short =
+            self.report().run_began.get().is_some_and(|at| session.shared.blocks.has_cut_since(*at));
+        let close = session.lost_now().filter(|reason| status == 0 && is_cut_short && reason.is_close());
+        let result = match close {
+            Some(_) => RunResult { status: 1, stopped: self.may_repeat },
+            None => RunResult { status, stopped: false },
+        };
+        let recorded = record(&self, result);
+        async move { recorded.await.and(close.map_or(Ok(()), |reason| Err(CallError::SessionLost(reason)))) }
     }
 
     /// Records the exit status of a run that was stopped from outside, for example by a host shutdown, and releases the

@@ -85,6 +85,13 @@ impl Block {
     /// Polls `work` until it is ready, but never after there is a reason to stop.
     pub(crate) async fn drive<T>(&self, work: impl Future<Output = T>) -> Result<T, LostReason> {
         let (mut work, mut losses) = (pin!(Some(work)), None::<FuturesUnordered<_>>);
+        let unfinished = OnDrop(Some(|| {
+            // A task is dropped later than the work that owns it, and so outside of `IS_INTERRUPTING`.
+            self.holds
+                .iter()
+                .filter(|hold| hold.report.is_stopping())
+                .for_each(|hold| hold.report.interrupt());
+        }));
         let end = poll_fn(|context| {
             if let Some(Poll::Ready(value)) =
                 self.call(|| work.as_mut().as_pin_mut().map(|it| it.poll(context)))?
@@ -95,10 +102,12 @@ impl Block {
             ready!(losses.poll_next_unpin(context)).map_or(Poll::Pending, |reason| Poll::Ready(Err(reason)))
         })
         .await;
+        unfinished.disarm();
         // What the work has started may go on, so neither these grants nor those inside it may leave their quarantine.
         if end.is_err() && losses.is_some() {
             self.holds.iter().for_each(|hold| hold.report.interrupt());
-            let _interruption = Interruption(IS_INTERRUPTING.replace(true));
+            let was_interrupting = IS_INTERRUPTING.replace(true);
+            let _restore = OnDrop(Some(|| IS_INTERRUPTING.set(was_interrupting)));
             work.set(None);
         }
         end
@@ -123,12 +132,18 @@ impl Drop for Block {
     }
 }
 
-/// Restores [`IS_INTERRUPTING`], even if a destructor of the work panics.
-struct Interruption(bool);
+/// Calls a function at the end of a scope, even if the scope's future is dropped or panics.
+pub(crate) struct OnDrop<F: FnOnce()>(pub(crate) Option<F>);
 
-impl Drop for Interruption {
+impl<F: FnOnce()> OnDrop<F> {
+    fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl<F: FnOnce()> Drop for OnDrop<F> {
     fn drop(&mut self) {
-        IS_INTERRUPTING.set(self.0);
+        self.0.take().into_iter().for_each(|call| call());
     }
 }
 

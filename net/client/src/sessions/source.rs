@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use palisade_types::Cause;
+use palisade_types::{Cause, Time};
 use tokio::sync::watch;
 
 use crate::errors::error::{CallError, LostReason};
@@ -97,6 +97,14 @@ impl Source {
             Source::Session(handle) => &handle.shared,
             Source::Client(default) => &default.shared,
         }
+    }
+
+    pub(crate) fn closes_by(&self) -> Option<Time> {
+        let own = match self {
+            Source::Session(handle) => handle.closes_by.get(),
+            Source::Client(_) => None,
+        };
+        own.or(self.shared().closes_by.get()).copied()
     }
 
     pub(crate) fn is(&self, session: &Arc<Handle>) -> bool {

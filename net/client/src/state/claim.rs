@@ -113,14 +113,16 @@ pub(crate) struct Report {
     pub(crate) parked: OnceLock<u64>,
     /// The part of its session that it was granted to.
     pub(crate) holder: OnceLock<SessionId>,
+    /// For a job, the tag that was drawn when its run began.
+    pub(crate) run_began: OnceLock<u64>,
     state: Mutex<State>,
     changed: Notify,
 }
 
 impl Report {
     pub(crate) fn new(caller: Caller) -> Report {
-        let (id, parked, holder, state, changed) = Default::default();
-        Report { caller, id, parked, holder, state, changed }
+        let (id, parked, holder, run_began, state, changed) = Default::default();
+        Report { caller, id, parked, holder, run_began, state, changed }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -21,6 +22,8 @@ pub(crate) struct OpenBlocks {
     all: Mutex<BTreeMap<BlockId, Arc<[Hold]>>>,
     /// The blocks that are runs of jobs.
     jobs: Mutex<BTreeMap<BlockId, Arc<Report>>>,
+    /// The start of the latest call that a close has failed, for the runs that are no blocks.
+    last_cut: AtomicU64,
     removed: Notify,
 }
 
@@ -70,7 +73,12 @@ impl OpenBlocks {
     /// A close has failed a call that began at `began`. It may have been the call of any older job, so those jobs count
     /// as having seen their signal to stop.
     pub(crate) fn cut_jobs_short(&self, began: Tag) {
+        self.last_cut.fetch_max(began.0, Ordering::AcqRel);
         self.jobs().iter().filter(|((_, tag), _)| *tag < began).for_each(|(_, job)| drop(job.lost_now()));
+    }
+
+    pub(crate) fn has_cut_since(&self, tag: u64) -> bool {
+        self.last_cut.load(Ordering::Acquire) > tag
     }
 
     fn holds(&self, scope: Scope) -> Vec<Hold> {

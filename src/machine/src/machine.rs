@@ -374,9 +374,7 @@ impl Machine {
                 self.release_overheld(at, session, ticket, effects)
             }
             CommandRef::ExpectOffer { session, ticket } => self.expect_offer(session, ticket),
-            CommandRef::WithdrawOffer { session, ticket } => {
-                self.withdraw_offer(at, session, ticket, effects)
-            }
+            CommandRef::WithdrawOffer { session, ticket } => self.pass_over(at, session, ticket, effects),
             CommandRef::Cancel { session, ticket, timeout } => {
                 self.cancel(at, session, ticket, timeout, effects);
             }

@@ -45,6 +45,7 @@ fn only_its_holder_or_an_operator_frees_a_lock_with_quarantine() {
     no_web_page_forces_a_release(&cluster, &proxy);
     a_close_frees_all(&proxy);
     a_dead_waiter_leaves_the_queue(&proxy);
+    a_waiter_that_has_hung_up_gets_only_an_offer(&proxy);
     a_broken_tie_frees_nothing(&mut cluster, "palisade");
 }
 
@@ -99,6 +100,19 @@ fn a_dead_waiter_leaves_the_queue(proxy: &Proxy) {
     let session = batch(proxy, [request])[0]["body"]["session"].take();
     drop(tie(proxy, &session));
     until_closed(proxy, &session);
+}
+
+fn a_waiter_that_has_hung_up_gets_only_an_offer(proxy: &Proxy) {
+    let first = proxy.holder("{polled}k");
+    let mut request = claim_in(&proxy.holder("{polled}other"), 2, "{polled}k");
+    request["wait_ms"] = 30_000.into();
+    let mut waiter = proxy.unix();
+    waiter.send(ACQUIRE, &request).stream.get_ref().shutdown(std::net::Shutdown::Write).expect("a socket");
+    assert_eq!(waiter.answer().status, 202);
+    // A release may overtake the leader's own commands, but this claim follows them.
+    proxy.holder("{polled}later");
+    proxy.post("/v1/sessions/close", &json!({"session": first})).ok();
+    until("the offer is withdrawn", || holder(proxy, "{polled}k").is_null().then_some(()));
 }
 
 /// The proxy of the tie never sees the claim. Its close also reaches a leader that has only just started.

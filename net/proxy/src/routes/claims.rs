@@ -268,6 +268,27 @@ impl Owner {
     }
 }
 
+fn can_be_offered(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Campaign { .. }
+            | Request::Acquire { on_death: OnDeath::Quarantine, .. }
+            | Request::AcquirePlace { on_death: OnDeath::Quarantine, .. }
+    )
+}
+
+/// Keeps the key from going to a waiter that has gone. If this fails, the claim is granted as usual.
+async fn ask_for_offer(
+    call: &Call,
+    handle: (palisade_types::SessionToken, SessionId),
+    ticket: palisade_types::Ticket,
+) {
+    if let Ok(upstream) = call.entry.upstreams.of_session(handle.0) {
+        let upstream = upstream.for_caller(call.entry.caller);
+        let _ = upstream.await_any(handle.1.shard, handle, vec![ticket], Duration::ZERO).await;
+    }
+}
+
 struct Claim {
     owner: Owner,
     key: Key,
@@ -307,13 +328,21 @@ impl Claim {
             () = async { Box::pin(call.stopping()).await }, if !wait.is_zero() => return Err(Problem::stopping()),
             // The caller has probably gone, so the wait ends. One that has only closed its sending side gets an answer.
             Some(again) = async { Box::pin(call.serving.link.stopped_sending()).await; again }, if !wait.is_zero() => {
-                let request = |part| again(part, ticket, Wait::Forever);
+                let mut wants_offer = false;
+                let request = |part| {
+                    let request = again(part, ticket, Wait::Forever);
+                    wants_offer = can_be_offered(&request);
+                    request
+                };
                 let asked = ask_for_key(&call.entry, &session, ticket, &self.key, request, Duration::ZERO);
                 let answer = Box::pin(asked).await;
                 if untold.is_some() && matches!(answer, Ok(upstream::Answer { reply: Reply::Queued { .. }, .. })) {
                     let why = "cannot wait for the key on a half-closed connection; hint: keep the \
                                connection open in both directions, or set `open.secret`";
                     return Err(Problem::new(Code::BadRequest, why));
+                }
+                if wants_offer && let Ok(upstream::Answer { reply: Reply::Queued { session: part, .. }, .. }) = answer {
+                    Box::pin(ask_for_offer(call, (session.token(), part), ticket)).await;
                 }
                 answer
             }

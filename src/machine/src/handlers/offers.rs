@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use palisade_types::{Class, Fence, SessionId, Ticket, TransitionKind};
 
-use crate::containers::slab::Slot;
+use crate::containers::slab::{NONE, Slot};
 use crate::machine::{Applied, Effect, Machine};
 use crate::records::claims::{Claim, State, flag};
 
@@ -43,6 +43,13 @@ impl Machine {
             .map(|claim| self.fence(claim))
     }
 
+    /// The oldest holder of the key for which a claim waits.
+    pub fn holder_ahead_of(&self, session: SessionId, ticket: Ticket) -> Option<(SessionId, Ticket)> {
+        let lock = &self.locks.records[self.claims.records[self.find_claim(session, ticket)?].lock];
+        let holder = &self.claims.records[Some(lock.holder).filter(|holder| *holder != NONE)?];
+        Some((self.id(self.sessions.records[holder.session].opened), holder.ticket))
+    }
+
     pub(crate) fn expect_offer(&mut self, session: SessionId, ticket: Ticket) {
         if let Some(claim) =
             self.find_claim(session, ticket).filter(|_| self.should_expect_offer(session, ticket))
@@ -52,7 +59,7 @@ impl Machine {
     }
 
     /// The ticket is not finished, so the request of a waiter that was only slow joins the queue again.
-    pub(crate) fn withdraw_offer(
+    pub(crate) fn pass_over(
         &mut self,
         at: Applied,
         session: SessionId,

@@ -15,7 +15,9 @@ fn operator(act: OperatorAct, release_now: u32) -> Command {
 
 fn samples() -> Vec<Command> {
     let pin = |pinned| Command::PinResource { resource: name("db"), key: name("k"), pinned };
-    samples_up_to_version_8().into_iter().chain([pin(true), pin(false)]).collect()
+    let (session, ticket) = (SessionId { shard: ShardId(3), opened: LogIndex(77) }, Ticket(5));
+    let offers = [Command::ExpectOffer { session, ticket }, Command::WithdrawOffer { session, ticket }];
+    samples_up_to_version_8().into_iter().chain([pin(true), pin(false)]).chain(offers).collect()
 }
 
 fn samples_up_to_version_8() -> Vec<Command> {
@@ -83,8 +85,6 @@ fn samples_up_to_version_8() -> Vec<Command> {
         Command::ClaimResource { resource: name("db"), key: name("a@b") },
         Command::Release { session, ticket },
         Command::ReleaseOverheld { session, ticket },
-        Command::ExpectOffer { session, ticket },
-        Command::WithdrawOffer { session, ticket },
         notes::set(session, 9, 8, b"", false),
         notes::set(session, 9, 8, b"v", true),
         notes::set(session, 9, 8, &[0xff; VALUE_BYTES_MAX], true),

@@ -54,6 +54,14 @@ struct Run {
 }
 
 impl Run {
+    fn opening(rng: &mut Rng, shape: &Shape) -> Command {
+        let tags =
+            |rng: &mut Rng| rng.per_mille(500).then(|| name(["x", "yy", "zzz"][rng.below(3) as usize]));
+        let token = SessionToken(u128::from(rng.below(shape.tokens)));
+        let ttl_ms = [0, 500, 40_000, 3][(rng.below(1000) / 300) as usize];
+        Command::OpenSession { token, ttl_ms, owner: tags(rng), incarnation: tags(rng) }
+    }
+
     /// Mostly a live session, now and then one that may have ended.
     fn session(&mut self) -> usize {
         let live: Vec<SessionId> = self.world.machine.sessions_iter().map(|s| s.session).collect();
@@ -67,11 +75,7 @@ impl Run {
     fn command(&mut self, shape: &Shape) -> Command {
         let rng = &mut self.rng;
         if self.sessions.is_empty() || rng.per_mille(60) {
-            let tags =
-                |rng: &mut Rng| rng.per_mille(500).then(|| name(["x", "yy", "zzz"][rng.below(3) as usize]));
-            let token = SessionToken(u128::from(rng.below(shape.tokens)));
-            let ttl_ms = [0, 500, 40_000, 3][(rng.below(1000) / 300) as usize];
-            return Command::OpenSession { token, ttl_ms, owner: tags(rng), incarnation: tags(rng) };
+            return Run::opening(rng, shape);
         }
         if shape.reserves && rng.per_mille(120) {
             let [resource, key] = [(); 2].map(|()| self.keys[rng.below(shape.keys) as usize].clone());
@@ -126,10 +130,8 @@ impl Run {
         let other = (1..next).rev().find(held).filter(|_| rng.per_mille(800));
         let other = Ticket(other.unwrap_or_else(|| rng.between(low.min(next), next + 1)));
         let value = |rng: &mut Rng| Value::from(["", "v", "w"][rng.below(3) as usize].as_bytes());
-        let machine = &self.world.machine;
-        if let Some(ticket) = (1..next).map(Ticket).find(|it| machine.should_expect_offer(session, *it))
-            && rng.per_mille(300)
-        {
+        let waiting = (1..next).map(Ticket).find(|it| self.world.machine.should_expect_offer(session, *it));
+        if let Some(ticket) = waiting.filter(|_| rng.per_mille(300)) {
             return Command::ExpectOffer { session, ticket };
         }
         match rng.below(26) {

@@ -13,13 +13,13 @@ mod proposals;
 mod requests;
 mod sessions;
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use palisade_machine::Garbage;
 use palisade_raft::Role;
-use palisade_types::{BlockBuilder, ConnId, LogIndex, NodeId, Refusal, Reply, Term, Time};
+use palisade_types::{BlockBuilder, ConnId, LogIndex, NodeId, Refusal, Reply, SessionId, Term, Ticket, Time};
 
 use self::claims::wait_timers::Waits;
 use self::claims::waiter_conns::WaiterConns;
@@ -85,8 +85,8 @@ pub(crate) struct Lead {
     drains: Drains,
     ends: Ends,
     waits: Waits,
-    /// The live sessions that have missed an offer.
-    slow_waiters: BTreeSet<palisade_types::SessionId>,
+    /// The claims of live sessions that have missed an offer.
+    slow_waiters: BTreeMap<SessionId, BTreeSet<Ticket>>,
     handover: HandOver,
     pub(crate) succession: Succession,
     /// Operators that wait for members to change.
@@ -136,7 +136,7 @@ impl Lead {
             drains: Drains::new(replica.config.client_cores),
             ends: Ends::default(),
             waits: Waits::default(),
-            slow_waiters: BTreeSet::new(),
+            slow_waiters: BTreeMap::new(),
             handover: HandOver::default(),
             succession: Succession::default(),
             orders: Vec::new(),

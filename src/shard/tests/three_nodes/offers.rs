@@ -90,3 +90,27 @@ fn a_waiter_that_may_know_its_fence_leaves_the_key_in_quarantine() {
         assert!(is_held(&c, at), "{awaits}");
     }
 }
+
+#[test]
+fn each_claim_of_a_silent_session_loses_its_turn() {
+    let mut c = Cluster::new(|_| ());
+    let (at, [silent, _]) = after_a_release(&mut c, campaign, true);
+    let (ticket, value) = (Ticket(2), b"v"[..].into());
+    c.ask(at, Request::Campaign { session: silent, ticket, key: key(), value, wait: Wait::Forever });
+    c.ask(at, Request::Await { session: silent, tickets: vec![ticket] });
+    c.pass(Duration::from_secs(4));
+    assert!(!is_held(&c, at));
+}
+
+#[test]
+fn a_new_leader_withdraws_an_offer_that_keeps_a_waiter_out() {
+    let mut c = Cluster::new(|_| ());
+    let (old, [_, live]) = after_a_release(&mut c, campaign, true);
+    c.isolate(old);
+    c.pass_until(|c| c.leader().is_some_and(|at| at != old));
+    let at = c.leader().expect("a leader");
+    c.ask(at, Request::Attach { token: SessionToken(3), session: live });
+    c.ask(at, Request::Await { session: live, tickets: vec![TICKET] });
+    c.pass(Duration::from_millis(1_100));
+    assert!(matches!(c.ask(at, campaign(live)), Reply::Granted { .. }));
+}

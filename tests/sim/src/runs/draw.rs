@@ -19,6 +19,14 @@ use crate::{
     workloads::tenants, workloads::writers,
 };
 
+/// The limit of idle keys also sets the size of a page of packed records.
+fn draw_limits(seed: u64) -> palisade_types::ClusterLimits {
+    palisade_types::ClusterLimits {
+        idle_keys: if seed % 7 == 6 { 20 } else { 12 },
+        ..crate::nodes::node::limits()
+    }
+}
+
 impl Options {
     /// Draws a run.
     pub fn draw(seed: u64, profile: Profile) -> Options {
@@ -69,11 +77,7 @@ impl Options {
             operators: None,
             upgrades: Vec::new(),
             old_build: ClusterVersion::FIRST,
-            // This limit also sets the size of a page of packed records.
-            limits: palisade_types::ClusterLimits {
-                idle_keys: if seed % 7 == 6 { 20 } else { 12 },
-                ..crate::nodes::node::limits()
-            },
+            limits: draw_limits(seed),
             harm: None,
             mutants: Mutants::NONE,
         };

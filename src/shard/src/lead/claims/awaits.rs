@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use palisade_machine::ClaimView;
-use palisade_types::{ConnId, Reply, SessionId, Ticket};
+use palisade_types::{ConnId, Reply, SessionId, Ticket, Time};
 use palisade_wire::Push;
 
 use crate::action::Actions;
@@ -19,6 +19,7 @@ impl Lead {
     pub(crate) fn serve_await(
         &mut self,
         replica: &Replica,
+        now: Time,
         conn: ConnId,
         session: SessionId,
         mut tickets: Vec<Ticket>,
@@ -33,7 +34,7 @@ impl Lead {
         let mut grants = 0;
         tickets.retain(|&ticket| match machine.claim(session, ticket) {
             Some(ClaimView::Queued) => {
-                self.expect_offer(replica, session, ticket);
+                self.expect_offer(replica, now, session, ticket);
                 false
             }
             Some(ClaimView::Held(fence))

@@ -255,7 +255,7 @@ impl Lead {
                 out.replies.push((conn, id, reply));
             }
             Item::Await { conn, id, session, tickets } => {
-                let reply = self.serve_await(replica, conn, session, tickets, out);
+                let reply = self.serve_await(replica, now, conn, session, tickets, out);
                 out.replies.push((conn, id, reply));
             }
             Item::Claim { conn, id, resource, key } => {

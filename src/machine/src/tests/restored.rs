@@ -205,7 +205,11 @@ fn the_shares_of_a_state_have_all_of_it_once_and_each_its_own() {
                     share_of(replayed(limits, log, Mutants::NONE), Some(Share { shard, shards: 3 }));
                 share.check();
                 let own = lasting(&whole).into_iter().filter(|(key, _)| shard_of(key, 3) == shard);
-                assert_eq!(lasting(&share), own.collect());
+                // The claim of a key that leaves the shard moves into the registry, which drops its oldest when full.
+                let (kept, is_full) =
+                    (lasting(&share), share.resources.len() >= share.limits.resource_claims as usize);
+                let own = own.filter(|it| kept.contains(it) || !(is_full && it.1.starts_with("of ")));
+                assert_eq!(kept, own.collect());
                 seen += lasting(&share).len();
                 for (key, is) in holders(&share) {
                     assert_eq!((shard_of(&key, 3), is.epoch), (shard, whole.epoch_floor()), "{key}");

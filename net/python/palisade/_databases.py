@@ -1,6 +1,7 @@
 """What `palisade.sql` needs from each database driver and framework: statements, and a transaction that stays fenced.
 
-Nothing is imported from a driver until the caller has passed one of its objects.
+Nothing is imported from a driver until the caller has passed one of its objects. Frameworks are imported by name, so
+that a user's type checker does not need them.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from functools import cache
+from importlib import import_module
 from typing import Any
 
 from ._errors import Error
@@ -300,8 +302,7 @@ class _Django(Database):
 
     @contextmanager
     def transaction(self, check: Callable[[], object]) -> Iterator[Any]:
-        from django.db import transaction
-
+        transaction = import_module("django.db.transaction")
         check_idle(not self.connection.get_autocommit() and not self.connection.in_atomic_block)
         with transaction.atomic(self.connection.alias, durable=True), self.cursor() as cursor:
             check()
@@ -327,8 +328,7 @@ class _Alchemy(Database):
         return self.connection.connection() if self.is_session else self.connection
 
     def run(self, statement: str, parameters: Sequence[object] | None = None) -> Any:
-        from sqlalchemy import text
-
+        text = import_module("sqlalchemy").text
         if parameters:
             named = {f"p{number}": value for number, value in enumerate(parameters)}
             result = self._core().execute(text(statement % tuple(f":{name}" for name in named)), named)

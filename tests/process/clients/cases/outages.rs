@@ -49,7 +49,14 @@ fn waits_and_watches_outlast_an_outage_that_ends_their_session(scene: &Scene) {
     let read = client.ask("get", json!({ "key": scene.key("k") }));
     client.ask_lock(&scene.key("k"), false, Some(0)).times_out();
     read.fails("unavailable");
-    assert_eq!(client.log(), "", "a client that holds nothing has nothing to warn of");
+    client.until_logged("cannot reach the cluster");
+    // Each warning names the addresses or a session. A client that holds nothing has lost nothing.
+    let log = client.log();
+    assert_eq!(
+        log.lines().filter(|line| line.contains("http://") || line.contains("session")).count(),
+        1,
+        "{log}"
+    );
     drop(outage);
     standby.takes_over();
 }

@@ -56,6 +56,9 @@ def project(tmp_path_factory):
         ["javac", "-parameters", "-proc:none", "-cp", "jars/*", "-d", "classes", "Worker.java", *libraries],
     ):
         subprocess.run([find(program), *arguments], cwd=folder, check=True)
+    # Only the compiler needs these, and the one of Boot 4 does not start on Boot 3.
+    for jar in [*folder.glob("jars/spring-boot-actuator-*"), *folder.glob("jars/spring-boot-health-*")]:
+        jar.unlink()
     (folder / "node_modules/palisade-client").symlink_to(ROOT)
     shutil.copytree(ROOT / "net/spring/src/main/resources", folder / "classes", dirs_exist_ok=True)
     return folder

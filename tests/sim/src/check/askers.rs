@@ -55,7 +55,9 @@ impl AskersCheck {
     ) -> Checked {
         // A deposed leader may still answer, but owes no push.
         let (mut waiting, mut awaits) = (&mut BTreeMap::new(), &mut BTreeMap::new());
-        if shard.is_serving() {
+        // In the middle of a turn, Raft can already follow the leader of a later term.
+        let serves = shard.is_serving() && shard.raft().status().role == palisade_raft::Role::Leader;
+        if serves {
             let term = shard.raft().term();
             (waiting, awaits) = (self.waiting.entry(term).or_default(), self.awaits.entry(term).or_default());
         }
@@ -80,7 +82,7 @@ impl AskersCheck {
                 awaits.retain(|of, (awaiter, _)| (of, &*awaiter) != (session, conn));
             }
         }
-        if !shard.is_serving() {
+        if !serves {
             return Ok(());
         }
         let is_over =

@@ -22,6 +22,9 @@ use crate::world::STALE;
 
 /// How long the cluster has to settle after the storm.
 pub(crate) const CALM: Duration = Duration::from_secs(12);
+/// Like a shard's window, this limit on uncommitted entries keeps the load after the storm within what slow disks and
+/// links can replicate.
+const BACKLOG_MAX: u64 = 100;
 /// More events than any healthy run has.
 const EVENTS_MAX: u64 = 1_000_000;
 /// More work in one turn than any healthy node has.
@@ -357,6 +360,9 @@ impl RaftCluster {
             }
             let local = m.clock.local(now);
             let Some(raft) = &mut m.raft else { continue };
+            if self.calm && self.check.durable_log(node).last().0 > raft.commit().0 + BACKLOG_MAX {
+                continue;
+            }
             let mut builder = BlockBuilder::new();
             for _ in 0..n {
                 self.proposed += 1;

@@ -22,7 +22,7 @@ pub(crate) struct Attempts {
     pub(crate) in_flight: Option<RequestId>,
     /// The next attempt is not made before this time.
     pub(crate) not_before: Time,
-    /// How many attempts were refused in a row.
+    /// How many attempts were refused in a row, not counting those for which the node has set the pause.
     pub(crate) refused: u32,
 }
 

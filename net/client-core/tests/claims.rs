@@ -322,6 +322,20 @@ fn the_kind_of_a_limit_says_how_often_a_claim_is_repeated() {
     }
 }
 
+#[test]
+fn refusals_of_a_busy_node_do_not_lengthen_the_first_pause_at_a_limit() {
+    let mut w = World::new();
+    let (handle, _) = w.open(TTL);
+    w.acquire(handle, Wait::Forever);
+    let busy = std::iter::repeat_n(Refusal::Busy { retry_after_ms: 1 }, 10);
+    for refusal in busy.chain([LimitKind::StateBytes.exceeded(1u32)]) {
+        let (id, _) = w.acquire_request();
+        w.reply(id, refused(refusal));
+        w.advance(100);
+    }
+    assert!(matches!(w.request().1, Request::Acquire { .. }));
+}
+
 fn acquires_in_five_minutes(version: u16, refusal: &Refusal) -> u32 {
     let mut w = World::new();
     w.version = version;

@@ -176,6 +176,8 @@ impl Outbox {
     /// Plans the next attempt after a refusal.
     pub(super) fn postpone(&mut self, attempts: &mut Attempts, refusal: Option<&Refusal>) {
         let not_before = self.now() + self.pause(refusal, attempts.refused);
-        *attempts = Attempts { in_flight: None, not_before, refused: attempts.refused.saturating_add(1) };
+        // Many short pauses at a busy node must not make the first pause at a limit the longest one.
+        let grows = !matches!(refusal, Some(Refusal::Busy { .. }));
+        *attempts = Attempts { in_flight: None, not_before, refused: attempts.refused.saturating_add(grows.into()) };
     }
 }

@@ -124,11 +124,13 @@ impl World {
 
     /// Most storms leave few faults behind, so a node outside the quorum usually gets another.
     fn add_fault(&mut self, node: usize) -> Checked {
-        // The server's consensus core cannot serve its socket cores and leave a drain unanswered for good. One loop
-        // does both, and a drain ends after a bounded number of polls.
-        if self.options.cores > 1 {
-            self.hear_node(node, self.nodes[node].life)?;
+        // The server's consensus core cannot serve its peers and leave a drain unanswered for good. One loop does both,
+        // and a drain ends after a bounded number of polls. What can last is a network that loses the clients' packets.
+        if self.nodes[node].sockets.is_deaf() && self.options.followers_relay {
+            let nodes = self.nodes.len();
+            self.cut_permanently(self.network.pairs().filter(|&(f, t)| f >= nodes && t == node).collect());
         }
+        self.hear_node(node, self.nodes[node].life)?;
         if self.rng.per_mille(250) {
             self.trace.line(|| format!("n{}'s disk hangs", node + 1));
             self.nodes[node].drag.hang(self.now);

@@ -4,8 +4,28 @@
 groups:
   - name: palisade
     rules:
+      # The cluster's list of problems. A node that is cut off has lost all its links, which says nothing about the
+      # other nodes. So that node's view of the others is left out, and so are the links of an unreachable node.
+      - record: palisade:problem
+        expr: >-
+          max by (job, severity, reason, node, peer) (palisade_problem
+          unless (palisade_problem{reason=~"link|unreachable|elections"}
+          and on (job, instance, core) palisade_sees_cluster == 0)
+          unless (palisade_problem{reason="link"}
+          and on (job, instance, core, node) palisade_problem{reason="unreachable"})
+          unless on (job, instance, core, peer)
+          label_replace(palisade_problem{reason="unreachable", node!="", peer=""}, "peer", "$1", "node", "(.*)"))
+
+      # The leader's count, or else the count of the node that hears the most voters.
+      - record: palisade:voters_missing
+        expr: >-
+          max by (job) (min by (job, core)
+          (palisade_voters - palisade_voters_up and (palisade_sees_cluster or palisade_leads) == 1)
+          or min by (job, core) ((palisade_voters > 0) - palisade_voters_up))
+
+      # The offset gives a new target, such as a pod with a new address, a minute to start.
       - alert: PalisadeNodeDown
-        expr: avg_over_time(up{job=~"palisade.*"}[2m]) < 0.5 and up
+        expr: avg_over_time(up{job=~"palisade.*"}[2m]) < 0.5 and up and up offset 1m
         for: 15s
         labels: {severity: critical}
         annotations:
@@ -28,8 +48,11 @@ groups:
           summary: "The Prometheus job {{ $labels.job }} no longer has any targets."
           runbook: docs/on-call.md#a-node-is-down
 
+      # A rolling restart looks like a voter that comes and goes, so the time range does not apply after a start.
       - alert: PalisadeVoterMissing
-        expr: max_over_time(max by (job) (palisade_voters - palisade_voters_up)[1m:]) > 0
+        expr: >-
+          palisade:voters_missing > 0
+          or (max_over_time(palisade:voters_missing[1m]) > 0 unless on (job) time() - palisade_start_time_seconds < 120)
         for: 3m
         labels: {severity: warning}
         annotations:
@@ -37,17 +60,48 @@ groups:
           runbook: docs/on-call.md#a-node-is-down
 
       # Fires for each shard seen in the last day, unless a leader served it for most of the last minute.
+      # If the leader is not scraped, the followers' list of problems decides. Nodes of 0.1.3 have no such list.
       # The offset skips a new cluster's first minute, in which a follower may be scraped before the leader.
       - alert: PalisadeCannotLock
         expr: >-
           count by (job, core) (count_over_time(palisade_leads[1d] offset 1m)) and on (job) up
-          unless avg_over_time(sum by (job, core) (palisade_leads * palisade_shard_ready
-          or palisade_leads * on (job, instance) group_left () palisade_cluster_ready)[1m:]) > 0.5
+          unless avg_over_time((max by (job, core) ((palisade_leads == 1) * palisade_shard_ready
+          or (palisade_leads == 1) * on (job, instance) group_left () palisade_cluster_ready)
+          or max by (job, core) (palisade_sees_cluster unless on (job, instance, core) palisade_problem{severity="down"}
+          or 0 * palisade_leads))[1m:]) > 0.5
         for: 15s
         labels: {severity: critical}
         annotations:
           summary: "Shard {{ $labels.core }} has no working leader, so none of its keys can be locked."
           runbook: docs/on-call.md#nothing-can-be-locked
+
+      # Refused credentials stay on the list for 30 s. Keep `for` longer, so that one mistyped token does not alert.
+      - alert: PalisadeClientsRefused
+        expr: max by (job, reason, node) (palisade:problem{severity="refusing"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ with $labels.node }}Node {{ . }}{{ else }}The cluster{{ end }} is refusing clients
+            ({{ $labels.reason }}). Run `palisade status` for details.
+          runbook: docs/on-call.md#problems
+
+      - alert: PalisadeProxyTrouble
+        expr: avg_over_time(palisade_proxy_ready[1m]) < 0.5 and palisade_proxy_ready
+        for: 1m
+        labels: {severity: critical, reason: not_ready}
+        annotations:
+          summary: "The proxy {{ $labels.instance }} cannot use the cluster. See the proxy's /readyz for the cause."
+          runbook: docs/on-call.md#problems
+
+      # Keep `for` longer than the time range, so that one client's brief attempts do not alert.
+      - alert: PalisadeProxyTrouble
+        expr: increase(palisade_proxy_certificates_refused_total[2m]) > 2
+        for: 150s
+        labels: {severity: critical, reason: credentials}
+        annotations:
+          summary: "The proxy {{ $labels.instance }} keeps refusing client certificates."
+          runbook: docs/on-call.md#problems
 
       - alert: PalisadeNodeNotReady
         expr: min_over_time(palisade_node_ready[1m]) == 0
@@ -269,3 +323,33 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is dropping log lines because its stderr is not being read."
           runbook: docs/on-call.md#log-lines-are-lost
+
+      # Any other problem, including reasons that later releases add. Each `unless` leaves problems to a more specific
+      # alert while that alert is pending or firing, so keep these two rules last.
+      - record: palisade:other_problem
+        expr: >-
+          max by (job, reason, node, peer) (palisade:problem{severity!="down", reason!="settings"}
+          unless on (job, reason, node) ALERTS{alertname="PalisadeClientsRefused", alertstate="firing"}
+          unless (palisade:problem{severity="not_ready"} and on (job) ALERTS{alertname="PalisadeNodeNotReady"})
+          unless (palisade:problem{severity!="warning", reason=~"unreachable|behind|degraded|starting|repair|no_leader"}
+          and on (job) ALERTS{alertname="PalisadeVoterMissing"})
+          unless (palisade:problem{reason=~"disk_(full|slow|stalled)"}
+          and on (job) ALERTS{alertname="PalisadeDiskTrouble"})
+          unless (palisade:problem{severity="warning", reason="limit", node=""}
+          and on (job) ALERTS{alertname=~"Palisade(State|LastingKeys)NearlyFull"})
+          unless (palisade:problem{reason=~"certificate|tokens"}
+          and on (job) ALERTS{alertname=~"Palisade(CertificateExpiring|CredentialsRefused)"})
+          unless (palisade:problem{reason="elections"} and on (job) ALERTS{alertname="PalisadeLeaderUnstable"})
+          unless (palisade:problem{reason="overload"} and on (job) ALERTS{alertname="PalisadeRequestsRefused"})
+          unless (palisade:problem{reason="history"} and on (job) ALERTS{alertname="PalisadeHistoryStopped"}))
+
+      - alert: PalisadeProblem
+        expr: max_over_time(palisade:other_problem[1m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ if $labels.peer }}The link between nodes {{ $labels.node }} and {{ $labels.peer }}
+            {{- else if $labels.node }}Node {{ $labels.node }}{{ else }}The cluster{{ end }} has a problem
+            ({{ $labels.reason }}). Run `palisade status` for details.
+          runbook: docs/on-call.md#problems

@@ -37,3 +37,10 @@ tests:
     alert_rule_test:
       - {alertname: PalisadeNodeDown, eval_time: 3m30s, exp_alerts: []}
       - {alertname: PalisadeNodeDown, eval_time: 5m, exp_alerts: []}
+  - name: is silent while a pod with a new address starts
+    interval: 15s
+    input_series:
+      - series: 'up{job="palisade", instance="n1"}'
+        values: _x8 0 0 1x30
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[10m])', eval_time: 10m, exp_samples: []}

@@ -160,7 +160,8 @@ fn a_healthy_cluster_under_load_fires_no_alert_and_each_fault_of_a_bad_night_fir
             .expect("a query")
             .replace("$cluster", "palisade")
             .replace("$__rate_interval", "1m");
-        assert!(!prometheus.series(&query).is_empty(), "{query}");
+        // The table of problems is empty in a healthy cluster.
+        assert!(!prometheus.series(&query).is_empty() || target["format"] == "table", "{query}");
     }
     drop((candidates, load));
 

@@ -1,9 +1,14 @@
 // The reads of the HTTP API that the page makes. All are stale, so they work at any node, and without a quorum.
 
 /**
- * @typedef {{ node: number, address: string, votes: boolean, leads: boolean, trouble?: string, may_restart: boolean }} Member
+ * @typedef {{
+ *   node: number, address: string, votes: boolean, leads: boolean, trouble?: string,
+ *   restart?: "safe" | "unsafe" | "unknown", restart_why?: string,
+ * }} Member
+ * @typedef {{ reason: string, severity: string, shard?: number, seen_by?: number, for_ms: number, text: string, hint?: string }} HealthProblem
  * @typedef {{
  *   name: string, verdict: string, summary: string, trouble?: string, node: number, members: Member[],
+ *   sees_cluster?: boolean, problems?: HealthProblem[],
  *   clock_ms: number, revision: string, sessions: number, held: number, waiters: number, longest_wait_ms: number,
  *   quarantined: number, failed_jobs: number, timed: number, timed_us: number,
  * }} Glance

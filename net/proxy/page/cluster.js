@@ -1,12 +1,17 @@
-// The verdict on the cluster, its members, and its shards.
+// The verdict on the cluster, its problems, its members, and its shards. The server decides all of these.
 
 import { Problem } from "./api.js";
 import { tag } from "./dom.js";
-import { badge, count, section, table } from "./parts.js";
+import { badge, count, section, span, table } from "./parts.js";
 
-/** @import { Member, Overview, Shard } from "./api.js" */
+/** @import { Glance, Member, Overview, Shard } from "./api.js" */
 
 const SHARDS_NAMED = 4;
+const ADVICE = {
+  safe: { tone: "good", text: "Safe to restart now." },
+  unsafe: { tone: "bad", text: "Do not restart." },
+  unknown: { tone: "warn", text: "Unknown whether a restart is safe." },
+};
 
 /** @param {string} text */
 function sentence(text) {
@@ -32,16 +37,15 @@ function unknown(cluster) {
   return cluster.shards?.filter(({ overview }) => !overview) ?? [];
 }
 
-/**
- * Names the nodes that are the cause. The summary counts voters or shards, which then follow as an aside.
- * @param {Overview} cluster
- */
-function headline({ verdict, summary, members }) {
-  const causes = members.flatMap(({ trouble, votes }) => (votes && trouble !== undefined ? [trouble] : []));
-  if (verdict === "healthy" || causes.length === 0) return tag("h1", sentence(summary));
-  const extent = summary.replace(/^\w+: (?=\d)/, "").replace(/^(\w+): /, "$1 in ");
-  const lines = causes.map((cause) => cause.replace(/^(shards? [\d, ]+): (.*)/, "$2 in $1"));
-  return tag("h1", sentence(`${verdict}: ${lines.join(", ")}`), " ", tag("small", sentence(extent)));
+/** @param {Glance} glance Behind a load balancer, it can come from an older release without `sees_cluster`. */
+export function healthWord({ sees_cluster, verdict }) {
+  return sees_cluster === false ? "unknown" : verdict;
+}
+
+/** @param {Glance} glance Green means that no problem is listed. */
+function toneOf(glance) {
+  const word = healthWord(glance);
+  return word === "healthy" && glance.problems?.length ? "warn" : word;
 }
 
 /** @param {Overview | Problem} cluster */
@@ -52,28 +56,42 @@ export function verdict(cluster) {
     return tag("div.verdict.unknown", tag("h1", title), tag("p", sentence(cluster.message)), !isRefused && tag("p", "The data below is out of date."));
   }
   return tag(
-    `div.verdict.${cluster.verdict}`,
-    headline(cluster),
+    `div.verdict.${toneOf(cluster)}`,
+    tag("h1", sentence(cluster.summary)),
     counted(cluster.failed_jobs, "job has failed", "jobs have failed"),
     counted(cluster.quarantined, "lock is in quarantine", "locks are in quarantine"),
-    cluster.trouble !== undefined && tag("p", `Locks cannot be acquired${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
+    cluster.sees_cluster === false && tag("p", "The other nodes may still be serving, so open this page on another node. The data below may be out of date."),
+    cluster.sees_cluster !== false && cluster.trouble !== undefined && tag("p", `Locks cannot be acquired${cluster.shards ? " in" : ":"} ${cluster.trouble}`),
     unknown(cluster).length > 0 && tag("p", `The counts and lists on this page do not include ${named(unknown(cluster))}.`),
   );
 }
 
-/**
- * @param {Overview} cluster
- * @param {Member} member
- */
-function advice(cluster, { node, trouble, may_restart, leads }) {
-  if (trouble !== undefined && may_restart) return `${sentence(trouble)}. Safe to restart.`;
-  if (may_restart) return leads ? "Safe to restart now. The node transfers leadership on SIGTERM." : "Safe to restart now.";
-  const needing = shardsWith(cluster, node, (it) => !it.may_restart);
-  const before = trouble === undefined ? "" : `${sentence(trouble)}. `;
-  if (cluster.shards && needing.length === 0) return `${before}A restart may be unsafe: the state of ${named(unknown(cluster))} is unknown.`;
-  if (cluster.verdict === "down") return `${before}Do not restart: bring the other nodes back first.`;
-  if (needing.length > 1) return `${before}Do not restart: ${needing.length === cluster.shards?.length ? "all shards" : named(needing)} need this node for a majority.`;
-  return `${before}Do not restart: ${cluster.shards ? named(needing) : "the cluster"} needs this node for a majority.`;
+/** @param {Overview} cluster */
+export function problems(cluster) {
+  return (cluster.problems ?? []).map(({ severity, reason, shard, seen_by, for_ms, text, hint }) => {
+    const where = shard === undefined ? "" : ` in shard ${shard}`;
+    const observer = seen_by === undefined ? "" : ` by node ${seen_by}`;
+    return tag(
+      "li",
+      badge(["warning", "degraded"].includes(severity) ? "warn" : "bad", severity.replaceAll("_", " ")),
+      tag(
+        "div",
+        tag("p", tag("b", sentence(text))),
+        hint !== undefined && tag("p", `Hint: ${hint}`),
+        tag("p.aside", tag("code", reason), `${where}, seen${observer} ${for_ms < 1000 ? "just now" : `for ${span(for_ms)}`}`),
+      ),
+    );
+  });
+}
+
+/** @param {Member} member */
+function advice({ restart = "unknown", restart_why, leads }) {
+  const { tone, text } = ADVICE[restart];
+  return [
+    tag(`b.${tone}`, text),
+    restart_why !== undefined && ` ${sentence(restart_why)}.`,
+    restart === "safe" && leads && " The node transfers leadership on SIGTERM.",
+  ];
 }
 
 /**
@@ -91,6 +109,7 @@ function shardsWith(cluster, node, isSuch) {
  * @param {Member} member
  */
 function stateOf(cluster, { node, trouble, leads, votes }) {
+  if (cluster.sees_cluster === false) return badge("plain", "unknown");
   if (trouble !== undefined) return shardsWith(cluster, node, (it) => it.trouble === undefined).length > 0 ? badge("warn", "partly down") : badge("bad", "down");
   if (!leads) return badge("plain", votes ? "follower" : "learner");
   if (!cluster.shards) return badge("good", "leader");
@@ -102,7 +121,7 @@ function stateOf(cluster, { node, trouble, leads, votes }) {
 export function members(cluster) {
   const card = (/** @type {Member} */ member) => {
     const title = tag("div.title", tag("b", `Node ${member.node}`), stateOf(cluster, member));
-    return tag("li", title, tag("div.name.aside", member.address), tag("div.advice", advice(cluster, member)));
+    return tag("li", title, tag("div.name.aside", member.address), tag("div.advice", advice(member)));
   };
   return tag("ul.members", cluster.members.map(card));
 }
@@ -116,7 +135,7 @@ export function shards(all) {
     table(all, {
       Shard: ({ shard }) => `Shard ${shard}`,
       State: ({ overview, unknown = "" }) =>
-        overview ? tag(`span.badge.${overview.verdict}`, overview.summary) : tag("span.problem", `Unknown: ${unknown.replace(/^shard \d+: /, "")}`),
+        overview ? tag(`span.badge.${toneOf(overview)}`, overview.summary) : tag("span.problem", `Unknown: ${unknown.replace(/^shard \d+: /, "")}`),
       Leader: (shard) => nodes(shard, (it) => it.leads)?.replace(/^\d/, "node $&"),
       Nodes: (shard) => nodes(shard, () => true),
       Sessions: ({ overview }) => overview && count(overview.sessions),

@@ -2,7 +2,7 @@
 
 import { Problem, read, useToken } from "./api.js";
 import { record } from "./charts.js";
-import { verdict } from "./cluster.js";
+import { healthWord, problems, verdict } from "./cluster.js";
 import { element, patch } from "./dom.js";
 import { answerTo } from "./history.js";
 import { home } from "./home.js";
@@ -59,9 +59,10 @@ async function renew() {
   const [cluster, code] = answer instanceof Problem ? [undefined, answer.code] : [answer, ""];
   if (cluster) record(cluster);
   patch(byId("verdict"), [verdict(answer)]);
+  patch(byId("problems"), cluster ? problems(cluster) : []);
   byId("login").hidden = code !== "unauthenticated" && code !== "not_allowed";
   byId("name").textContent = cluster?.name ?? "";
-  document.title = cluster ? `${cluster.name} is ${cluster.verdict} · Palisade` : "Palisade";
+  document.title = cluster ? `${cluster.name} is ${healthWord(cluster)} · Palisade` : "Palisade";
   // What was last seen stays, and looks old.
   byId("view").classList.toggle("old", !cluster);
   if (cluster) {

@@ -28,7 +28,9 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     let mut browser = Browser::start(&cluster.path("browser"));
     browser.open(&format!("http://127.0.0.1:{}/", cluster.base() + 100 + shown));
     browser.sees("#verdict", &["Healthy: 3 of 3"]);
-    assert_eq!(browser.sees(".members", &["leader"]).matches("Safe to restart now").count(), 3);
+    until("three safe restarts", || {
+        (browser.sees(".members", &["leader"]).matches("Safe to restart now").count() == 3).then_some(())
+    });
     browser.value("window.isFirstLoad = true");
 
     browser.sees(&section("Locks with waiters"), &["first"]);
@@ -43,16 +45,11 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     browser.sees("main", &["chief", "1 of 8 held"]);
     // A node that hangs keeps its connections, so only the leader knows.
     cluster.signal_node(dying, Signal::STOP);
-    browser.sees("h1", &[&format!("Degraded: node {dying} does not answer"), "2 of 3 voters are up"]);
+    browser.sees("h1", &["Degraded: 2 of 3 voters are up"]);
+    browser.sees("#problems", &[&format!("Node {dying} does not answer"), "degraded", "seen by node"]);
     browser.sees("#verdict", &["1 job has failed", "1 lock is in quarantine"]);
     cluster.kill_node(dying);
-    assert_eq!(
-        browser
-            .sees(".members", &[&format!("Node {dying} does not answer")])
-            .matches("Do not restart")
-            .count(),
-        2
-    );
+    assert_eq!(browser.sees(".members", &["down", "majority"]).matches("Do not restart").count(), 2);
 
     // By the keyboard alone: to the key, and on to its holder's session.
     browser.presses("/");
@@ -99,6 +96,28 @@ fn without_a_reload_it_shows_a_lock_change_hands_and_a_node_die_and_markup_stays
     cluster.kill_node(shown);
     browser.sees("#verdict", &["try another node"]);
     assert_eq!(browser.value("document.body.innerText.includes('restart')"), false);
+}
+
+#[test]
+fn a_warning_is_not_green_and_a_node_that_is_alone_calls_no_member_down() {
+    if !is_installed("chromium") {
+        return;
+    }
+    let _half = half_the_host();
+    let mut cluster = newest_cluster();
+    cluster.prints("palisade limits set lasting-keys=7; for n in 1 2 3 4 5 6; do palisade set k$n v; done");
+    let mut browser = Browser::start(&cluster.path("browser"));
+    browser.open(&format!("http://127.0.0.1:{}/", cluster.port(1) + 100));
+    browser.sees(".verdict.warn", &["Healthy", "with warnings"]);
+    browser.sees("#problems", &["warning", "lasting keys", "Hint: "]);
+
+    cluster.kill_node(2);
+    cluster.kill_node(3);
+    browser.sees(".verdict.unknown", &["Unknown: node 1 cannot see the cluster"]);
+    let members = browser.sees(".members", &["unknown"]);
+    assert_eq!(members.matches("Unknown whether a restart is safe").count(), 3);
+    assert!(!members.contains("down"), "{members}");
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
 
 /// Runs the command that the page offers under this heading, and whose purpose has these words.

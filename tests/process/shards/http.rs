@@ -257,13 +257,17 @@ fn the_page_shows_every_shard_and_loads_without_one() {
     browser.open(&page_of(&cluster, 1));
     browser.sees("#verdict", &["Healthy: all voters of 4 shards are up"]);
     assert_eq!(browser.sees("section[aria-label='Shards']", &["3 of 3"]).matches("healthy").count(), 4);
-    assert_eq!(browser.sees(".members", &["leads"]).matches("Safe to restart now").count(), 3);
+    browser.sees(".members", &["leads"]);
+    for node in 1..=3 {
+        browser.sees(&format!(".members li:nth-child({node})"), &["Safe to restart now"]);
+    }
     browser.sees(pools, &keys.each_ref().map(String::as_str));
     browser.sees("section[aria-label='Operator actions']", &["force-release", "shard 3", key]);
 
     take_away(&mut cluster, 2, &[3]);
-    browser.sees("#verdict", &["Degraded: node 3 does not answer in shard 2", "Degraded in shard 2 of 4"]);
-    browser.sees(".members", &["partly down", "Do not restart: shard 2 needs this node for a majority"]);
+    browser.sees("#verdict", &["Degraded: shard 2 of 4"]);
+    browser.sees("#problems", &["3 does not answer", "in shard 2"]);
+    browser.sees(".members", &["partly down", "Do not restart", "majority"]);
     browser.open(&page_of(&cluster, 3));
     browser.sees(
         "#verdict",

@@ -179,7 +179,8 @@ fn the_page_gives_a_cluster_whose_data_outlasts_crashes_an_upgrade_and_the_packa
         let pid = unit(host, "MainPID");
         assert!(host.output(&install.command).contains("still runs the old program"));
         assert_eq!(unit(host, "MainPID"), pid);
-        host.output(&restart.command);
+        let restart = format!("{exports}{}", restart.command.replace("NODE", &host.address));
+        until("a safe restart", || (host.run(&restart).code == Some(0)).then_some(()));
         assert_eq!(
             host.output(&format!("sudo readlink /proc/{}/exe", unit(host, "MainPID"))),
             "/usr/bin/palisade"

@@ -93,15 +93,61 @@ fn the_manifests_name_the_image_of_this_version() {
 const PODS: &str = r#"#!/bin/sh
 pod=${4#pod/}
 case $3$* in
-  delete*) grep -qv ' 0$' $(ls palisade-? | grep -v $pod) && [ "$(cut -d ' ' -f 2 $pod)" = 0 ] && echo "too early" >> deleted
+  delete*) grep -qv ' 0$' /dev/null $(ls palisade-? | grep -v $pod) && [ "$(cut -d ' ' -f 2 $pod)" = 0 ] && echo "too early" >> deleted
     echo $pod >> deleted; echo new 1 > $pod ;;
-  *replicas*) echo 3 ;;
+  exec*) [ ! -e forbidden ] || { echo Forbidden >&2; exit 1; }; shift 7; exec "$@" ;;
+  *running*) [ -e $pod.crashed ] || echo running ;;
+  *replicas*) ls palisade-? | grep -c . ;;
   *eneration*) echo 1 ;;
   *updateRevision*) echo new ;;
   *revision-hash*) cut -d ' ' -f 1 $pod ;;
   *) read revision left < $pod; if [ $left = 0 ]; then echo True; else echo $revision $((left - 1)) > $pod; fi ;;
 esac
 "#;
+
+/// Stands in for `palisade` in a pod. It exits with each status in the file `answers`, and repeats the last one.
+const ADVISER: &str = r#"#!/bin/sh
+read status rest < answers; echo ${rest:-$status} > answers
+echo "answer $status to $* $PALISADE_CERTIFICATE"; exit $status
+"#;
+
+/// Runs the shell commands of `setup`, and then `roll`. Returns the output of `roll`, and the pods that it deleted.
+fn roll(pods: &str, setup: &str, option: &str) -> (String, String) {
+    let dir = tempfile::tempdir().unwrap();
+    for (n, pod) in pods.split(',').enumerate() {
+        std::fs::write(dir.path().join(format!("palisade-{n}")), format!("{pod}\n")).unwrap();
+    }
+    let script = r#"echo "$1" > kubectl; echo "$2" > palisade; echo > sleep; chmod +x kubectl palisade sleep
+        echo 0 > answers; eval "$3"; PATH=$PWD:$PATH "$0/kubernetes/roll" $4 > said 2>&1; xargs < deleted"#;
+    let args = ["-ec", script, PACKAGING, PODS, ADVISER, setup, option];
+    let deleted = output_of(Command::new("sh").args(args).current_dir(&dir));
+    (std::fs::read_to_string(dir.path().join("said")).unwrap(), deleted.trim().to_owned())
+}
+
+#[test]
+fn a_rollout_waits_for_a_safe_restart_and_warns_if_it_goes_on_without_proof() {
+    let (ready, broken) = ("old 0,new 0,new 0", "old 99,new 0,new 0");
+    let tls = "export PALISADE_TLS=require PALISADE_TLS_CERTIFICATE=node.crt";
+    for (pods, setup, words, warns) in [
+        (ready, "echo 1 1 1 1 1 1 1 0 > answers", "answer 0 to status --may-restart palisade-0", false),
+        (ready, "echo 69 69 77 69 69 77 0 > answers", "waiting to restart palisade-0: answer 69", false),
+        (ready, "echo 64 1 64 0 > answers", "waiting to restart palisade-0: answer 1", false),
+        (ready, tls, "node.crt", false),
+        (ready, "echo 69 64 > answers", "a release without --may-restart", true),
+        (ready, "echo 77 > answers", "answer 77", true),
+        (ready, "touch forbidden", "Forbidden", true),
+        (ready, "export ROLL_CHECK=no", "ROLL_CHECK", true),
+        ("old 0", "echo 1 > answers", "fewer than three", true),
+        ("old 0,new 0", "echo 1 > answers", "fewer than three", true),
+        (broken, "echo 1 0 > answers", "answer 0", false),
+        (broken, "echo 1 > answers", "the change may fix it", true),
+        (broken, "echo 1 > answers; touch palisade-0.crashed", "all pods are ready", false),
+    ] {
+        let (said, deleted) = roll(pods, setup, "");
+        assert!(said.contains(words) && said.contains("warning: ") == warns, "{setup}: {said}");
+        assert_eq!(deleted, "palisade-0", "{setup}");
+    }
+}
 
 #[test]
 fn a_rollout_takes_no_pod_that_serves_while_another_is_down() {
@@ -113,13 +159,6 @@ fn a_rollout_takes_no_pod_that_serves_while_another_is_down() {
         ("new 4,old 0,new 0", "", "palisade-1"),
         ("new 0,new 0,new 0", "--all", "palisade-0 palisade-1 palisade-2"),
     ] {
-        let dir = tempfile::tempdir().unwrap();
-        for (n, pod) in pods.split(',').enumerate() {
-            std::fs::write(dir.path().join(format!("palisade-{n}")), format!("{pod}\n")).unwrap();
-        }
-        let script = "echo \"$1\" > kubectl; echo > sleep; chmod +x kubectl sleep; PATH=$PWD:$PATH \"$0/kubernetes/roll\" $2 >&2; xargs < deleted";
-        let said =
-            output_of(Command::new("sh").args(["-ec", script, PACKAGING, PODS, option]).current_dir(&dir));
-        assert_eq!(said.trim(), deleted, "{pods}");
+        assert_eq!(roll(pods, "", option).1, deleted, "{pods}");
     }
 }

@@ -4,10 +4,11 @@ mod batch;
 mod claims;
 mod cluster;
 mod deadlocks;
+mod deaths;
 mod findings;
 mod force;
 mod guarded;
-mod health;
+pub(crate) mod health;
 mod hints;
 mod history;
 #[cfg(test)]
@@ -52,6 +53,7 @@ fn table() -> Vec<Operation> {
         writes::operations(),
         guarded::operations(),
         force::operations(),
+        deaths::operations(),
         reads::operations(),
         history::operations(),
         search::operations(),

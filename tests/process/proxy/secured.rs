@@ -11,6 +11,7 @@ use palisade_types::ClusterVersion;
 use serde_json::{Value, json};
 
 use super::batches::batch;
+use super::deaths::REPORT;
 use super::kit::{Caller, Proxy, includes};
 use crate::support::shell::has;
 use crate::support::tls_kit::settings;
@@ -84,6 +85,7 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
     let force = json!({"key": "bob/1", "epoch": epoch, "reason": "test"});
     as_("alice").post("/v1/locks/force-release", &force).is(403, "not_allowed");
     anybody().post("/v1/locks/force-release", &force).is(401, "unauthenticated");
+    only_operators_report_deaths(&cluster, as_("alice"), as_("bob"));
     as_("bob").post("/v1/sessions/renew", &renewal).is(403, "not_allowed");
     as_("bob").post("/v1/sessions/close", &renewal).is(403, "not_allowed");
     let renewed = as_("bob").post("/v1/sessions/renew-many", &json!({"sessions": [session]})).ok();
@@ -142,6 +144,23 @@ fn each_caller_has_its_own_rights_and_never_those_of_the_proxy() {
     ] {
         assert!(!log.contains(secret), "{log}");
     }
+}
+
+fn only_operators_report_deaths(
+    cluster: &Cluster,
+    mut reader: Caller<UnixStream>,
+    mut locker: Caller<UnixStream>,
+) {
+    let open = json!({"owner": "dead", "ttl_ms": 3_600_000});
+    let id = locker.post("/v1/sessions/open", &open).ok()["session_id"].take();
+    locker.post("/v1/sessions/cutoff", &json!({})).is(403, "not_allowed");
+    let as_of = reader.post("/v1/sessions/cutoff", &json!({})).ok()["as_of"].take();
+    for mut report in [json!({"session_id": id}), json!({"owner": "dead", "as_of": as_of})] {
+        report["evidence"] = "test".into();
+        reader.post(REPORT, &report).is(403, "not_allowed");
+        locker.post(REPORT, &report).is(403, "not_allowed");
+    }
+    has(&cluster.prints("palisade --credentials proxy sessions"), "dead");
 }
 
 fn wrong_tokens_disturb_nobody(proxy: &Proxy, mut alice: Caller<UnixStream>, renewal: &Value) {

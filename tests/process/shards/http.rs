@@ -15,7 +15,7 @@ const ACQUIRE: &str = "/v1/locks/acquire";
 const OPEN: &str = "/v1/sessions/open";
 const RENEW: &str = "/v1/sessions/renew";
 
-pub(super) fn four_shards(settings: &str) -> Cluster {
+pub(crate) fn four_shards(settings: &str) -> Cluster {
     let mut cluster = Cluster::format_sharded(4, &format!("{CALM}\n{settings}"));
     cluster.start_all();
     until_newest(&cluster, 4);

@@ -43,8 +43,8 @@ struct Batch {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct BatchedCall {
-    /// The path of the call, such as `/v1/release`. A batch cannot contain renewals, ties, watches, waits or other
-    /// batches.
+    /// The path of the call, such as `/v1/release`. A batch cannot contain renewals, ties, watches, waits, death
+    /// reports or other batches.
     /// Such a call gets `bad_request`, as does `/v1/waits/explain`.
     path: String,
     /// The request body of the call.
@@ -119,7 +119,7 @@ impl Running {
             let why = format!(
                 "the reads of a batch can return at most {READ_BYTES_MAX} bytes; hint: send this call again"
             );
-            return Err(Problem::new(Code::TooLarge, why));
+            return Err(Problem::new(Code::TooLarge, why).because("batch_reads"));
         }
         Ok(part)
     }

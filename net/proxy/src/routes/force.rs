@@ -12,7 +12,9 @@ use crate::operation::Operation;
 use crate::problem::{Code, Problem};
 
 /// The operator on record if the caller has no token. Otherwise the node records the caller's name.
-const ANONYMOUS: &str = "HTTP API";
+pub(super) fn anonymous() -> palisade_types::Name {
+    palisade_types::Name::new("HTTP API").expect("a valid name")
+}
 
 pub(super) fn operations() -> Vec<Operation> {
     let summary = "Take a lock from its holder, or lift its quarantine. Needs the permission `operate`.";
@@ -37,7 +39,7 @@ struct Forced {
 }
 
 async fn force_release(call: Call, request: ForceRelease) -> Result<Json<Forced>, Problem> {
-    let by = palisade_types::Name::new(ANONYMOUS).expect("a valid name");
+    let by = anonymous();
     let act = OperatorAct::ForceRelease { key: request.key.0, epoch: Epoch(request.epoch.0) };
     match call.entry.call(Request::Operate { by, reason: request.reason.0, act }).await?.reply {
         Reply::OperatorDone { action } => Ok(Json(Forced { revision: Digits(action.0) })),

@@ -64,6 +64,7 @@ pub(crate) struct Metrics {
 
 /// What other parts of the proxy know.
 pub(crate) struct Levels {
+    pub(crate) is_ready: Option<bool>,
     pub(crate) connections: Counts,
     pub(crate) upstreams: usize,
     pub(crate) totals: Counters,
@@ -92,7 +93,7 @@ impl Metrics {
 
     /// The text format of Prometheus.
     pub(crate) fn render(&self, levels: Levels) -> String {
-        let mut out = String::new();
+        let mut out = levels.is_ready.map(render_readiness).unwrap_or_default();
         render(Scrape::METRICS, &Scrape { metrics: self, levels }, &mut out);
         out
     }
@@ -100,7 +101,22 @@ impl Metrics {
 
 /// The metrics that a proxy exports, apart from those of its credentials.
 pub fn metric_descriptions() -> impl Iterator<Item = Description> {
-    Scrape::METRICS.iter().map(|family| family.description)
+    let others = Scrape::METRICS.iter().map(|family| family.description);
+    READINESS.iter().map(|family| family.description).chain(others)
+}
+
+const READINESS: &[Family<bool>] = families! {
+    /// Whether a standalone proxy can serve clients.
+    ///
+    /// The value is 0 if no leader has answered for about 5 s, or if the proxy's certificate has expired.
+    gauge "palisade_proxy_ready" in proxy = |it| one(u8::from(*it));
+};
+
+/// The only metric that needs no permission, because `/readyz/traffic` tells anybody the same.
+pub(crate) fn render_readiness(is_ready: bool) -> String {
+    let mut out = String::new();
+    render(READINESS, &is_ready, &mut out);
+    out
 }
 
 struct Scrape<'a> {

@@ -55,6 +55,15 @@ impl Entry {
         self.refusal.get_or_init(|| why.to_owned());
     }
 
+    pub(crate) fn refusal(&self) -> Option<&str> {
+        self.refusal.get().map(String::as_str)
+    }
+
+    /// Whether a call that has just got no answer was rejected by a node at its connection limit.
+    pub(crate) fn found_node_full(&self) -> bool {
+        self.upstreams.local().is_ok_and(Upstream::found_node_full)
+    }
+
     /// The problem of a call that failed.
     pub(crate) fn problem(&self, failure: Failure) -> Problem {
         if let Failure::Unauthenticated(why) = &failure {
@@ -93,9 +102,16 @@ impl Key {
 
 type EntryResult = Result<Arc<Entry>, Problem>;
 
+#[derive(Clone)]
+struct Trial {
+    peer: Peer,
+    entry: Arc<Entry>,
+    result: watch::Receiver<Option<EntryResult>>,
+}
+
 enum Found {
     Entry(Arc<Entry>),
-    OnTrial(watch::Receiver<Option<EntryResult>>),
+    OnTrial(Trial),
 }
 
 pub(crate) struct Pool {
@@ -113,7 +129,7 @@ pub(crate) struct Pool {
 struct State {
     /// Each with its last use.
     entries: BTreeMap<Key, (Arc<Entry>, AtomicInstant)>,
-    trials: BTreeMap<Key, (Peer, watch::Receiver<Option<EntryResult>>)>,
+    trials: BTreeMap<Key, Trial>,
     /// Each with the time at which it is forgotten.
     refusals: BTreeMap<Key, (String, Instant)>,
     /// Of the entries that are gone.
@@ -148,12 +164,20 @@ impl Pool {
     pub(crate) async fn entry(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> EntryResult {
         match self.find(key, identity, peer)? {
             Found::Entry(entry) => Ok(entry),
-            Found::OnTrial(mut trial) => {
+            Found::OnTrial(Trial { result: mut trial, .. }) => {
                 let result =
                     Box::pin(trial.wait_for(Option::is_some)).await.ok().and_then(|result| result.clone());
                 result.unwrap_or_else(|| Err(Problem::stopping()))
             }
         }
+    }
+
+    /// The entry of the proxy's own identity. Does not wait for a trial, so that a probe can ask the entry why no
+    /// node answers.
+    pub(crate) fn own(self: &Arc<Self>, peer: Peer) -> EntryResult {
+        let (Found::Entry(entry) | Found::OnTrial(Trial { entry, .. })) =
+            self.find(Key::Own, Identity::Own, peer)?;
+        Ok(entry)
     }
 
     fn find(self: &Arc<Self>, key: Key, identity: Identity, peer: Peer) -> Result<Found, Problem> {
@@ -170,21 +194,23 @@ impl Pool {
         if let Some((why, _)) = state.refusals.get(&key).filter(|(_, until)| now < *until) {
             return Err(Failure::Unauthenticated(why.clone()).into());
         }
-        if let Some((_, trial)) = state.trials.get(&key) {
+        if let Some(trial) = state.trials.get(&key) {
             return Ok(Found::OnTrial(trial.clone()));
         }
-        let of_peer = state.trials.values().filter(|(other, _)| *other == peer).count();
+        let of_peer = state.trials.values().filter(|trial| trial.peer == peer).count();
         if key.token().is_some() && (state.trials.len() >= TRIALS_MAX || of_peer >= TRIALS_OF_PEER_MAX) {
-            return Err(Problem::busy("too many new tokens are being checked"));
+            return Err(Problem::busy("too many new tokens are being checked").because("token_checks"));
         }
         let (entry, (result, trial)) = (self.start(key, identity), watch::channel(None));
-        state.trials.insert(key, (peer, trial.clone()));
+        let trial = Trial { peer, entry: Arc::clone(&entry), result: trial };
+        state.trials.insert(key, trial.clone());
         let pool = Arc::clone(self);
         tokio::spawn(async move { result.send_replace(Some(pool.try_out(key, entry, peer).await)) });
         Ok(Found::OnTrial(trial))
     }
 
-    fn start(&self, key: Key, identity: Identity) -> Arc<Entry> {
+    /// Creates an entry that is not in the pool.
+    pub(crate) fn start(&self, key: Key, identity: Identity) -> Arc<Entry> {
         let (cluster, layout, registry) =
             (self.cluster(key).clone(), self.layout.clone(), self.registry.clone());
         Arc::new(Entry {
@@ -212,7 +238,7 @@ impl Pool {
         }
         if is_full(&state) {
             let detail = format!("this proxy has reached its limit of {} tokens in use", self.tokens_max);
-            return Err(Problem::busy_for(Duration::from_secs(1), detail));
+            return Err(Problem::busy_for(Duration::from_secs(1), detail).because("proxy_tokens"));
         }
         state.entries.insert(key, (Arc::clone(&entry), AtomicInstant::new(now)));
         Ok(entry)

@@ -15,6 +15,7 @@ use crate::operation::{Handle, Handling, Operation};
 use crate::pool::Entry;
 use crate::problem::{Code, Problem};
 use crate::quota::Lane;
+use crate::routes::health;
 use crate::shared::Shared;
 use crate::{body, echo, page, pin, routes};
 
@@ -124,7 +125,9 @@ async fn target<'a>(
         file.is_some() || operation.is_some_and(|operation| operation.read.is_some()),
     )?;
     if origin.ingress.lacks_tls && !operation.is_some_and(|operation| operation.is_public) {
-        return Err(Problem::new(Code::BadRequest, "this port requires TLS; hint: use https://"));
+        return Err(
+            Problem::new(Code::BadRequest, "this port requires TLS; hint: use https://").because("needs_tls")
+        );
     }
     if let Some(file) = file {
         return Ok(Target::File(file));
@@ -139,6 +142,12 @@ async fn target<'a>(
     if operation.method != if head.method == Method::HEAD { &Method::GET } else { &head.method } {
         let why = format!("{} does not support this method; hint: use {}", operation.path, operation.method);
         return Err(Problem::new(Code::NoMethod, why));
+    }
+    if operation.path == health::METRICS
+        && let Some(public) =
+            Box::pin(health::metrics_for_unchecked(shared, origin, peer, &head.headers)).await
+    {
+        return Ok(Target::File(public));
     }
     let entry =
         if operation.is_public { None } else { Some(origin.identify(shared, peer, &head.headers).await?) };

@@ -22,7 +22,7 @@ use crate::config::{Config, StartError};
 use crate::precheck::Ingress;
 use crate::problem::Problem;
 use crate::shared::{CurrentTls, Shared};
-use crate::{lookout, router, routes};
+use crate::{router, routes};
 
 /// How often idle callers and identities are forgotten.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -95,11 +95,11 @@ impl Proxy {
     /// When the runtime does not take a socket, or a thread cannot be started.
     pub async fn serve(mut self, stop: impl Future<Output = ()>) -> io::Result<()> {
         // A node passes its own address book, and keeps that book current.
-        let needs_lookout = self.config.cluster.addresses.is_none();
+        let lookout = self.config.cluster.addresses.is_none().then(Arc::default);
         self.config.cluster.addresses.get_or_insert_default();
         // All threads run until the last request has ended, because a request may use another thread's upstream.
         let (threads, _running) = Threads::start(self.config.threads, &self.setup)?;
-        let shared = Shared::new(&self.config, &threads, self.tls, self.files.clone());
+        let shared = Shared::new(&self.config, &threads, self.tls, self.files.clone(), lookout);
         let mut ports = Vec::new();
         for socket in self.sockets {
             let is_tcp = matches!(socket.address, Address::Tcp(_));
@@ -114,8 +114,8 @@ impl Proxy {
         if let Some(files) = self.files {
             tasks.spawn(TlsSet::follow(files));
         }
-        if needs_lookout {
-            tasks.spawn(lookout::run(Arc::clone(&shared.pool)));
+        if let Some(lookout) = shared.lookout.clone() {
+            tasks.spawn(lookout.run(Arc::clone(&shared.pool)));
         }
         for (thread, mut upkeep) in self.upkeep.into_iter().enumerate() {
             let _entered = threads.enter(thread);

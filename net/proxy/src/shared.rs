@@ -9,6 +9,7 @@ use palisade_listener::{CredentialReport, Limits, PerThread, Server, Threads, Tl
 use palisade_tls::Reloading;
 
 use crate::config::Config;
+use crate::lookout::{Lookout, Loss};
 use crate::metrics::{Levels, Metrics};
 use crate::pool::Pool;
 use crate::quota::Quotas;
@@ -33,6 +34,8 @@ pub(crate) struct Shared {
     credentials: Option<Credentials>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) pool: Arc<Pool>,
+    /// Absent in a node, which reports its own health.
+    pub(crate) lookout: Option<Arc<Lookout>>,
     pub(crate) watches: PerThread<WatchDriver>,
     pub(crate) metrics: Metrics,
 }
@@ -43,6 +46,7 @@ impl Shared {
         threads: &Threads,
         tls: Option<CurrentTls>,
         tls_files: Option<Arc<Reloading<TlsSet>>>,
+        lookout: Option<Arc<Lookout>>,
     ) -> Arc<Shared> {
         let metrics = Metrics::new(threads);
         Arc::new(Shared {
@@ -56,9 +60,14 @@ impl Shared {
             credentials: config.cluster.credentials.clone(),
             quotas: Quotas::new(config.limits),
             pool: Pool::new(config, threads),
+            lookout,
             watches: WatchDriver::for_each(threads, &metrics.upstream_watches),
             metrics,
         })
+    }
+
+    pub(crate) fn loss(&self) -> Option<Loss> {
+        self.lookout.as_ref()?.loss()
     }
 
     /// Why no caller can connect with TLS, if callers must.
@@ -82,6 +91,10 @@ impl Shared {
     pub(crate) fn levels(&self) -> Levels {
         let (upstreams, totals) = self.pool.totals();
         Levels {
+            is_ready: self
+                .lookout
+                .as_ref()
+                .map(|it| it.loss().is_none() && self.unusable_certificate().is_none()),
             connections: self.server.counts(),
             upstreams,
             totals,

@@ -1,9 +1,11 @@
 //! `palisade proxy` in front of a real cluster.
 
 mod batches;
+mod deaths;
 pub(crate) mod kit;
 mod limits;
 mod openapi;
+mod outages;
 mod pins;
 mod quarantine;
 mod routes;

@@ -3,6 +3,7 @@
 
 mod failure;
 mod known;
+mod reach;
 mod registry;
 mod task;
 mod watches;

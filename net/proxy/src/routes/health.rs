@@ -1,14 +1,15 @@
 //! Health, status and metrics, for the same readers as a node's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use futures_util::StreamExt;
-use palisade_client::upstream::{Identity, NEEDS_TLS};
-use palisade_types::health::Trouble;
+use palisade_client::upstream::NEEDS_TLS;
+use palisade_listener::Peer;
+use palisade_types::problem::Severity;
 use palisade_types::reply::{Consistency, NodeStatus};
 use palisade_types::{Reply, ShardId};
 use palisade_wire::{Query, Request};
@@ -19,24 +20,33 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::answer::{Answer, Json, Shape, response};
 use crate::asker::Asker;
-use crate::call::{Arrival, Call};
+use crate::call::{Arrival, Origin};
+use crate::lookout::NO_LEADER;
+use crate::metrics::render_readiness;
 use crate::operation::Operation;
-use crate::pool::{HEAD_START, Key};
+use crate::pool::HEAD_START;
 use crate::problem::{Code, Problem};
 use crate::quota::Caller;
 use crate::shards::ask_each;
+use crate::shared::Shared;
 
+pub(crate) const METRICS: &str = "/metrics";
 const TEXT: &str = "text/plain; charset=utf-8";
 const PROMETHEUS: &str = "text/plain; version=0.0.4";
 /// How long the cluster may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// How long a scrape waits for the nodes if it can be answered without them.
+const SCRAPE_WAIT: Duration = Duration::from_millis(100);
+const FULL: &str = "the leader is at its connection limit; hint: raise `connections_max` on the nodes";
 const REFUSED: &str = "the nodes reject the proxy's identity, and no client has authenticated yet; hint: \
                        start the proxy with --credentials that the nodes accept";
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get("/healthz", "Check that the proxy is running.", |_| async { Ok(Probe(Ok("ok\n"))) })
-            .public(),
+        Operation::get("/healthz", "Check that the proxy is running.", |_| async {
+            Ok(Probe(Ok("ok\n".to_owned())))
+        })
+        .public(),
         Operation::get("/readyz", "Check that a client could acquire a lock now.", readyz).public(),
         Operation::get(
             "/readyz/traffic",
@@ -45,11 +55,11 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .public(),
         Operation::get("/status", "Get the status of the proxy.", status),
-        Operation::get("/metrics", "Get the proxy's metrics.", metrics),
+        Operation::get(METRICS, "Get the proxy's metrics.", metrics),
     ]
 }
 
-struct Probe(Result<&'static str, String>);
+struct Probe(Result<String, String>);
 
 impl Answer for Probe {
     fn respond(self) -> Response {
@@ -72,22 +82,30 @@ impl Answer for Probe {
 }
 
 /// The leader's verdict on its shard. A released node has none, and answers for a quorum.
-async fn verdict(entry: &Asker, shard: ShardId) -> Result<Option<Trouble>, Problem> {
+async fn verdict(entry: &Asker, shard: ShardId) -> Result<Outlook, Problem> {
     entry.probe(shard, Consistency::Linearizable).await?;
     match entry.call_at(shard, Request::Read { consistency: Consistency::Stale, query: Query::Health }).await
     {
         Ok(answer) => match answer.reply {
-            Reply::Health(health) => Ok(health.without_details().cluster),
+            Reply::Health(health) => {
+                let health = health.without_details();
+                let refusing = health.problems.into_iter().filter(|it| it.severity == Severity::Refusing);
+                Ok(match health.cluster {
+                    Some(trouble) => Outlook::Troubled(trouble.text),
+                    None => Outlook::Serves(refusing.map(|it| it.text).collect()),
+                })
+            }
             _ => Err(Problem::unexpected()),
         },
-        Err(Problem { code: Code::NotYet, .. }) => Ok(None),
+        Err(Problem { code: Code::NotYet, .. }) => Ok(Outlook::SERVES),
         Err(problem) => Err(problem),
     }
 }
 
 /// What the proxy finds out about a shard, or about its cluster.
 enum Outlook {
-    Serves,
+    /// Has a warning for each reason why some clients are refused.
+    Serves(BTreeSet<String>),
     /// A leader answers, so sessions are renewed. But some keys, or all, cannot be locked.
     Troubled(String),
     /// A node answers, and admits nobody in whose name the proxy could ask.
@@ -105,12 +123,16 @@ enum Heard {
 }
 
 impl Outlook {
-    fn of(verdict: Result<Result<Option<Trouble>, Problem>, Elapsed>) -> Outlook {
+    const SERVES: Outlook = Outlook::Serves(BTreeSet::new());
+
+    fn of(entry: &Asker, verdict: Result<Result<Outlook, Problem>, Elapsed>) -> Outlook {
         match verdict {
-            Ok(Ok(None) | Err(Problem { code: Code::TooManyRequests, .. })) => Outlook::Serves,
-            Ok(Ok(Some(trouble))) => Outlook::Troubled(trouble.text),
+            Ok(Ok(outlook)) => outlook,
+            Ok(Err(Problem { code: Code::TooManyRequests, .. })) => Outlook::SERVES,
             Ok(Err(Problem { code: Code::Unauthenticated, .. })) => Outlook::Refused,
             Ok(Err(problem)) if problem.facts.needs_tls => Outlook::Unfit(NEEDS_TLS.to_owned()),
+            // The connections over which holders renew may still be open.
+            _ if entry.found_node_full() => Outlook::Troubled(FULL.to_owned()),
             _ => Outlook::Silent,
         }
     }
@@ -118,33 +140,44 @@ impl Outlook {
     async fn of_cluster(entry: &Asker, heard: Heard, until: Instant) -> Outlook {
         let shards = match timeout_at(until, entry.shards()).await {
             Ok(Ok(shards)) => shards,
-            unknown => return Outlook::of(unknown.map(|failed| failed.map(|_| None))),
+            unknown => return Outlook::of(entry, unknown.map(|failed| failed.map(|_| Outlook::Silent))),
         };
         let mut asked = ask_each(shards, |shard| timeout_at(until, verdict(entry, shard)));
-        let (mut troubles, mut silent) = (BTreeMap::new(), 0);
+        let (mut troubles, mut warnings, mut silent) = (BTreeMap::new(), BTreeSet::new(), 0);
+        let needs_all = shards > 1 && heard == Heard::All;
         while let Some((shard, verdict)) = asked.next().await {
-            let outlook = Outlook::of(verdict);
-            match outlook {
-                Outlook::Silent => silent += 1,
-                Outlook::Serves | Outlook::Troubled(_) if shards > 1 && heard == Heard::All => {}
-                _ => return outlook,
+            let label = |text: &str| format!("shard {shard}: {text}");
+            match Outlook::of(entry, verdict) {
+                Outlook::Silent => {
+                    silent += 1;
+                    troubles.insert(shard, label(NO_LEADER));
+                }
+                Outlook::Serves(its) if needs_all => warnings.extend(its.iter().map(|text| label(text))),
+                Outlook::Troubled(why) if needs_all => drop(troubles.insert(shard, label(&why))),
+                outlook => return outlook,
             }
-            troubles.extend(outlook.probe().0.err().map(|why| (shard, format!("shard {shard}: {why}"))));
         }
         match troubles.into_values().collect::<Vec<_>>() {
             _ if silent == shards => Outlook::Silent,
-            troubles if troubles.is_empty() => Outlook::Serves,
+            troubles if troubles.is_empty() => Outlook::Serves(warnings),
             troubles => Outlook::Troubled(troubles.join("; ")),
         }
     }
 
-    fn probe(self) -> Probe {
-        Probe(match self {
-            Outlook::Serves => Ok("ready\n"),
+    /// The warnings, or why the proxy is not ready. `silence` explains why no leader answers.
+    fn readiness(self, silence: Option<String>) -> Result<BTreeSet<String>, String> {
+        match self {
+            Outlook::Serves(warnings) => Ok(warnings),
             Outlook::Troubled(why) | Outlook::Unfit(why) => Err(why),
             Outlook::Refused => Err(REFUSED.to_owned()),
-            Outlook::Silent => Err("no leader answers".to_owned()),
-        })
+            Outlook::Silent => Err(silence.unwrap_or_else(|| NO_LEADER.to_owned())),
+        }
+    }
+
+    fn probe(self, shared: &Shared) -> Probe {
+        Probe(self.readiness(shared.loss().map(|loss| loss.summary)).map(|warnings| {
+            warnings.iter().flat_map(|text| ["warning: ", text, "\n"]).chain(["ready\n"]).collect()
+        }))
     }
 }
 
@@ -155,36 +188,38 @@ async fn look(arrival: &Arrival, heard: Heard) -> Result<Outlook, Problem> {
         return Ok(Outlook::Unfit(why));
     }
     let until = Instant::now() + ANSWER_WITHIN;
-    let own = match timeout_at(until, shared.pool.entry(Key::Own, Identity::Own, peer)).await {
-        Ok(Ok(entry)) => Outlook::of_cluster(&Asker::new(entry, peer), heard, until).await,
-        failed => Outlook::of(failed.map(|entry| entry.map(|_| None))),
+    let lacks_identity = shared.lookout.as_ref().is_some_and(|it| it.lacks_identity());
+    let own = match (!lacks_identity).then(|| shared.pool.own(peer)) {
+        Some(Ok(entry)) => Outlook::of_cluster(&Asker::new(entry, peer), heard, until).await,
+        _ => Outlook::Refused,
     };
     Ok(match (own, shared.pool.any()) {
         // The proxy has no name that the nodes admit, so it asks as one of its callers.
         (Outlook::Refused, Some(entry)) => Outlook::of_cluster(&Asker::new(entry, peer), heard, until).await,
+        (Outlook::Refused, None) if shared.loss().is_some() => Outlook::Silent,
         (outlook, _) => outlook,
     })
 }
 
 async fn readyz(arrival: Arrival) -> Result<Probe, Problem> {
-    Ok(look(&arrival, Heard::All).await?.probe())
+    Ok(look(&arrival, Heard::All).await?.probe(&arrival.shared))
 }
 
 async fn takes_traffic(arrival: Arrival) -> Result<Probe, Problem> {
     // A dead shard must not take all proxies out of a load balancer.
-    Ok(match look(&arrival, Heard::Any).await? {
+    let outlook = match look(&arrival, Heard::Any).await? {
         // Holders must get here to renew, and without callers the proxy would never have a name.
-        Outlook::Troubled(_) | Outlook::Refused => Outlook::Serves.probe(),
-        outlook => outlook.probe(),
-    })
+        Outlook::Serves(_) | Outlook::Troubled(_) | Outlook::Refused => Outlook::SERVES,
+        outlook => outlook,
+    };
+    Ok(outlook.probe(&arrival.shared))
 }
 
 /// Asks a node for its status, which also shows that the caller may see ours. In an outage the last word stands.
-async fn node_status(call: &Call) -> Result<Result<Box<NodeStatus>, String>, Problem> {
+async fn node_status(entry: Asker) -> Result<Result<Box<NodeStatus>, String>, Problem> {
     let silent = |_| Err(Problem::new(Code::Unavailable, "no node answers"));
-    let sees_status = &call.entry.sees_status;
-    let asked =
-        call.entry.ask_any(ShardId(0), HEAD_START, |shard| call.entry.call_at(shard, Request::Status));
+    let sees_status = &entry.sees_status;
+    let asked = entry.ask_any(ShardId(0), HEAD_START, |shard| entry.call_at(shard, Request::Status));
     match timeout(ANSWER_WITHIN, asked).await.unwrap_or_else(silent) {
         Ok((_, answer)) => {
             let Reply::Status(status) = answer.reply else { return Err(Problem::unexpected()) };
@@ -234,18 +269,25 @@ struct Status {
 
 async fn status(arrival: Arrival) -> Result<Json<Status>, Problem> {
     let call = arrival.admit().await?;
-    let node = node_status(&call).await?;
+    let silence = call.shared.loss();
+    let node = node_status(call.entry.clone()).await.map_err(|problem| match &silence {
+        Some(loss) if problem.code == Code::Unavailable => Problem::new(problem.code, &*loss.summary),
+        _ => problem,
+    })?;
+    let silence = silence.map(|loss| loss.details);
     let shards =
         if node.is_ok() { Some(call.entry.shards().await?).filter(|shards| *shards > 1) } else { None };
     let leader = node.as_ref().ok().and_then(|node| node.leader).filter(|_| shards.is_none());
-    let outage = match node {
-        Ok(_) => {
-            Outlook::of_cluster(&call.entry, Heard::All, Instant::now() + ANSWER_WITHIN).await.probe().0.err()
-        }
-        Err(why) => Some(why),
+    let readiness = match node {
+        Ok(_) => Outlook::of_cluster(&call.entry, Heard::All, Instant::now() + ANSWER_WITHIN)
+            .await
+            .readiness(silence),
+        Err(why) => Err(silence.unwrap_or(why)),
     };
-    let outage = call.shared.unusable_certificate().or(outage);
-    let warning = call.shared.credential_report().await.warning();
+    let outage = call.shared.unusable_certificate().or(readiness.clone().err());
+    let of_files = call.shared.credential_report().await.warning();
+    let warning =
+        readiness.into_iter().flatten().chain(of_files).reduce(|all, next| format!("{all}; {next}"));
     let (levels, metrics) = (call.shared.levels(), &call.shared.metrics);
     Ok(Json(Status {
         version: env!("CARGO_PKG_VERSION"),
@@ -277,7 +319,34 @@ impl Answer for Rendered {
 
 async fn metrics(arrival: Arrival) -> Result<Rendered, Problem> {
     let call = arrival.admit().await?;
-    let mut text = node_status(&call).await.map(|_| call.shared.metrics.render(call.shared.levels()))?;
+    may_scrape(call.entry.clone()).await?;
+    let mut text = call.shared.metrics.render(call.shared.levels());
     call.shared.credential_report().await.render_metrics(&mut text);
     Ok(Rendered(text))
+}
+
+/// A caller that was allowed last time does not wait for slow nodes. Their answer then applies to its next scrape.
+async fn may_scrape(entry: Asker) -> Result<(), Problem> {
+    let wait = if entry.sees_status.load(Ordering::Relaxed) { SCRAPE_WAIT } else { Duration::MAX };
+    match timeout(wait, tokio::spawn(node_status(entry))).await {
+        Ok(checked) => checked.map_err(|_| Problem::stopping())?.map(drop),
+        Err(_) => Ok(()),
+    }
+}
+
+/// The answer to a scrape whose permission no node can check. With an error instead, a proxy that has started during
+/// an outage would look dead.
+pub(crate) async fn metrics_for_unchecked(
+    shared: &Shared,
+    origin: &Origin,
+    peer: Peer,
+    headers: &HeaderMap,
+) -> Option<Response> {
+    shared.loss()?;
+    let is_checked = match timeout(SCRAPE_WAIT, origin.identify(shared, peer, headers)).await {
+        Ok(Ok(entry)) => entry.sees_status.load(Ordering::Relaxed),
+        Ok(Err(problem)) => problem.code == Code::Unauthenticated,
+        Err(_) => false,
+    };
+    (!is_checked).then(|| Rendered(render_readiness(false)).respond())
 }

@@ -4,6 +4,7 @@ mod add;
 mod arrival;
 mod change;
 mod history;
+mod learner;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -9,6 +9,7 @@ use palisade_types::ShardId;
 use palisade_types::time::Span;
 
 use super::history::HistoryWait;
+use super::learner::why_behind;
 use super::{find, first_port, is_voter, refused, remind_of_http_clients};
 use crate::args::Why;
 use crate::commands::each_shard::{Chosen, named};
@@ -189,21 +190,20 @@ impl Change {
                 Err(CallError::Refused(Refusal::Members(MembersError::Unknown(node)))) if chosen.may_skip => {
                     return Ok(Err(node));
                 }
-                Err(CallError::Refused(refusal @ Refusal::NotCaughtUp { node, behind, answers })) => {
+                Err(CallError::Refused(refusal @ Refusal::NotCaughtUp { node, .. })) => {
+                    let behind = why_behind(&chosen.client(shard), node, &refusal).await;
                     if left().is_zero() {
                         let waited = Span::from(timeout);
                         let end =
                             format!("; gave up after {waited} (--timeout), and nothing has changed{there}");
-                        return Err(Failure::new(exit::REFUSED, exit::before_hints(&refusal, end)));
+                        return Err(Failure::new(exit::REFUSED, exit::before_hints(&behind, end)));
                     }
-                    let how = if answers { "is catching up" } else { "does not answer yet" };
-                    let text = format!(
-                        "node {node} {how}: {behind} commands behind; Ctrl-C cancels, and changes nothing{there}"
-                    );
+                    let (cause, _) = exit::split_hints(&behind);
+                    let text = format!("{cause}; Ctrl-C cancels, and changes nothing{there}");
                     *state.lock().unwrap_or_else(PoisonError::into_inner) = chosen.label(shard, text);
                     if looks % SAY_EVERY == 0 && !progress.is_shown() {
                         let waiting = format!("; waiting (Ctrl-C cancels, and changes nothing{there})");
-                        remark(&chosen.label(shard, exit::before_hints(&refusal, waiting)));
+                        remark(&chosen.label(shard, exit::before_hints(&behind, waiting)));
                     }
                     looks += 1;
                     tokio::time::sleep(LOOK_EVERY.min(left())).await;

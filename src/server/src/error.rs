@@ -85,7 +85,7 @@ pub enum ServeError {
     #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: io::Error },
     /// The system refused something else.
-    #[error("{what}: {error}")]
+    #[error("{what}: {error}{}", limits_hint(error))]
     Host {
         /// What was tried.
         what: &'static str,
@@ -124,9 +124,64 @@ impl ServeError {
 #[derive(Debug, thiserror::Error)]
 pub enum CoreError {
     /// A file.
-    #[error("the disk failed: {0}")]
+    #[error("{}", disk_failure(.0))]
     Disk(#[from] DiskFault),
     /// A socket or the epoll set.
     #[error("socket I/O failed: {0}")]
     Io(#[from] io::Error),
+}
+
+/// A thread that gets no stack fails with "Resource temporarily unavailable", which does not point to a limit.
+fn limits_hint(error: &io::Error) -> &'static str {
+    match error.raw_os_error() {
+        Some(libc::EAGAIN | libc::ENOMEM) => {
+            "; hint: the node has probably reached a memory limit or a process limit. Raise the limit (ulimit -d, \
+             -v or -u, MemoryMax=, TasksMax=, or the container's limits)"
+        }
+        _ => "",
+    }
+}
+
+/// Adds the system's words for an error number, which the pure crates do not know, and the next step.
+pub(crate) fn disk_failure(fault: &DiskFault) -> String {
+    let (errno, words) = match *fault {
+        DiskFault::Io { errno, .. } => {
+            let text = io::Error::from_raw_os_error(errno).to_string();
+            (errno, format!(" ({})", text.trim_end_matches(&format!(" (os error {errno})"))))
+        }
+        DiskFault::NoSpace { .. } => (libc::ENOSPC, String::new()),
+        DiskFault::Short { .. } => (libc::EIO, String::new()),
+    };
+    let step = match errno {
+        libc::EROFS => "check the kernel log (dmesg), repair the file system and mount it read-write",
+        libc::ENOSPC => "free disk space",
+        libc::EACCES | libc::EPERM => "check the owner and the permissions of the data directory",
+        libc::ENOENT => {
+            "check that the data directory is mounted, and that no other program deletes its files"
+        }
+        libc::EMFILE | libc::ENFILE => "raise the limit on open files (ulimit -n, LimitNOFILE=)",
+        libc::ENOMEM => "raise the node's memory limit",
+        _ => "check the kernel log (dmesg), and repair or replace the disk",
+    };
+    format!("the disk failed: {fault}{words}; hint: {step}, then start the node again")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_failure_has_the_words_of_the_system_and_a_next_step() {
+        let text = disk_failure(&DiskFault::Io { file: "wal".to_owned(), op: "write", errno: libc::EROFS });
+        assert!(text.contains("error 30 (Read-only file system); hint: check the kernel log"), "{text}");
+    }
+
+    #[test]
+    fn only_a_lack_of_resources_is_blamed_on_limits() {
+        let is_blamed = |errno| {
+            let error = ServeError::Host { what: "cannot start", error: io::Error::from_raw_os_error(errno) };
+            error.to_string().contains("memory limit or a process limit")
+        };
+        assert_eq!([libc::EAGAIN, libc::ENOMEM, libc::EPERM].map(is_blamed), [true, true, false]);
+    }
 }

@@ -4,6 +4,7 @@ use palisade_types::Time;
 use palisade_wal::DiskResult;
 
 use super::Cluster;
+use crate::error::disk_failure;
 use crate::exit::fatal;
 use crate::group::Group;
 use crate::inbox::Owner;
@@ -25,7 +26,7 @@ impl Cluster {
         group: &mut Group,
     ) {
         if let Err(fault) = result {
-            fatal(&format!("the disk failed: {fault}"));
+            fatal(&disk_failure(&fault));
         }
         let was_formed = self.members.is_formed();
         let (next, done) = self.members.on_written();
@@ -34,7 +35,7 @@ impl Cluster {
         }
         if self.members.is_formed() && !was_formed {
             tracing::info!(
-                cluster = self.name(),
+                cluster = %self.members.cluster_identity(),
                 "the cluster is formed: all initial members have connected"
             );
         }

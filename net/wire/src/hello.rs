@@ -3,6 +3,8 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use palisade_types::older::hello as older;
+pub use palisade_types::older::hello::TLS_REQUIRED;
 use palisade_types::{
     Acquaintance, ClusterId, ClusterIdentity, ClusterVersion, DecodeError, Holding, Incarnation, LogIndex,
     NodeId, Reader, RequestId, SHARDS_MAX, STARTS_MAX, ShardId, Start, StartNonce, Starts, Term, Writer,
@@ -16,7 +18,7 @@ use crate::{ADDRESS_BYTES_MAX, CREDENTIALS_BYTES_MAX, Kind, LISTED_NODES_MAX, Me
 /// The first field of every hello: the bytes `PLSD`.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"PLSD");
 /// The protocol version this build speaks.
-pub const VERSION: u16 = 10;
+pub const VERSION: u16 = 11;
 /// The oldest version this build speaks.
 pub const VERSION_MIN: u16 = 1;
 /// From this version on a grant may carry a signature, and a node's status the identity of its cluster.
@@ -50,6 +52,8 @@ pub const VERSION_SHARED_HISTORY: u16 = 9;
 pub const VERSION_MEMBERS_AT: u16 = 10;
 /// The first whose nodes do not let a proxy close a session that holds a lock with quarantine.
 pub const VERSION_PROXY_QUARANTINE: u16 = 10;
+/// From this version on, problems and the causes of refusals travel as data.
+pub const VERSION_PROBLEMS: u16 = 11;
 /// The newest version this build speaks.
 pub const VERSION_MAX: u16 = VERSION;
 
@@ -200,12 +204,42 @@ pub enum RefusedReason {
     /// An earlier start of the peer is still connected: two processes have one directory or a copy of it, or
     /// the end of the earlier one has not been noticed yet.
     Twice,
-    /// The peer's directory is an old copy, or was formatted anew: it is not let in, now or later, and is to
-    /// end.
+    /// The peer's directory is not the one on record. It is never admitted, and the peer must exit.
     Outdated,
+    /// A case of `Outdated`: the directory is an old copy. The peer must remember this across restarts, because the
+    /// refusing node may be the only one with the proof, and keeps a part of that proof only in memory.
+    OldCopy,
+    /// A case of `Outdated`: an operator has removed the peer.
+    Removed,
+    /// A case of `Credentials`: the node requires TLS.
+    NeedsTls,
 }
 
 impl RefusedReason {
+    /// The reason of which this one is a case, or else this reason.
+    pub fn general(self) -> RefusedReason {
+        match self {
+            RefusedReason::OldCopy | RefusedReason::Removed => RefusedReason::Outdated,
+            RefusedReason::NeedsTls => RefusedReason::Credentials,
+            other => other,
+        }
+    }
+
+    /// The reason to send in reply to a hello with this `version_max`.
+    pub fn in_version(self, version_max: u16) -> RefusedReason {
+        if version_max >= VERSION_PROBLEMS { self } else { self.general() }
+    }
+
+    /// An older node sends the general reason, and names the case only in the text.
+    fn refined_by(self, text: &str) -> RefusedReason {
+        match self {
+            RefusedReason::Outdated if older::is_old_copy(text) => RefusedReason::OldCopy,
+            RefusedReason::Outdated if older::is_removal(text) => RefusedReason::Removed,
+            RefusedReason::Credentials if older::needs_tls(text) => RefusedReason::NeedsTls,
+            other => other,
+        }
+    }
+
     fn number(self) -> u16 {
         match self {
             RefusedReason::Version => 1,
@@ -217,6 +251,9 @@ impl RefusedReason {
             RefusedReason::Malformed => 7,
             RefusedReason::Twice => 8,
             RefusedReason::Outdated => 9,
+            RefusedReason::OldCopy => 10,
+            RefusedReason::Removed => 11,
+            RefusedReason::NeedsTls => 12,
         }
     }
 
@@ -231,6 +268,9 @@ impl RefusedReason {
             7 => RefusedReason::Malformed,
             8 => RefusedReason::Twice,
             9 => RefusedReason::Outdated,
+            10 => RefusedReason::OldCopy,
+            11 => RefusedReason::Removed,
+            12 => RefusedReason::NeedsTls,
             other => return Err(DecodeError::Unknown { what: "reason", value: u64::from(other) }),
         })
     }
@@ -244,7 +284,10 @@ impl RefusedReason {
             | RefusedReason::Credentials
             | RefusedReason::Stranger
             | RefusedReason::Malformed
-            | RefusedReason::Outdated => true,
+            | RefusedReason::Outdated
+            | RefusedReason::OldCopy
+            | RefusedReason::Removed
+            | RefusedReason::NeedsTls => true,
         }
     }
 }
@@ -256,10 +299,6 @@ pub struct HelloRefused {
     /// The same for people; cut at [`crate::TEXT_BYTES_MAX`] bytes.
     pub text: String,
 }
-
-/// How [`HelloRefused::text`] begins if the connection lacks TLS. Released nodes report this cause in no other way, so
-/// the words never change.
-pub const TLS_REQUIRED: &str = "this node requires TLS";
 
 /// What the other side sent is not this protocol. The connection is closed after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -617,7 +656,8 @@ impl HelloRefused {
     pub fn decode_until(frame: &Frame<'_>) -> Result<(HelloRefused, Option<u32>), MessageError> {
         let mut r = body(frame, Kind::HelloRefused)?;
         let mut read = || {
-            let refused = HelloRefused { reason: RefusedReason::from_number(r.u16()?)?, text: text(&mut r)? };
+            let (reason, text) = (RefusedReason::from_number(r.u16()?)?, text(&mut r)?);
+            let refused = HelloRefused { reason: reason.refined_by(&text), text };
             let retry_after_ms = if r.remaining() == 0 { None } else { Some(r.u32()?) };
             Ok((refused, retry_after_ms))
         };

@@ -1,19 +1,20 @@
 //! Refusals: a number, then what the caller needs next.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
+use palisade_types::older::labels::NAMED_TICKETS_MAX;
 use palisade_types::{
-    Cause, ClusterVersion, DecodeError, Epoch, LimitKind, LogIndex, NodeId, Reader, Refusal, Term, Ticket,
-    Writer,
+    BadRequestKind, Cause, ClusterVersion, DecodeError, Epoch, LimitKind, LogIndex, NodeId, Reader, Refusal,
+    Term, Ticket, Writer,
 };
 
 use crate::members::{members_error, put_members_error};
 use crate::parts::{class, outcome, put_class, put_outcome, put_text, text};
-use crate::{LISTED_NODES_MAX, VERSION_LIMIT_KINDS};
+use crate::{LISTED_NODES_MAX, VERSION_LIMIT_KINDS, VERSION_PROBLEMS};
 
 pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
-    let numbered = version >= VERSION_LIMIT_KINDS;
-    let kind = refusal.limit_kind().filter(|_| numbered);
+    let kind = refusal.limit_kind().filter(|_| version >= VERSION_LIMIT_KINDS);
     match refusal {
         Refusal::NotLeader { leader } => {
             w.u16(1);
@@ -47,11 +48,7 @@ pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
             w.u64(ticket.0);
             put_outcome(w, *outcome);
         }
-        Refusal::BadRequest { reason } => {
-            let why = refusal.why_not_allowed().filter(|_| numbered);
-            w.u16(if why.is_some() { 43 } else { 10 });
-            put_text(w, why.unwrap_or(reason));
-        }
+        Refusal::BadRequest { reason } => put_bad_request(w, version, refusal, reason),
         Refusal::Interrupted { leader } => {
             w.u16(11);
             w.opt_node(*leader);
@@ -102,6 +99,46 @@ pub(crate) fn put_refusal(w: &mut Writer<'_>, version: u16, refusal: &Refusal) {
         Refusal::NotCaughtUp { node, behind, answers } => put_not_caught_up(w, *node, *behind, *answers),
         Refusal::NotYet { needed, present, held_by } => put_not_yet(w, *needed, *present, held_by),
     }
+}
+
+fn put_bad_request(w: &mut Writer<'_>, version: u16, refusal: &Refusal, reason: &str) {
+    if let Some(why) = refusal.why_not_allowed().filter(|_| version >= VERSION_LIMIT_KINDS) {
+        w.u16(43);
+        return put_text(w, why);
+    }
+    match refusal.bad_request_kind().filter(|_| version >= VERSION_PROBLEMS) {
+        None => w.u16(10),
+        // The tickets replace the text only if the text says nothing else.
+        Some(BadRequestKind::HoldsQuarantine)
+            if *refusal == Refusal::holds_quarantine(refusal.tickets_to_release()) =>
+        {
+            w.u16(45);
+            w.u16(refusal.tickets_to_release().count() as u16);
+            return refusal.tickets_to_release().for_each(|ticket| w.u64(ticket.0));
+        }
+        Some(kind) => {
+            w.u16(44);
+            w.u16(kind.number());
+        }
+    }
+    put_text(w, reason);
+}
+
+/// The number decides the kind, whatever the text says. Later builds may add kinds.
+fn bad_request_of_kind(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
+    Ok(match (BadRequestKind::from_number(r.u16()?), text(r)?) {
+        (Some(kind), reason) => kind.labelled(reason),
+        (None, reason) => Refusal::BadRequest { reason },
+    })
+}
+
+fn holds_quarantine(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
+    let count = usize::from(r.u16()?);
+    if count > NAMED_TICKETS_MAX {
+        return Err(DecodeError::TooLong { what: "the list of tickets", max: NAMED_TICKETS_MAX });
+    }
+    let tickets = (0..count).map(|_| r.u64().map(Ticket)).collect::<Result<Vec<_>, _>>()?;
+    Ok(Refusal::holds_quarantine(tickets.into_iter()))
 }
 
 /// A refusal for a limit has one number without its kind, and one with it.
@@ -181,6 +218,8 @@ pub(crate) fn refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
         41 => limit_of_kind(r).map(|(limit, what)| Refusal::QuotaExceeded { what, limit })?,
         42 => limit_of_kind(r).map(|(limit, what)| Refusal::SessionFull { what, limit })?,
         43 => Refusal::not_allowed(&text(r)?),
+        44 => bad_request_of_kind(r)?,
+        45 => holds_quarantine(r)?,
         other => return Err(DecodeError::Unknown { what: "refusal", value: u64::from(other) }),
     })
 }

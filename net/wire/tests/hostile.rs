@@ -8,8 +8,9 @@ use palisade_types::limits::VALUE_BYTES_MAX;
 use palisade_types::reply::{Consistency, ReadMark};
 use palisade_types::signature::SIGNATURE_BYTES;
 use palisade_types::{
-    Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, LogIndex, Mode, Name, NameError,
-    NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Standing, Term, Ticket, Value,
+    BadRequestKind, Class, ClusterId, DecodeError, Epoch, HolderInfo, LimitKind, LockRow, LogIndex, Mode,
+    Name, NameError, NodeId, Refusal, Reply, RequestId, SessionId, SessionToken, ShardId, Standing, Term,
+    Ticket, Value,
 };
 use palisade_wire::{
     ADDRESS_BYTES_MAX, ATTACH_SESSIONS_MAX, BODY_BYTES_MAX, CREDENTIALS_BYTES_MAX, ClientHello, Errand,
@@ -108,13 +109,15 @@ fn earlier_end(message: &Message, body: &[u8]) -> Option<usize> {
     }
 }
 
-fn names_a_limit(message: &Message) -> bool {
+fn has_a_numbered_kind(message: &Message) -> bool {
     let refusals = match message {
         Message::Reply(_, Reply::Refused(refusal)) => std::slice::from_ref(refusal),
         Message::Reply(_, Reply::Renewed { refused } | Reply::AttachedMany { refused }) => refused,
         _ => return false,
     };
-    refusals.iter().any(|refusal| refusal.limit_kind().is_some())
+    refusals
+        .iter()
+        .any(|refusal| refusal.limit_kind().is_some() || matches!(refusal, Refusal::BadRequest { .. }))
 }
 
 #[test]
@@ -154,9 +157,9 @@ fn a_damaged_body_under_a_good_checksum_does_not_panic_and_says_what_it_says() {
             // A hello may have fields of a later version behind those known.
             let known = if grows(&message) { &body[..again.len() - HEADER_BYTES] } else { &body };
             // A limit of 0 is read as the default: it was written before there was one. And where the number
-            // of a limit and its text disagree, the text is mended. An unknown cause of a gap is read as a known one.
+            // of a kind and its text disagree, the text is mended. An unknown cause of a gap is read as a known one.
             let mended = matches!(read, Message::Reply(_, Reply::Members { .. } | Reply::History { .. }))
-                || (version > 6 && names_a_limit(&read));
+                || (version > 6 && has_a_numbered_kind(&read));
             // A host without settings is written without that last part, which may also have come empty.
             let is_shortened = matches!(&read, Message::Reply(_, Reply::Host(_))) && known.ends_with(&[0, 0]);
             if (mended || is_shortened) && only_frame(&again).body != known {
@@ -416,6 +419,17 @@ fn the_number_of_a_limit_decides_whatever_its_text_says_and_an_unknown_one_is_an
     assert!(refusal(&[&[41, 0, 1, 0], &[0; 8]], &"x".repeat(TEXT_BYTES_MAX + 1)).is_err());
     let unnumbered = refusal(&[&[3, 0], &[0; 8]], "the logins").unwrap();
     assert_eq!(unnumbered.limit_kind(), Some(LimitKind::Other), "a label is more than the first letters");
+}
+
+#[test]
+fn the_number_of_a_bad_request_decides_whatever_its_text_says() {
+    for &kind in BadRequestKind::ALL {
+        for text in ["", "reworded", "the key is a pool; "] {
+            let read = refusal(&[&[44, 0], &kind.number().to_le_bytes()], text).unwrap();
+            assert_eq!(read.bad_request_kind(), Some(kind), "{text}");
+        }
+    }
+    assert_eq!(refusal(&[&[44, 0, 255, 0]], "of a later build").unwrap().bad_request_kind(), None);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `net/PROTOCOL.md` names what the code knows.
 
-use palisade_types::{LimitKind, Refusal, shard_of};
+use palisade_types::{BadRequestKind, LimitKind, Refusal, shard_of};
 use palisade_wire::{FRAME_BYTES_MAX, Kind, REQUEST_BODY_BYTES_MAX};
 
 const TEXT: &str = include_str!("../../PROTOCOL.md");
@@ -39,6 +39,14 @@ fn the_document_lists_every_kind_of_limit_with_its_number_and_label() {
         };
         let (begin, end) = (format!("| {} | {kind:?} |", kind.number()), format!("| `{what}` |"));
         assert!(TEXT.lines().any(|line| line.starts_with(&begin) && line.ends_with(&end)), "{kind:?}");
+    }
+}
+
+#[test]
+fn the_document_lists_every_kind_of_bad_request_with_its_number_and_label() {
+    for kind in BadRequestKind::ALL {
+        let Refusal::BadRequest { reason } = kind.refusal("") else { panic!("{kind:?}") };
+        assert!(TEXT.contains(&format!("| {} | `{reason}` |", kind.number())), "{kind:?}");
     }
 }
 

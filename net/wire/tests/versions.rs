@@ -2,9 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-use palisade_types::{Events, LimitKind, Refusal, Reply, RequestId, Signature};
+use palisade_types::{BadRequestKind, Events, LimitKind, Refusal, Reply, RequestId, Signature};
 use palisade_wire::{
-    PeerHello, Push, VERSION, VERSION_MAX, VERSION_MIN, decode_reply, encode_reply_in, signature_of,
+    HelloRefused, PeerHello, Push, RefusedReason, VERSION, VERSION_MAX, VERSION_MIN, decode_reply,
+    encode_reply_in, signature_of,
 };
 use samples::{Message, all, only_frame};
 
@@ -16,7 +17,7 @@ fn sample(name: &str) -> Message {
 
 #[test]
 fn what_version_1_knows_has_the_bytes_it_had() {
-    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 10, 10));
+    assert_eq!((VERSION_MIN, VERSION_MAX, VERSION), (1, 11, 11));
     let signature = Signature([9; 64]);
     for (name, message) in samples::up_to_version_4() {
         let Message::Reply(id, reply) = &message else { continue };
@@ -279,5 +280,36 @@ fn a_rejoin_token_follows_the_fields_of_a_peer_hello_that_earlier_versions_read(
         hello.encode_with_token(sent, &mut bytes);
         assert!(only_frame(&bytes).body.ends_with(&[&[2, 0, 0, 0], end].concat()));
         assert_eq!(PeerHello::decode_with_token(&only_frame(&bytes)).unwrap(), (hello, read));
+    }
+}
+
+#[test]
+fn a_bad_request_keeps_its_kind_in_every_version_and_has_a_number_from_11_on() {
+    let kinds = BadRequestKind::ALL[1..]
+        .iter()
+        .map(|kind| Message::Reply(RequestId(1), Reply::Refused(kind.refusal("x"))));
+    for message in kinds.chain([sample("reply refused HoldsQuarantine")]) {
+        for version in 1..=VERSION_MAX {
+            assert_eq!(only_frame(&message.encode_in(version)).body[0] == 10, version < 11, "{message:?}");
+            assert_eq!(sent(version, &message), message);
+        }
+    }
+}
+
+#[test]
+fn a_refused_hello_has_its_reason_in_the_text_before_version_11_and_in_the_number_since() {
+    let refused =
+        |reason, text: &str| Message::HelloRefused(HelloRefused { reason, text: text.to_owned() }, None);
+    for (reason, number, released) in [
+        (RefusedReason::OldCopy, 9, "node 2 runs from an old copy of its data directory"),
+        (RefusedReason::Removed, 9, "node 2 has left the cluster, so its node ID"),
+        (RefusedReason::Outdated, 9, "the data directory of node 2 was reformatted"),
+        (RefusedReason::NeedsTls, 3, "this node requires TLS; hint: connect with the CA file"),
+        (RefusedReason::Credentials, 3, "this node requires a client certificate"),
+    ] {
+        let old = refused(reason.in_version(10), released);
+        assert_eq!(only_frame(&old.encode()).body[0], number);
+        assert_eq!(sent(10, &old), refused(reason, released));
+        assert_eq!(sent(11, &refused(reason.in_version(11), "reworded")), refused(reason, "reworded"));
     }
 }

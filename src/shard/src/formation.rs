@@ -6,9 +6,12 @@
 //! never given twice, so one above all it has heard of is let in until the log says more.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use palisade_types::older::hello::HAS_LEFT;
 use palisade_types::{Incarnation, Members, NodeId};
+use palisade_wire::RefusedReason;
 
 /// What a node knows of the incarnations of its cluster's members.
 #[derive(Clone, Debug)]
@@ -53,7 +56,7 @@ pub enum Stranger {
     NotAMember(NodeId),
     /// It was one.
     #[error(
-        "node {0} has left the cluster, so its node ID and data directory cannot be used again; hint: add \
+        "node {0} {HAS_LEFT}, so its node ID and data directory cannot be used again; hint: add \
          the host as a new member with `palisade member add`"
     )]
     Left(NodeId),
@@ -75,18 +78,14 @@ pub enum Stranger {
 }
 
 impl Stranger {
-    /// Whether the text of a refusal is that of [`Stranger::Left`]. A removal has no reason code of its own, so these
-    /// words never change.
-    pub fn is_removal(text: &str, node: NodeId) -> bool {
-        text.starts_with(&alloc::format!("node {node} has left the cluster"))
-    }
-
-    /// Whether a refusal says that this node's directory is an old copy. These words never change either.
-    ///
-    /// The node must remember such a refusal. Its peer may be the only one with the proof, and keeps a part of that
-    /// proof only in memory.
-    pub fn is_old_copy(text: &str, node: NodeId) -> bool {
-        text.contains(&alloc::format!("node {node} runs from an old copy"))
+    /// The reason and the text that the peer is sent.
+    pub fn refusal(self) -> (RefusedReason, String) {
+        let reason = match self {
+            Stranger::NotAMember(_) | Stranger::Myself(_) => RefusedReason::Stranger,
+            Stranger::Left(_) => RefusedReason::Removed,
+            Stranger::OtherIncarnation { .. } => RefusedReason::Outdated,
+        };
+        (reason, self.to_string())
     }
 }
 

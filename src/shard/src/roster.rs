@@ -3,12 +3,13 @@
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::time::Duration;
 
+use palisade_types::older::hello::OLD_COPY;
 use palisade_types::{
     Acquaintance, Block, Charter, ClusterIdentity, ClusterVersion, Holding, Incarnation, LogIndex,
     MemberRecord, Members, Name, NodeId, STARTS_MAX, ShardId, Start, Starts,
@@ -237,7 +238,7 @@ impl Roster {
     }
 
     /// Why this node must not go on, if a peer has a start of it on record that is none of its own.
-    pub fn is_outdated(&self, hello: &PeerHello) -> Option<String> {
+    pub fn is_outdated(&self, hello: &PeerHello) -> Option<Refusal> {
         let stranger = self.formation.known(hello.node).is_some_and(|known| known != hello.incarnation);
         if hello.cluster != self.identity.cluster || hello.shard != self.shard || stranger {
             return None;
@@ -250,12 +251,16 @@ impl Roster {
         if hello.expects.is_some_and(|e| e != self.identity.incarnation) {
             let text = "this data directory was reformatted; hint: start the node with its original \
                         directory, or replace the node, using a new node ID";
-            return Some(format!(
-                "node {} has recorded another incarnation of node {}: {text}",
-                hello.node, self.identity.node
+            return Some((
+                RefusedReason::Outdated,
+                format!(
+                    "node {} has recorded another incarnation of node {}: {text}",
+                    hello.node, self.identity.node
+                ),
             ));
         }
-        Some(format!("node {} reports that node {} {why}", hello.node, self.identity.node))
+        let text = format!("node {} reports that node {} {why}", hello.node, self.identity.node);
+        Some((RefusedReason::OldCopy, text))
     }
 
     /// Whether a member has been met with this incarnation.
@@ -307,10 +312,7 @@ impl Roster {
                 self.founders.iter().for_each(|shared| shared.settle(&all));
                 self.wanted.members = all;
             }
-            PeerDecision::Refuse(stranger @ (Stranger::OtherIncarnation { .. } | Stranger::Left(_))) => {
-                return Err((RefusedReason::Outdated, stranger.to_string()));
-            }
-            PeerDecision::Refuse(stranger) => return Err((RefusedReason::Stranger, stranger.to_string())),
+            PeerDecision::Refuse(stranger) => return Err(stranger.refusal()),
         }
         if !same_incarnation {
             // Another directory than the one met before, while the cluster is not formed: its starts begin anew.
@@ -328,7 +330,7 @@ impl Roster {
         match starts::judge(known, &self.heard_of(node), &hello.starts, &earlier) {
             Ok(Showing::Unasked) => return Ok(Met::Ask),
             Err(why) => {
-                let reason = if why.is_final() { RefusedReason::Outdated } else { RefusedReason::Stranger };
+                let reason = if why.is_final() { RefusedReason::OldCopy } else { RefusedReason::Stranger };
                 return Err((reason, format!("node {node} {why}")));
             }
             Ok(Showing::Later(_)) if connected => {
@@ -340,7 +342,7 @@ impl Roster {
                 return Err((RefusedReason::Twice, text));
             }
             Ok(Showing::Later(_)) if hello.holds.is_some_and(|holds| !holds.reaches(high_water)) => {
-                return Err((RefusedReason::Outdated, lost(hello, high_water)));
+                return Err((RefusedReason::OldCopy, lost(hello, high_water)));
             }
             Ok(Showing::Later(start)) => {
                 self.wanted.known.retain(|k| k.node != node);
@@ -390,23 +392,33 @@ impl Roster {
             return Err((RefusedReason::Cluster, text));
         }
         if hello.cluster != own.cluster {
+            let cluster = match self.is_formed() {
+                true => format!("cluster {}", self.cluster_identity()),
+                false => "a cluster that is still forming".to_owned(),
+            };
             let text = format!(
-                "node {} belongs to cluster {} ({} shards), not to cluster {} ({} shards); hint: check \
+                "node {} belongs to {cluster} ({}), but node {} was formatted for another cluster; hint: check \
                  `peers`, and which data directory each node was started with; nodes restored from a backup \
                  form one cluster only if they all used the same --as-of, --epoch-floor and --peers",
-                own.node, own.cluster, own.shards, hello.cluster, hello.shards
+                own.node, own.cluster_name, hello.node
             );
             return Err((RefusedReason::Cluster, text));
         }
         if let Some(text) = self.other_shard(hello) {
             return Err((RefusedReason::Stranger, text));
         }
-        if let Some(expected) = hello.expects.filter(|e| *e != own.incarnation) {
+        if hello.expects.is_some_and(|expected| expected != own.incarnation) {
+            // A reformatted directory cannot have formed a cluster with the peer.
+            let otherwise = match self.is_formed() {
+                true => {
+                    "the address was a removed member's, and this ends once the dialing node has caught up"
+                }
+                false => "the data directory was reformatted",
+            };
             let text = format!(
-                "node {} expects incarnation {expected} at this address, but found node {} with incarnation \
-                 {}; hint: check the addresses in `peers` and `palisade member list`; if they are correct, \
-                 the data directory was reformatted",
-                hello.node, own.node, own.incarnation
+                "node {} dialed this address for another node or data directory, but reached node {}; hint: \
+                 check the addresses in `peers` and `palisade member list`; if they are correct, {otherwise}",
+                hello.node, own.node
             );
             return Err((RefusedReason::Stranger, text));
         }
@@ -506,7 +518,7 @@ pub fn to_follow(record: &Members, own: NodeId) -> Option<Vec<Member>> {
 fn lost(hello: &PeerHello, high_water: Holding) -> String {
     let Holding { term, last } = hello.holds.unwrap_or_default();
     format!(
-        "node {} runs from an old copy of its data directory (a backup or a disk snapshot), or its disk has \
+        "node {} {OLD_COPY} of its data directory (a backup or a disk snapshot), or its disk has \
          lost writes: it is in term {term} with a log up to index {last}, but had reached term {} and \
          acknowledged index {}; hint: stop the node, never start this directory again, and replace the node, \
          using a new node ID",

@@ -23,6 +23,7 @@
 //! And a copy taken during a start, brought back before the next one, is the next one: nothing here tells
 //! it from a node that was killed. What it holds does: see `high_water.rs`.
 
+use palisade_types::older::hello::OLD_COPY;
 use palisade_types::{Start, Starts};
 
 /// What to do about the start that a peer shows.
@@ -43,7 +44,7 @@ pub enum Showing {
 pub enum Astray {
     /// What is shown cannot have followed what is on record.
     #[error(
-        "runs from an old copy of its data directory (a backup or a disk snapshot), or from one of two \
+        "{OLD_COPY} of its data directory (a backup or a disk snapshot), or from one of two \
          copies: its start number {shown} does not follow the recorded start {known}; hint: stop the node, \
          never start this directory again, and replace the node, using a new node ID"
     )]

@@ -150,7 +150,7 @@ fn a_client_that_a_node_does_not_let_in_gets_no_relay() {
     cluster.start_node(1);
     cluster.until_listening(1);
     let address = cluster.endpoint(1);
-    assert_eq!(greeting(&mut connect(&address), |out| relay_hello(2, out)), Err(RefusedReason::Credentials));
+    assert_eq!(greeting(&mut connect(&address), |out| relay_hello(2, out)), Err(RefusedReason::NeedsTls));
     let mut nameless = Link::open(&address, &settings(&cluster.path("ca")));
     nameless.queue(|out| relay_hello(2, out));
     let refusal = frame(&mut nameless.tls, |frame| HelloRefused::decode(frame).unwrap().reason);

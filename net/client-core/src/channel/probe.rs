@@ -95,7 +95,7 @@ impl Probe {
 
     /// A link has failed. Returns whether that ends the probe, because each of so many addresses has had its turn.
     pub(super) fn failed(&mut self, now: Time, address: String, error: &LinkError, addresses: u32) -> bool {
-        let wants_token = matches!(error, LinkError::Refused { reason: RefusedReason::Credentials, .. });
+        let wants_token = matches!(error, LinkError::Refused { reason, .. } if reason.general() == RefusedReason::Credentials);
         if !(wants_token && self.want_token.as_mut().is_some_and(|asking| asking.insert(address))) {
             self.failures += 1;
         }

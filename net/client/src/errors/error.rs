@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use palisade_client_core as core;
 use palisade_types::limits::VALUE_BYTES_MAX;
+use palisade_types::older::unavailable::{ANSWERS_IN_HTTP, IS_FULL, has_label};
 use palisade_types::time::Span;
 use palisade_types::{
     Cause, HolderInfo, LimitKind, LogIndex, Mode, Name, NameError, Outcome, Refusal, SessionId, Standing,
@@ -181,12 +182,6 @@ pub enum UnavailableCause {
     Other,
 }
 
-// Programs match on the fields of `Unavailable`, so it cannot gain one for the cause. The client puts one of these behind
-// the endpoint in `last`, and only `unavailable_cause` reads them.
-pub(crate) const IS_FULL: &str = "is full";
-pub(crate) const ANSWERS_IN_HTTP: &str =
-    "answers in HTTP, so it is probably an admin port or an HTTP API port";
-
 /// A name of a caller's.
 pub(crate) fn name(what: &'static str, text: &str) -> Result<Name, CallError> {
     Name::new(text).map_err(|error| CallError::Name { what, error })
@@ -224,9 +219,9 @@ impl CallError {
     /// Returns the kind of the last connection problem, if this error is [`CallError::Unavailable`].
     pub fn unavailable_cause(&self) -> Option<UnavailableCause> {
         let CallError::Unavailable { last, .. } = self else { return None };
-        Some(match last.split_once(": ") {
-            Some((_, met)) if met.starts_with(IS_FULL) => UnavailableCause::Full,
-            Some((_, met)) if met.starts_with(ANSWERS_IN_HTTP) => UnavailableCause::Http,
+        Some(match last {
+            _ if has_label(last, IS_FULL) => UnavailableCause::Full,
+            _ if has_label(last, ANSWERS_IN_HTTP) => UnavailableCause::Http,
             _ => UnavailableCause::Other,
         })
     }

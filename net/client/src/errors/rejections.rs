@@ -36,11 +36,13 @@ pub struct AuthenticationError {
     pub endpoint: String,
     /// A human-readable description of the cause and the remedy.
     pub text: String,
+    /// The nodes require TLS, and the client connected without it.
+    pub(crate) needs_tls: bool,
 }
 
 impl AuthenticationError {
     pub(crate) fn new(cause: AuthenticationCause, endpoint: &str, text: &str) -> AuthenticationError {
-        AuthenticationError { cause, endpoint: endpoint.to_owned(), text: text.to_owned() }
+        AuthenticationError { cause, endpoint: endpoint.to_owned(), text: text.to_owned(), needs_tls: false }
     }
 
     /// The failure of authentication that has ended a connection, if it was one.
@@ -104,10 +106,11 @@ impl Rejections {
     /// The core has given a connection up. Returns the error once it is final.
     pub(crate) fn left(&mut self, endpoint: &str, error: &LinkError) -> Option<AuthenticationError> {
         match error {
-            LinkError::Refused { reason: RefusedReason::Credentials, text } => self.failed(
-                endpoint,
-                Some(AuthenticationError::new(AuthenticationCause::Refused, endpoint, text)),
-            ),
+            LinkError::Refused { reason, text } if reason.general() == RefusedReason::Credentials => {
+                let mut error = AuthenticationError::new(AuthenticationCause::Refused, endpoint, text);
+                error.needs_tls = *reason == RefusedReason::NeedsTls;
+                self.failed(endpoint, Some(error))
+            }
             // It answers, and may let us in later.
             LinkError::Refused { reason, .. } if !reason.is_final() => {
                 self.streak = Streak::default();

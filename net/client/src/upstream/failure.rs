@@ -1,13 +1,10 @@
 //! The errors of a proxy's calls to the cluster.
 
 use palisade_types::Refusal;
-use palisade_wire::TLS_REQUIRED;
+use palisade_types::older::unavailable;
+pub use palisade_types::older::unavailable::NEEDS_TLS;
 
 use crate::errors::rejections::{AuthenticationCause, AuthenticationError};
-
-/// The text of [`Failure::Unavailable`] when the nodes reject a connection because it does not use TLS.
-pub const NEEDS_TLS: &str = "the nodes require TLS, but the proxy connects without TLS; hint: start the proxy \
-    with --ca-file, or if it already has a CA file, call the proxy with https:// and a token";
 
 /// The reason why a call has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +22,7 @@ pub enum Failure {
 impl Failure {
     /// Whether the nodes rejected the connection because it does not use TLS.
     pub fn needs_tls(&self) -> bool {
-        matches!(self, Failure::Unavailable(why) if why.contains(NEEDS_TLS))
+        matches!(self, Failure::Unavailable(why) if unavailable::needs_tls(why))
     }
 }
 
@@ -33,9 +30,7 @@ impl Failure {
 impl From<AuthenticationError> for Failure {
     fn from(error: AuthenticationError) -> Failure {
         match error.cause {
-            AuthenticationCause::Refused if error.text.starts_with(TLS_REQUIRED) => {
-                Failure::Unavailable(NEEDS_TLS.to_owned())
-            }
+            AuthenticationCause::Refused if error.needs_tls => Failure::Unavailable(NEEDS_TLS.to_owned()),
             AuthenticationCause::Refused => Failure::Unauthenticated(error.text),
             _ => Failure::Unavailable(error.to_string()),
         }

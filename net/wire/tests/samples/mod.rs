@@ -14,6 +14,7 @@ pub(crate) mod notes;
 mod parts;
 mod pools;
 mod positions;
+mod reasons;
 mod record;
 mod resources;
 mod search;
@@ -151,8 +152,21 @@ fn read() -> ReadMark {
 
 /// Name and message, one line each in the golden file.
 pub(crate) fn all() -> Vec<(String, Message)> {
-    [up_to_version_4(), notes::all(), access::all(), version_7(), version_8(), version_9(), version_10()]
-        .concat()
+    [
+        up_to_version_4(),
+        notes::all(),
+        access::all(),
+        version_7(),
+        version_8(),
+        version_9(),
+        version_10(),
+        version_11(),
+    ]
+    .concat()
+}
+
+pub(crate) fn version_11() -> Vec<(String, Message)> {
+    [reasons::all()].concat()
 }
 
 pub(crate) fn version_10() -> Vec<(String, Message)> {

@@ -39,7 +39,7 @@ impl Cluster {
             && self.check_peer(conn, said.node, true, now, sockets).is_ok()
         {
             tracing::info!(peer = %said.node, "told a node of its removal");
-            return sockets.refuse(conn, RefusedReason::Outdated, Stranger::Left(said.node).to_string());
+            return refuse(conn, &said, Stranger::Left(said.node).refusal(), sockets);
         }
         let has_token = token.is_some_and(|token| self.rejoin.tokens.admits(said.node, token));
         if let Err(why) = self.check_peer(conn, said.node, has_token, now, sockets) {
@@ -93,10 +93,12 @@ impl Cluster {
         sockets: &mut Sockets,
     ) {
         match HelloRefused::decode(frame) {
-            Ok(HelloRefused { reason: RefusedReason::Outdated, text }) => self.rejection = Some(text),
+            Ok(HelloRefused { reason, text }) if reason.general() == RefusedReason::Outdated => {
+                self.rejection = Some((reason, text));
+            }
             Ok(HelloRefused { reason: RefusedReason::Twice, text }) => self.peers.on_busy(node, &text, now),
             // A new certificate, or the next entry of the peer's log, may put that right at any moment.
-            Ok(HelloRefused { reason: RefusedReason::Credentials, text }) => {
+            Ok(HelloRefused { reason, text }) if reason.general() == RefusedReason::Credentials => {
                 self.peers.on_closed(node, conn, now, &format!("the peer refused this node: {text}"));
             }
             Ok(refused) => {
@@ -150,14 +152,14 @@ impl Cluster {
                     _ => self.peers.on_refused(node, &text, now),
                 }
                 // The copy must learn the verdict even if its own connections do not reach this node.
-                match Stranger::is_old_copy(&text, node) {
-                    true => sockets.refuse(conn, reason, text),
-                    false => sockets.close(conn),
+                match reason {
+                    RefusedReason::OldCopy => refuse(conn, &hello.said, (reason, text), sockets),
+                    _ => sockets.close(conn),
                 }
             }
             Err((reason, text)) => {
                 tracing::warn!(peer = %node, text, "refused a peer");
-                sockets.refuse(conn, reason, text);
+                refuse(conn, &hello.said, (reason, text), sockets);
             }
         }
     }
@@ -210,4 +212,9 @@ impl Cluster {
             self.members.hello(node).encode_with_token(token, out);
         }
     }
+}
+
+/// Refuses a hello in terms that its sender knows. An older peer would not exit for a reason that it cannot decode.
+fn refuse(conn: ConnId, hello: &PeerHello, (reason, text): Refusal, sockets: &mut Sockets) {
+    sockets.refuse(conn, reason.in_version(hello.version_max), text);
 }

@@ -207,8 +207,8 @@ fn an_old_copy_is_refused_by_who_saw_a_later_start_also_after_restarts_and_is_to
     let mut one = again(&all[0], 101);
     let mut copy = start(identity(2, 22), old, 202);
     for nonce in 203..210 {
-        assert_eq!(one.met(&copy.hello(NodeId(1))), Err(RefusedReason::Outdated));
-        assert!(copy.is_outdated(&one.hello(NodeId(2))).is_some());
+        assert_eq!(one.met(&copy.hello(NodeId(1))), Err(RefusedReason::OldCopy));
+        assert_eq!(copy.is_outdated(&one.hello(NodeId(2))).unwrap().0, RefusedReason::OldCopy);
         copy = again(&copy, nonce);
     }
     assert_eq!(two.is_outdated(&one.hello(NodeId(2))), None);
@@ -227,13 +227,13 @@ fn an_old_copy_is_let_out_by_who_hears_of_the_later_start() {
     let three = &mut all[2];
     assert_eq!(three.met(&from_copy), Ok(vec![]), "node 3 knows nothing of the later start");
     assert_eq!(three.met(&from_one), Ok(vec![NodeId(2)]));
-    assert_eq!(three.met(&from_copy), Err(RefusedReason::Outdated));
+    assert_eq!(three.met(&from_copy), Err(RefusedReason::OldCopy));
     // The other way round it is never let in.
     let mut all = formed();
     all[0].met(&two.hello(NodeId(1))).unwrap();
     let from_one = all[0].hello(NodeId(3));
     all[2].met(&from_one).unwrap();
-    assert_eq!(all[2].met(&from_copy), Err(RefusedReason::Outdated));
+    assert_eq!(all[2].met(&from_copy), Err(RefusedReason::OldCopy));
     all[2].met(&two.hello(NodeId(3))).unwrap();
 }
 
@@ -251,10 +251,10 @@ fn of_two_copies_the_one_that_is_connected_stays() {
     );
     // Once the original is gone, it may have been a mere restart; then the original is the old one.
     all[0].met(&copy.hello(NodeId(1))).unwrap();
-    assert_eq!(all[0].met(&original), Err(RefusedReason::Outdated));
+    assert_eq!(all[0].met(&original), Err(RefusedReason::OldCopy));
     // Two copies that are started at the same time show one number and two nonces.
     let other = again(&all[1], 203);
-    assert_eq!(all[0].met(&other.hello(NodeId(1))), Err(RefusedReason::Outdated));
+    assert_eq!(all[0].met(&other.hello(NodeId(1))), Err(RefusedReason::OldCopy));
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn a_copy_of_the_last_start_is_refused_where_more_was_heard_of_it_and_a_node_tha
         match all[0].meet(&hello, false, high_water) {
             Ok(met) => assert!(fits && met == Met::Wait, "{term} {last}"),
             Err((reason, text)) => {
-                assert!(!fits && reason == RefusedReason::Outdated, "{term} {last}: {text}");
+                assert!(!fits && reason == RefusedReason::OldCopy, "{term} {last}: {text}");
                 assert!(text.contains("replace the node, using a new node ID"), "{text}");
             }
         }
@@ -309,7 +309,8 @@ fn a_hello_that_was_meant_for_another_node_is_refused_and_stops_nobody() {
     assert_eq!(nodes[0].met(&for_the_second), Err(RefusedReason::Stranger));
 
     let formatted_anew = start(identity(2, 99), BootRecord::default(), 999);
-    assert!(formatted_anew.is_outdated(&for_the_second).is_some_and(|why| why.contains("was reformatted")));
+    let (reason, why) = formatted_anew.is_outdated(&for_the_second).unwrap();
+    assert!(reason == RefusedReason::Outdated && why.contains("was reformatted"), "{why}");
 }
 
 #[test]
@@ -408,7 +409,7 @@ fn an_old_copy_is_refused_and_stops_however_often_it_is_started() {
         for peer in [&mut one, &mut three] {
             let mut copy = after_crash_loop(&two, starts);
             assert!(!is_admitted(&mut copy, peer), "{starts}");
-            assert_eq!(peer.met(&copy.hello(peer.identity.node)), Err(RefusedReason::Outdated));
+            assert_eq!(peer.met(&copy.hello(peer.identity.node)), Err(RefusedReason::OldCopy));
             assert!(copy.is_outdated(&peer.hello(NodeId(2))).is_some());
         }
     }
@@ -446,4 +447,36 @@ fn a_node_follows_records_of_members_only_from_the_one_that_adds_it() {
     let followed = |record, own| to_follow(record, NodeId(own)).map(|members| members.len());
     assert_eq!([followed(&founders, 1), followed(&founders, 2)], [Some(1), None]);
     assert_eq!([followed(&added, 1), followed(&added, 2), followed(&added, 3)], [Some(2), Some(2), None]);
+}
+
+#[test]
+fn refusals_keep_the_words_by_which_older_peers_recognize_an_old_copy_and_a_removal() {
+    let mut all = formed();
+    let [original, copy] = [201, 202].map(|nonce| again(&all[1], nonce).hello(NodeId(1)));
+    let high_water = Holding { term: Term(u64::MAX), last: LogIndex(u64::MAX) };
+    let has_lost_writes = all[0].meet(&copy, false, high_water).unwrap_err();
+    all[0].met(&original).unwrap();
+    let has_other_start = all[0].meet(&copy, false, Holding::default()).unwrap_err();
+    for (reason, text) in [has_lost_writes, has_other_start] {
+        assert!(
+            reason == RefusedReason::OldCopy && text.starts_with("node 2 runs from an old copy"),
+            "{text}"
+        );
+    }
+    let (reason, text) = Stranger::Left(NodeId(2)).refusal();
+    assert!(reason == RefusedReason::Removed && text.starts_with("node 2 has left the cluster"), "{text}");
+}
+
+#[test]
+fn a_member_at_a_reused_address_is_not_called_reformatted() {
+    let all = formed();
+    let (_, text) = all[0].fits(&all[2].hello(NodeId(2))).unwrap_err();
+    assert!(text.contains("removed member") && !text.contains("reformatted"), "{text}");
+}
+
+#[test]
+fn a_refusal_names_the_cluster_by_the_id_that_status_prints() {
+    let all = formed();
+    let (_, text) = all[0].fits(&PeerHello { cluster: ClusterId(6), ..all[1].hello(NodeId(1)) }).unwrap_err();
+    assert!(text.contains(&format!("cluster {} ", all[0].cluster_identity())), "{text}");
 }

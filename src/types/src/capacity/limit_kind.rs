@@ -1,20 +1,12 @@
 //! Which limit a refusal is about.
 //!
-//! Programs match on the fields of [`Refusal`], so it cannot gain one for the kind. Its `what` begins with the kind's
-//! label instead, and this file alone writes and reads labels. They never change: before version 7 of the protocol a
-//! node sends nothing else, and clients of those versions decide by them.
-
-use alloc::format;
-use alloc::string::String;
+//! Programs match on the fields of [`Refusal`], so it cannot gain one for the kind. A kind travels as a number, and
+//! [`crate::older::labels`] stores it in `what`.
 
 use crate::api::refusal::Refusal;
-use crate::capacity::limits::THE_LOG;
-
-/// Stands between a label and what follows it.
-const SEPARATOR: &str = ", ";
 
 macro_rules! limit_kinds {
-    ($($(#[$doc:meta])* $name:ident = $number:literal, $label:expr;)*) => {
+    ($($(#[$doc:meta])* $name:ident = $number:literal, $word:literal;)*) => {
         /// The limit that caused a `QuotaExceeded` or `SessionFull` refusal. See [`Refusal::limit_kind`]. The numbers
         /// are part of the protocol, and their meanings never change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -28,9 +20,10 @@ macro_rules! limit_kinds {
             /// All kinds, in the order of their numbers.
             pub const ALL: &'static [LimitKind] = &[$(LimitKind::$name),*];
 
-            fn label(self) -> &'static str {
+            /// The name of this kind in the HTTP API. It never changes.
+            pub fn word(self) -> &'static str {
                 match self {
-                    $(LimitKind::$name => $label,)*
+                    $(LimitKind::$name => $word,)*
                 }
             }
         }
@@ -39,45 +32,45 @@ macro_rules! limit_kinds {
 
 limit_kinds! {
     /// A limit that this build does not know.
-    Other = 0, "another limit";
+    Other = 0, "other";
     /// The size of the leader's log. The next snapshot frees space.
-    Log = 1, THE_LOG;
+    Log = 1, "log";
     /// A quota that the access policy sets for a name or a prefix. The client does not retry the request.
-    AccessDocument = 2, "by the access document";
+    AccessDocument = 2, "access_policy";
     /// The size of the cluster's state.
-    StateBytes = 3, "the state in bytes";
+    StateBytes = 3, "state_bytes";
     /// The number of live sessions in the cluster.
-    Sessions = 4, "the number of live sessions";
+    Sessions = 4, "sessions";
     /// The number of keys that are held or awaited in the cluster.
-    Claims = 5, "the number of keys held or awaited";
+    Claims = 5, "claims";
     /// The number of waiters for one key.
-    WaitersPerKey = 6, "the queue of this key";
+    WaitersPerKey = 6, "waiters_per_key";
     /// The number of resources that one key protects.
-    ResourcesPerKey = 7, "the resources of one key";
+    ResourcesPerKey = 7, "resources_per_key";
     /// The number of notes.
-    Notes = 8, "the number of notes";
+    Notes = 8, "notes";
     /// The total size of all notes.
-    NoteBytes = 9, "the size of all notes in bytes";
+    NoteBytes = 9, "note_bytes";
     /// The number of jobs.
-    Jobs = 10, "the number of jobs";
+    Jobs = 10, "jobs";
     /// The total size of all jobs.
-    JobBytes = 11, "the size of all jobs in bytes";
+    JobBytes = 11, "job_bytes";
     /// The number of watches on one connection.
-    WatchesPerConnection = 12, "watches of one connection";
+    WatchesPerConnection = 12, "watches_per_connection";
     /// The number of watches on one node.
-    WatchesPerNode = 13, "watches of this node";
+    WatchesPerNode = 13, "watches_per_node";
     /// The number of keys that one session holds, waits for or has put.
-    KeysPerSession = 14, "keys held, awaited or put";
+    KeysPerSession = 14, "keys_per_session";
     /// The number of open tickets of one session, plus its ranges of finished tickets.
-    TicketsPerSession = 15, "open tickets and ranges of finished ones";
+    TicketsPerSession = 15, "tickets_per_session";
     /// The number of pools.
-    Pools = 16, "the number of pools";
+    Pools = 16, "pools";
     /// The number of lasting keys.
-    LastingKeys = 17, "the number of lasting keys";
+    LastingKeys = 17, "lasting_keys";
     /// The total size of all lasting keys.
-    LastingBytes = 18, "the size of all lasting keys in bytes";
+    LastingBytes = 18, "lasting_bytes";
     /// The number of drained places.
-    DrainedPlaces = 19, "the number of drained places";
+    DrainedPlaces = 19, "drained_places";
 }
 
 impl LimitKind {
@@ -98,19 +91,6 @@ impl LimitKind {
             LimitKind::KeysPerSession | LimitKind::TicketsPerSession => Refusal::SessionFull { what, limit },
             _ => Refusal::QuotaExceeded { what, limit },
         }
-    }
-
-    /// Builds the `what` field for a refusal of this kind. Prepends the kind's label to `text`, unless `text` already
-    /// starts with the label.
-    pub fn labelled(self, text: String) -> String {
-        if LimitKind::of_label(&text) == self { text } else { format!("{}{SEPARATOR}{text}", self.label()) }
-    }
-
-    pub(crate) fn of_label(what: &str) -> LimitKind {
-        let begins = |kind: &LimitKind| {
-            what.strip_prefix(kind.label()).is_some_and(|rest| rest.is_empty() || rest.starts_with(SEPARATOR))
-        };
-        Self::ALL.iter().copied().find(begins).unwrap_or(LimitKind::Other)
     }
 }
 

@@ -1,0 +1,220 @@
+//! The labels by which a [`Refusal`] holds its kind.
+//!
+//! Older nodes send only the label, and older clients decide by it. The text after a label may be reworded.
+
+use alloc::format;
+use alloc::string::String;
+
+use crate::capacity::limits::THE_LOG;
+use crate::{BadRequestKind, LimitKind, Refusal, Ticket};
+
+/// The most tickets that a refusal names. A longer reason could be cut off on the wire, in the middle of a number.
+pub const NAMED_TICKETS_MAX: usize = 16;
+
+/// Separates the label of a limit from the rest of the text.
+const SEPARATOR: &str = ", ";
+
+/// Nodes of 0.1.0 used other words for some kinds, and answer a newer proxy during a rolling upgrade.
+const FORMER: &[(BadRequestKind, &str)] = &[
+    (BadRequestKind::WrongToken, "the token is not that session's"),
+    (BadRequestKind::IsJob, "the key is a job that runs once: "),
+    (BadRequestKind::IsPlace, "the key is a place of a pool: "),
+    (BadRequestKind::IsPool, "the key is a pool: "),
+    (BadRequestKind::IsNotPool, "the key is no pool: "),
+    (BadRequestKind::PlaceNameTaken, " is named like a place of this pool: "),
+    (BadRequestKind::NoSuchGrant, "no claim has that ticket"),
+    (BadRequestKind::StillWaiting, "ticket still waits"),
+];
+
+impl BadRequestKind {
+    fn label(self) -> &'static str {
+        match self {
+            Self::NotAllowed => "not allowed: ",
+            Self::WrongToken => "the token does not belong to this session",
+            Self::Paused => "the job is paused by ",
+            Self::OtherKind => "a key keeps its kind, and ",
+            Self::IsJob => "the key is a job; ",
+            Self::IsPlace => "the key is a place in a pool, ",
+            Self::IsPool => "the key is a pool; ",
+            Self::IsNotPool => "the key is not a pool; ",
+            Self::PlaceNameTaken => "the existing key ",
+            Self::NoSuchGrant => "the session holds no lock with this ticket",
+            Self::StillWaiting => "the request with this ticket is still waiting for the lock",
+            Self::NotExclusive => "only an exclusive holder can write the note",
+            Self::Overtaken => "a later order has overtaken this one: check the present state, and try again",
+            Self::HoldsQuarantine => {
+                "the session holds locks with quarantine; hint: first release the tickets"
+            }
+        }
+    }
+
+    /// Creates a refusal of this kind. Its reason is the kind's label, followed by `rest`.
+    pub fn refusal(self, rest: &str) -> Refusal {
+        Refusal::BadRequest { reason: [self.label(), rest].concat() }
+    }
+
+    /// Creates a refusal of this kind from a complete reason. Prepends the label, unless the reason has it.
+    pub fn labelled(self, reason: String) -> Refusal {
+        if Self::of(&reason) == Some(self) { Refusal::BadRequest { reason } } else { self.refusal(&reason) }
+    }
+
+    pub(crate) fn of(reason: &str) -> Option<BadRequestKind> {
+        let labelled = Self::ALL.iter().copied().find(|kind| reason.starts_with(kind.label()));
+        labelled.or_else(|| FORMER.iter().find(|(_, words)| reason.contains(words)).map(|(kind, _)| *kind))
+    }
+}
+
+impl LimitKind {
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Other => "another limit",
+            Self::Log => THE_LOG,
+            Self::AccessDocument => "by the access document",
+            Self::StateBytes => "the state in bytes",
+            Self::Sessions => "the number of live sessions",
+            Self::Claims => "the number of keys held or awaited",
+            Self::WaitersPerKey => "the queue of this key",
+            Self::ResourcesPerKey => "the resources of one key",
+            Self::Notes => "the number of notes",
+            Self::NoteBytes => "the size of all notes in bytes",
+            Self::Jobs => "the number of jobs",
+            Self::JobBytes => "the size of all jobs in bytes",
+            Self::WatchesPerConnection => "watches of one connection",
+            Self::WatchesPerNode => "watches of this node",
+            Self::KeysPerSession => "keys held, awaited or put",
+            Self::TicketsPerSession => "open tickets and ranges of finished ones",
+            Self::Pools => "the number of pools",
+            Self::LastingKeys => "the number of lasting keys",
+            Self::LastingBytes => "the size of all lasting keys in bytes",
+            Self::DrainedPlaces => "the number of drained places",
+        }
+    }
+
+    /// Builds the `what` field for a refusal of this kind. Prepends the kind's label to `text`, unless `text` already
+    /// starts with the label.
+    pub fn labelled(self, text: String) -> String {
+        if LimitKind::of_label(&text) == self { text } else { format!("{}{SEPARATOR}{text}", self.label()) }
+    }
+
+    pub(crate) fn of_label(what: &str) -> LimitKind {
+        let begins = |kind: &LimitKind| {
+            what.strip_prefix(kind.label()).is_some_and(|rest| rest.is_empty() || rest.starts_with(SEPARATOR))
+        };
+        Self::ALL.iter().copied().find(begins).unwrap_or(LimitKind::Other)
+    }
+}
+
+impl Refusal {
+    /// Creates the refusal to close a session whose grants with these tickets have asked for quarantine.
+    pub fn holds_quarantine(tickets: impl Iterator<Item = Ticket>) -> Refusal {
+        let named: String = tickets.take(NAMED_TICKETS_MAX).map(|ticket| format!(" {}", ticket.0)).collect();
+        BadRequestKind::HoldsQuarantine.refusal(&named)
+    }
+
+    /// The tickets that a refusal from [`Refusal::holds_quarantine`] names. The session may have more.
+    pub fn tickets_to_release(&self) -> impl Iterator<Item = Ticket> {
+        let named = match self {
+            Refusal::BadRequest { reason } => reason.strip_prefix(BadRequestKind::HoldsQuarantine.label()),
+            _ => None,
+        };
+        named.unwrap_or_default().split(' ').filter_map(|number| number.parse().ok().map(Ticket))
+    }
+
+    /// A human-readable description of the missing permission, if the caller lacks one.
+    pub fn why_not_allowed(&self) -> Option<&str> {
+        match self {
+            Refusal::BadRequest { reason } => reason.strip_prefix(BadRequestKind::NotAllowed.label()),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_keeps_its_kind_whatever_a_user_has_put_into_it() {
+        for &kind in BadRequestKind::ALL {
+            for rest in
+                BadRequestKind::ALL.iter().map(|other| other.label()).chain(["", "the key is a pool: "])
+            {
+                assert_eq!(kind.refusal(rest).bad_request_kind(), Some(kind), "{rest}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_reasons_of_released_nodes_have_their_kinds() {
+        use BadRequestKind::*;
+        for (reason, kind) in [
+            ("the key is a job that runs once: use `once` or another key, or retire it", Some(IsJob)),
+            ("the key is a job; hint: run it with `once`, use another key, or retire the key", Some(IsJob)),
+            ("the key is a place of a pool: ask the pool for any free one", Some(IsPlace)),
+            ("the key is a place in a pool, and cannot be requested directly", Some(IsPlace)),
+            ("the key is a pool: ask for one of its places, use another key, or retire it", Some(IsPool)),
+            ("the key is a pool; hint: request a place from the pool", Some(IsPool)),
+            ("the key is no pool: use another key, or retire it", Some(IsNotPool)),
+            ("the key is not a pool; hint: use another key, or retire the key", Some(IsNotPool)),
+            ("the key p#1 is named like a place of this pool: use another key", Some(PlaceNameTaken)),
+            ("the existing key p#1 has the name of a place in this pool", Some(PlaceNameTaken)),
+            ("no claim has that ticket", Some(NoSuchGrant)),
+            ("the session holds no lock with this ticket", Some(NoSuchGrant)),
+            ("the claim of that ticket still waits", Some(StillWaiting)),
+            ("the request with this ticket is still waiting for the lock", Some(StillWaiting)),
+            ("only an exclusive holder can write the note", Some(NotExclusive)),
+            ("the key of a pool can be at most 507 bytes", None),
+            ("a fenced lock must name its resource", None),
+        ] {
+            assert_eq!(BadRequestKind::of(reason), kind, "{reason}");
+        }
+    }
+
+    #[test]
+    fn the_labels_are_those_that_released_programs_know() {
+        let released = [
+            "not allowed: ",
+            "the token does not belong to this session",
+            "the job is paused by ",
+            "a key keeps its kind, and ",
+            "the key is a job; ",
+            "the key is a place in a pool, ",
+            "the key is a pool; ",
+            "the key is not a pool; ",
+            "the existing key ",
+            "the session holds no lock with this ticket",
+            "the request with this ticket is still waiting for the lock",
+            "only an exclusive holder can write the note",
+            "a later order has overtaken this one: check the present state, and try again",
+            "the session holds locks with quarantine; hint: first release the tickets",
+        ];
+        for (number, label) in (1..).zip(released) {
+            assert_eq!(BadRequestKind::from_number(number).map(BadRequestKind::label), Some(label));
+        }
+        let released = [
+            "another limit",
+            "the log",
+            "by the access document",
+            "the state in bytes",
+            "the number of live sessions",
+            "the number of keys held or awaited",
+            "the queue of this key",
+            "the resources of one key",
+            "the number of notes",
+            "the size of all notes in bytes",
+            "the number of jobs",
+            "the size of all jobs in bytes",
+            "watches of one connection",
+            "watches of this node",
+            "keys held, awaited or put",
+            "open tickets and ranges of finished ones",
+            "the number of pools",
+            "the number of lasting keys",
+            "the size of all lasting keys in bytes",
+            "the number of drained places",
+        ];
+        for (number, label) in (0..).zip(released) {
+            assert_eq!(LimitKind::from_number(number).label(), label);
+        }
+    }
+}

@@ -62,9 +62,9 @@ pub(crate) fn read_key(dir: &Path, path: &Path) -> Result<SigningKey, SigningKey
     SigningKey::from_pem(&text).map_err(|why| SigningKeyError::Key { file, why })
 }
 
-/// Signs for the cluster of this identity and name.
-pub(crate) fn signer(key: SigningKey, cluster: ClusterIdentity, name: &str) -> Signer {
-    tracing::info!(cluster = name, public_key = %key.public(), "fence signing is enabled");
+/// Signs for the cluster with this ID.
+pub(crate) fn signer(key: SigningKey, cluster: ClusterIdentity) -> Signer {
+    tracing::info!(%cluster, public_key = %key.public(), "fence signing is enabled");
     Signer::new(cluster, key)
 }
 

@@ -146,7 +146,7 @@ impl Restoration {
         let first = self.old.first().map_or(header, |old| &old.header);
         if (header.cluster, header.shards, header.limits) != (first.cluster, first.shards, first.limits) {
             return Err(alloc::format!(
-                "the file is a backup of {} (cluster {}), but the file of shard 0 is a backup of {} (cluster \
+                "the file is a backup of {} (format ID {}), but the file of shard 0 is a backup of {} (format ID \
                  {}); hint: take all files from a backup of one cluster",
                 header.name,
                 header.cluster,

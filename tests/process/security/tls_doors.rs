@@ -326,7 +326,7 @@ fn openssl_is_understood_in_each_cipher_with_padded_records_and_sees_an_orderly_
         let line = format!(
             "openssl s_client -quiet -verify_return_error -CAfile ca.crt -cert tls.crt -key tls.key \
              -record_padding 512 -ciphersuites TLS_{cipher} -connect {} <hello >answer \
-             && grep -ac 'belongs to cluster' answer",
+             && grep -ac 'expects another cluster' answer",
             s.cluster.endpoint(1)
         );
         let end = finish(Command::new("sh").args(["-c", &line]).current_dir(s.cluster.path("alice")));

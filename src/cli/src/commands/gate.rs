@@ -161,7 +161,7 @@ impl Cluster {
         let client = connect::client_in(format, global.endpoints.clone(), global.timeout)?;
         let report = client.read_stale().members().await.map_err(|error| {
             let why = format!(
-                "cannot look up the cluster {format} given in --cluster: {error}; hint: give the 16-digit ID \
+                "cannot look up the format ID {format} given in --cluster: {error}; hint: give the 16-digit ID \
                  that `palisade status` shows, which needs no lookup"
             );
             Failure::new(connect::code(&error), why)

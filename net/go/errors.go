@@ -120,6 +120,9 @@ type Problem struct {
 	Field string `json:"field"`
 	// Limit is the value of the limit, if Code is "limit_reached".
 	Limit uint64 `json:"limit"`
+	// Cause says which cause of the code applies, such as "keys_per_session" for "limit_reached". It is empty if the
+	// response names none. Causes are stable across releases.
+	Cause string `json:"cause"`
 }
 
 // Error returns a message with the problem's code and detail, and for some codes a hint.
@@ -141,7 +144,9 @@ func (p *Problem) Error() string {
 }
 
 func (p *Problem) isSessionFull() bool {
-	return p.Code == "limit_reached" && strings.Contains(p.Detail, "held, awaited or put")
+	// Proxies up to 0.1.3 name the limit only in the detail.
+	return p.Code == "limit_reached" &&
+		(p.Cause == "keys_per_session" || p.Cause == "" && strings.Contains(p.Detail, "held, awaited or put"))
 }
 
 // Is reports whether the problem corresponds to target, which can be [ErrLost], [ErrUnavailable], [ErrUnauthenticated],

@@ -211,7 +211,10 @@ export class RefusedError extends PalisadeError {
 
 /** @internal Whether the session has as many claims and ephemeral keys as the cluster allows. */
 export function isSessionFull(problem?: Problem): boolean {
-  return problem?.code === "limit_reached" && problem.detail?.includes("held, awaited or put") === true;
+  if (problem?.code !== "limit_reached") return false;
+  if (problem.cause) return problem.cause === "keys_per_session";
+  // Proxies up to 0.1.3 name the limit only in the detail.
+  return problem.detail?.includes("held, awaited or put") === true;
 }
 
 function explain(problem: Problem): string {
@@ -222,7 +225,8 @@ function explain(problem: Problem): string {
   if (code === "unauthenticated") {
     return withHint(detail, "check the token in `token`, `tokenFile` or PALISADE_TOKEN_FILE");
   }
-  if (code !== "foreign_origin" || detail.includes("balancer")) return detail;
+  // A proxy that names the cause also gives the right hint.
+  if (code !== "foreign_origin" || problem.cause || detail.includes("balancer")) return detail;
   return withHint(detail, "if a load balancer forwards the requests, make it send `Host: localhost`");
 }
 

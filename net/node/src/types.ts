@@ -574,7 +574,10 @@ export interface Problem extends Partial<Owned> {
   key?: string;
   /** For `guard_failed` on a revision, the key's current revision. */
   modified?: bigint;
-  /** For `session_ended`, why the session ended, such as `expired` or `evicted`. */
+  /**
+   * Which cause of the code applies, such as `keys_per_session` for `limit_reached`, or `expired` for `session_ended`.
+   * Causes are stable across releases.
+   */
   cause?: string;
   /** For `too_many_requests`, how many milliseconds to wait before a retry. */
   retryAfterMs?: number;

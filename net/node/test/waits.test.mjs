@@ -54,6 +54,17 @@ test("a lock fails if granted readers keep the session full", async (t) => {
   await assert.rejects(client.lock("inner", ADVISORY), { code: "limit_reached" });
 });
 
+test("the cause decides whether the session is full", async (t) => {
+  const old = "keys held, awaited or put";
+  const cases = [["keys_per_session", "reworded", true], ["claims", old, false], [undefined, old, true]];
+  for (const [cause, detail, isFull] of cases) {
+    const problem = { status: 409, code: "limit_reached", limit: 1000, cause, detail };
+    const [, client] = await queueing(t, { "locks/acquire": () => problem });
+    const error = await client.lock("k", ADVISORY).catch((thrown) => thrown);
+    assert.deepEqual([error.problem.cause, error.message.includes("additional client")], [cause, isFull]);
+  }
+});
+
 test("an extra reader asks again if the queue of its key is full", async (t) => {
   const full = { status: 409, code: "limit_reached", limit: 1, detail: "the queue of this key" };
   const [proxy, client] = await queueing(t, { "locks/acquire": (body) => (body.ticket === 2 ? full : queued(body)) });

@@ -59,5 +59,5 @@ pub(crate) fn refuse_other(pin: ClusterPin, known: &KnownLayout) -> Result<(), P
 pub(crate) fn unknown() -> Problem {
     let why =
         "the nodes do not report a cluster ID, because the cluster is still forming or has not been upgraded";
-    Problem::new(Code::Unavailable, why)
+    Problem::new(Code::Unavailable, why).because("no_cluster_id")
 }

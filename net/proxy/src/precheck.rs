@@ -33,14 +33,14 @@ impl Ingress {
         }
         if let Some(origin) = headers.get(header::ORIGIN) {
             precheck_page(origin.to_str().unwrap_or_default(), headers, only_reads)
-                .map_err(|detail| Problem::new(Code::ForeignOrigin, detail))?;
+                .map_err(|detail| Problem::new(Code::ForeignOrigin, detail).because("origin"))?;
         }
         let host = headers.get(header::HOST).filter(|_| self.checks_host);
         if host.is_some_and(|host| !host.to_str().is_ok_and(is_own_name)) {
             let detail = "the Host header is neither localhost nor an IP address; hint: connect to \
                           localhost or the IP address, or start the proxy with --insecure if a load \
                           balancer forwards another host name";
-            return Err(Problem::new(Code::ForeignOrigin, detail));
+            return Err(Problem::new(Code::ForeignOrigin, detail).because("host"));
         }
         Ok(())
     }
@@ -52,12 +52,17 @@ impl Ingress {
         let words = str::from_utf8(first.as_bytes()).ok().and_then(|text| text.split_once(' '));
         let bearer =
             words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer") && all.next().is_none());
-        let detail = match bearer.and_then(|(_, token)| Token::new(token)) {
+        let (cause, detail) = match bearer.and_then(|(_, token)| Token::new(token)) {
             Some(token) if self.is_private => return Ok(Some(token)),
-            Some(_) => "a token is accepted only over TLS, loopback or the Unix socket; hint: use https://",
-            None => "invalid Authorization header; hint: send the header once, as `Bearer TOKEN`",
+            Some(_) => (
+                "needs_tls",
+                "a token is accepted only over TLS, loopback or the Unix socket; hint: use https://",
+            ),
+            None => {
+                ("bad_header", "invalid Authorization header; hint: send the header once, as `Bearer TOKEN`")
+            }
         };
-        Err(Problem::new(Code::Unauthenticated, detail))
+        Err(Problem::new(Code::Unauthenticated, detail).because(cause))
     }
 }
 

@@ -150,7 +150,8 @@ pub(crate) struct Facts {
     /// For `limit_reached`: the value of the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     limit: Option<u64>,
-    /// For `session_ended`: why the session ended. One of `closed`, `expired`, `reported_dead`, `evicted` or `unknown`.
+    /// Which cause of the code applies, such as `keys_per_session` for `limit_reached`. Causes never change, but later
+    /// releases may add some. For `session_ended`, one of `closed`, `expired`, `reported_dead`, `evicted` or `unknown`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<&'static str>,
     /// For `too_many_requests`: how long to wait before you retry, in milliseconds.
@@ -173,6 +174,12 @@ impl Problem {
         Problem { status: code.status().as_u16(), code, title: code.title(), detail, facts: Box::new(facts) }
     }
 
+    /// Names the cause, for a code that has several. The manual lists each cause, and its word never changes.
+    pub(crate) fn because(mut self, cause: &'static str) -> Problem {
+        self.facts.cause = Some(cause);
+        self
+    }
+
     pub(crate) fn bad_field(field: &str, why: impl Display) -> Problem {
         let facts = Facts { field: Some(field.to_owned()), ..Facts::default() };
         Problem::with(Code::BadRequest, format!("field `{field}`: {why}"), facts)
@@ -190,19 +197,28 @@ impl Problem {
 
     pub(crate) fn held(holder: HolderInfo, waiting: u32) -> Problem {
         let owner = holder.owner.as_ref().map(|owner| format!(" of {owner}")).unwrap_or_default();
-        let detail = match holder.session == SessionId::default() {
-            true => "all places of the pool are drained; hint: set `wait_ms` to wait in the queue".to_owned(),
-            false if holder.standing == Standing::Quarantined => format!(
-                "the key is in quarantine, because session {}{owner} ended while holding it; hint: ask an \
-                 operator to release the lock",
-                holder.session
+        let (cause, detail) = match holder.session == SessionId::default() {
+            true => (
+                Some("drained"),
+                "all places of the pool are drained; hint: set `wait_ms` to wait in the queue".to_owned(),
             ),
-            false => format!(
-                "session {}{owner} holds the key; hint: set `wait_ms` to wait in the queue",
-                holder.session
+            false if holder.standing == Standing::Quarantined => (
+                Some("quarantined"),
+                format!(
+                    "the key is in quarantine, because session {}{owner} ended while holding it; hint: ask an \
+                 operator to release the lock",
+                    holder.session
+                ),
+            ),
+            false => (
+                None,
+                format!(
+                    "session {}{owner} holds the key; hint: set `wait_ms` to wait in the queue",
+                    holder.session
+                ),
             ),
         };
-        let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), ..Facts::default() };
+        let facts = Facts { holder: Some(holder.into()), waiting: Some(waiting), cause, ..Facts::default() };
         Problem::with(Code::Held, detail, facts)
     }
 
@@ -233,6 +249,7 @@ impl Problem {
             session.shard
         );
         Problem::with(Code::OtherShard, detail, Facts { shard: Some(shard.0), ..Facts::default() })
+            .because("key")
     }
 
     /// A request that is well formed, but that the caller's permissions or the state of its key do not allow.
@@ -265,6 +282,7 @@ impl Problem {
 
     pub(crate) fn stopping() -> Problem {
         Problem::new(Code::Unavailable, "this proxy is shutting down; hint: retry on another proxy")
+            .because("stopping")
     }
 
     /// The cluster has answered with what belongs to another kind of request.
@@ -300,46 +318,68 @@ impl Problem {
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Problem {
         let detail = remedy(&refusal).map_or_else(|| refusal.to_string(), |hint| with_hint(&refusal, hint));
-        let none = Facts::default();
+        let base = Facts { cause: cause_of(&refusal), ..Facts::default() };
         let (code, facts) = match refusal {
             Refusal::Busy { retry_after_ms } => {
-                return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy");
+                return Problem::busy_for(Duration::from_millis(retry_after_ms.into()), "the node is busy")
+                    .because("node_busy");
             }
             Refusal::BadRequest { ref reason } if let Some(kind) = refusal.bad_request_kind() => {
                 let mut problem = Problem::of_kind(kind, reason);
                 problem.facts.to_release = refusal.tickets_to_release().collect();
+                problem.facts.cause = base.cause;
                 return problem;
             }
             // A snapshot soon makes room, and the ticket is still good.
-            _ if refusal.limit_kind() == Some(LimitKind::Log) => (Code::Unavailable, none),
+            _ if refusal.limit_kind() == Some(LimitKind::Log) => (Code::Unavailable, base),
             Refusal::QuotaExceeded { limit, .. } | Refusal::SessionFull { limit, .. } => {
-                (Code::LimitReached, Facts { limit: Some(limit), ..none })
+                (Code::LimitReached, Facts { limit: Some(limit), ..base })
             }
-            Refusal::SessionEnded { cause, .. } => {
-                (Code::SessionEnded, Facts { cause: Some(cause_word(cause)), ..none })
-            }
+            Refusal::SessionEnded { .. } => (Code::SessionEnded, base),
             Refusal::ClassMismatch { has } => {
-                (Code::ClassMismatch, Facts { class: Some(Class(has)), ..none })
+                (Code::ClassMismatch, Facts { class: Some(Class(has)), ..base })
             }
             Refusal::TicketMismatch { ticket } => {
-                (Code::TicketMismatch, Facts { ticket: Some(ticket.0), ..none })
+                (Code::TicketMismatch, Facts { ticket: Some(ticket.0), ..base })
             }
             Refusal::TicketFinished { ticket, outcome } => (
                 Code::TicketFinished,
-                Facts { ticket: Some(ticket.0), outcome: Some(outcome.into()), ..none },
+                Facts { ticket: Some(ticket.0), outcome: Some(outcome.into()), ..base },
             ),
             Refusal::OwnedByOther { session, owner } => (
                 Code::OwnedByOther,
-                Facts { session_id: Some(SessionName(session)), owner: owner.map(Name), ..none },
+                Facts { session_id: Some(SessionName(session)), owner: owner.map(Name), ..base },
             ),
-            Refusal::NotHeld { .. } => (Code::NotHeld, none),
-            Refusal::NotYet { .. } => (Code::NotYet, none),
-            Refusal::ClusterReset => (Code::ClusterReset, none),
-            _ if refusal.is_final() => (Code::BadRequest, none),
-            _ => (Code::Unavailable, none),
+            Refusal::NotHeld { .. } => (Code::NotHeld, base),
+            Refusal::NotYet { .. } => (Code::NotYet, base),
+            Refusal::ClusterReset => (Code::ClusterReset, base),
+            _ if refusal.is_final() => (Code::BadRequest, base),
+            _ => (Code::Unavailable, base),
         };
         Problem::with(code, detail, facts)
     }
+}
+
+/// The `cause` field for a refusal, unless its code says everything.
+fn cause_of(refusal: &Refusal) -> Option<&'static str> {
+    Some(match refusal {
+        Refusal::SessionEnded { cause, .. } => cause_word(*cause),
+        Refusal::DiskFull { .. } => "disk_full",
+        Refusal::BadRequest { .. } => match refusal.bad_request_kind()? {
+            BadRequestKind::OtherKind => "other_kind",
+            BadRequestKind::IsJob => "is_job",
+            BadRequestKind::IsPlace => "is_place",
+            BadRequestKind::IsPool => "is_pool",
+            BadRequestKind::IsNotPool => "is_not_pool",
+            BadRequestKind::PlaceNameTaken => "place_name_taken",
+            BadRequestKind::NoSuchGrant => "no_such_grant",
+            BadRequestKind::StillWaiting => "still_waiting",
+            BadRequestKind::NotExclusive => "not_exclusive",
+            BadRequestKind::HoldsQuarantine => "holds_quarantine",
+            _ => return None,
+        },
+        _ => refusal.limit_kind()?.word(),
+    })
 }
 
 /// A message that ends with this hint, and not with its own.
@@ -381,7 +421,7 @@ impl From<Failure> for Problem {
         match failure {
             Failure::Refused(refusal) => refusal.into(),
             Failure::Unavailable(why) => {
-                let facts = Facts { needs_tls, ..Facts::default() };
+                let facts = Facts { needs_tls, cause: needs_tls.then_some("needs_tls"), ..Facts::default() };
                 Problem::with(Code::Unavailable, why + MAY_HAVE_TAKEN_EFFECT, facts)
             }
             Failure::Unauthenticated(why) => {
@@ -390,7 +430,34 @@ impl From<Failure> for Problem {
                      certificates)",
                 )
             }
-            Failure::Overloaded => Problem::busy("too many requests are waiting for the cluster"),
+            Failure::Overloaded => {
+                Problem::busy("too many requests are waiting for the cluster").because("proxy_queue")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn refusals_with_the_same_code_have_different_causes_that_the_manual_lists() {
+        let manual = include_str!("../../../docs/reference/http.md");
+        let limits = LimitKind::ALL.iter().map(|kind| kind.exceeded(1_u32));
+        // The HTTP API has no request that can be overtaken.
+        let kinds = BadRequestKind::ALL.iter().filter(|kind| **kind != BadRequestKind::Overtaken);
+        let others =
+            [Refusal::DiskFull { node: palisade_types::NodeId(1) }, Refusal::NotLeader { leader: None }];
+        let mut seen = BTreeSet::new();
+        for refusal in limits.chain(kinds.map(|kind| kind.refusal(""))).chain(others) {
+            let Problem { code, facts, detail, .. } = refusal.into();
+            assert!(seen.insert((code.word(), facts.cause)), "{detail}");
+            let Some(cause) = facts.cause else { continue };
+            let mut rows = manual.lines().filter(|row| row.starts_with(&format!("| `{}` |", code.word())));
+            assert!(rows.any(|row| row.contains(&format!("`{cause}`"))), "{cause}");
         }
     }
 }

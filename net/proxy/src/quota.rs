@@ -86,19 +86,21 @@ impl Quotas {
         if !take_one(&usage.requests, max) {
             return Err(Problem::busy(format!(
                 "a client can have at most {max} requests of this kind in progress"
-            )));
+            ))
+            .because("client_requests"));
         }
         if lane == Lane::Ordinary && !take_one(&self.ordinary, self.ordinary_max) {
             usage.requests.fetch_sub(1, Relaxed);
             return Err(Problem::busy(format!(
                 "this proxy has reached its limit of {} requests in progress",
                 self.ordinary_max
-            )));
+            ))
+            .because("proxy_requests"));
         }
         let permit = Permit { quotas: Arc::clone(self), usage, caller, lane };
         if let Err(excess) = permit.usage.paid_until.advance(now, Duration::from_secs(1) / self.rate, BURST) {
             let detail = format!("a client can send at most {} requests of this kind per second", self.rate);
-            return Err(Problem::busy_for(excess, detail));
+            return Err(Problem::busy_for(excess, detail).because("client_rate"));
         }
         Ok(permit)
     }

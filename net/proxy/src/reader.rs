@@ -43,7 +43,7 @@ pub(crate) enum Reader {
 }
 
 fn unfit(why: &str) -> Problem {
-    Problem::new(Code::OtherShard, format!("field `shards`: {why}"))
+    Problem::new(Code::OtherShard, format!("field `shards`: {why}")).because("shards")
 }
 
 /// The shards of a request's field `shards`, each once.
@@ -131,7 +131,8 @@ impl Reader {
                     "shard {shard}: not hosted on this node; hint: ask a node that hosts the shard, or use \
                      the HTTP API"
                 ),
-            )),
+            )
+            .because("not_hosted")),
             Reader::Node(host, ask) => match ask(shard, query).await {
                 Ok(Reply::Refused(refusal)) => Err(refusal.into()),
                 Ok(reply) => Ok(reply),

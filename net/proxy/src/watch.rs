@@ -142,7 +142,8 @@ fn problem(end: End, entry: &Entry) -> Problem {
             Code::Unavailable,
             "the proxy cannot buffer the unread part of the watch's initial listing; hint: read the stream \
              faster, or watch a longer prefix",
-        ),
+        )
+        .because("slow_reader"),
     }
 }
 

@@ -95,11 +95,13 @@ class Refused(Error):
 
     Attributes:
         code: The error code of the HTTP API, such as `limit_reached`. Codes never change.
+        cause: Which cause of the code applies, such as `keys_per_session`. Empty if the response names none.
         status: The HTTP status.
         problem: The complete error response, as a dict.
     """
 
     code: str = ""
+    cause: str = ""
     status: int = 0
     problem: Json
 
@@ -150,7 +152,11 @@ def in_doubt(key: str, cause: object, kind: type[Error] = Unavailable) -> Error:
 
 
 def is_session_full(problem: Json) -> bool:
-    return problem.get("code") == "limit_reached" and "held, awaited or put" in str(problem.get("detail"))
+    if problem.get("code") != "limit_reached":
+        return False
+    cause = problem.get("cause")
+    # Proxies up to 0.1.3 name the limit only in the detail.
+    return cause == "keys_per_session" if cause else "held, awaited or put" in str(problem.get("detail"))
 
 
 def refusal(problem: Json) -> Refused:
@@ -171,4 +177,5 @@ def refusal(problem: Json) -> Refused:
     else:
         error = NotAllowed(detail) if code == "not_allowed" else Refused(detail)
     error.code, error.status, error.problem = code, problem.get("status", 0), problem
+    error.cause = str(problem.get("cause") or "")
     return error

@@ -51,6 +51,15 @@ class Transport(Programs, unittest.TestCase):
                 in_thread(client.lock("k", advisory=True, shared=True).acquire).result(PATIENCE)
             self.assertRaises(palisade.Refused, client.lock("inner", resource="test://r", timeout=PATIENCE).acquire)
 
+    def test_the_cause_decides_whether_the_session_is_full(self):
+        old = "keys held, awaited or put"
+        for cause, detail, is_full in [("keys_per_session", "reworded", True), ("claims", old, False), ("", old, True)]:
+            full = {"status": 409, "code": "limit_reached", "detail": detail, **({"cause": cause} if cause else {})}
+            server = Server(self, lambda path, body, full=full: response(full, 409))
+            with palisade.Client(server.url) as client, self.assertRaises(palisade.Refused) as raised:
+                client.get("k")
+            self.assertEqual((raised.exception.cause, "additional client" in str(raised.exception)), (cause, is_full))
+
     def test_requests_share_a_connection(self):
         server = Server(self, granting)
         client = palisade.Client(server.url)

@@ -251,7 +251,8 @@ impl WithParts {
             Some(id) => Err(Problem::new(
                 Code::NotAllowed,
                 format!("session {id} is listed with two different secrets"),
-            )),
+            )
+            .because("two_secrets")),
             None => Ok(all),
         }
     }

@@ -55,7 +55,7 @@ async fn wait(call: Call, Wait { session, tickets, wait_ms }: Wait) -> Result<Js
     if session.parts().count() > 1 {
         let why = "cannot wait for a session that has parts in several shards; hint: open one session per \
                    shard with `key`, or repeat each claim with `wait_ms`";
-        return Err(Problem::new(Code::OtherShard, why));
+        return Err(Problem::new(Code::OtherShard, why).because("whole_session"));
     }
     let (entry, handle) = (&call.entry, (session.token(), session.id()));
     let shard = entry.shard_of_session(session.id()).await?;

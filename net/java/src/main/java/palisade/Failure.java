@@ -85,6 +85,7 @@ final class Failure extends RuntimeException {
         String code = problem.get("code").text();
         long status = problem.get("status").number();
         Json.require(!code.isEmpty() && status >= 400 && status < 600);
+        problem.get("cause").text("");
         if (code.equals("held")) {
             Holder.of(problem.get("holder"));
         } else if (code.equals("guard_failed")) {
@@ -128,7 +129,9 @@ final class Failure extends RuntimeException {
     }
 
     boolean isSessionFull() {
-        return is("limit_reached") && getMessage().contains("held, awaited or put");
+        // Proxies up to 0.1.3 name the limit only in the detail.
+        return is("limit_reached") && (problem.has("cause") ? problem.get("cause").is("keys_per_session")
+                : getMessage().contains("held, awaited or put"));
     }
 
     /** Whether asking again, here or at another proxy, would get the same answer. */
@@ -197,6 +200,6 @@ final class Failure extends RuntimeException {
         } else if (isSessionFull()) {
             message = withHint(message, "release some keys, or use an additional client");
         }
-        return new RefusedException(problem.get("code").text(), message);
+        return new RefusedException(problem.get("code").text(), problem.get("cause").text(""), message);
     }
 }

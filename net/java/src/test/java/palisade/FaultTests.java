@@ -56,6 +56,19 @@ final class FaultTests {
         }
     }
 
+    void theCauseDecidesWhetherTheSessionIsFull() throws Exception {
+        for (String cause : List.of("keys_per_session", "claims", "")) {
+            String detail = cause.equals("keys_per_session") ? "reworded" : "keys held, awaited or put";
+            String fields = ",'limit':1000,'detail':'" + detail + (cause.isEmpty() ? "'" : "','cause':'" + cause + "'");
+            try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
+                proxy.script("/v1/locks/acquire", problem(409, "limit_reached", fields));
+                var refused = fails(RefusedException.class, () -> client.lock("k", LockOptions.advisory()));
+                equal(cause, refused.causeCode());
+                equal(!cause.equals("claims"), refused.getMessage().contains("additional client"));
+            }
+        }
+    }
+
     void aReleaseOutlastsTheLease() throws Exception {
         try (var proxy = new FakeProxy(); var client = proxy.builder().build()) {
             proxy.script("/v1/locks/acquire", FakeProxy.GRANTED);

@@ -183,6 +183,26 @@ fn an_unreadable_snapshot_is_replaced_although_nothing_can_be_committed() {
 }
 
 #[test]
+fn a_snapshot_that_cannot_be_replaced_before_the_next_commit_is_read_again() {
+    let mut c = Cluster::new(small);
+    let session = c.open_for(60_000);
+    let (leader, follower) = (c.leader().expect("a leader"), c.follower());
+    c.isolate(follower);
+    for ticket in 1.. {
+        c.ask(leader, Request::Release { session, ticket: Ticket(ticket) });
+        c.pass(Duration::from_millis(100));
+        let shard = &c.nodes[leader].shard;
+        let is_needed = shard.raft().base().index > c.nodes[follower].shard.applied();
+        if is_needed && shard.snapshot().is_some_and(|id| id.last == shard.applied()) {
+            break;
+        }
+    }
+    c.nodes[leader].disk.fail_in(0, 5);
+    c.isolate(3 - leader - follower);
+    c.pass_until(|c| c.nodes[follower].shard.counters().snapshots_installed == 1);
+}
+
+#[test]
 fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way() {
     use palisade_types::{ClusterVersion, Value};
     let taken = |version, log_bytes_max| {

@@ -52,6 +52,8 @@ pub(crate) struct Snapshots {
     unreadable: Option<SnapshotId>,
     /// The earliest time for the next attempt to replace that snapshot.
     replace_at: Time,
+    /// The earliest time for the next attempt to read that snapshot.
+    reread_at: Time,
     /// The end of the last block that was applied.
     last_block: Option<Edge>,
     shortage: Shortage,
@@ -91,6 +93,13 @@ impl Replica {
         }
         if now >= self.snapshots.replace_at && self.take_snapshot_soon() {
             self.snapshots.replace_at = now + REPLACE_EVERY;
+        }
+        // No newer snapshot can be taken before the next commit, so the only hope is that the fault has passed.
+        if let Some(id) = self.snapshots.unreadable.filter(|id| id.last == self.applied)
+            && now >= self.snapshots.reread_at
+        {
+            self.snapshots.reread_at = now + self.config.raft.election_min;
+            self.raft.on_snapshot_durable(now, id);
         }
         // The next commit may need the very follower that waits for this snapshot.
         if self.awaits_block(now)

@@ -534,6 +534,22 @@ fn a_replaced_leader_that_keeps_talking_does_not_hold_its_client() {
 }
 
 #[test]
+fn a_replaced_leader_that_keeps_talking_does_not_hold_a_client_whose_standbys_are_dead() {
+    let mut c = client(config(1..=3), ALLOWED, 1);
+    let handle = open(&mut c);
+    c.advance(5_000);
+    [2, 3].into_iter().for_each(|node| c.cut(node));
+    c.node(1).state = State::Syncing;
+    c.elect(2, [2, 3]);
+    acquire(&mut c, handle);
+    for _ in 0..30 {
+        c.push(1, &Push::Registering);
+        c.advance(50);
+    }
+    assert!(is_granted(&c));
+}
+
+#[test]
 fn scouts_go_to_nodes_that_were_away_when_standbys_were_dialed() {
     for away in [State::Dead, State::Stopped] {
         let mut c = client(config(1..=3), ALLOWED, 1);

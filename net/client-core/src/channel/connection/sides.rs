@@ -217,9 +217,9 @@ impl<T> Connection<T> {
             Some(peer) => need.leader && peer.has_standbys() && link.is_asked(),
         };
         let slow = if self.is_unhurried() { SLOW_UPKEEP } else { SLOW };
-        // A leader that is cut off from its followers still refuses requests and answers stale reads. Unless a side
-        // link would tell of its successor, those answers must not hide the request that it cannot answer.
-        let since = link.oldest().filter(|_| !self.sides.is_any_up()).unwrap_or(link.silent_since());
+        // A leader that is cut off from its followers still refuses requests and answers stale reads. Those answers must
+        // not hide the request that it cannot answer, because the standbys that would tell of its successor may be dead.
+        let since = link.oldest().unwrap_or(link.heard);
         if is_owed { since + slow } else { Time::FAR }
     }
 

@@ -94,15 +94,6 @@ groups:
           summary: "The proxy {{ $labels.instance }} cannot use the cluster. See the proxy's /readyz for the cause."
           runbook: docs/on-call.md#problems
 
-      # Keep `for` longer than the time range, so that one client's brief attempts do not alert.
-      - alert: PalisadeProxyTrouble
-        expr: increase(palisade_proxy_certificates_refused_total[2m]) > 2
-        for: 150s
-        labels: {severity: critical, reason: credentials}
-        annotations:
-          summary: "The proxy {{ $labels.instance }} keeps refusing client certificates."
-          runbook: docs/on-call.md#problems
-
       - alert: PalisadeNodeNotReady
         expr: min_over_time(palisade_node_ready[1m]) == 0
         for: 3m

@@ -137,10 +137,12 @@ pub use palisade_types::history::{
     TenureEnd, TenureRun,
 };
 pub use palisade_types::overview::{HealthStatus, Load, MemberState, Overview, Verdict};
+pub use palisade_types::problem::{Problem, Severity, Subject};
 pub use palisade_types::reply::{
     ClusterReport, Consistency, Difference, HostStatus, LinkStatus, MemberRow, NodeStatus, ReadMark,
     TlsStatus,
 };
+pub use palisade_types::restart::RestartAdvice;
 pub use palisade_types::write::InvalidWrite;
 pub use palisade_types::{
     Actor, AuditRow, BackupPlan, BadRequestKind, Caller, Cause, Class, ClusterId, ClusterIdentity,

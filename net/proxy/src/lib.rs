@@ -21,6 +21,7 @@ mod pin;
 mod pool;
 mod precheck;
 mod problem;
+mod problem_row;
 mod quota;
 mod reader;
 mod resources;
@@ -38,6 +39,7 @@ mod watch;
 pub use config::{Config, Limits, StartError, TlsFiles};
 pub use metrics::metric_descriptions;
 pub use palisade_listener::Address;
+pub use problem_row::ProblemRow;
 #[doc(hidden)]
 pub use rows::{Drained, OutOfService, Outage, Pool};
 pub use serve::Proxy;

@@ -36,7 +36,7 @@ pub fn put_overview(w: &mut Writer<'_>, overview: &Overview) {
         .for_each(|n| w.u64(n));
 }
 
-/// Reads an overview.
+/// Reads an overview that has no list of problems, and derives that list.
 ///
 /// # Errors
 /// When the bytes do not begin with one.
@@ -51,6 +51,7 @@ pub fn overview(r: &mut Reader<'_>) -> Result<Overview, DecodeError> {
     (it.clock_ms, it.applied, it.sessions) = (r.u64()?, LogIndex(r.u64()?), r.u64()?);
     (it.held, it.waiters, it.longest_wait_ms, it.quarantined) = (r.u64()?, r.u64()?, r.u64()?, r.u64()?);
     (it.failed_jobs, it.timed, it.timed_us) = (r.u64()?, r.u64()?, r.u64()?);
+    overview.problems = palisade_types::older::health::problems_of_overview(&overview);
     Ok(overview)
 }
 

@@ -172,6 +172,10 @@ with_requests!(kinds {
     OwnedAuditRows = 0x02a9, Reply, since 8;
     /// `Reply::Health`.
     HealthIs = 0x02b0, Reply, since 7;
+    /// `Reply::Health` with its problems.
+    HealthWithProblems = 0x02b1, Reply, since 11;
+    /// `Reply::Overview` with its problems, and with the links of its members.
+    OverviewWithProblems = 0x02b2, Reply, since 11;
     /// `Reply::RenewedWithTokens`.
     RenewedWithTokens = 0x02c0, Reply, since 7;
     /// `Reply::Awaiting`.

@@ -14,11 +14,10 @@ use palisade_types::{
 };
 
 use crate::findings::{
-    found_lock, job_result, overview, part, put_found_lock, put_overview, put_part, put_session_keys,
-    session_keys,
+    found_lock, job_result, overview, part, put_found_lock, put_part, put_session_keys, session_keys,
 };
 use crate::frame::{Frame, begin};
-use crate::health::{health, put_health};
+use crate::health::{has_problems, has_reports, health, overview_form, overview_with_problems, put_health};
 use crate::history::{history_page, put_history_page};
 use crate::host::{host, put_host};
 use crate::members::{put_report, report};
@@ -76,6 +75,7 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Note { .. } => Kind::Note,
         Reply::Notes { .. } => Kind::Notes,
         Reply::Runs { .. } => Kind::Runs,
+        Reply::Health(health) if has_problems(version, health) => Kind::HealthWithProblems,
         Reply::Health(_) => Kind::HealthIs,
         Reply::Host(_) => Kind::HostIs,
         Reply::AttachedMany { .. } => Kind::AttachedMany,
@@ -90,6 +90,7 @@ fn kind_of(version: u16, reply: &Reply) -> Kind {
         Reply::Audit { .. } => Kind::AuditRows,
         Reply::Pools { rows, .. } if has_drained(version, rows) => Kind::DrainedPools,
         Reply::Pools { .. } => Kind::Pools,
+        Reply::Overview(overview) if has_reports(version, overview) => Kind::OverviewWithProblems,
         Reply::Overview(_) => Kind::OverviewIs,
         Reply::FoundLocks { .. } => Kind::FoundLocks,
         Reply::JobResults { rows, .. } if has_states(version, rows) => Kind::JobStates,
@@ -204,7 +205,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
             put_outcome(w, *outcome);
         }
         Reply::Status(status) => put_status_in(w, version, status),
-        Reply::Health(health) => put_health(w, health),
+        Reply::Health(health) => put_health(w, version, health),
         Reply::Host(host) => put_host(w, version, host),
         Reply::OperatorDone { action } => w.u64(action.0),
         Reply::PutDone { session, ticket, revision } | Reply::Written { session, ticket, revision } => {
@@ -263,7 +264,7 @@ fn encode_body(version: u16, reply: &Reply, w: &mut Writer<'_>) {
         Reply::WaitExplained => {}
         Reply::SessionKeys { read, keys } => put_session_keys(after_read(w, *read), keys),
         Reply::Part { read, part } => after_read(w, *read).optional(part.as_deref(), put_part),
-        Reply::Overview(overview) => put_overview(w, overview),
+        Reply::Overview(overview) => overview_form(version, overview)(w, overview),
         Reply::Audit { read, rows, more } => put_audit(w, version, *read, rows, *more),
         Reply::History { read, page } => put_history_page(after_read(w, *read), version, page),
         Reply::Limits { read, report } => put_limits(after_read(w, *read), version, report),
@@ -401,7 +402,8 @@ fn decode_body(kind: Kind, body: &[u8]) -> Result<Reply, DecodeError> {
         Kind::PutDone | Kind::Deleted | Kind::Written | Kind::GuardFailed => decode_change(kind, &mut r)?,
         Kind::Value => Reply::Value { read: read(&mut r)?, row: r.optional(value_row)?.map(Box::new) },
         Kind::Matches => Reply::Matches { read: read(&mut r)?, matches: Box::new(matches(&mut r)?) },
-        Kind::HealthIs => Reply::Health(Box::new(health(&mut r)?)),
+        Kind::HealthIs | Kind::HealthWithProblems => Reply::Health(Box::new(health(kind, &mut r)?)),
+        Kind::OverviewWithProblems => Reply::Overview(Box::new(overview_with_problems(&mut r)?)),
         Kind::OverviewIs => Reply::Overview(Box::new(overview(&mut r)?)),
         Kind::SessionKeys => {
             Reply::SessionKeys { read: read(&mut r)?, keys: Box::new(session_keys(&mut r)?) }

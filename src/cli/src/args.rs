@@ -16,6 +16,7 @@ mod reads;
 mod shards;
 mod short;
 mod slips;
+mod status;
 mod topics;
 mod usage_errors;
 mod when;
@@ -48,6 +49,7 @@ pub(crate) use reads::{
     ResourcesArgs, SessionsArgs, WatchArgs,
 };
 pub(crate) use shards::ShardsArg;
+pub(crate) use status::StatusArgs;
 pub(crate) use usage_errors::explained;
 pub(crate) use writes::{DeleteArgs, GuardArgs, SetArgs};
 
@@ -253,7 +255,7 @@ pub(crate) enum Verb {
     ///
     /// The command asks shard 0 for the number of shards. If shard 0 is down on all nodes, select the other shards with
     /// --shard.
-    Status(ShardsArg),
+    Status(StatusArgs),
     /// End the sessions of a process that you know is dead.
     ///
     /// The locks of these sessions go to the next waiters immediately, before the TTL expires. Make sure that the

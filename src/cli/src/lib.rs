@@ -15,8 +15,6 @@ mod forming;
 mod output;
 mod sys;
 
-pub use sys::Allocator;
-
 use std::ffi::OsString;
 use std::process::ExitCode;
 

@@ -1,8 +1,7 @@
 //! What must happen in a child between fork and exec, signals by number and as they were at the start, a
-//! descriptor that was handed down, the local calendar, and the allocator: the only unsafe code of the command line.
+//! descriptor that was handed down, and the local calendar: the only unsafe code of the command line.
 #![allow(unsafe_code)]
 
-use std::alloc::{GlobalAlloc, Layout, System};
 use std::io::{self, Read, Write};
 use std::mem::offset_of;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
@@ -14,52 +13,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use palisade_os::sys::is_ignored;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal};
-
-/// The system's allocator, with a message for when it fails. Stable Rust has no other hook before the abort.
-pub struct Allocator;
-
-#[inline]
-fn checked(memory: *mut u8) -> *mut u8 {
-    if memory.is_null() {
-        say_out_of_memory();
-    }
-    memory
-}
-
-/// Bypasses the log, which would allocate.
-#[cold]
-fn say_out_of_memory() {
-    let text = "palisade: out of memory; hint: this process has probably reached a memory limit. Raise the limit \
-                (ulimit -d or -v, LimitDATA=, LimitAS=), or free memory on the host\n";
-    let _ = rustix::io::write(io::stderr(), text.as_bytes());
-}
-
-// SAFETY: every call goes unchanged to the system's allocator, and its result is returned unchanged.
-unsafe impl GlobalAlloc for Allocator {
-    #[inline]
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller keeps the same contract.
-        checked(unsafe { System.alloc(layout) })
-    }
-
-    #[inline]
-    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller keeps the same contract.
-        checked(unsafe { System.alloc_zeroed(layout) })
-    }
-
-    #[inline]
-    unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: the caller keeps the same contract.
-        checked(unsafe { System.realloc(memory, layout, size) })
-    }
-
-    #[inline]
-    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        // SAFETY: the caller keeps the same contract.
-        unsafe { System.dealloc(memory, layout) }
-    }
-}
 
 /// The process group of a process, or of this one. It is `None` if the group's leader is outside this PID namespace, as
 /// under `unshare --pid`. The kernel then returns 0, which rustix does not expect.

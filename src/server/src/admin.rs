@@ -105,12 +105,12 @@ async fn readyz(
 ) -> Response {
     let node = NodeHealth::gather(&cores).await;
     let unready = node.first(Health::trouble);
-    // Every rolling change of a setting passes through a difference, so the node stays ready.
-    let Some(warning) = node.differences().filter(|_| unready.is_none()) else {
+    if unready.is_some() || node.notices().next().is_none() {
         return ready_or_not(&cores, &origin, &headers, unready);
-    };
-    let text = if is_admitted(&cores, &origin, &headers) { &warning.text } else { "a setting differs" };
-    format!("warning: {text}\nready\n").into_response()
+    }
+    let is_shown = is_admitted(&cores, &origin, &headers);
+    let texts = node.notices().map(|it| if is_shown { it.cause() } else { it.reason.meaning().to_owned() });
+    format!("warning: {}\nready\n", texts.collect::<Vec<_>>().join("; ")).into_response()
 }
 
 fn is_admitted(cores: &Cores, origin: &Origin, headers: &HeaderMap) -> bool {

@@ -4,6 +4,7 @@ mod boot;
 pub(crate) mod founders;
 mod hellos;
 mod links;
+mod loss;
 mod messages;
 mod names;
 mod peers;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use palisade_shard::roster::{INTRODUCTIONS, Roster, to_follow};
+use palisade_shard::roster::{INTRODUCTIONS, Refusal, Roster, to_follow};
 use palisade_types::{LogIndex, NodeId, Time};
 use palisade_wire::Member;
 
@@ -39,7 +40,7 @@ pub(crate) struct Cluster {
     /// Until then a node that has started takes no part, unless all others have let it in.
     introduced: Time,
     /// Why a peer has turned this directory away for good.
-    pub(crate) rejection: Option<String>,
+    pub(crate) rejection: Option<Refusal>,
     /// For the encoding of one message.
     scratch: Vec<u8>,
     metrics: Arc<Metrics>,
@@ -69,11 +70,6 @@ impl Cluster {
             scratch: Vec::new(),
             metrics,
         }
-    }
-
-    /// The whole number of the cluster, once it is formed.
-    pub(crate) fn name(&self) -> String {
-        format!("{}-{}", self.members.identity().cluster, self.members.cluster_identity())
     }
 
     /// The leader, and the address at which it has answered this node's own link. None at the leader itself.

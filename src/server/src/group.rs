@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use palisade_os::clock;
-use palisade_shard::{Actions, Founding, Input, Machine, Shard, ShardConfig};
+use palisade_shard::{Actions, Founding, HealthReport, Input, Machine, Shard, ShardConfig};
 use palisade_types::Caller;
-use palisade_types::overview::Overview;
+use palisade_types::problem::Problem;
+use palisade_types::reply::Consistency;
 use palisade_types::reply::NodeStatus;
-use palisade_types::reply::{Consistency, LinkStatus};
 use palisade_types::{
     ClusterIdentity, ClusterVersion, ConnId, LogIndex, NodeId, Refusal, Reply, RequestId, ShardId, Term, Time,
 };
@@ -169,11 +169,17 @@ impl Group {
         self.actions.history.drain(..).for_each(|job| self.history.take(job, visitor));
     }
 
-    /// This node's overview of the cluster, without the health status of the server.
-    pub(crate) fn overview(&self, now: Time, links: &[LinkStatus]) -> Option<Overview> {
-        let mut overview = self.shard()?.own_overview(now, links)?;
-        (overview.load.timed, overview.load.timed_us) = self.stages.totals();
-        Some(overview)
+    /// See [`Shard::report_health`].
+    pub(crate) fn report_health(
+        &mut self,
+        now: Time,
+        of_host: Vec<Problem>,
+        older: &[NodeId],
+    ) -> Option<HealthReport> {
+        let State::Running(shard) = &mut self.state else { return None };
+        let report = shard.report_health(now, of_host, older);
+        shard.set_timed(self.stages.totals());
+        Some(report)
     }
 
     /// Adds an answer to those of this turn.
@@ -183,11 +189,14 @@ impl Group {
 
     /// A peer was let in, or the link to it is lost.
     pub(crate) fn set_supported(&mut self, now: Time, node: NodeId, version: Option<ClusterVersion>) {
-        match version {
+        let before = match version {
             Some(version) => self.supported.insert(node, version),
             None => self.supported.remove(&node),
         };
-        self.handle(now, Input::Supports { node, version });
+        // A peer that this node fails to dial may still be heard on its own connection.
+        if before.or(version).is_some() {
+            self.handle(now, Input::Supports { node, version });
+        }
     }
 
     /// What is sent in this turn is sent after this look at the clock of leases.

@@ -1,49 +1,53 @@
-//! Adds what only the server knows to the health of a shard, and logs changes. `admin/readiness.rs` has the whole way.
+//! The problems that only the server can see, and the log of their changes. `admin/readiness.rs` has the whole way.
 
 use std::path::Path;
+use std::time::Duration;
 
 use palisade_datadir::config::TlsMode;
 use palisade_shard::Shard;
 use palisade_types::health::{Health, Reason, Trouble};
+use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::{NodeId, Time, doubt};
 
 use crate::tls::Guard;
 use crate::warnings::Seldom;
 
-/// What a shard cannot know.
-pub(crate) struct Facts {
-    /// Why clients could not use this node as their leader.
-    pub(crate) unfit: Option<Trouble>,
-    pub(crate) requires_tls: bool,
-    /// What is wrong with its credentials, although it serves.
-    pub(crate) flaws: Vec<Trouble>,
-    /// What the start still waits for.
-    pub(crate) pending: Option<String>,
-    /// The founders that have not been met.
-    pub(crate) missing: Vec<NodeId>,
+/// Right after a start, no peer has answered a node whose tail is in doubt.
+const AWAITED_AFTER: Duration = Duration::from_secs(1);
+
+/// A problem of this node.
+pub(crate) fn own(node: NodeId, severity: Severity, trouble: Trouble) -> Problem {
+    Problem::new(trouble.reason, severity, Subject::Node(node), trouble.text)
 }
 
-/// The health status of a node whose core runs. It has no shard until its cluster is formed.
-pub(crate) fn assess(shard: Option<&Shard>, facts: Facts) -> Health {
-    let Facts { unfit, requires_tls, flaws, pending, missing } = facts;
-    let forming =
-        || Reason::Forming.because(format!("forming: waiting to connect to initial members {missing:?}"));
-    let mut health = shard.map_or_else(|| unready(forming()), Shard::health);
-    health.node = pending.map(|why| Reason::Starting.because(why)).or(health.node);
-    match unfit {
+/// The problems with credentials, and whatever else keeps clients from using this node as their leader.
+pub(crate) fn access_problems(node: NodeId, shard: Option<&Shard>, guard: &Guard, now: Time) -> Vec<Problem> {
+    let mut all = Vec::new();
+    match unusable(guard).or_else(|| shard?.unfit()?.trouble()) {
         // It serves, though slowly, or only clients without TLS.
-        Some(unfit) if unfit.reason == Reason::Starved || !requires_tls => health.warning = Some(unfit),
+        Some(unfit) if unfit.reason == Reason::Starved || guard.mode() != TlsMode::Require => {
+            all.push(own(node, Severity::Degraded, unfit));
+        }
         Some(unfit) => {
-            if let Some(leader) = shard.filter(|shard| shard.is_leading()).and_then(Shard::leader) {
-                let text = format!("clients cannot use the leader, node {leader}: {unfit}");
-                health.cluster = Some(unfit.reason.because(text));
+            if shard.is_some_and(Shard::is_leading) {
+                let text = format!("clients cannot use the leader, node {node}: {unfit}");
+                all.push(Problem::new(unfit.reason, Severity::Down, Subject::Cluster, text));
             }
-            health.node = Some(unfit);
+            all.push(own(node, Severity::NotReady, unfit));
         }
         None => {}
     }
-    flaws.into_iter().for_each(|flaw| health.warn(flaw));
-    health
+    all.extend(guard.flaws().into_iter().map(|flaw| own(node, Severity::Warning, flaw)));
+    all.extend(guard.refused_clients.trouble(now).map(|it| own(node, Severity::Refusing, it)));
+    all
+}
+
+/// The health of a node that has no shard yet, because its cluster is not formed.
+pub(crate) fn forming(node: NodeId, mut problems: Vec<Problem>, missing: &[NodeId]) -> Health {
+    let text = format!("forming: waiting to connect to initial members {missing:?}");
+    problems.push(own(node, Severity::NotReady, Reason::Forming.because(text)));
+    problems.iter_mut().for_each(|it| it.seen_by = Some(node));
+    Health::of(problems)
 }
 
 /// The health status of a node that takes no part in its cluster, and knows nothing of it.
@@ -59,27 +63,21 @@ pub(crate) fn unusable(guard: &Guard) -> Option<Trouble> {
     why.filter(|_| guard.mode() == TlsMode::Require).map(|why| Reason::Certificate.because(why))
 }
 
-/// Logs the changes of the health status.
+/// Logs when a problem begins and ends.
 #[derive(Default)]
 pub(crate) struct Journal {
-    /// The reasons last logged: of the node, of the cluster, and of the warning. `None` until the node is first ready.
-    said: Option<[Option<Reason>; 3]>,
-    /// Whom a tail in doubt was waiting for at the last two looks, the older look first.
-    awaited: [Vec<NodeId>; 2],
+    logged: Vec<Problem>,
+    has_been_ready: bool,
+    /// Whom a tail in doubt was last said to wait for.
+    awaited: Vec<NodeId>,
     looked: Seldom,
 }
 
 impl Journal {
-    /// Whether to call [`Journal::note`] now. Once a second bounds the lines.
-    pub(crate) fn is_due(&mut self, now: Time) -> bool {
-        self.looked.is_time(now)
-    }
-
-    /// Logs the awaited nodes at the second look that finds them, because no peer has answered right after a start.
-    fn note_awaited(&mut self, health: &Health, node: NodeId) {
-        let awaited = health.node.as_ref().and_then(|it| doubt::awaited(&it.text)).unwrap_or_default();
-        let [older, last] = std::mem::take(&mut self.awaited);
-        if !awaited.is_empty() && awaited == last && awaited != older {
+    fn note_awaited(&mut self, problems: &[Problem], node: NodeId) {
+        let lasting = problems.iter().filter(|it| Duration::from_millis(it.for_ms) >= AWAITED_AFTER);
+        let awaited: Vec<NodeId> = lasting.flat_map(|it| it.awaited.clone()).collect();
+        if !awaited.is_empty() && awaited != self.awaited {
             let nodes = doubt::named(awaited.clone());
             tracing::warn!(
                 %node,
@@ -87,31 +85,50 @@ impl Journal {
                  or reconnect {nodes}. If that is impossible, see `palisade log drop-tail --help`"
             );
         }
-        self.awaited = [last, awaited];
+        self.awaited = awaited;
     }
 
-    pub(crate) fn note(&mut self, health: &Health, node: NodeId, dir: &Path) {
-        self.note_awaited(health, node);
-        // Every start is without a leader and behind, and has lines of its own for that.
-        let is_start = |it: &Trouble| {
-            matches!(it.reason, Reason::Starting | Reason::Forming | Reason::NoLeader | Reason::Repair)
-        };
-        if self.said.is_none() && health.node.as_ref().is_some_and(is_start) {
+    /// Looks once a second, which bounds the lines.
+    pub(crate) fn note(&mut self, now: Time, mut problems: Vec<Problem>, node: NodeId, dir: &Path) {
+        if !self.looked.is_time(now) {
             return;
         }
-        let parts = [
-            (&health.node, "this node is not ready", "this node is ready again"),
-            (&health.cluster, "nothing can be locked", "the cluster is available again"),
-            (&health.warning, "health warning", "the health warning has cleared"),
-        ];
-        for (said, (trouble, bad, well)) in self.said.get_or_insert_default().iter_mut().zip(parts) {
-            match (std::mem::replace(said, trouble.as_ref().map(|it| it.reason)), trouble) {
-                (before, Some(it)) if before != Some(it.reason) => {
-                    tracing::warn!(%node, reason = it.reason.word(), dir = %dir.display(), "{bad}: {it}");
+        self.note_awaited(&problems, node);
+        // Every start is without a leader and behind, and has lines of its own for that.
+        let is_start = |it: &Problem| {
+            it.is_own()
+                && matches!(
+                    it.reason,
+                    Reason::Starting | Reason::NoLeader | Reason::Repair | Reason::TailInDoubt
+                )
+        };
+        self.has_been_ready |= !problems.iter().any(is_start);
+        // A link has lines of its own too, when it goes down.
+        problems.retain(|it| {
+            let is_lasting = Duration::from_millis(it.for_ms) >= palisade_shard::LAG_MAX;
+            (self.has_been_ready || !is_start(it)) && (it.reason != Reason::Link || is_lasting)
+        });
+        let lacks = |list: &[Problem], it: &Problem| list.iter().all(|other| other.key() != it.key());
+        for it in self.logged.iter().filter(|it| lacks(&problems, it)) {
+            let is_last = problems.iter().all(|other| other.severity != it.severity);
+            match it.severity {
+                Severity::NotReady if is_last => {
+                    tracing::info!(%node, was = it.reason.word(), "this node is ready again")
                 }
-                (Some(before), None) => tracing::info!(%node, was = before.word(), "{well}"),
-                _ => {}
+                Severity::Down if is_last => {
+                    tracing::info!(%node, was = it.reason.word(), "the cluster is available again")
+                }
+                _ => tracing::info!(%node, was = it.reason.word(), "a problem has cleared: {}", it.cause()),
             }
         }
+        for it in problems.iter().filter(|it| lacks(&self.logged, it)) {
+            let what = match it.severity {
+                Severity::NotReady => "this node is not ready",
+                Severity::Down => "nothing can be locked",
+                _ => "health warning",
+            };
+            tracing::warn!(%node, reason = it.reason.word(), dir = %dir.display(), "{what}: {}", it.text);
+        }
+        self.logged = problems;
     }
 }

@@ -72,6 +72,9 @@ pub(crate) struct Report {
     /// What it says of itself.
     pub(crate) status: NodeStatus,
     pub(crate) health: Health,
+    pub(crate) overview: Option<palisade_types::overview::Overview>,
+    /// The date on which the voters agree.
+    pub(crate) date_ms: Option<u64>,
     pub(crate) host: HostStatus,
     /// Members it has not met; empty once the cluster is formed.
     pub(crate) missing: Vec<NodeId>,

@@ -65,7 +65,7 @@ stored! {
         let (machine, load, service) = (shard.machine(), shard.load(now), shard.service_counts(now));
         let (counts, kept) = (machine.counts(), machine.note_and_job_counts());
         let (lasting, lasting_limits) = (machine.lasting_counts(), machine.lasting_limits());
-        let (voters_up, voters) = shard.overview(now).map_or((0, 0), Overview::voters);
+        let (voters_up, voters) = shard.overview().map_or((0, 0), Overview::voters);
     }
 
     /// Iterations of the event loop.

@@ -8,25 +8,27 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_datadir::config::TlsMode;
 use palisade_fence::SigningKey;
 use palisade_os::clock;
-use palisade_shard::{Input, Shard, Stranger};
-use palisade_types::health::Health;
+use palisade_shard::{Input, Shard};
+use palisade_types::health::{Health, Reason};
+use palisade_types::overview::HealthStatus;
+use palisade_types::problem::{Problem, Severity};
 use palisade_types::shards::node_address;
 use palisade_types::{ConnId, NodeId, Time};
 use palisade_wire::{Frame, Frames, Kind, RefusedReason};
 
 use crate::clients::Clients;
 use crate::cluster::Cluster;
+use crate::disk::probe::DiskProbe;
 use crate::fitness::FitnessMonitor;
 use crate::group::Group;
 use crate::group::stopping::Stopping;
-use crate::health::{self, Facts, Journal};
+use crate::health::{self, Journal};
 use crate::heartbeat::{Heartbeat, PULSE};
 use crate::inbox::{Done, Event, Inbox, Owner, Report};
 use crate::metrics::Metrics;
-use crate::settings::{self, Settings};
+use crate::settings::Settings;
 use crate::signing;
 use crate::sockets::conn::Role;
 use crate::sockets::{Arrival, Chunk, News, Sockets};
@@ -41,8 +43,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 const POLLS_AFTER_PAUSE_MAX: usize = 1_000;
 /// How old a gauge may be.
 const PUBLISH_EVERY: Duration = Duration::from_millis(20);
-/// How often the overview of the cluster is made.
-const OVERVIEW_EVERY: Duration = Duration::from_millis(500);
+/// How often a node reports its health to the other members.
+const REPORT_EVERY: Duration = Duration::from_millis(500);
+/// The same while the cluster is not healthy, because somebody probably waits for that to change.
+const REPORT_SOON: Duration = Duration::from_millis(100);
 /// Why a peer is none that answers as a web server does.
 const IN_HTTP: &str = "the address answers in HTTP, so it is probably an admin port; hint: in `peers`, use \
                        the port of `listen`, which is the admin port minus 100";
@@ -61,6 +65,7 @@ pub(crate) struct Context {
     /// It goes to the sockets once it is known which cluster this is.
     pub(crate) signing_key: Option<SigningKey>,
     pub(crate) settings: Settings,
+    pub(crate) disk_probe: DiskProbe,
 }
 
 /// A peer has turned the directory away for good.
@@ -85,7 +90,7 @@ pub(crate) struct Node {
     /// When the sockets were last served.
     polled: Time,
     published: Time,
-    next_overview: Time,
+    next_report: Time,
     /// As of the last turn: the leader, and whether this node serves as the leader.
     leadership: (Option<NodeId>, bool),
     journal: Journal,
@@ -112,7 +117,7 @@ impl Node {
             news: Vec::new(),
             polled,
             published,
-            next_overview: Time::ZERO,
+            next_report: Time::ZERO,
             leadership: (None, false),
             journal: Journal::default(),
             stopping: None,
@@ -122,10 +127,10 @@ impl Node {
     }
 
     fn take_rejection(&mut self) -> Option<Rejection> {
-        let why = self.cluster.rejection.take()?;
-        let (is_formed, node) = (self.cluster.members.is_formed(), self.group.node());
-        let is_removal = is_formed && Stranger::is_removal(&why, node);
-        let is_old_copy = is_formed && Stranger::is_old_copy(&why, node);
+        let (reason, why) = self.cluster.rejection.take()?;
+        let is_formed = self.cluster.members.is_formed();
+        let is_removal = is_formed && reason == RefusedReason::Removed;
+        let is_old_copy = is_formed && reason == RefusedReason::OldCopy;
         Some(Rejection { why, is_formed, is_removal, is_old_copy })
     }
 
@@ -197,7 +202,7 @@ impl Node {
         self.start_group_if_ready(now);
         self.fitness.report(now, &mut self.sockets, &mut self.cluster, &mut self.group);
         self.compare_settings(now);
-        self.share_overview(now);
+        self.share_health(now);
         self.timer.did(Work::Upkeep);
         self.group.finish_turn(now);
         self.carry_out(now);
@@ -206,7 +211,7 @@ impl Node {
         self.group.step(now, Shard::answer_committed);
         self.clients.follow_access(&self.sockets, &self.group);
         if self.clients.is_asked_for_health() {
-            self.clients.tell_health(&self.health(), &self.sockets, &mut self.group);
+            self.clients.tell_health(&self.health(now), &self.sockets, &mut self.group);
         }
         self.timer.did(Work::Apply);
         self.finish(now, Work::Send);
@@ -222,7 +227,7 @@ impl Node {
             self.clients.links = links;
             self.group.history.set_peers(self.cluster.keepers(&self.sockets));
             // Whoever has stopped one node asks at once whether the next may follow.
-            self.next_overview = now;
+            self.next_report = now;
             self.context.settings.due = now;
         }
         self.clients.admit(now, &mut self.sockets, &mut self.group);
@@ -281,7 +286,8 @@ impl Node {
 
     fn next_deadline(&self) -> Time {
         let stop = self.stopping.map_or(Time::FAR, Stopping::deadline);
-        let cluster = self.cluster.next_deadline(&self.group).min(self.context.settings.due);
+        let cluster =
+            self.cluster.next_deadline(&self.group).min(self.context.settings.due).min(self.next_report);
         let clients = self.clients.next_deadline().min(self.sockets.next_deadline());
         self.group.next_deadline().min(cluster).min(clients).min(stop)
     }
@@ -304,7 +310,7 @@ impl Node {
                 self.clients.take(&mut news, now, &mut self.sockets, &mut self.group);
             }
             // Whoever asked may have given up.
-            Event::Status(reply) => drop(reply.send(self.report())),
+            Event::Status(reply) => drop(reply.send(self.report(now))),
             Event::Read(asked, reply) => {
                 let (caller, query) = *asked;
                 self.group.read(now, caller, query, reply);
@@ -462,7 +468,7 @@ impl Node {
         tracing::info!(cluster = %identity, "this node is participating in the cluster");
         self.clients.on_formed(identity);
         if let Some(key) = self.context.signing_key.take() {
-            let signer = signing::signer(key, identity, &self.cluster.name());
+            let signer = signing::signer(key, identity);
             self.sockets.signer.get_or_init(|| signer);
         }
         self.clients.identify_all(now, &self.sockets, &mut self.group);
@@ -486,7 +492,7 @@ impl Node {
         let leadership =
             self.group.shard().map_or((None, false), |shard| (shard.leader(), shard.is_serving()));
         if std::mem::replace(&mut self.leadership, leadership) != leadership {
-            self.next_overview = now;
+            self.next_report = now;
         }
     }
 
@@ -504,9 +510,6 @@ impl Node {
         metrics.plain_clients.set(self.sockets.plain_clients() as u64);
         metrics.in_line.set(self.clients.queued() as u64);
         self.group.publish(now, metrics);
-        if self.journal.is_due(now) {
-            self.journal.note(&self.health(), self.group.node(), self.group.dir());
-        }
     }
 
     fn compare_settings(&mut self, now: Time) {
@@ -517,43 +520,62 @@ impl Node {
         }
     }
 
-    /// Makes this node's overview now and then. That of a leader goes to all members.
-    fn share_overview(&mut self, now: Time) {
-        if now < self.next_overview {
+    /// Sends this node's problems to all members. A leader also sends its overview.
+    fn share_health(&mut self, now: Time) {
+        if now < self.next_report {
             return;
         }
-        let Some(mut overview) = self.group.overview(now, &self.clients.links) else { return };
-        self.next_overview = now + OVERVIEW_EVERY;
-        overview.trouble = self.health().cluster.map(|trouble| trouble.text);
-        if overview.leader == Some(overview.node) {
-            self.cluster.tell_overview(self.group.id, &overview, &mut self.sockets);
+        self.next_report = now + REPORT_SOON;
+        self.cluster.peers.measure_loss(now, &self.sockets);
+        let (of_host, older) = (self.host_problems(now), self.cluster.without_reports(&self.sockets));
+        let Some(report) = self.group.report_health(now, of_host, &older) else { return };
+        self.cluster.tell_health(self.group.id, &report, &mut self.sockets);
+        self.journal.note(now, report.problems, self.group.node(), self.group.dir());
+        let Some(overview) = self.group.shard().and_then(Shard::overview) else { return };
+        if overview.leader == Some(self.group.node()) {
+            self.cluster.tell_overview(self.group.id, overview, &mut self.sockets);
         }
-        self.group.handle(now, Input::Overview(Box::new(overview)));
+        if overview.verdict() == HealthStatus::Healthy && report.reaches.len() + 1 >= overview.members.len() {
+            self.next_report = now + REPORT_EVERY;
+        }
     }
 
-    fn health(&self) -> Health {
-        let facts = Facts {
-            unfit: health::unusable(self.sockets.guard()).or_else(|| self.group.shard()?.unfit()?.trouble()),
-            requires_tls: self.sockets.guard().mode() == TlsMode::Require,
-            flaws: self.sockets.guard().flaws(),
-            pending: self.context.pending.get(),
-            missing: self.cluster.members.missing(),
-        };
-        let mut health = health::assess(self.group.shard(), facts);
-        health.warning = health.warning.or_else(|| settings::warning(&self.clients.differences));
-        self.group
-            .shard()
-            .into_iter()
-            .flat_map(|shard| shard.limit_warnings())
-            .chain(self.clients.limit_warning())
-            .for_each(|it| health.warn(it));
-        health
+    /// The problems that the shard cannot see.
+    fn host_problems(&self, now: Time) -> Vec<Problem> {
+        let (node, shard) = (self.group.node(), self.group.shard());
+        let mut all = health::access_problems(node, shard, self.sockets.guard(), now);
+        // New clients need the leader. They can do without any other node.
+        let when_full =
+            if shard.is_some_and(Shard::is_leading) { Severity::Refusing } else { Severity::Warning };
+        let troubles = [
+            (Severity::NotReady, self.context.pending.get().map(|why| Reason::Starting.because(why))),
+            (when_full, self.clients.limit_warning()),
+            (
+                Severity::Degraded,
+                self.context.disk_probe.trouble(now).filter(|_| !shard.is_some_and(Shard::is_disk_slow)),
+            ),
+        ];
+        all.extend(troubles.into_iter().filter_map(|(severity, it)| Some(health::own(node, severity, it?))));
+        all.extend(self.clients.host_status(&self.sockets, &self.group).problems(node));
+        all.extend(self.cluster.peers.lossy_links(node, now));
+        all
     }
 
-    fn report(&self) -> Report {
+    fn health(&self, now: Time) -> Health {
+        match self.group.shard() {
+            Some(shard) => shard.health_with(self.host_problems(now)),
+            None => {
+                health::forming(self.group.node(), self.host_problems(now), &self.cluster.members.missing())
+            }
+        }
+    }
+
+    fn report(&self, now: Time) -> Report {
         Report {
             status: self.group.status(),
-            health: self.health(),
+            health: self.health(now),
+            overview: self.group.shard().and_then(Shard::overview).cloned(),
+            date_ms: self.group.shard().and_then(|shard| shard.date_ms(now)),
             host: self.clients.host_status(&self.sockets, &self.group),
             missing: self.cluster.members.missing(),
             formed: self.cluster.members.is_formed(),

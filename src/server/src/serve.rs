@@ -21,7 +21,7 @@ use palisade_shard::roster::{Roster, holding};
 use palisade_shard::{Announcement, Machine, StateLoader, version_needed};
 use palisade_types::{Block, NodeId, ShardId, Term, Time};
 use palisade_wal::{BOOT_FILE, Identity, Recovered};
-use palisade_wire::{FRAME_BYTES_MAX, Member, ServerHello, VERSION_MAX};
+use palisade_wire::{FRAME_BYTES_MAX, Member, RefusedReason, ServerHello, VERSION_MAX};
 
 use crate::check::{check_members, pass_trials, place};
 use crate::clients::Clients;
@@ -29,6 +29,7 @@ use crate::clients::socket_cores::{self, SocketCores};
 use crate::cluster::Cluster;
 use crate::cluster::founders::SharedFounders;
 use crate::cluster::rejoin::Rejoin;
+use crate::disk::probe::DiskProbe;
 use crate::disk::{Disk, OpenError, Plan, await_earlier_writes};
 use crate::error::{CoreError, ServeError};
 use crate::exit::fatal;
@@ -196,8 +197,8 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     let last = recovered.blocks.last().map_or(recovered.base.index, Block::last);
     tracing::info!(
         node = %identity.node,
-        cluster = %identity.cluster_name,
-        cluster_id = %identity.cluster,
+        cluster_name = %identity.cluster_name,
+        format_id = %identity.cluster,
         boot = start,
         listen = %config.listen,
         last = last.0,
@@ -209,6 +210,8 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
     let dir = dir.canonicalize().map_err(directory::failed(dir, "resolve"))?;
     let disk = open_disk(&dir, plan, view)?;
     start_scrub(&dir, config, &identity, &disk, view)?;
+    let disk_probe = DiskProbe::start(&dir.join(palisade_wal::IDENTITY_FILE), view.clone())
+        .map_err(|error| ServeError::Host { what: "cannot start the thread that probes the disk", error })?;
     let history = start_history(&dir, all, &disk, view)?;
     (shard.keeps_history, shard.searches_history) = (all.history.is_on(), true);
     let secure = secure(config, view)?;
@@ -230,7 +233,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         Arc::clone(&inbox),
         Arc::clone(&metrics),
     );
-    cluster.rejection = palisade_datadir::refused::verdict(&dir)?;
+    cluster.rejection = palisade_datadir::refused::verdict(&dir)?.map(|why| (RefusedReason::Outdated, why));
     let mut clients = Clients::new(
         socket_cores,
         room.clients,
@@ -253,6 +256,7 @@ pub(crate) fn prepare(share: Share, siblings: Cores) -> Result<Node, ServeError>
         election_min: config.election_min,
         signing_key,
         settings,
+        disk_probe,
     };
     Ok(Node::new(sockets, clients, cluster, group, context))
 }

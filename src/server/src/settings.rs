@@ -9,7 +9,6 @@ use palisade_fence::SigningKey;
 use palisade_shard::{Fact, Input, Profile};
 use palisade_tls::Certificate;
 use palisade_types::hash::hash128;
-use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::Difference;
 use palisade_types::{Name, Time};
 
@@ -113,13 +112,4 @@ fn set_of(noun: &str, items: impl Iterator<Item = impl AsRef<[u8]>>) -> String {
         1 => format!("1 {noun} ({fingerprint:08x})"),
         count => format!("{count} {noun}s ({fingerprint:08x})"),
     }
-}
-
-/// The warning of the health status, if there are differences.
-pub(crate) fn warning(differences: &[Difference]) -> Option<Trouble> {
-    let (first, others) = differences.split_first()?;
-    let others: Vec<String> = others.iter().map(|other| format!("`{}`", other.setting)).collect();
-    let also =
-        if others.is_empty() { String::new() } else { format!(" (also different: {})", others.join(", ")) };
-    Some(Reason::Settings.because(format!("{}{also}", first.text)))
 }

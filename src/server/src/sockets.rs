@@ -111,6 +111,8 @@ pub(crate) struct Sockets {
     congestion: Vec<(ConnId, bool)>,
     /// Connections that are an end of a relay.
     relay_ends: usize,
+    /// Links to peers that were closed because their packets went unacknowledged.
+    timed_out: BTreeSet<ConnId>,
 }
 
 impl Sockets {
@@ -151,6 +153,7 @@ impl Sockets {
             closed: Vec::new(),
             congestion: Vec::new(),
             relay_ends: 0,
+            timed_out: BTreeSet::new(),
         })
     }
 
@@ -270,6 +273,26 @@ impl Sockets {
         }
     }
 
+    fn fail(&mut self, id: ConnId, error: &io::Error) {
+        tracing::trace!(conn = %id, %error, "a connection ended");
+        if error.kind() == io::ErrorKind::TimedOut
+            && self.get(id).is_some_and(|it| matches!(it.role, Role::PeerOut(_)))
+        {
+            self.timed_out.insert(id);
+        }
+        self.close(id);
+    }
+
+    /// Whether a closed link to a peer had timed out.
+    pub(crate) fn take_timeout(&mut self, id: ConnId) -> bool {
+        self.timed_out.remove(&id)
+    }
+
+    /// See [`crate::sys::packet_counts`].
+    pub(crate) fn packet_counts(&self, id: ConnId) -> Option<(u32, u32)> {
+        crate::sys::packet_counts(&self.get(id)?.stream)
+    }
+
     /// What was closed since the last call.
     pub(crate) fn take_closed(&mut self) -> Vec<(ConnId, Role)> {
         std::mem::take(&mut self.closed)
@@ -306,8 +329,7 @@ impl Sockets {
             Err(error) => {
                 self.secure.note_failure(conn, &error);
                 self.buffer = buffer;
-                tracing::trace!(conn = %id, %error, "a connection ended");
-                self.close(id);
+                self.fail(id, &error);
                 None
             }
         }
@@ -397,8 +419,7 @@ impl Sockets {
                 self.update_interest(id);
             }
             Err(error) => {
-                tracing::trace!(conn = %id, %error, "a connection ended");
-                self.close(id);
+                self.fail(id, &error);
             }
         }
     }

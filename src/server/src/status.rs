@@ -1,6 +1,7 @@
 //! What a node says of itself, as JSON: for its administration port and for `palisade status`.
 
 use palisade_types::health::{Health, Trouble};
+use palisade_types::problem::Problem;
 use palisade_types::reply::{Difference, HostStatus, LinkStatus, NodeStatus};
 use serde_json::{Map, Value, json};
 
@@ -42,7 +43,24 @@ pub fn health_fields(health: &Health) -> Map<String, Value> {
     };
     let parts =
         json!({ "node": of(&health.node), "cluster": of(&health.cluster), "warning": of(&health.warning) });
-    Map::from_iter([("ready".into(), health.trouble().is_none().into()), ("health".into(), parts)])
+    Map::from_iter([
+        ("ready".into(), health.trouble().is_none().into()),
+        ("health".into(), parts),
+        ("problems".into(), problems(&health.problems)),
+    ])
+}
+
+/// A list of problems, in the form of the HTTP API.
+pub fn problems(problems: &[Problem]) -> Value {
+    problems.iter().map(|it| json!(palisade_proxy::ProblemRow::new(None, it))).collect()
+}
+
+/// The warning for a certificate that has `seconds` left.
+pub fn expiry_warning(which: &str, seconds: i64) -> String {
+    format!(
+        "the {which} {}; hint: replace the certificate in its file. No restart is needed",
+        palisade_tls::expiry(seconds)
+    )
 }
 
 /// The fields that both show.

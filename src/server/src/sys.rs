@@ -180,6 +180,24 @@ pub(crate) fn honours_dsync(path: &Path) -> io::Result<bool> {
     Ok([libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC].contains(&rustix::fs::statfs(path)?.f_type))
 }
 
+/// How many packets with data a connection has sent, and how many of those were retransmissions. Both counts wrap.
+pub(crate) fn packet_counts(stream: &std::net::TcpStream) -> Option<(u32, u32)> {
+    // SAFETY: the structure has only integers.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let mut len = size_of_val(&info) as libc::socklen_t;
+    // SAFETY: the kernel writes at most `len` bytes.
+    let result = unsafe {
+        libc::getsockopt(
+            stream.as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            (&raw mut info).cast(),
+            &raw mut len,
+        )
+    };
+    (result == 0).then_some((info.tcpi_data_segs_out, info.tcpi_total_retrans))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

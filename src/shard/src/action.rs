@@ -98,6 +98,7 @@ pub enum Note {
     Deposed {
         /// In this term it led.
         term: Term,
+        why: Deposal,
     },
     /// It follows.
     Following { leader: NodeId, term: Term },
@@ -225,4 +226,17 @@ pub struct Passed {
     pub took: Duration,
     /// How many commands went through.
     pub commands: u32,
+}
+
+/// Why a leadership has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deposal {
+    /// This node has invited a successor.
+    Transferred,
+    /// This node is no longer a voter.
+    Removed,
+    /// No majority has answered within an election timeout.
+    NoQuorum,
+    /// Another node has begun a later term without an invitation.
+    Replaced,
 }

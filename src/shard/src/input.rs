@@ -11,6 +11,7 @@ use palisade_wire::Request;
 
 use crate::replica::agreement::StateReport;
 use crate::replica::fitness::Fact;
+use crate::replica::reports::HealthReport;
 
 /// An input. Nothing else reaches a shard.
 #[derive(Debug)]
@@ -64,7 +65,9 @@ pub enum Input {
     Date { ms: u64 },
     /// A message from another shard of this node: see [`crate::Actions::pins`].
     Pins(crate::PinMessage),
-    /// How this node or its leader sees the cluster. It is only passed on to who asks.
+    /// Another member's report on its health.
+    Health { from: NodeId, report: Box<HealthReport> },
+    /// How a leader sees the cluster.
     Overview(Box<Overview>),
     /// Something that bears on whether this node is fit to lead.
     Fact(Fact),

@@ -20,6 +20,7 @@ use palisade_types::{
 use crate::input::Input;
 use crate::replica::agreement::{Compared, StateReport};
 use crate::replica::fitness::{Fact, Profile};
+use crate::replica::reports::HealthReport;
 
 const PRE_VOTE: u8 = 1;
 const PRE_VOTE_REPLY: u8 = 2;
@@ -49,6 +50,8 @@ const REPORT: u8 = 32;
 const DATE: u8 = 33;
 const OVERVIEW: u8 = 34;
 const SETTINGS: u8 = 35;
+const HEALTH: u8 = 41;
+const OVERVIEW_WITH_PROBLEMS: u8 = 42;
 /// A [`crate::history::Message`], which the driver passes to the keeper of the history and not to the shard.
 pub(crate) const HISTORY: u8 = 36;
 /// For [`crate::RejoinTokens`], which the driver holds.
@@ -233,12 +236,25 @@ pub fn encode_date(shard: ShardId, today: i64, out: &mut Vec<u8>) {
     w.u64(today.cast_unsigned());
 }
 
-/// Appends a leader's overview, for a peer that speaks version 7 of the protocol.
-pub fn encode_overview(shard: ShardId, overview: &Overview, out: &mut Vec<u8>) {
+/// Appends a leader's overview, for a peer that speaks version 7 of the protocol or a later one.
+pub fn encode_overview(shard: ShardId, overview: &Overview, version: u16, out: &mut Vec<u8>) {
     let mut w = Writer(out);
     w.u32(shard.0);
-    w.u8(OVERVIEW);
-    palisade_wire::put_overview(&mut w, overview);
+    if version >= palisade_wire::VERSION_PROBLEMS {
+        w.u8(OVERVIEW_WITH_PROBLEMS);
+        palisade_wire::put_overview_with_problems(&mut w, overview);
+    } else {
+        w.u8(OVERVIEW);
+        palisade_wire::put_overview(&mut w, overview);
+    }
+}
+
+/// Appends a report on this node's health. Only for a peer that speaks [`palisade_wire::VERSION_PROBLEMS`].
+pub fn encode_health(shard: ShardId, report: &HealthReport, out: &mut Vec<u8>) {
+    let mut w = Writer(out);
+    w.u32(shard.0);
+    w.u8(HEALTH);
+    report.encode(&mut w);
 }
 
 /// Appends how this node is configured. Only for a peer that speaks [`palisade_wire::VERSION_SETTINGS`].
@@ -267,7 +283,8 @@ fn decode_profile(r: &mut Reader<'_>) -> Result<Profile, DecodeError> {
 /// # Errors
 /// When the bytes are no message of a shard, whatever they are instead.
 pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), PeerCodecError> {
-    if !matches!(bytes.get(4), Some(&(REPORT | DATE | OVERVIEW | SETTINGS))) {
+    if !matches!(bytes.get(4), Some(&(REPORT | DATE | OVERVIEW | SETTINGS | HEALTH | OVERVIEW_WITH_PROBLEMS)))
+    {
         return decode(bytes).map(|(shard, message)| (shard, Input::Peer { from, message }));
     }
     let mut r = Reader::new(bytes);
@@ -276,6 +293,10 @@ pub fn decode_input(from: NodeId, bytes: &Bytes) -> Result<(ShardId, Input), Pee
         Input::Fact(Fact::PeerDate { from, today: r.u64()?.cast_signed() })
     } else if kind == SETTINGS {
         Input::Fact(Fact::Settings { from, profile: decode_profile(&mut r)? })
+    } else if kind == HEALTH {
+        Input::Health { from, report: HealthReport::decode(&mut r)?.into() }
+    } else if kind == OVERVIEW_WITH_PROBLEMS {
+        Input::Overview(palisade_wire::overview_with_problems(&mut r)?.into())
     } else if kind == OVERVIEW {
         Input::Overview(palisade_wire::overview(&mut r)?.into())
     } else {
@@ -605,6 +626,23 @@ mod tests {
         let (from, bytes) = (NodeId(2), Bytes::from(bytes));
         let Ok((ShardId(4), Input::Fact(fact))) = decode_input(from, &bytes) else { panic!("no settings") };
         assert_eq!(fact, Fact::Settings { from, profile });
+        assert!((0..bytes.len()).all(|len| decode_input(from, &bytes.slice(..len)).is_err()));
+    }
+
+    #[test]
+    fn a_health_report_keeps_its_bytes_and_no_prefix_of_it_is_a_message() {
+        let hex = "04000000 29 01. 02. 01000000 03000000 04. 05. 01 06. 01000000 07000000 00000000";
+        let stamp = |boot, ms| crate::Stamp { boot, ms };
+        let (echoes, reaches) = ([(NodeId(3), stamp(4, 5))].into(), [NodeId(7)].into());
+        let sent =
+            HealthReport { sent: stamp(1, 2), echoes, date_ms: Some(6), reaches, problems: Vec::new() };
+        let mut bytes = Vec::new();
+        encode_health(ShardId(4), &sent, &mut bytes);
+        let (from, bytes) = (NodeId(2), Bytes::from(bytes));
+        assert_eq!(alloc::format!("{bytes:x}"), hex.replace('.', "00000000000000").replace(' ', ""));
+        assert!(
+            matches!(decode_input(from, &bytes), Ok((_, Input::Health { report, .. })) if *report == sent)
+        );
         assert!((0..bytes.len()).all(|len| decode_input(from, &bytes.slice(..len)).is_err()));
     }
 

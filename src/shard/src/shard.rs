@@ -18,6 +18,7 @@ use crate::pins::PinWalks;
 use crate::reads::follower::FollowerReads;
 use crate::reads::queue::ReadQueue;
 use crate::replica::Replica;
+use crate::replica::reports::HealthReport;
 use crate::watch::Watches;
 
 /// One Raft group wired to its log and its state machine.
@@ -42,6 +43,8 @@ pub struct Shard {
     pub(crate) garbage: Garbage,
     pub(crate) leftovers: Leftovers,
     pub(crate) pin_walks: PinWalks,
+    /// The last report that this node has made on its health.
+    pub(crate) own_report: HealthReport,
     /// The leader that was suspected at the end of the last turn.
     suspect: Option<NodeId>,
     /// The last persist that Raft was told is durable.
@@ -83,6 +86,7 @@ impl Shard {
             garbage: Garbage::default(),
             leftovers: Leftovers::default(),
             pin_walks: PinWalks::default(),
+            own_report: HealthReport::default(),
             suspect: None,
             effects: Vec::new(),
         })
@@ -93,8 +97,12 @@ impl Shard {
         self.pass_time(now, out);
         match input {
             Input::Request { conn, id, request } => self.handle_request(now, conn, id, request, out),
-            Input::Overview(overview) => self.replica.note_overview(now, overview),
-            Input::Date { ms } => self.replica.clock.note_date(now, ms),
+            Input::Overview(overview) => {
+                self.replica.reports.of_leader = Some((now, overview));
+                self.show_overview(now);
+            }
+            Input::Health { from, report } => self.replica.on_health_report(now, from, *report),
+            Input::Date { ms } => self.replica.on_wall_clock(now, ms),
             Input::Pins(message) => self.on_pin_message(message, out),
             Input::Identified { conn, caller } => self.replica.clients.open(conn, caller),
             Input::ConnClosed { conn } => {
@@ -115,6 +123,7 @@ impl Shard {
             Input::Peer { from, message } => {
                 self.high_water.heard(from, message.term());
                 self.replica.lag.heard(now, from);
+                self.replica.elections.on_message(&message);
                 let term = self.replica.raft.term();
                 let tells_commit = matches!(&message, Message::Append(append) if append.term >= term);
                 self.replica.raft.step(now, from, message);
@@ -133,13 +142,17 @@ impl Shard {
                 self.replica.versions.heard(node, version);
                 if version.is_none() {
                     self.replica.lag.lost(node);
+                    self.replica.reports.received.remove(&node);
                     self.replica.fitness.on_lost(node);
                 }
                 if version.is_some() {
                     self.replica.raft.on_linked(now, node);
                 }
             }
-            Input::Unlinked { node } => self.replica.raft.on_unlinked(now, node),
+            Input::Unlinked { node } => {
+                self.replica.reports.received.remove(&node);
+                self.replica.raft.on_unlinked(now, node);
+            }
             Input::HandOver => self.hand_over(now, out),
             Input::Fact(fact) => self.replica.take_fact(now, fact),
             Input::Disk { id, result } => {

@@ -110,6 +110,12 @@ impl Shard {
 
     fn take_apart(&mut self, now: Time, ready: Ready, out: &mut Actions) {
         let change = ready.role_change;
+        // A learner gets no requests for votes, so it cannot tell a transfer from a failover.
+        if let Some(change) = change.filter(|it| it.leader.is_some())
+            && self.replica.raft.is_voter(self.replica.config.node)
+        {
+            self.replica.elections.on_leader(now, change.term);
+        }
         if let Some(change) = change
             && change.role == Role::Leader
         {
@@ -176,7 +182,7 @@ impl Shard {
     fn depose(&mut self, leader: Option<NodeId>, out: &mut Actions) {
         if let Some(mut lead) = self.lead.take() {
             self.leftovers.exchange(&mut lead, self.replica.config.mutants);
-            lead.end(leader.or_else(|| self.replica.leader_hint()), &mut self.garbage, out);
+            lead.end(&self.replica, leader.or_else(|| self.replica.leader_hint()), &mut self.garbage, out);
         }
     }
 

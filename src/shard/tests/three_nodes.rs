@@ -38,6 +38,8 @@ mod offers;
 mod outages;
 #[path = "three_nodes/pace.rs"]
 mod pace;
+#[path = "three_nodes/problems.rs"]
+mod problems;
 #[path = "three_nodes/rights.rs"]
 mod rights;
 #[path = "three_nodes/roll.rs"]

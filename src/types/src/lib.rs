@@ -14,6 +14,7 @@ mod cluster;
 mod locks;
 mod log;
 pub mod mutant;
+pub mod older;
 
 pub use api::bad_request::BadRequestKind;
 pub use api::caller::Caller;
@@ -63,6 +64,8 @@ pub use api::{caller, findings, refusal, reply, search, write};
 pub use base::{address, codec, hash, ids, lease_clock, name, random, time, value};
 pub use capacity::limits;
 pub use changes::{audit, event, happened, history, watch};
-pub use cluster::{actions, doubt, health, members, operator, overview, service, shards, version};
+pub use cluster::{
+    actions, doubt, health, members, operator, overview, problem, restart, service, shards, version,
+};
 pub use locks::{cause, fence, note, once, pool, signature, waits};
 pub use log::{backup, block, hard_state, snapshot, starts};

@@ -105,8 +105,12 @@ pub(crate) fn peer_messages() -> Vec<Vec<u8>> {
     }
     for (_, message) in samples::all() {
         if let Message::Reply(_, Reply::Overview(overview)) = message {
-            seeds.push(Vec::new());
-            peer_codec::encode_overview(ShardId(0), &overview, seeds.last_mut().expect("just pushed"));
+            let [mut older, mut newer, mut health] = [const { Vec::new() }; 3];
+            peer_codec::encode_overview(ShardId(0), &overview, 7, &mut older);
+            peer_codec::encode_overview(ShardId(0), &overview, VERSION_MAX, &mut newer);
+            let report = palisade_shard::HealthReport { problems: overview.problems, ..Default::default() };
+            peer_codec::encode_health(ShardId(0), &report, &mut health);
+            seeds.extend([older, newer, health]);
         }
     }
     seeds
@@ -126,7 +130,8 @@ pub(crate) fn peer(input: &[u8]) -> bool {
         match &input {
             Input::Peer { message, .. } => peer_codec::encode(shard, message, version, &mut out),
             Input::Report { report, .. } => peer_codec::encode_report(shard, report, &mut out),
-            Input::Overview(overview) => peer_codec::encode_overview(shard, overview, &mut out),
+            Input::Overview(overview) => peer_codec::encode_overview(shard, overview, version, &mut out),
+            Input::Health { report, .. } => peer_codec::encode_health(shard, report, &mut out),
             Input::Fact(Fact::PeerDate { today, .. }) => peer_codec::encode_date(shard, *today, &mut out),
             Input::Fact(Fact::Settings { profile, .. }) => {
                 peer_codec::encode_settings(shard, profile, &mut out)

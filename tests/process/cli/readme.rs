@@ -128,7 +128,7 @@ fn the_nodes_of_the_deployment_page_are_formatted_as_one_cluster() {
         let end = finish(&mut typed(&command, ""));
         assert_eq!(end.code, Some(0), "{command}\n{}", end.stderr);
         assert!(target.join("IDENTITY").exists() && target.join("palisade.toml").exists());
-        let (_, cluster) = end.stdout.split_once("(format ID ").expect("the identity of the cluster");
+        let (_, cluster) = end.stdout.split_once("(cluster ").expect("the identity of the cluster");
         clusters.push(cluster.split(',').next().map(str::to_owned));
     }
     assert_eq!(clusters.len(), 3);

@@ -17,7 +17,7 @@ pub mod world;
 pub use clients::{client, http, resource, rough, watcher};
 pub use environment::{clock, links, network, proxies, queue};
 pub use nodes::{admission, node};
-pub use progress::calm;
+pub use progress::{calm, incidents};
 pub use raft_only::raft_cluster;
 pub use runs::{mutants, options, report, runner, trace};
 pub use storm::{faults, operators};

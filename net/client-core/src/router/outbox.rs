@@ -178,6 +178,7 @@ impl Outbox {
         let not_before = self.now() + self.pause(refusal, attempts.refused);
         // Many short pauses at a busy node must not make the first pause at a limit the longest one.
         let grows = !matches!(refusal, Some(Refusal::Busy { .. }));
-        *attempts = Attempts { in_flight: None, not_before, refused: attempts.refused.saturating_add(grows.into()) };
+        *attempts =
+            Attempts { in_flight: None, not_before, refused: attempts.refused.saturating_add(grows.into()) };
     }
 }

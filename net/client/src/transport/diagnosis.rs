@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use palisade_client_core::{Layout, LinkError};
 use palisade_types::address::ADMIN_PORT_OFFSET;
+use palisade_types::older::unavailable::{ANSWERS_IN_HTTP, IS_FULL, at_endpoint, in_shard};
 use palisade_types::{ClusterId, Refusal, ShardId, Time};
 use palisade_wire::RefusedReason;
 use tokio::sync::Notify;
 
-use crate::errors::error::{ANSWERS_IN_HTTP, CallError, IS_FULL};
+use crate::errors::error::CallError;
 use crate::errors::rejections::AuthenticationError;
 use crate::system::clock;
 
@@ -84,6 +85,10 @@ impl Diagnosis {
     pub(crate) fn note_delay(&self, refusal: &Refusal) {
         self.note(None, refusal.to_string());
         self.lock().delay = Some(refusal.clone());
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.lock().is_full
     }
 
     pub(crate) fn last_delay(&self) -> Option<Refusal> {
@@ -168,7 +173,7 @@ impl Diagnosis {
             LinkError::Silent => "stopped responding".to_owned(),
             LinkError::Protocol(what) => format!("does not speak the Palisade protocol: {what}"),
             LinkError::Refused { reason: RefusedReason::Full, text } => {
-                self.note(Some(shard), format!("{endpoint}: {IS_FULL}: {text}"));
+                self.note(Some(shard), at_endpoint(endpoint, &format!("{IS_FULL}: {text}")));
                 self.lock().is_full = true;
                 return;
             }
@@ -184,7 +189,7 @@ impl Diagnosis {
             LinkError::Compacted => "no longer has the history that the watch needs".to_owned(),
             LinkError::Refusing(refusal) => refusal.to_string(),
         };
-        self.note(Some(shard), format!("{endpoint}: {text}"));
+        self.note(Some(shard), at_endpoint(endpoint, &text));
     }
 
     /// The error for a call that the cluster has not answered in time.
@@ -231,7 +236,7 @@ impl Diagnosis {
         let (newest, shards) = (notes.newest, notes.layout.as_ref().map_or(1, |layout| layout.shards));
         drop(notes);
         match (newest.filter(|shard| shard.0 > 0 || shards > 1), self.problem_of(newest)) {
-            (Some(shard), problem) => format!("shard {shard}: {problem}"),
+            (Some(shard), problem) => in_shard(shard, &problem),
             (None, problem) => problem,
         }
     }
@@ -239,7 +244,7 @@ impl Diagnosis {
 
 /// A web server has answered. Holds a hint at the port that is probably meant.
 #[derive(Debug, thiserror::Error)]
-#[error("{ANSWERS_IN_HTTP}{0}")]
+#[error("{ANSWERS_IN_HTTP}, so it is probably an admin port or an HTTP API port{0}")]
 pub(crate) struct Http(String);
 
 impl Http {

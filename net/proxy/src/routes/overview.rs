@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use palisade_types::overview::{HealthStatus, MemberState, Overview as Word};
+use palisade_types::overview::{HealthStatus, MemberState, Overview as Word, headline};
 use palisade_types::reply::Consistency::Stale;
+use palisade_types::restart::RestartAdvice;
 use palisade_types::shards::all_shards;
 use palisade_types::shards::node_address;
 use palisade_types::{NodeId, Reply, ShardId};
@@ -18,6 +19,7 @@ use crate::answer::Json;
 use crate::fields::{Digits, Name};
 use crate::operation::Operation;
 use crate::problem::{Code, Problem};
+use crate::problem_row::ProblemRow;
 use crate::reader::{Host, Reader};
 
 /// How long one of several shards may keep the word of the others back.
@@ -67,6 +69,11 @@ struct Glance {
     verdict: &'static str,
     /// A one-line summary of the health status.
     summary: String,
+    /// Whether the reporting node can tell how the cluster is. If not, the node may just be cut off, and `verdict` and
+    /// `members` describe only what this node reaches.
+    sees_cluster: bool,
+    /// The problems that any member sees, the worst first.
+    problems: Vec<ProblemRow>,
     /// Why no lock can be acquired, either in the whole cluster or in the shards that the text names.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<String>,
@@ -109,19 +116,29 @@ struct Member {
     /// Why the member cannot help to commit commands now.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<String>,
-    /// Whether the member, with all its shards, can be stopped now without making the cluster less available.
+    /// Whether `restart` is `safe`.
     may_restart: bool,
+    /// Whether the member, with all its shards, can be stopped now. `safe` means that the remaining voters are known to
+    /// form a connected and able majority.
+    #[schemars(extend("enum" = ["safe", "unsafe", "unknown"]))]
+    restart: &'static str,
+    /// Why a restart is not known to be safe.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restart_why: Option<String>,
 }
 
 impl Member {
     fn of(word: &Word, member: &MemberState) -> Member {
+        let advice = word.restart_advice(member.node);
         Member {
             node: member.node.0,
             address: Name(member.address.clone()),
             votes: member.votes,
             leads: word.leader == Some(member.node),
             trouble: member.trouble.clone(),
-            may_restart: word.can_spare(member),
+            may_restart: advice == RestartAdvice::Safe,
+            restart: advice.word(),
+            restart_why: advice.why().map(str::to_owned),
         }
     }
 }
@@ -132,6 +149,8 @@ impl Glance {
             name: Name(word.name.clone()),
             verdict: word.verdict().word(),
             summary: word.summary(),
+            sees_cluster: word.sees_cluster(),
+            problems: word.problems.iter().map(|it| ProblemRow::new(None, it)).collect(),
             trouble: word.trouble.clone(),
             node: word.node.0,
             members: word.members.iter().map(|member| Member::of(word, member)).collect(),
@@ -211,7 +230,31 @@ impl Words<'_> {
         } else {
             format!("; this node lacks {}", named(&elsewhere))
         };
-        (verdict, format!("{}: {line}{rest}", verdict.word()))
+        let blind = self.blind();
+        if !blind.is_empty() {
+            return (
+                verdict,
+                format!("unknown: the node that answers cannot see {} of {all}{rest}", named(&blind)),
+            );
+        }
+        let problems: Vec<_> = self.known().flat_map(|(_, word)| word.problems.clone()).collect();
+        (verdict, format!("{}: {line}{}{rest}", verdict.word(), headline(&problems)))
+    }
+
+    /// The shards whose overview comes from a node that may be cut off.
+    fn blind(&self) -> Vec<ShardId> {
+        self.known().filter(|(_, word)| !word.sees_cluster()).map(|(shard, _)| shard).collect()
+    }
+
+    /// A problem that all shards have is listed once, without a shard.
+    fn problems(&self) -> Vec<ProblemRow> {
+        let shards = self.known().map(|(shard, word)| (shard, &word.problems[..]));
+        let rows = palisade_types::problem::across_shards(shards).into_iter().flat_map(|(problem, of)| {
+            let shards =
+                if of.len() == self.each.len() { vec![None] } else { of.into_iter().map(Some).collect() };
+            shards.into_iter().map(move |shard| ProblemRow::new(shard, problem))
+        });
+        rows.collect()
     }
 
     fn trouble(&self) -> Option<String> {
@@ -242,6 +285,10 @@ impl Words<'_> {
                 if troubled.len() == parts.len() { why } else { format!("{}: {why}", named(&troubled)) }
             });
             let (shard, first) = parts.first()?;
+            let of_shards = self.known().filter(|(_, word)| word.member(node).is_some());
+            let unknown =
+                (!is_known).then(|| RestartAdvice::Unknown("not all shards have answered".to_owned()));
+            let advice = of_shards.map(|(_, word)| word.restart_advice(node)).chain(unknown).max()?;
             let address =
                 node_address(&first.address.0, *shard).and_then(|it| palisade_types::Name::new(&it).ok());
             Some(Member {
@@ -250,7 +297,9 @@ impl Words<'_> {
                 votes: parts.iter().any(|(_, it)| it.votes),
                 leads: parts.iter().any(|(_, it)| it.leads),
                 trouble,
-                may_restart: is_known && parts.iter().all(|(_, it)| it.may_restart),
+                may_restart: advice == RestartAdvice::Safe,
+                restart: advice.word(),
+                restart_why: advice.why().map(str::to_owned),
             })
         };
         hosts.into_iter().filter_map(host).collect()
@@ -274,6 +323,8 @@ impl Words<'_> {
         let whole = Glance {
             verdict: verdict.word(),
             summary,
+            sees_cluster: self.blind().is_empty(),
+            problems: self.problems(),
             trouble: self.trouble(),
             members: self.members(),
             ..sum
@@ -337,6 +388,7 @@ mod tests {
             let word = members.first().map(|first| first.node).map(|first| {
                 let mut word = Word::new(name("c".into()), first, Some(first), members);
                 word.load.held = 2;
+                word.members.iter_mut().for_each(|it| it.reaches = Some((1..=6).map(NodeId).collect()));
                 Box::new(word)
             });
             (
@@ -358,7 +410,7 @@ mod tests {
             (["vvv", "vvx", "---vvv"], "degraded: shard 1 of 3", "nnyyyy"),
             (["vvx", "vxv", "vvv"], "degraded: shards 0, 1 of 3", "nnn"),
             (["vvx", "vvx", "vvx"], "degraded: all 3 shards", "nny"),
-            (["vvx", "vvv", "vxx"], "down: shard 2 of 3", "nny"),
+            (["vvx", "vvv", "vxx"], "down: shard 2 of 3", "nnn"),
             (["", "vvv", "vvv"], "down: shard 0 of 3", "nnn"),
         ] {
             let whole = glance(&shards, None);

@@ -14,6 +14,7 @@ pub(crate) mod notes;
 mod parts;
 mod pools;
 mod positions;
+mod problems;
 mod reasons;
 mod record;
 mod resources;
@@ -166,7 +167,7 @@ pub(crate) fn all() -> Vec<(String, Message)> {
 }
 
 pub(crate) fn version_11() -> Vec<(String, Message)> {
-    [reasons::all()].concat()
+    [reasons::all(), problems::all()].concat()
 }
 
 pub(crate) fn version_10() -> Vec<(String, Message)> {

@@ -92,7 +92,7 @@ fn show(out: &mut Output, view: &NodeView) -> Result<u8, Failure> {
     let boots = row.boots.map_or("an unreadable number of".to_owned(), |boots| boots.to_string());
     out.line(&row, || {
         format!(
-            "node {} of {} (format ID {}, incarnation {}): {boots} starts, {} members met",
+            "node {} of {} (cluster {}, incarnation {}): {boots} starts, {} members met",
             row.node, row.name, row.cluster, row.incarnation, row.members_met
         )
     })?;

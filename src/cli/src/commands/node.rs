@@ -74,7 +74,7 @@ pub(crate) fn said(out: &mut Output, args: &FormatArgs, identity: &Identity) -> 
     let row @ FormattedJson { dir, node, cluster, name, incarnation } =
         &FormattedJson::new(&args.dir, identity);
     out.line(row, || {
-        format!("{dir}: node {node} of {name}{shards} (format ID {cluster}, incarnation {incarnation})")
+        format!("{dir}: node {node} of {name}{shards} (cluster {cluster}, incarnation {incarnation})")
     })
 }
 

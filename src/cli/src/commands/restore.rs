@@ -216,7 +216,7 @@ fn made_text(first: &FirstStates, r: &Restored, start: Start) -> String {
     let into =
         if first.shards.len() > 1 { format!(" into {} shards", first.shards.len()) } else { String::new() };
     format!(
-        "restored{into} from {} (format ID {}), {reach}; later changes are not included\n\
+        "restored{into} from {} (cluster {}), {reach}; later changes are not included\n\
          every new grant has an epoch above {}\n\
          {} sessions ended, {} keys released, {} waits and {} ephemeral keys dropped\n\
          {} keys stay in quarantine; `palisade describe KEY` shows who held a key, and `report-dead` or \

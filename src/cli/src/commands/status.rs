@@ -2,13 +2,13 @@
 
 pub(super) mod history;
 mod lines;
+mod problems;
+mod restart;
 mod table;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use palisade_client::{CallError, Client, HealthStatus, HostStatus, LimitsReport, ShardId, Trouble};
-use palisade_tls::{EXPIRY_WARNING, expiry};
+use palisade_client::{CallError, Client, HealthStatus, LimitsReport, ShardId, Trouble};
 use palisade_types::SHARDS_MAX;
 use palisade_types::shards::{all_shards, shard_address};
 use palisade_types::time::Span;
@@ -16,8 +16,8 @@ use tokio::task::JoinHandle;
 
 use super::each_shard::named;
 use super::why;
-use crate::args::{Global, ShardsArg};
-use crate::connect::endpoint_status::{self, EndpointStatus, Survey, Surveyor};
+use crate::args::{Global, ShardsArg, StatusArgs};
+use crate::connect::endpoint_status::{self, Survey, Surveyor};
 use crate::connect::shards::{self, Access, grouped, told};
 use crate::connect::{self, outage};
 use crate::exec::terminal;
@@ -37,7 +37,8 @@ type LeaderAsked = JoinHandle<Result<Option<Trouble>, CallError>>;
 
 /// Asks every endpoint for itself, and meanwhile each leader for its shard. Ends with 69 when there is a shard in which this
 /// client could take no lock.
-pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failure> {
+pub(crate) async fn run(global: &Global, args: &StatusArgs) -> Result<u8, Failure> {
+    let meant = &args.shards;
     let time = global.timeout.min(STATUS_TIME);
     palisade_dial::look_up(&global.endpoints, global.timeout - time).await;
     let client = connect::quiet_client(global, time)?;
@@ -47,6 +48,19 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
         _ => look_at_some(&client, surveyor, meant).await?,
     };
     endpoint_status::compare(&mut surveys);
+    let (mut serving, mut troubles) = (Vec::new(), Vec::new());
+    for (survey, leader) in surveys.iter_mut().zip(leaders) {
+        let trouble = trouble(survey, leader, time).await;
+        problems::add_own_view(survey, trouble.as_ref());
+        match trouble {
+            Some(trouble) => troubles.push((survey.shard, trouble)),
+            None => serving.push(survey.shard),
+        }
+    }
+    if let Some(node) = &args.may_restart {
+        check_cluster(global, &surveys)?;
+        return restart::answer(global, shards, &surveys, node);
+    }
     let led: Vec<ShardId> = surveys
         .iter()
         .filter(|survey| survey.newest().is_some_and(|status| status.leader.is_some()))
@@ -59,28 +73,17 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
         surveys.iter().try_for_each(|survey| lines::print(global, shards, survey, deadlocks))?;
         // Stdout has a line for each endpoint, and these may be few.
         told(shards, surveys.iter().filter_map(degradation)).iter().for_each(|text| remark(text));
+        problems::texts(shards, &surveys).iter().for_each(|text| remark(text));
     } else {
         table::show(shards, &surveys)?;
     }
-    let warnings = surveys.iter().flat_map(|survey| warnings(survey).map(|text| (survey.shard, text)));
+    let warnings = surveys.iter().filter_map(|survey| Some((survey.shard, survey.beyond_repair()?)));
     told(shards, warnings).iter().for_each(|text| remark(text));
-    if let Some(wrong) = surveys.iter().find_map(|survey| survey.wrong_cluster(connect::meant(global))) {
-        return Err(Failure::new(exit::CONFIG, wrong));
-    }
-    if let Some(refusal) = surveys.iter().flat_map(Survey::refusals).next() {
-        return Err(connect::failure(refusal));
-    }
+    check_cluster(global, &surveys)?;
     if meant.shard.is_empty() && surveys.len() < shards as usize {
         let why =
             format!("only shard 0 of {shards} answered in time; hint: retry, or choose shards with --shard");
         return Err(Failure::new(exit::UNAVAILABLE, why));
-    }
-    let (mut serving, mut troubles) = (Vec::new(), Vec::new());
-    for (survey, leader) in surveys.iter().zip(leaders) {
-        match trouble(survey, leader, time).await {
-            Some(trouble) => troubles.push((survey.shard, trouble)),
-            None => serving.push(survey.shard),
-        }
     }
     if serving.len() > 1 {
         differences(&client, serving).await?.iter().for_each(|text| remark(text));
@@ -96,6 +99,17 @@ pub(crate) async fn run(global: &Global, meant: &ShardsArg) -> Result<u8, Failur
     let silent = surveys.iter().rfind(|survey| survey.is_silent());
     let step = silent.map_or("", |survey| outage::next_step(global, survey));
     Err(Failure::new(exit::UNAVAILABLE, format!("{}{step}", troubles.join("\n"))))
+}
+
+/// Fails if the endpoints are of the wrong cluster, or do not show their status to this client.
+fn check_cluster(global: &Global, surveys: &[Survey]) -> Result<(), Failure> {
+    if let Some(wrong) = surveys.iter().find_map(|survey| survey.wrong_cluster(connect::meant(global))) {
+        return Err(Failure::new(exit::CONFIG, wrong));
+    }
+    if let Some(refusal) = surveys.iter().flat_map(Survey::refusals).next() {
+        return Err(connect::failure(refusal));
+    }
+    Ok(())
 }
 
 /// How many shards there are, and what was asked of those that are meant.
@@ -201,41 +215,9 @@ async fn differences(client: &Client, serving: Vec<ShardId>) -> Result<Vec<Strin
     Ok(shards::differing_access(&documents).into_iter().chain(shards::differing_limits(&limits)).collect())
 }
 
+/// The first line of a shard that has problems, unless an error will follow.
 fn degradation(survey: &Survey) -> Option<(ShardId, String)> {
-    let overview = survey.overview.as_ref().filter(|it| it.verdict() == HealthStatus::Degraded)?;
-    let troubles: Vec<&str> =
-        overview.members.iter().filter_map(|member| member.trouble.as_deref()).collect();
-    Some((survey.shard, format!("{}: {}", overview.summary(), troubles.join(", "))))
-}
-
-fn warnings(survey: &Survey) -> impl Iterator<Item = String> {
-    let repair = survey.beyond_repair();
-    let stops =
-        survey.seen.iter().filter_map(|it| history::stop_warning(it.node?, it.host.as_ref()?.history?));
-    survey.seen.iter().flat_map(expiry_warnings).chain(repair).chain(stops).chain(settings_warnings(survey))
-}
-
-/// Each once, although all members report it.
-fn settings_warnings(survey: &Survey) -> impl Iterator<Item = String> {
-    let differences = survey.seen.iter().flat_map(|seen| &seen.host).flat_map(|host| &host.differences);
-    let texts: BTreeSet<String> = differences.map(|it| format!("warning: {}", it.text)).collect();
-    let hint = "hint: unless a rolling change is under way, give all nodes the same settings";
-    let hint = (!texts.is_empty()).then(|| hint.to_owned());
-    texts.into_iter().chain(hint)
-}
-
-fn expiry_warnings(seen: &EndpointStatus) -> Vec<String> {
-    let Some((HostStatus { tls: Some(tls), links, .. }, node)) = seen.host.as_ref().zip(seen.node) else {
-        return Vec::new();
-    };
-    // A released node does not know lifetimes.
-    let is_near =
-        |(_, seconds): &&(String, i64)| links.is_none() && *seconds <= EXPIRY_WARNING.as_secs().cast_signed();
-    let warning = |(which, seconds): &(String, i64)| {
-        format!(
-            "warning: on node {node}, the {which} {}; hint: replace it in its file. No restart is needed",
-            expiry(*seconds)
-        )
-    };
-    tls.due.iter().chain(tls.soonest_expiry.iter().filter(is_near)).map(warning).collect()
+    let overview =
+        survey.overview.as_ref().filter(|it| it.verdict() == HealthStatus::Degraded || !it.sees_cluster())?;
+    Some((survey.shard, overview.summary()))
 }

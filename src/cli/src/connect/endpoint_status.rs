@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use palisade_client::{
     CallError, Client, ClusterId, ClusterIdentity, ClusterReport, Health, HostStatus, LogIndex, NodeId,
-    NodeStatus, Overview, Reason, ShardId, Suffrage,
+    NodeStatus, Overview, Problem, Reason, ShardId, Suffrage,
 };
 use palisade_os::clock;
 use palisade_types::doubt;
+use palisade_types::older::health::problems_of_node;
+use palisade_types::older::unavailable::{at_endpoint, split_endpoint, split_shard};
 use palisade_types::shards::{node_address, shard_address};
 
 use crate::connect::{self, CLUSTER, Meant, client_of_node, shards};
@@ -90,12 +92,11 @@ impl Surveyor {
         let newest = heard.iter().filter(|it| it.cluster.is_some()).max_by_key(applied);
         let cluster = newest.and_then(|it| it.cluster.clone());
         let overviews = heard.iter().filter_map(|it| it.overview.as_ref());
-        let overview = overviews.max_by_key(|it| (it.leader == Some(it.node), it.load.clock_ms)).cloned();
+        let overview = overviews.max_by_key(|it| (it.is_from_leader(), it.load.clock_ms)).cloned();
         let shards = heard.iter().filter_map(|it| it.shards).min();
         let mut survey =
             Survey { shard, shards, seen: heard.into_iter().map(|it| it.seen).collect(), cluster, overview };
         survey.name_nodes(|_| None);
-        survey.note_repairs();
         Ok(survey)
     }
 
@@ -124,15 +125,6 @@ pub(crate) fn compare(surveys: &mut [Survey]) {
     }
 }
 
-/// The shard that a client's last trouble begins with, if it does, and the rest of it.
-pub(super) fn split_shard(trouble: &str) -> (Option<ShardId>, &str) {
-    trouble
-        .strip_prefix("shard ")
-        .and_then(|rest| rest.split_once(": "))
-        .and_then(|(number, said)| Some((Some(ShardId(number.parse().ok()?)), said)))
-        .unwrap_or((None, trouble))
-}
-
 async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
     let (health, mut answer, host, cluster) = ask(&client, &endpoint, within).await;
     let access = access_of(&client, answer.as_ref().ok()).await;
@@ -141,8 +133,8 @@ async fn hear(client: Client, endpoint: String, within: Duration) -> Heard {
     if let Err(CallError::Unavailable { last, .. }) = &mut answer {
         let (named, said) = split_shard(last);
         if named.is_some() || client.named_shard() != Some(ShardId(0)) {
-            let is_its_own = said.strip_prefix(&endpoint).is_some_and(|rest| rest.starts_with(':'));
-            *last = if is_its_own { said.to_owned() } else { format!("{endpoint}: does not answer") };
+            let is_its_own = split_endpoint(said).is_some_and(|(at, _)| at == endpoint);
+            *last = if is_its_own { said.to_owned() } else { at_endpoint(&endpoint, "does not answer") };
         }
     }
     let cluster_id = cluster.as_ref().map(|report| report.charter.cluster);
@@ -221,15 +213,6 @@ impl Survey {
         self.seen.sort_by_key(|one| (one.node.is_none(), one.node));
     }
 
-    /// Only a leader knows who is in repair, so the overview of another node counts those voters as up.
-    fn note_repairs(&mut self) {
-        let in_repair = self.voters_with(|status| status.repair().is_some());
-        let Some(overview) = self.overview.as_mut().filter(|it| it.leader.is_none()) else { return };
-        for member in overview.members.iter_mut().filter(|member| in_repair.contains(&member.node)) {
-            member.trouble = Some(format!("node {} is in repair", member.node));
-        }
-    }
-
     /// Whether a node was a member once, and has been removed.
     pub(crate) fn has_left(&self, node: NodeId) -> bool {
         self.cluster
@@ -288,17 +271,22 @@ impl Survey {
 
     /// Says which endpoints belong to another cluster than the one that is meant, or else that they mix clusters.
     pub(crate) fn wrong_cluster(&self, (format, identity): Meant) -> Option<String> {
-        let by_id = identity.and_then(|meant| self.strangers(meant, |one| one.answer.as_ref().ok()?.cluster));
-        by_id.or_else(|| self.strangers(format?, |one| one.cluster_id)).or_else(|| self.mixture())
+        let by_id = identity.and_then(|meant| {
+            self.strangers(meant, "belongs to cluster", |one| one.answer.as_ref().ok()?.cluster)
+        });
+        by_id
+            .or_else(|| self.strangers(format?, "has the format ID", |one| one.cluster_id))
+            .or_else(|| self.mixture())
     }
 
     fn strangers<Id: PartialEq + Display>(
         &self,
         meant: Id,
+        relation: &str,
         id_of: fn(&EndpointStatus) -> Option<Id>,
     ) -> Option<String> {
         let stranger = |one: &EndpointStatus| {
-            id_of(one).filter(|id| *id != meant).map(|id| format!("{} belongs to cluster {id}", one.endpoint))
+            id_of(one).filter(|id| *id != meant).map(|id| format!("{} {relation} {id}", one.endpoint))
         };
         let each: Vec<String> = self.seen.iter().filter_map(stranger).collect();
         (!each.is_empty()).then(|| {
@@ -331,7 +319,15 @@ impl Survey {
 
     /// The voters that only a leader can repair. A tail in doubt is not damage.
     fn damaged(&self) -> BTreeSet<NodeId> {
-        self.voters_with(|status| status.repair().is_some_and(|what| doubt::awaited(what).is_none()))
+        self.voters_in(Reason::Repair).filter_map(|it| it.seen_by).collect()
+    }
+
+    /// The problems of this kind that voters report of themselves.
+    fn voters_in(&self, reason: Reason) -> impl Iterator<Item = Problem> {
+        let voters = self.voters_with(|_| true);
+        let of_voters =
+            self.seen.iter().filter(move |one| one.node.is_some_and(|node| voters.contains(&node)));
+        of_voters.flat_map(EndpointStatus::problems).filter(move |it| it.reason == reason && it.is_own())
     }
 
     /// Advises a restore if the undamaged voters are too few for a quorum, even if all of them run.
@@ -348,9 +344,10 @@ impl Survey {
 
     /// Which nodes have a tail in doubt, and whom they wait for.
     fn doubt(&self) -> Option<String> {
-        let awaited_by = |status: &NodeStatus| doubt::awaited(status.repair()?);
-        let waiting = self.voters_with(|status| awaited_by(status).is_some());
-        let mut awaited: BTreeSet<NodeId> = self.answers().filter_map(awaited_by).flatten().collect();
+        let waiting: BTreeSet<NodeId> =
+            self.voters_in(Reason::TailInDoubt).filter_map(|it| it.seen_by).collect();
+        let mut awaited: BTreeSet<NodeId> =
+            self.voters_in(Reason::TailInDoubt).flat_map(|it| it.awaited).collect();
         if awaited.is_empty() && self.newest()?.leader.is_none() {
             // Releases up to 0.1.2 do not say whom they wait for.
             awaited = &self.voters() - &self.voters_with(|_| true);
@@ -426,6 +423,15 @@ impl Survey {
 }
 
 impl EndpointStatus {
+    /// The problems that the node sees.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        match (&self.answer, &self.health) {
+            (Err(_), _) => Vec::new(),
+            (_, Some(health)) if !health.problems.is_empty() => health.problems.clone(),
+            (Ok(status), health) => problems_of_node(status, health.as_ref(), self.host.as_ref()),
+        }
+    }
+
     /// Whether it has neither answered nor refused.
     pub(crate) fn is_silent(&self) -> bool {
         self.answer.as_ref().is_err_and(|error| !error.is_not_allowed())
@@ -468,9 +474,10 @@ impl EndpointStatus {
 /// Why an endpoint does not answer, without its name.
 pub(crate) fn why(endpoint: &str, error: &CallError) -> String {
     match error {
-        CallError::Unavailable { last, .. } => {
-            last.strip_prefix(endpoint).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(last).to_owned()
-        }
+        CallError::Unavailable { last, .. } => split_endpoint(last)
+            .filter(|(at, _)| *at == endpoint)
+            .map_or(last.as_str(), |(_, why)| why)
+            .to_owned(),
         CallError::Authentication(error) => error.text.clone(),
         _ if error.is_not_allowed() => "answers, but this client may not see its status".to_owned(),
         other => other.to_string(),

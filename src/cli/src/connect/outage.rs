@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::CommandFactory;
 use palisade_types::ShardId;
+use palisade_types::older::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::all_shards;
 
 use super::endpoint_status::{self, Survey, Surveyor};
@@ -69,7 +70,7 @@ pub(crate) async fn explained(global: &Global, failure: Failure) -> Failure {
 /// The survey of the shard that explains most: one in trouble, and among those the one that was heard of last.
 async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
     let surveyor = Surveyor::new(&global.endpoints, global.timeout.min(LAST_LOOK));
-    let (heard_of, _) = endpoint_status::split_shard(last);
+    let (heard_of, _) = split_shard(last);
     let first = surveyor.clone().ask(ShardId(0)).await?.authenticated()?;
     if let (None, Some(shard @ ShardId(1..))) = (first.shards, heard_of) {
         // Shard 0 is down too, but the command did not need it.
@@ -88,7 +89,8 @@ async fn look(global: &Global, last: &str) -> Result<Survey, Failure> {
 
 fn explanation(survey: &Survey, last: &str, next: &str) -> String {
     // The client may have been sent on to a leader that is none of the endpoints.
-    let is_of_another = last.contains(": ") && !survey.seen.iter().any(|one| last.contains(&one.endpoint));
+    let is_of_another =
+        split_endpoint(last).is_some_and(|(at, _)| survey.seen.iter().all(|one| one.endpoint != at));
     let other = if is_of_another { format!("\n  {last}") } else { String::new() };
     let stale = match may_reject_stale(survey) {
         true => {
@@ -97,8 +99,7 @@ fn explanation(survey: &Survey, last: &str, next: &str) -> String {
         }
         false => "",
     };
-    let has_several =
-        survey.shards.map_or(endpoint_status::split_shard(last).0.is_some(), |shards| shards > 1);
+    let has_several = survey.shards.map_or(split_shard(last).0.is_some(), |shards| shards > 1);
     let is_named = has_several || survey.shard != ShardId(0);
     let shard = if is_named { format!("in shard {}, ", survey.shard) } else { String::new() };
     match survey.trouble() {

@@ -21,6 +21,11 @@ impl Machine {
         self.limits
     }
 
+    /// The number of pools.
+    pub fn pool_count(&self) -> u64 {
+        self.pools.sizes.len() as u64
+    }
+
     fn used(&self, limit: ClusterLimit) -> Option<u64> {
         let counts = self.counts();
         match limit {

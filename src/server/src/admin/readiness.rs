@@ -2,15 +2,16 @@
 //!
 //! The health of a node is put together in three steps:
 //!
-//! 1. `src/shard/src/health.rs` checks a shard and its cluster: leader, quorum, lag and disk.
-//! 2. `src/server/src/health.rs` adds what only the server knows: the progress of the start, the certificate, and whether
-//!    clients could use this node as their leader. `src/shard/src/replica/fitness/` decides the last of these, from
-//!    facts that `src/server/src/fitness.rs` collects.
+//! 1. `Node::host_problems` lists what only the server knows: the progress of the start, credentials, connections and
+//!    settings.
+//! 2. `src/shard/src/health.rs` adds the problems of the shard and its cluster, and summarizes the list.
 //! 3. This module asks all shards concurrently, and reports the least healthy one.
 
 use axum::http::StatusCode;
 use palisade_types::ShardId;
 use palisade_types::health::{Health, Reason, Trouble};
+use palisade_types::overview::Overview;
+use palisade_types::problem::{Problem, Severity};
 
 use super::request;
 use crate::health;
@@ -28,6 +29,16 @@ pub(super) struct ShardHealth {
 }
 
 impl ShardHealth {
+    /// The leader's overview, if this node has a current one.
+    pub(super) fn overview(&self) -> Option<&Overview> {
+        self.report.as_ref()?.overview.as_ref().filter(|it| it.is_from_leader())
+    }
+
+    /// The problems of the whole cluster, or only those that this node sees if it may be cut off.
+    pub(super) fn known_problems(&self) -> &[Problem] {
+        self.overview().map_or(&self.health.problems, |it| &it.problems)
+    }
+
     async fn of(core: CoreView) -> ShardHealth {
         match request(&core, Event::Status).await {
             Ok(report) => {
@@ -91,9 +102,14 @@ impl NodeHealth {
         }
     }
 
-    /// The warning that settings differ, which another warning may hide in the health status.
-    pub(super) fn differences(&self) -> Option<Trouble> {
-        self.each.iter().find_map(|shard| crate::settings::warning(&shard.report.as_ref()?.host.differences))
+    /// The problems that `/readyz` mentions although the node is ready. Every rolling change of a setting passes through a
+    /// difference, and holders need their nodes while new clients are refused.
+    pub(super) fn notices(&self) -> impl Iterator<Item = &Problem> {
+        let mut seen = std::collections::BTreeSet::new();
+        let all = self.each.iter().flat_map(ShardHealth::known_problems);
+        all.filter(move |it| {
+            (it.reason == Reason::Settings || it.severity == Severity::Refusing) && seen.insert(it.key())
+        })
     }
 
     /// The node is as well as the worst of its shards.

@@ -3,14 +3,15 @@
 #[cfg(test)]
 mod manual;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use palisade_listener::families;
 use palisade_listener::metrics::{Family, Reading, each, each_if_any, one, render};
 use palisade_os::{build, clock, stdio};
-use palisade_types::Caller;
 use palisade_types::findings::JobResult;
 use palisade_types::health::{Health, Reason};
+use palisade_types::{Caller, NodeId};
 use palisade_wire::VERSION_MAX;
 
 use super::readiness::NodeHealth;
@@ -46,12 +47,13 @@ impl Scrape {
         for shard in answering {
             jobs.extend(reads::jobs_of(&shard.core, caller).await);
         }
+        let agreed_ms = node.each.iter().find_map(|shard| shard.report.as_ref()?.date_ms);
         Scrape {
             health: node.whole(),
             node,
             deadlocks,
             jobs,
-            now_ms: clock::wall_ms(),
+            now_ms: agreed_ms.unwrap_or_else(clock::wall_ms),
             guard: cores[0].guard(),
         }
     }
@@ -79,6 +81,17 @@ impl Scrape {
         }))
     }
 
+    fn problems(&self) -> Reading {
+        let id = |node: Option<NodeId>| node.map_or(String::new(), |node| node.to_string());
+        let labels = self.node.each.iter().flat_map(|shard| {
+            shard.known_problems().iter().map(|it| {
+                let (node, peer) = (id(it.subject.node()), id(it.subject.peer()));
+                [shard.core.shard.to_string(), it.severity.word().into(), it.reason.word().into(), node, peer]
+            })
+        });
+        each(labels.collect::<BTreeSet<_>>().into_iter().map(|labels| (labels, 1)))
+    }
+
     fn per_job(&self, value: impl Fn(&JobResult) -> Option<u64>) -> Reading {
         each(self.jobs.iter().filter_map(|job| Some(([job.newest.key.as_str()], value(job)?))))
     }
@@ -103,6 +116,16 @@ const HEALTH: &[Family<Scrape>] = families! {
     gauge "palisade_cluster_ready" in health = |it| one(u8::from(it.health.cluster.is_none()));
     /// 1 for each reason that is currently in the health status, by scope.
     gauge "palisade_trouble" {scope, reason} in health = Scrape::troubles;
+    /// 1 for each problem in the cluster's list, as this node knows the list.
+    ///
+    /// `node` is empty for a problem of the whole cluster, and `peer` is the far end of a link. See
+    /// [the reasons](../on-call.md#problems).
+    gauge "palisade_problem" {core, severity, reason, node, peer} in health = Scrape::problems;
+    /// 1 if this node has a current overview from a leader.
+    ///
+    /// Otherwise the node may be cut off, and exports only the problems that it sees itself.
+    gauge "palisade_sees_cluster" {core} in health =
+        |it| each(it.node.each.iter().map(|shard| ([shard.core.shard], u8::from(shard.overview().is_some()))));
 };
 
 const ACTIVITY: &[Family<Scrape>] = families! {

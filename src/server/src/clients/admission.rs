@@ -36,7 +36,9 @@ impl Clients {
         };
         // First, so that a stranger does not learn which cluster this is.
         if let Err(text) = sockets.authenticate(id, &hello.credentials, now) {
-            return sockets.refuse(id, RefusedReason::Credentials, text);
+            let needs_tls = sockets.get(id).is_some_and(|conn| sockets.guard().needs_tls(conn.channel()));
+            let reason = if needs_tls { RefusedReason::NeedsTls } else { RefusedReason::Credentials };
+            return sockets.refuse(id, reason.in_version(hello.version_max), text);
         }
         let Some(version) = common_version(hello.version_min, hello.version_max) else {
             let text = format!("this node speaks protocol versions {VERSION_MIN} to {VERSION_MAX}");
@@ -52,11 +54,15 @@ impl Clients {
             return sockets.refuse(id, RefusedReason::Version, text);
         }
         if hello.cluster.is_some_and(|cluster| cluster != self.hello.cluster) {
+            let cluster = match self.hello.identity {
+                Some(identity) => format!("cluster {identity}"),
+                None => "a cluster that is still forming".to_owned(),
+            };
             let text = format!(
-                "this node belongs to cluster {} ({}), but the client expects another cluster; hint: check \
+                "this node belongs to {cluster} ({}), but the client expects another cluster; hint: check \
                  that all endpoints belong to one cluster (nodes restored from a backup with different \
                  --as-of values form separate clusters)",
-                self.hello.cluster, self.cluster_name
+                self.cluster_name
             );
             return sockets.refuse(id, RefusedReason::Cluster, text);
         }

@@ -53,14 +53,17 @@ impl Cluster {
             group.handle(now, Input::Unlinked { node });
         }
         let (Role::Dialled(node) | Role::PeerOut(node)) = role else { return };
+        let has_timed_out = sockets.take_timeout(id);
+        let why = if has_timed_out { "the connection timed out" } else { "the peer closed the connection" };
         match sockets.take_alert(id) {
             Some(failure) => self.on_tls_failure(id, node, &failure, now),
-            None => self.peers.on_closed(node, id, now, "the peer closed the connection"),
+            None => self.peers.on_closed(node, id, now, why),
         }
         if self.peers.conn(node).is_none() {
             group.set_supported(now, node, None);
             if role == Role::PeerOut(node) {
                 self.members.on_link_lost(node);
+                self.peers.count_loss(node, now, has_timed_out);
             }
         }
     }

@@ -1,10 +1,10 @@
 //! The messages of Raft, between the links and the group.
 
 use bytes::Bytes;
-use palisade_shard::{Actions, Profile, RejoinTokens, history, peer_codec};
+use palisade_shard::{Actions, HealthReport, Profile, RejoinTokens, history, peer_codec};
 use palisade_types::overview::Overview;
 use palisade_types::{ConnId, NodeId, ShardId, Time};
-use palisade_wire::{Frame, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
+use palisade_wire::{Frame, VERSION_PROBLEMS, VERSION_SETTINGS, VERSION_SHARED_HISTORY, VERSION_STANDBYS};
 
 use super::Cluster;
 use crate::group::Group;
@@ -66,17 +66,34 @@ impl Cluster {
 
     /// Tells the peers that understand it what this node's wall clock shows.
     pub(crate) fn tell_date(&mut self, shard: ShardId, today: i64, sockets: &mut Sockets) {
-        self.tell_all(VERSION_STANDBYS, sockets, |out| peer_codec::encode_date(shard, today, out));
+        self.tell_all(VERSION_STANDBYS, sockets, |_, out| peer_codec::encode_date(shard, today, out));
     }
 
     /// The same for a leader's overview.
     pub(crate) fn tell_overview(&mut self, shard: ShardId, overview: &Overview, sockets: &mut Sockets) {
-        self.tell_all(VERSION_STANDBYS, sockets, |out| peer_codec::encode_overview(shard, overview, out));
+        self.tell_all(VERSION_STANDBYS, sockets, |version, out| {
+            peer_codec::encode_overview(shard, overview, version, out)
+        });
     }
 
     /// The same for this node's settings.
     pub(crate) fn tell_settings(&mut self, shard: ShardId, profile: &Profile, sockets: &mut Sockets) {
-        self.tell_all(VERSION_SETTINGS, sockets, |out| peer_codec::encode_settings(shard, profile, out));
+        self.tell_all(VERSION_SETTINGS, sockets, |_, out| peer_codec::encode_settings(shard, profile, out));
+    }
+
+    /// Sends this node's report on its health to the peers that understand it.
+    pub(crate) fn tell_health(&mut self, shard: ShardId, report: &HealthReport, sockets: &mut Sockets) {
+        self.tell_all(VERSION_PROBLEMS, sockets, |_, out| peer_codec::encode_health(shard, report, out));
+    }
+
+    /// The linked peers whose release sends no reports on its health.
+    pub(crate) fn without_reports(&self, sockets: &Sockets) -> Vec<NodeId> {
+        let version = |node| Some(sockets.get(self.peers.conn(node)?)?.version);
+        self.peers
+            .linked()
+            .into_iter()
+            .filter(|node| version(*node).is_some_and(|it| it < VERSION_PROBLEMS))
+            .collect()
     }
 
     /// The linked peers that share their history.
@@ -97,10 +114,10 @@ impl Cluster {
         link.and_then(|id| sockets.get(id)).is_some_and(|conn| conn.version >= version)
     }
 
-    fn tell_all(&mut self, since: u16, sockets: &mut Sockets, encode: impl Fn(&mut Vec<u8>)) {
-        for node in self.peers.linked() {
+    fn tell_all(&mut self, since: u16, sockets: &mut Sockets, encode: impl Fn(u16, &mut Vec<u8>)) {
+        for node in self.peers.admitted().into_keys() {
             if self.speaks(node, since, sockets) {
-                self.send(node, sockets, |_, out| encode(out));
+                self.send(node, sockets, &encode);
             }
         }
     }

@@ -9,9 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_datadir::config::TlsMode;
+use palisade_types::health::Reason;
+use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::reply::{Difference, LinkStatus};
 use palisade_types::{ConnId, NodeId, Rng, Time};
 
+use super::loss::Loss;
 use super::names::Names;
 use crate::inbox::Inbox;
 use crate::sockets::Sockets;
@@ -61,6 +64,7 @@ struct Link {
     why_down: String,
     /// The setting for which the last attempt has failed.
     mismatch: Option<Mismatch>,
+    loss: Loss,
 }
 
 /// A difference in the settings that keeps two nodes apart.
@@ -242,12 +246,40 @@ impl Peers {
     pub(crate) fn on_closed(&mut self, node: NodeId, conn: ConnId, now: Time, why: &str) {
         match self.links.get(&node).map(|l| l.state) {
             Some(State::Linked { conn: c }) if c == conn => {
-                tracing::info!(peer = %node, "the link to a peer is lost");
+                tracing::info!(peer = %node, why, "the link to a peer is lost");
                 self.pause(node, now, PAUSE_MIN);
             }
             Some(State::Dialling { conn: c, .. }) if c == conn => self.fail(node, now, why, PAUSE_MIN),
             _ => {}
         }
+    }
+
+    /// Counts the end of a connection that was in use.
+    pub(super) fn count_loss(&mut self, node: NodeId, now: Time, has_timed_out: bool) {
+        self.links.get_mut(&node).into_iter().for_each(|link| link.loss.on_closed(now, has_timed_out));
+    }
+
+    /// Reads the kernel's packet counts of each link.
+    pub(crate) fn measure_loss(&mut self, now: Time, sockets: &Sockets) {
+        for link in self.links.values_mut() {
+            if let State::Linked { conn } = link.state
+                && let Some(counts) = sockets.packet_counts(conn)
+            {
+                link.loss.on_sample(now, counts);
+            }
+        }
+    }
+
+    /// The links of this node, `own`, that lose packets.
+    pub(crate) fn lossy_links(&self, own: NodeId, now: Time) -> impl Iterator<Item = Problem> {
+        self.links.iter().filter_map(move |(&peer, link)| {
+            Some(Problem::new(
+                Reason::Link,
+                Severity::Warning,
+                Subject::Link(own, peer),
+                link.loss.describe(peer, now)?,
+            ))
+        })
     }
 
     /// The attempt that was just reported has failed for this.
@@ -401,6 +433,7 @@ impl Link {
             fallback: None,
             why_down: "still connecting".to_owned(),
             mismatch: None,
+            loss: Loss::default(),
         }
     }
 

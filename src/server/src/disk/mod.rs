@@ -16,6 +16,7 @@ mod batch;
 mod earlier;
 mod executor;
 mod files;
+pub(crate) mod probe;
 mod progress;
 mod ring;
 mod room;
@@ -261,7 +262,7 @@ impl Disk {
 type Job = Box<dyn FnOnce() + Send>;
 
 fn failed(fault: &DiskFault) -> ! {
-    crate::exit::fatal(&format!("the disk failed: {fault}"))
+    crate::exit::fatal(&crate::error::disk_failure(fault))
 }
 
 /// Whether a file is a segment of a log, and no slots file.

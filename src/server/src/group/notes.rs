@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use palisade_os::clock;
-use palisade_shard::{Note, Stop};
+use palisade_shard::{Deposal, Note, Stop};
+use palisade_types::{NodeId, Term};
 use palisade_wal::DiskFault;
 
 use super::Group;
@@ -27,7 +28,8 @@ impl Group {
                     }
                 }
             }
-            Stop::Split { .. } | Stop::Disk(_) | Stop::Apply(_) => fatal(&stop.to_string()),
+            Stop::Disk(fault) => fatal(&crate::error::disk_failure(fault)),
+            Stop::Split { .. } | Stop::Apply(_) => fatal(&stop.to_string()),
         }
     }
 
@@ -67,7 +69,7 @@ impl Group {
             Note::HandOverGivenUp => {
                 tracing::warn!(%node, "the leadership transfer timed out; this node remains the leader")
             }
-            Note::Deposed { term } => tracing::info!(%node, %term, "no longer leading"),
+            Note::Deposed { term, why } => log_deposal(node, *term, *why),
             Note::Following { leader, term } => {
                 tracing::info!(%node, %leader, %term, "following");
             }
@@ -123,6 +125,20 @@ impl Group {
             }
         }
     }
+}
+
+fn log_deposal(node: NodeId, term: Term, why: Deposal) {
+    let cause = match why {
+        Deposal::Transferred => {
+            return tracing::info!(%node, %term, "no longer leading: leadership was transferred");
+        }
+        Deposal::Removed => {
+            return tracing::info!(%node, %term, "no longer leading: this node is no longer a voter");
+        }
+        Deposal::NoQuorum => "no majority of the voters answered within an election timeout",
+        Deposal::Replaced => "other voters had not heard from this node in time, and began an election",
+    };
+    tracing::warn!(%node, %term, "no longer leading: {cause}; hint: look for pauses of the hosts, and for lost packets");
 }
 
 /// What may be nowhere else, and how an operator gets it out of the directory.

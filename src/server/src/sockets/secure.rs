@@ -202,9 +202,13 @@ impl Sockets {
         let conn = Self::find(&mut self.slots, id).ok_or("the connection is closed")?;
         let guard = &self.secure.guard;
         guard.note_client(conn.channel());
-        let pass = guard
-            .admit(conn.channel(), conn.remote, token, now)
-            .inspect_err(|why| guard.refused(&conn.remote, why))?;
+        let pass = guard.admit(conn.channel(), conn.remote, token, now).inspect_err(|why| {
+            guard.refused(&conn.remote, why);
+            // A proxy without an identity of its own tries whether it may connect without one.
+            if !token.is_empty() || !matches!(conn.channel(), crate::tls::Channel::Tls(None)) {
+                guard.refused_clients.note(now, conn.remote.ip(), why);
+            }
+        })?;
         self.secure.reviews.extend(pass.ends().map(|ends| (ends, id)));
         conn.pass = Some(Box::new(pass));
         Ok(())

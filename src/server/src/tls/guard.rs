@@ -13,7 +13,7 @@ use palisade_listener::metrics::Metric;
 use palisade_listener::{CredentialReport, refused_files};
 use palisade_os::clock;
 use palisade_tls::rustls::{self, CertificateError, CommonState};
-use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, expiry, unix_now};
+use palisade_tls::{Certificate, FileError, Reloading, TokenHash, Tokens, unix_now};
 use palisade_types::access::{Document, Need, Verb};
 use palisade_types::health::{Reason, Trouble};
 use palisade_types::reply::TlsStatus;
@@ -22,6 +22,7 @@ use palisade_types::{Caller, Name, Refusal, ShardId, Time};
 use super::certificates::{Certificates, Proof};
 use super::issuers::{Issuers, Listed};
 use super::lock;
+use super::refusals::RefusedClients;
 use super::trials::{Place, Trial};
 
 /// Refusals logged in a second.
@@ -83,6 +84,7 @@ pub(crate) struct Guard {
     /// What each shard that runs knows of who may see the status of this node.
     rights: Mutex<BTreeMap<ShardId, Rights>>,
     pub(crate) issuers: Issuers,
+    pub(crate) refused_clients: RefusedClients,
     pub(crate) not_allowed: Metric,
     pub(crate) handshakes: Metric,
     pub(crate) put_off: Metric,
@@ -168,7 +170,7 @@ impl Guard {
         self.settings.hides_values
     }
 
-    /// Why some members or clients may refuse the certificate, and which files are not those in use.
+    /// Why some members or clients may refuse the certificate, now or soon, and which files are not those in use.
     pub(crate) fn flaws(&self) -> Vec<Trouble> {
         let flaw = lock(&self.flaw).clone().or_else(|| self.incomplete_chain());
         let certificates = self.certificates.as_ref().and_then(Reloading::refusal);
@@ -178,7 +180,11 @@ impl Guard {
             (Reason::Certificate, certificates.map(|error| refused_files("certificates", &error))),
             (Reason::Tokens, tokens.map(|error| refused_files("tokens", &error))),
         ];
-        all.into_iter().filter_map(|(reason, why)| Some(reason.because(why?))).collect()
+        let due = self.certificates().map(|set| set.due()).unwrap_or_default();
+        let due = due
+            .iter()
+            .map(|(which, left)| (Reason::Certificate, Some(crate::status::expiry_warning(which, *left))));
+        all.into_iter().chain(due).filter_map(|(reason, why)| Some(reason.because(why?))).collect()
     }
 
     /// What the metrics say of the files.
@@ -195,9 +201,7 @@ impl Guard {
     /// What is to be said of the files, other than the outcome of trials.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Some(set) = self.certificates() else { return Vec::new() };
-        let due = set.due().into_iter().map(|(which, left)| {
-            format!("the {which} {}; hint: replace the certificate in its file", expiry(left))
-        });
+        let due = set.due().into_iter().map(|(which, left)| crate::status::expiry_warning(&which, left));
         set.authorities.warnings().iter().cloned().chain(due).chain(self.incomplete_chain()).collect()
     }
 
@@ -266,7 +270,7 @@ impl Guard {
         // A node without any of this ignores a token as older builds do, so clients can get theirs first.
         let token = (!token.is_empty() && self.has_files()).then(|| TokenHash::of(token));
         let proof = match channel {
-            Channel::Plain if self.mode() == TlsMode::Require => {
+            _ if self.needs_tls(channel) => {
                 let hint = match token {
                     Some(_) => "to send a token, also give the CA file (--authorities FILE)",
                     None => "connect with the CA file and a client certificate (--credentials DIR)",
@@ -296,6 +300,11 @@ impl Guard {
         let caller = Arc::new(caller.with_admins(&self.settings.admins));
         let _listed = proof.as_ref().map(|proof| self.issuers.list(proof.chain[0].issuer(), &caller));
         Ok(Pass { caller, proof, token, _listed })
+    }
+
+    /// Whether clients on this channel are refused because it is not encrypted.
+    pub(crate) fn needs_tls(&self, channel: &Channel) -> bool {
+        matches!(channel, Channel::Plain) && self.mode() == TlsMode::Require
     }
 
     fn name_of(&self, token: &TokenHash) -> Result<Name, &'static str> {

@@ -126,6 +126,13 @@ impl Handshake {
         let is_told = flush(&self.conn.stream, &mut self.unsent).is_ok();
         if side == Side::Server {
             guard.refused(&self.conn.remote, &failure.why);
+            // A scanner fails before it shows a certificate.
+            let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
+            if matches!(cause, Some(palisade_tls::rustls::Error::InvalidCertificate(_)))
+                && !matches!(self.purpose, Purpose::Member)
+            {
+                guard.refused_clients.note(palisade_os::clock::now(), self.conn.remote.ip(), &failure.why);
+            }
             self.is_refused = is_told && self.conn.stream.shutdown(Shutdown::Write).is_ok();
         }
         (!self.is_refused).then_some(Err(failure))

@@ -10,6 +10,7 @@ mod guard;
 mod handshake;
 mod handshakes;
 mod issuers;
+mod refusals;
 mod renewal;
 mod session;
 pub(crate) mod trials;

@@ -41,7 +41,7 @@ use self::sessions::roll_call::Roll;
 use self::sessions::session_clocks::Clocks;
 use self::sessions::socket_drains::Drains;
 use self::sessions::tokens::Tokens;
-use crate::action::{Actions, Note};
+use crate::action::{Actions, Deposal, Note};
 use crate::replica::Replica;
 use crate::replica::queries::Read;
 
@@ -167,7 +167,19 @@ impl Lead {
 
     /// This node no longer leads, and answers all requests in hand. A command that is in its log may or may not take
     /// effect. One that is not in the log will not.
-    pub(crate) fn end(mut self, leader: Option<NodeId>, garbage: &mut Garbage, out: &mut Actions) {
+    pub(crate) fn end(
+        mut self,
+        replica: &Replica,
+        leader: Option<NodeId>,
+        garbage: &mut Garbage,
+        out: &mut Actions,
+    ) {
+        let why = match replica.raft.term() == self.term {
+            _ if !replica.raft.is_voter(replica.config.node) => Deposal::Removed,
+            true => Deposal::NoQuorum,
+            false if self.is_handing_over() => Deposal::Transferred,
+            false => Deposal::Replaced,
+        };
         self.end_hand_over(leader, out);
         self.refuse_orders(leader, out);
         for origin in self.open_origins {
@@ -189,7 +201,7 @@ impl Lead {
         self.waits.discard(garbage);
         self.attachments.discard(garbage);
         self.waiter_conns.discard(garbage);
-        out.notes.push(Note::Deposed { term: self.term });
+        out.notes.push(Note::Deposed { term: self.term, why });
     }
 
     pub(crate) fn on_closed(&mut self, now: Time, conn: ConnId) {

@@ -5,10 +5,6 @@
 //! has a reserve for requests that free something. So if there is no quorum without full disks, the voters that write to
 //! their reserve count as able: they keep the sessions alive, and they commit the changes that replace them.
 
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
-
 use palisade_raft::Status;
 use palisade_types::NodeId;
 
@@ -51,24 +47,5 @@ impl Replica {
     pub(crate) fn may_succeed(&self, node: NodeId) -> bool {
         let why = self.inability(&self.raft.status(), node);
         node != self.config.node && why.is_none_or(|why| why == Hindrance::Silent && !self.is_term_settled())
-    }
-
-    /// The voters that are not able, each with the reason in words. Only the leader knows any.
-    pub(crate) fn absent_voters(&self, raft: &Status) -> Vec<(NodeId, String)> {
-        if !self.raft.leads() {
-            return Vec::new();
-        }
-        let seconds = self.commit_patience().as_secs();
-        let why = |node: NodeId| {
-            Some(match self.inability(raft, node)? {
-                Hindrance::Silent => format!("node {node} does not answer"),
-                Hindrance::InRepair => format!("node {node} is in repair"),
-                Hindrance::Behind if !self.raft.is_full(node) => {
-                    format!("the disk of node {node} is more than {seconds} s behind")
-                }
-                Hindrance::Behind | Hindrance::DiskFull => format!("the disk of node {node} is full"),
-            })
-        };
-        self.raft.membership().voters().into_iter().filter_map(|node| Some((node, why(node)?))).collect()
     }
 }

@@ -9,7 +9,7 @@ use palisade_types::Time;
 pub(crate) struct ClusterClock {
     base_ms: u64,
     base_at: Time,
-    /// When this node last looked at its wall clock, and what that showed.
+    /// When this node last learned the date, and that date.
     wall: Option<(Time, u64)>,
 }
 
@@ -23,9 +23,9 @@ impl ClusterClock {
         self.wall = Some((now, ms));
     }
 
-    /// What this node's wall clock shows.
+    /// The date, by this node's wall clock unless the other voters contradict that clock.
     pub(crate) fn date_ms(&self, now: Time) -> Option<u64> {
-        self.wall.map(|(at, ms)| ms + now.since(at).as_millis() as u64)
+        self.wall.map(|(at, ms)| ms.saturating_add(now.since(at).as_millis() as u64))
     }
 
     /// A block was applied that showed this; the clock never goes back.

@@ -116,12 +116,13 @@ impl Lag {
         first.map_or(Duration::ZERO, |sample| now.since(sample.at))
     }
 
-    fn note_applied(&mut self, now: Time, applied: LogIndex) {
+    /// The commit index waits in the same queue as the log, so it is older than it seems, by up to `delay`.
+    fn note_applied(&mut self, now: Time, applied: LogIndex, delay: Duration) {
         // It must get well below the bound, or a node that hovers there would call and chase its watchers by turns.
         let bound = if self.is_behind { LAG_MAX / 2 } else { LAG_MAX };
         // A very slow disk lets a follower catch up with each sync, and fall behind before the next.
         let has_relapsed = self.caught_up_at.is_some_and(|at| now < at + SLOW_REMEMBERED);
-        if applied < self.aged(now, bound).commit {
+        if bound.checked_sub(delay).is_none_or(|age| applied < self.aged(now, age).commit) {
             self.is_behind = true;
         } else if self.is_behind {
             self.is_behind = has_relapsed && now < self.slow_until;
@@ -158,7 +159,7 @@ impl Replica {
         let commit_wait = lag.commit_wait(now, raft.leader_commit());
         lag.for_commit.note(now, raft.leader_commit(), commit_wait);
         lag.for_disk.note(now, raft.durable(), raft.disk_wait());
-        lag.note_applied(now, self.applied);
+        lag.note_applied(now, self.applied, self.reports.round_trip(raft.leader()));
         if raft.disk_wait() >= SLOW_WRITE {
             lag.slow_until = now + SLOW_STANDS;
         }

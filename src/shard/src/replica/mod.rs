@@ -2,7 +2,7 @@
 //!
 //! Nothing here knows of [`crate::lead`].
 
-mod ability;
+pub(crate) mod ability;
 pub(crate) mod access;
 pub(crate) mod agreement;
 pub(crate) mod budget;
@@ -15,7 +15,9 @@ mod leaderships;
 pub(crate) mod members;
 mod pace;
 pub(crate) mod queries;
+pub(crate) mod reports;
 pub(crate) mod snapshot;
+pub(crate) mod unrest;
 pub(crate) mod versions;
 
 use alloc::boxed::Box;
@@ -35,12 +37,13 @@ use self::hold_off::HoldOff;
 use self::lag::Lag;
 use self::leaderships::Leaderships;
 use self::pace::{Bounds, Pace};
+use self::reports::Reports;
 use self::snapshot::Snapshots;
+use self::unrest::{Elections, Overload};
 use self::versions::Versions;
 use crate::config::ShardConfig;
 use crate::counters::Counters;
 use crate::input::DrainId;
-use crate::overview::Overviews;
 use crate::timings::Timings;
 
 /// Sessions that may expire in a second, which leaves the nodes most of their time for the living.
@@ -56,7 +59,9 @@ pub(crate) struct Replica {
     pub(crate) applied_chain: u128,
     pub(crate) applied_term: Term,
     pub(crate) clock: ClusterClock,
-    pub(crate) overviews: Overviews,
+    pub(crate) reports: Reports,
+    pub(crate) elections: Elections,
+    pub(crate) overload: Overload,
     pub(crate) leaderships: Leaderships,
     pub(crate) snapshots: Snapshots,
     pub(crate) space: Space,
@@ -130,7 +135,9 @@ impl Replica {
             applied_chain: start.chain,
             applied_term: start.term,
             clock: ClusterClock::default(),
-            overviews: Overviews::default(),
+            reports: Reports::default(),
+            elections: Elections::default(),
+            overload: Overload::default(),
             leaderships: Leaderships::default(),
             snapshots: Snapshots::default(),
             space: Space::default(),

@@ -104,7 +104,10 @@ impl Replica {
                 let row = self.machine.pool(key).map(|row| self.machine.with_drained(row, clock_ms));
                 Reply::Pools { read, rows: row.into_iter().collect(), more: false }
             }
-            Query::Overview => self.overview_reply(now),
+            Query::Overview => match &self.reports.overview {
+                Some(overview) => Reply::Overview(overview.clone()),
+                None => Reply::Refused(Refusal::NotLeader { leader: self.raft.leader() }),
+            },
             Query::FindLocks { state, prefix, rows } => {
                 let is_shown = |key: &str| readable.is_none_or(|readable| readable.covers(key));
                 let prefix = prefix.as_deref().unwrap_or_default();

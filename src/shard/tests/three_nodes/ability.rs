@@ -109,7 +109,8 @@ fn neither_a_restart_nor_a_transfer_counts_on_a_voter_that_cannot_write() {
         strike(&mut c, hurt, fault);
         assert!(can_lock(&mut c));
         c.pass(Duration::from_secs(6));
-        let overview = c.nodes[leader].shard.own_overview(c.now, &[]).expect("members");
+        c.exchange_health();
+        let overview = c.nodes[leader].shard.overview().expect("members");
         assert_eq!([well, hurt].map(|at| overview.can_spare(&overview.members[at])), [false, true]);
         let answer = c.ask(leader, transfer(term(&c, leader), Some(id(hurt))));
         assert_eq!(answer, Reply::Refused(Refusal::NotHandedOver { leader: NodeId(id(leader)) }));

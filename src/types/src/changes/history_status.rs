@@ -34,6 +34,17 @@ impl HistoryStop {
         [Self::DiskFull, Self::WriteFailed, Self::DiskSlow].into_iter().find(|why| *why as u8 == number)
     }
 
+    /// The cause and the next step, to follow "the node records no history, because".
+    pub fn text(self) -> &'static str {
+        match self {
+            HistoryStop::DiskFull => "its disk is nearly full; hint: free disk space",
+            HistoryStop::DiskSlow => "its disk is too slow; hint: run `palisade doctor` on its host",
+            HistoryStop::WriteFailed => {
+                "it cannot write the history files; hint: the node's log has the error"
+            }
+        }
+    }
+
     /// The name of this reason in JSON.
     pub fn word(self) -> &'static str {
         match self {

@@ -1,8 +1,11 @@
-//! A node's verdict: can this node, and this cluster, serve a client now?
+//! The problems that one node sees, and their summary: can this node, and this cluster, serve a client now?
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
+
+use crate::cluster::problem::{Problem, Severity, Subject};
 
 /// The health status that one node reports. The leader has the most complete view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,9 +17,41 @@ pub struct Health {
     pub cluster: Option<Trouble>,
     /// A problem that an operator should fix, although clients are still served.
     pub warning: Option<Trouble>,
+    /// All problems that the node sees, which the other fields summarize. Nodes up to release 0.1.3 send none.
+    pub problems: Vec<Problem>,
 }
 
 impl Health {
+    /// Summarizes the problems that one node sees. Of several problems in one part, the first gives the reason.
+    pub fn of(problems: Vec<Problem>) -> Health {
+        let first =
+            |is_meant: fn(&Problem) -> bool| problems.iter().find(|it| is_meant(it)).map(Problem::trouble);
+        let mut health = Health {
+            node: first(|it| it.severity == Severity::NotReady),
+            cluster: first(|it| {
+                it.severity == Severity::Down || matches!(it.reason, Reason::NoLeader | Reason::Forming)
+            }),
+            ..Health::default()
+        };
+        let mut absent = Vec::new();
+        for problem in &problems {
+            match (problem.severity, problem.subject) {
+                (Severity::NotReady | Severity::Down, _) | (_, Subject::Link(..)) => {}
+                (severity, Subject::Node(_)) if !problem.is_own() => {
+                    absent.extend((severity == Severity::Degraded).then(|| problem.cause()));
+                }
+                _ => health.warn(problem.trouble()),
+            }
+        }
+        if !absent.is_empty() && health.cluster.is_none() {
+            let text =
+                format!("the cluster is available, but tolerates fewer failures: {}", absent.join(", "));
+            let others = health.warning.replace(Reason::Degraded.because(text));
+            others.into_iter().for_each(|others| health.warn(others));
+        }
+        Health { problems, ..health }
+    }
+
     /// The problem that prevents a client of this node from taking a lock, if there is one.
     pub fn trouble(&self) -> Option<&Trouble> {
         self.node.as_ref().or(self.cluster.as_ref())
@@ -38,7 +73,15 @@ impl Health {
     #[must_use]
     pub fn without_details(self) -> Health {
         let plain = |trouble: Option<Trouble>| trouble.map(|it| it.reason.because(it.reason.meaning()));
-        Health { node: plain(self.node), cluster: plain(self.cluster), warning: plain(self.warning) }
+        let unnamed =
+            |it: &Problem| Problem::new(it.reason, it.severity, Subject::Cluster, it.reason.meaning());
+        let problems = self.problems.iter().map(unnamed).collect();
+        Health {
+            node: plain(self.node),
+            cluster: plain(self.cluster),
+            warning: plain(self.warning),
+            problems,
+        }
     }
 }
 
@@ -60,7 +103,7 @@ impl fmt::Display for Trouble {
 
 macro_rules! reasons {
     ($($name:ident = $number:literal, $word:literal, $meaning:literal;)*) => {
-        /// The kind of a [`Trouble`].
+        /// The kind of a [`Problem`] or a [`Trouble`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Reason {
@@ -78,7 +121,8 @@ macro_rules! reasons {
                 }
             }
 
-            fn meaning(self) -> &'static str {
+            /// A description that names no member.
+            pub fn meaning(self) -> &'static str {
                 match self {
                     $(Reason::$name => $meaning,)*
                 }
@@ -105,7 +149,15 @@ reasons! {
     Degraded = 14, "degraded", "a voter is missing or behind";
     Settings = 15, "settings", "a setting differs between members";
     Tokens = 17, "tokens", "the changed token file was rejected";
-    Limit = 19, "limit", "a limit of the cluster is nearly reached";
+    Limit = 19, "limit", "a limit is reached, or nearly reached";
+    Unreachable = 20, "unreachable", "a node does not answer";
+    Link = 21, "link", "a link between two nodes is down, is slow or loses packets";
+    Elections = 22, "elections", "the leader keeps changing";
+    Credentials = 23, "credentials", "the credentials of some clients are refused";
+    Overload = 24, "overload", "the leader gets more requests than it can commit";
+    History = 25, "history", "a node records no history";
+    Members = 26, "members", "a membership change is under way";
+    TailInDoubt = 27, "tail_in_doubt", "the node's last log write is unreadable";
 }
 
 impl Reason {

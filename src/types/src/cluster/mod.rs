@@ -6,6 +6,8 @@ pub mod health;
 pub mod members;
 pub mod operator;
 pub mod overview;
+pub mod problem;
+pub mod restart;
 pub mod service;
 pub mod shards;
 pub(crate) mod status;

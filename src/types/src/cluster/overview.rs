@@ -3,12 +3,15 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use crate::base::ids::{LogIndex, NodeId};
 use crate::base::name::Name;
+use crate::cluster::health::Reason;
+use crate::cluster::problem::{Problem, Severity, Subject};
 
-/// A cluster's members and load. Only the leader sees all members, so each node relays the leader's overview. A node
-/// reports its own view only while it has no overview from the leader.
+/// A cluster's members, problems and load. Only the leader sees all members, so each node relays the leader's overview.
+/// A node reports its own view only while it has no overview from the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Overview {
@@ -22,6 +25,8 @@ pub struct Overview {
     /// The members, sorted by node ID.
     pub members: Vec<MemberState>,
     pub load: Load,
+    /// The problems that any member sees, the worst first.
+    pub problems: Vec<Problem>,
 }
 
 /// The state of one member.
@@ -34,6 +39,8 @@ pub struct MemberState {
     pub votes: bool,
     /// The reason why the member cannot help to commit entries at the moment, if it cannot.
     pub trouble: Option<String>,
+    /// The members with which this member exchanges messages. `None` if there is no current report from this member.
+    pub reaches: Option<Vec<NodeId>>,
 }
 
 /// Counters that describe a cluster's load.
@@ -66,11 +73,11 @@ pub struct Load {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HealthStatus {
-    /// The cluster serves requests, and all voters are up.
+    /// The cluster serves requests, and all voters are up. There may be warnings.
     Healthy,
-    /// The cluster serves requests, but tolerates fewer failures than it should.
+    /// The cluster serves requests, but tolerates fewer failures than it should, or refuses some clients.
     Degraded,
-    /// The cluster cannot grant locks.
+    /// The cluster cannot grant locks, as far as the reporting node can tell. See [`Overview::sees_cluster`].
     Down,
 }
 
@@ -91,14 +98,14 @@ impl HealthStatus {
 impl MemberState {
     /// Creates a member state from its fields.
     pub fn new(node: NodeId, address: Name, votes: bool, trouble: Option<String>) -> MemberState {
-        MemberState { node, address, votes, trouble }
+        MemberState { node, address, votes, trouble, reaches: None }
     }
 }
 
 impl Overview {
     /// Creates an overview with no problem and zero load.
     pub fn new(name: Name, node: NodeId, leader: Option<NodeId>, members: Vec<MemberState>) -> Overview {
-        Overview { name, node, leader, trouble: None, members, load: Load::default() }
+        Overview { name, node, leader, trouble: None, members, load: Load::default(), problems: Vec::new() }
     }
 
     /// Returns the number of voters that are up, and the total number of voters.
@@ -113,67 +120,131 @@ impl Overview {
             (up, all) if self.trouble.is_some() || self.leader.is_none() || up <= all / 2 => {
                 HealthStatus::Down
             }
-            (up, all) if up < all => HealthStatus::Degraded,
+            (up, all) if up < all || self.worst() > Some(Severity::Warning) => HealthStatus::Degraded,
             _ => HealthStatus::Healthy,
         }
     }
 
     /// The health status in one line, such as `degraded: 2 of 3 voters are up`.
     pub fn summary(&self) -> String {
-        let (up, all) = self.voters();
+        if !self.sees_cluster() {
+            let others = || self.members.iter().filter(|it| it.votes && it.node != self.node);
+            let heard = others().filter(|it| it.trouble.is_none()).count();
+            let (node, all) = (self.node, others().count());
+            return format!(
+                "unknown: node {node} cannot see the cluster, and hears {heard} of the {all} other voters"
+            );
+        }
+        let ((up, all), verdict) = (self.voters(), self.verdict());
         let are = if up == 1 { "is" } else { "are" };
-        let leader = if self.leader.is_none() { ", and none leads" } else { "" };
-        format!("{}: {up} of {all} voters {are} up{leader}", self.verdict().word())
+        let rest = match self.worst() {
+            _ if self.leader.is_none() => ", and none leads".into(),
+            // The count already tells of these.
+            Some(Severity::Degraded | Severity::NotReady) if up < all => String::new(),
+            _ => headline(&self.problems),
+        };
+        format!("{}: {up} of {all} voters {are} up{rest}", verdict.word())
     }
 
-    /// Whether this member can be stopped now without harm. This is true if the member does not currently help to
-    /// commit, or if a majority is up without it.
-    pub fn can_spare(&self, member: &MemberState) -> bool {
-        let (up, all) = self.voters();
-        !member.votes
-            || member.trouble.is_some()
-            || (self.verdict() != HealthStatus::Down && up - 1 > all / 2)
+    /// Whether the overview tells how the cluster is. It does if it comes from a leader, or if so many voters are known to
+    /// be without a leader that the others are no majority. Otherwise, the reporting node may just be cut off.
+    pub fn sees_cluster(&self) -> bool {
+        let is_out = |it: &Problem| match it.reason {
+            Reason::NoLeader | Reason::Forming => true,
+            // A node that the asking client cannot reach either is of no use to that client.
+            reason => reason == Reason::Unreachable && it.seen_by.is_none(),
+        };
+        let may_serve = self.members.iter().filter(|it| it.votes && !self.problems_of(it.node).any(is_out));
+        self.is_from_leader() || may_serve.count() <= self.voters().1 / 2
+    }
+
+    /// Whether a leader has made this overview.
+    pub fn is_from_leader(&self) -> bool {
+        self.leader == Some(self.node)
+    }
+
+    fn worst(&self) -> Option<Severity> {
+        self.problems.iter().map(|it| it.severity).max()
+    }
+
+    /// The member with this ID.
+    pub fn member(&self, node: NodeId) -> Option<&MemberState> {
+        self.members.iter().find(|member| member.node == node)
+    }
+
+    /// The problems that concern one node, without those of its links.
+    pub fn problems_of(&self, node: NodeId) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(move |it| it.subject == Subject::Node(node))
+    }
+
+    /// Adds whom a member reaches and which problems it sees, unless the overview has that member's report already.
+    /// After the last report, call [`Overview::sort_problems`].
+    pub fn add_report(&mut self, node: NodeId, reaches: Vec<NodeId>, problems: &[Problem]) {
+        let (is_viewer, is_from_leader) = (node == self.node, self.is_from_leader());
+        let Some(member) = self.members.iter_mut().find(|it| it.node == node && it.reaches.is_none()) else {
+            return;
+        };
+        member.reaches = Some(reaches);
+        let repair = problems
+            .iter()
+            .find(|it| it.is_own() && matches!(it.reason, Reason::Repair | Reason::TailInDoubt));
+        if !is_from_leader {
+            member.trouble = repair.map(|_| format!("node {node} is in repair"));
+        }
+        let known: Vec<_> = self.problems.iter().map(|it| (it.subject, it.reason)).collect();
+        for problem in problems {
+            let same = (problem.subject, problem.reason);
+            if problem.is_own() {
+                // The node knows more about its own problem than the leader does.
+                self.problems.retain(|it| it.is_own() || (it.subject, it.reason) != same);
+            }
+            // All members see a problem of the cluster, and only the leader knows whether the cluster is down.
+            let is_news = problem.subject == Subject::Cluster
+                && problem.severity < Severity::Down
+                && !known.contains(&same);
+            if is_viewer || problem.is_own() || is_news {
+                self.problems.push(problem.clone());
+            }
+        }
+    }
+
+    /// Puts the worst problems first, and leaves out those that only repeat another.
+    pub fn sort_problems(&mut self) {
+        let mut problems = core::mem::take(&mut self.problems);
+        let silent: Vec<_> =
+            problems.iter().filter(|it| it.reason == Reason::Unreachable).map(|it| it.subject).collect();
+        // One link tells why a silent node is not reached. A removed node is not missed.
+        let is_telling = |from, to| {
+            let is_gone = |it: &MemberState| it.reaches.is_none() && silent.contains(&Subject::Node(to));
+            self.member(to).is_some_and(|it| from == self.node || !is_gone(it))
+        };
+        problems
+            .retain(|it| if let Subject::Link(from, to) = it.subject { is_telling(from, to) } else { true });
+        for problem in problems.iter_mut().filter(|it| it.severity < Severity::Refusing) {
+            let mut ends = problem.subject.node().into_iter().chain(problem.subject.peer());
+            // The cluster does not depend on a learner.
+            if ends.any(|node| self.member(node).is_none_or(|it| !it.votes)) {
+                problem.severity = Severity::Warning;
+            }
+        }
+        problems.sort_by_key(|it| (Reverse(it.severity), it.subject));
+        self.problems = problems;
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A letter for each member: `v` is a voter that is up, `x` one that is not, and `l` a learner.
-    fn cluster(members: &str) -> Overview {
-        let name = Name::new("n").unwrap();
-        let member = |(n, letter)| {
-            MemberState::new(NodeId(n), name.clone(), letter != 'l', (letter == 'x').then(String::new))
-        };
-        Overview::new(
-            name.clone(),
-            NodeId(1),
-            Some(NodeId(1)),
-            (1..).zip(members.chars()).map(member).collect(),
-        )
-    }
-
-    #[test]
-    fn a_member_can_be_spared_while_a_majority_is_up_without_it() {
-        for (members, summary, spare) in [
-            ("vvv", "healthy: 3 of 3 voters are up", "yyy"),
-            ("vvxl", "degraded: 2 of 3 voters are up", "nnyy"),
-            ("vxx", "down: 1 of 3 voters is up", "nyy"),
-            ("v", "healthy: 1 of 1 voters is up", "n"),
-            ("vvvx", "degraded: 3 of 4 voters are up", "nnny"),
-            ("vvvvx", "degraded: 4 of 5 voters are up", "yyyyy"),
-        ] {
-            let cluster = cluster(members);
-            let can: String =
-                cluster.members.iter().map(|it| if cluster.can_spare(it) { 'y' } else { 'n' }).collect();
-            assert_eq!((&*cluster.summary(), &*can), (summary, spare));
-        }
-        let stuck = Overview { trouble: Some(String::new()), ..cluster("vvv") };
-        assert!(stuck.verdict() == HealthStatus::Down && !stuck.can_spare(&stuck.members[0]));
-        assert_eq!(
-            Overview { leader: None, ..cluster("vvv") }.summary(),
-            "down: 3 of 3 voters are up, and none leads"
-        );
-    }
+/// The end of a summary, which says what the worst of these problems mean for clients, and names their reasons.
+pub fn headline(problems: &[Problem]) -> String {
+    let Some(worst) = problems.iter().map(|it| it.severity).max() else { return String::new() };
+    let mut reasons: Vec<_> =
+        problems.iter().filter(|it| it.severity == worst).map(|it| it.reason.word()).collect();
+    reasons.sort_unstable();
+    reasons.dedup();
+    let meaning = match worst {
+        Severity::Warning => "with warnings",
+        Severity::Degraded => "but the cluster tolerates fewer failures",
+        Severity::NotReady => "but not all nodes are ready",
+        Severity::Refusing => "but some clients are refused",
+        Severity::Down => "and nothing can be locked",
+    };
+    format!(", {meaning} ({})", reasons.join(", "))
 }

@@ -4,4 +4,5 @@ pub mod admission;
 pub(crate) mod arrivals;
 pub(crate) mod cores;
 pub mod node;
+pub(crate) mod reports;
 pub(crate) mod sockets;

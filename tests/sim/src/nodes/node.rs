@@ -24,6 +24,7 @@ use crate::check::{Checked, Violation, demand, durability};
 use crate::environment::clock::Clock;
 use crate::nodes::admission::Listener;
 use crate::nodes::cores::Cores;
+use crate::nodes::reports::{Reports, founding};
 use crate::nodes::sockets::Sockets;
 use crate::runs::options::Options;
 use crate::storm::disks::Drag;
@@ -89,6 +90,7 @@ pub struct Node {
     /// What of it lies unread.
     pub(crate) sockets: Sockets,
     pub(crate) cores: Cores,
+    pub(crate) reports: Reports,
     /// Who is let in.
     pub(crate) listener: Listener,
     /// The true time of the next turn in the queue.
@@ -142,6 +144,7 @@ impl Node {
             inbox: Vec::new(),
             sockets: Sockets::default(),
             cores: Cores::default(),
+            reports: Reports::default(),
             listener: Listener::new(id, VERSION, options),
             wake: Time::FAR,
             turns_at: (Time::ZERO, 0),
@@ -190,6 +193,7 @@ impl Node {
         let mut config = ShardConfig::new(self.id, raft, wal, options.limits);
         config.hash_seed = rng.next_u64();
         config.boot = self.life;
+        config.founding = Some(founding(&self.identity));
         config.client_cores = options.cores;
         config.expiry_slack = s.expiry_slack;
         config.releases_per_second = s.releases_per_second;
@@ -283,7 +287,7 @@ impl World {
         let (n, now) = (&mut self.nodes[node], self.now);
         let shard = Shard::new(config, recovered, state, seed, n.clock.local(now));
         n.shard = Some(shard.map(Box::new).map_err(|e| Violation::new("config", e.to_string()))?);
-        n.cores = Cores::start(&self.options, seed, now);
+        (n.cores, n.reports) = (Cores::start(&self.options, seed, now), Reports::default());
         self.tell_stalls(node);
         if self.options.operators.is_none() {
             self.introduce(node);
@@ -340,6 +344,7 @@ impl World {
         }
         shard.finish_turn(local, &mut out);
         shard.apply_turn(local, &mut out);
+        self.exchange_health(node, local, &mut shard, &mut out)?;
         for conn in std::mem::take(&mut out.shed) {
             if self.close_from_server(conn) {
                 shard.handle(local, Input::ConnClosed { conn }, &mut out);

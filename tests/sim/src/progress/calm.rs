@@ -111,13 +111,13 @@ impl World {
         self.begin_round()
     }
 
-    fn cut_permanently(&mut self, directions: Vec<(usize, usize)>) {
+    pub(super) fn cut_permanently(&mut self, directions: Vec<(usize, usize)>) {
         let cut = self.network.cut(format!("{directions:?}"), directions);
         self.make_cut(cut, None);
     }
 
     /// Both directions between a node and each other node.
-    fn peer_directions(&self, node: usize) -> Vec<(usize, usize)> {
+    pub(super) fn peer_directions(&self, node: usize) -> Vec<(usize, usize)> {
         let others = (0..self.nodes.len()).filter(|other| *other != node);
         others.flat_map(|other| [(node, other), (other, node)]).collect()
     }

@@ -1,4 +1,5 @@
 //! When a cluster must serve its clients.
 
 pub mod calm;
+pub mod incidents;
 pub(crate) mod ways;

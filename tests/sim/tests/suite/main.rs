@@ -8,6 +8,7 @@ mod cut_from_leader;
 mod deadlocks;
 mod determinism;
 mod elections;
+mod incidents;
 mod mutant_table;
 mod once;
 mod overload;

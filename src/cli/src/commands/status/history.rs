@@ -1,6 +1,6 @@
 //! What `palisade status` says about the history of each node.
 
-use palisade_client::{HistoryStatus, HistoryStop, NodeId};
+use palisade_client::{HistoryStatus, NodeId};
 
 /// Rounded down to one unit, so that nodes with about the same reach share a line.
 fn roughly(seconds: u64) -> String {
@@ -18,10 +18,5 @@ pub(super) fn reach(history: HistoryStatus) -> String {
 }
 
 pub(crate) fn stop_warning(node: NodeId, history: HistoryStatus) -> Option<String> {
-    let why = match history.stopped? {
-        HistoryStop::DiskFull => "its disk is nearly full; hint: free disk space",
-        HistoryStop::DiskSlow => "its disk is too slow; hint: run `palisade doctor` on its host",
-        _ => "it cannot write the history files; hint: the node's log has the error",
-    };
-    Some(format!("warning: node {node} records no history, because {why}"))
+    Some(format!("warning: node {node} records no history, because {}", history.stopped?.text()))
 }

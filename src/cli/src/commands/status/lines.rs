@@ -34,7 +34,7 @@ pub(super) fn print(
                     .chain(link_texts(survey, seen))
                     .chain(host.as_ref().and_then(|host| host.history).map(super::history::reach))
                     .fold(as_text(endpoint, status), |line, text| line + "  " + &text);
-                let row = merged(NodeJson::new(endpoint, status), SeenJson::new(seen, deadlocks));
+                let row = merged(NodeJson::new(endpoint, status), SeenJson::new(survey, seen, deadlocks));
                 out.line(in_shard(row, shard, shards), || format!("{label}{text}"))?;
             }
             Err(e) => {
@@ -62,13 +62,20 @@ pub(super) fn host_texts(host: &HostStatus) -> impl Iterator<Item = String> {
 }
 
 /// The links of a node that are down, or plain although it speaks TLS.
-pub(super) fn link_texts(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = String> {
-    let speaks_tls = seen.host.as_ref().and_then(|host| host.tls.as_ref()).is_some_and(TlsStatus::is_on);
-    seen.host.iter().flat_map(|host| host.links.iter().flatten()).filter_map(move |link| match &link.down {
-        Some(_) if survey.has_left(link.node) => None,
-        Some(why) => Some(format!("no link to node {}: {why}", link.node)),
-        None => (speaks_tls && !link.has_tls).then(|| format!("plain link to node {}", link.node)),
-    })
+fn link_texts(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = String> {
+    let links = seen.host.iter().flat_map(|host| host.links.iter().flatten());
+    let missed = links.filter(|link| !survey.has_left(link.node));
+    missed
+        .filter_map(|link| Some(format!("no link to node {}: {}", link.node, link.down.as_ref()?)))
+        .chain(plain_links(seen))
+}
+
+pub(super) fn plain_links(seen: &EndpointStatus) -> impl Iterator<Item = String> {
+    let with_tls = seen.host.iter().filter(|host| host.tls.as_ref().is_some_and(TlsStatus::is_on));
+    let links = with_tls.flat_map(|host| host.links.iter().flatten());
+    links
+        .filter(|link| link.down.is_none() && !link.has_tls)
+        .map(|link| format!("plain link to node {}", link.node))
 }
 
 rows! {
@@ -81,11 +88,13 @@ rows! {
     }
 
     /// What else the survey has found at the node's endpoint.
-    struct SeenJson(seen: &EndpointStatus, deadlocks: Option<[usize; 2]>) {
+    struct SeenJson(survey: &Survey, seen: &EndpointStatus, deadlocks: Option<[usize; 2]>) {
         cluster_id: Option<String> = seen.cluster_id.map(|id| id.to_string()),
         deadlocks: Option<usize> = deadlocks.map(|[certain, _]| certain),
         possible_deadlocks: Option<usize> = deadlocks.map(|[_, possible]| possible),
         access_revision: Option<u64> = seen.access.map(|revision| revision.0),
+        summary: Option<String> = survey.overview.as_ref().map(|it| it.summary()),
+        cluster_problems: Value = status::problems(&super::problems::of(survey)),
         ..host: Option<Map<String, Value>> = seen.host.as_ref().map(status::host_fields),
         ..health: Option<Map<String, Value>> = seen.health.as_ref().map(status::health_fields),
     }

@@ -1,10 +1,13 @@
 //! `palisade status` for people: the verdict, every member of every shard, and what is not as it should be.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_client::{ClusterReport, HealthStatus, MemberState, NodeId, NodeStatus, Overview, ShardId};
+use palisade_client::{
+    ClusterReport, HealthStatus, MemberState, NodeId, NodeStatus, Overview, RestartAdvice, ShardId,
+};
 
-use super::lines::{host_texts, link_texts, recovery};
+use super::lines::{host_texts, plain_links, recovery};
+use super::{problems, restart};
 use crate::commands::access;
 use crate::commands::each_shard::named;
 use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
@@ -21,12 +24,17 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
             surveys.iter().flat_map(|survey| texts(survey).into_iter().map(|text| (survey.shard, text))),
         )
     };
-    let above = verdicts(shards, surveys).into_iter().chain(of_each(troubles));
+    let above = verdicts(shards, surveys)
+        .into_iter()
+        .chain(problems::texts(shards, surveys).into_iter().map(|text| format!("- {text}")));
     let skipped = usize::from(shards == 1);
     let rows = surveys.iter().flat_map(|survey| {
         rows_of(survey).into_iter().map(move |(node, cells)| {
-            let may = node.and_then(|node| may_restart(shards, surveys, node));
-            let may = may.map_or("?", |may| if may { "yes" } else { "no" });
+            let may = match node.map(|node| restart::advice(shards, surveys, node)) {
+                Some(RestartAdvice::Safe) => "yes",
+                Some(RestartAdvice::Unsafe(_)) => "no",
+                _ => "?",
+            };
             [vec![survey.shard.to_string()], cells, vec![may.to_owned()]].concat().split_off(skipped)
         })
     });
@@ -39,6 +47,7 @@ pub(super) fn show(shards: u32, surveys: &[Survey]) -> Result<(), Failure> {
         surveys.iter().find_map(|survey| Some(cluster_text(survey.cluster.as_ref()?, survey.newest())));
     let below = (of_each(|survey| survey.seen.iter().flat_map(|seen| remarks(survey, seen)).collect())
         .into_iter())
+    .chain(restart_lines(shards, surveys))
     .chain(partial_hosts(surveys))
     .chain(of_each(|survey| host_lines(survey).collect()))
     .chain(access)
@@ -76,49 +85,28 @@ fn members(survey: &Survey) -> impl Iterator<Item = &MemberState> {
     survey.overview.iter().flat_map(|it| &it.members)
 }
 
-fn troubles(survey: &Survey) -> Vec<String> {
-    let own = survey.overview.iter().flat_map(|it| &it.trouble);
-    own.chain(members(survey).flat_map(|member| &member.trouble))
-        .map(String::as_str)
-        .map(without_own_hint)
-        .collect()
-}
-
-/// A node's text may advise the command that is showing it.
-fn without_own_hint(text: &str) -> String {
-    text.split_once("; hint: run `palisade status`").map_or(text, |(statement, _)| statement).to_owned()
-}
-
 fn rows_of(survey: &Survey) -> Vec<(Option<NodeId>, Vec<String>)> {
-    let mut rows: Vec<_> = survey.seen.iter().map(|seen| (seen.node, row_of(seen))).collect();
+    let mut rows: Vec<_> = survey.seen.iter().map(|seen| (seen.node, row_of(survey, seen))).collect();
     for member in
         members(survey).filter(|member| survey.seen.iter().all(|seen| seen.node != Some(member.node)))
     {
-        let leads = survey.overview.as_ref().is_some_and(|it| it.leader == Some(member.node));
-        rows.push((Some(member.node), row_by_hearsay(member, leads)));
+        rows.extend(survey.overview.as_ref().map(|it| (Some(member.node), row_by_hearsay(it, member))));
     }
     rows.sort_by_key(|(node, _)| (node.is_none(), *node));
     rows
 }
 
-/// One process runs all shards of a node, so each must be able to spare it. Of a shard that was not seen, nobody knows.
-fn may_restart(shards: u32, surveys: &[Survey], node: NodeId) -> Option<bool> {
-    let said: Vec<bool> = surveys.iter().filter_map(|survey| can_spare(survey, node)).collect();
-    let are_all_seen = surveys.iter().filter(|survey| survey.overview.is_some()).count() == shards as usize;
-    if said.contains(&false) { Some(false) } else { (are_all_seen && !said.is_empty()).then_some(true) }
-}
-
-/// The leader notices a node that hangs only after seconds. So no endpoint that has just been silent is counted on.
-fn can_spare(survey: &Survey, node: NodeId) -> Option<bool> {
-    let member = members(survey).find(|member| member.node == node)?;
-    let silent: Vec<NodeId> =
-        survey.seen.iter().filter(|seen| seen.is_silent()).filter_map(|seen| seen.node).collect();
-    let mut doubted = survey.overview.clone()?;
-    for other in doubted.members.iter_mut().filter(|other| other.node != node && silent.contains(&other.node))
-    {
-        other.trouble.get_or_insert_default();
+/// Why the column `MAY RESTART` does not say yes, once for the nodes that share a reason.
+fn restart_lines(shards: u32, surveys: &[Survey]) -> impl Iterator<Item = String> {
+    let mut nodes: BTreeMap<RestartAdvice, BTreeSet<NodeId>> = BTreeMap::new();
+    for member in surveys.iter().flat_map(members) {
+        nodes.entry(restart::advice(shards, surveys, member.node)).or_default().insert(member.node);
     }
-    Some(doubted.can_spare(member))
+    nodes.remove(&RestartAdvice::Safe);
+    nodes.into_iter().map(|(advice, nodes)| {
+        let numbers: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+        restart::text(&format!("node {}", numbers.join(" or ")), &advice)
+    })
 }
 
 /// The nodes that are members of only some of the shards that were seen.
@@ -159,9 +147,11 @@ fn cells(node: Option<NodeId>, address: &str, role: &str, status: Option<&NodeSt
     words.into_iter().chain(numbers.unwrap_or_default()).collect()
 }
 
-fn row_of(seen: &EndpointStatus) -> Vec<String> {
+fn row_of(survey: &Survey, seen: &EndpointStatus) -> Vec<String> {
     let role = match &seen.answer {
-        Ok(status) => status.repair().map_or(status.role.as_str(), |_| "repair"),
+        Ok(status) if status.repair().is_some() => "repair",
+        Ok(status) if members(survey).any(|it| it.node == status.node && !it.votes) => "learner",
+        Ok(status) => &status.role,
         Err(error) if error.is_not_allowed() => "not shown",
         Err(_) => "unreachable",
     };
@@ -169,35 +159,34 @@ fn row_of(seen: &EndpointStatus) -> Vec<String> {
 }
 
 /// A member that is no endpoint. This client may not be able to reach it, so it is not asked.
-fn row_by_hearsay(member: &MemberState, leads: bool) -> Vec<String> {
+fn row_by_hearsay(overview: &Overview, member: &MemberState) -> Vec<String> {
     let role = match member {
-        MemberState { trouble: Some(_), .. } => "down",
-        _ if leads => "leader",
+        _ if !overview.is_from_leader() => "unknown",
+        MemberState { trouble: Some(_), reaches: None, .. } => "down",
+        _ if overview.node == member.node => "leader",
         MemberState { votes: true, .. } => "follower",
         _ => "learner",
     };
     cells(Some(member.node), &member.address, role, None)
 }
 
-/// What is not as it should be at an endpoint.
+/// What the list of problems does not say about an endpoint.
 fn remarks(survey: &Survey, seen: &EndpointStatus) -> impl Iterator<Item = String> {
     let status = seen.answer.as_ref().ok();
+    let is_listed = seen.is_silent() && seen.node.is_some() && survey.overview.is_some();
     let said = [
-        seen.answer.as_ref().err().map(|error| endpoint_status::why(&seen.endpoint, error)),
+        seen.answer
+            .as_ref()
+            .err()
+            .filter(|_| !is_listed)
+            .map(|error| endpoint_status::why(&seen.endpoint, error)),
         status.and_then(recovery).map(str::to_owned),
-        status
-            .and_then(NodeStatus::repair)
-            .map(|what| format!("in repair, so it does not count toward the quorum: {what}")),
         status.filter(|s| knows_version(s) && s.supports > s.version).map(|s| {
             format!("supports cluster version {}, but the cluster is at version {}", s.supports, s.version)
         }),
     ];
     let who = seen.node.map_or(seen.endpoint.clone(), |node| format!("node {node}"));
-    said.into_iter()
-        .flatten()
-        .chain(seen.troubles())
-        .chain(link_texts(survey, seen))
-        .map(move |text| format!("{who}: {text}"))
+    said.into_iter().flatten().chain(plain_links(seen)).map(move |text| format!("{who}: {text}"))
 }
 
 /// The cluster version is in the log, so a node knows it only after it has applied the log.

@@ -164,6 +164,7 @@ impl Lead {
         }
         self.deferred.push(Waiting { conn, id, proof, priority, arrived: now, request })?;
         replica.counters.deferred += 1;
+        replica.overload.on_deferred(now, conn);
         Ok(())
     }
 

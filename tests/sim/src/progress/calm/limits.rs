@@ -57,6 +57,7 @@ impl World {
 
     fn is_state_full(&self, client: usize, shard: &Shard) -> bool {
         let needed = SESSION_COST + KEY_COST + free_key(client, self.now).len() as u64 + CLAIM_COST;
-        self.witness.state_room() < needed && shard.limit_warnings().next().is_some()
+        self.witness.state_room() < needed
+            && shard.health().problems.iter().any(|it| it.reason == Reason::Limit)
     }
 }

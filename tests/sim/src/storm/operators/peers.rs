@@ -5,7 +5,6 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
-use palisade_shard::Stranger;
 use palisade_shard::roster::{INTRODUCTIONS, Met};
 use palisade_types::Time;
 use palisade_wire::{PeerHello, RefusedReason, take_frame};
@@ -238,7 +237,9 @@ impl World {
             Content::Closed => self.disconnect(node, conn, PAUSE_MIN),
             _ if is_admitted.is_none() => self.send_packet(node, from, conn, Content::Closed),
             Content::Answer(bytes) => self.meet(node, conn, decode_hello(&bytes)?)?,
-            Content::Refused(RefusedReason::Outdated, why) => return self.rejected(node, &why),
+            Content::Refused(reason, why) if reason.general() == RefusedReason::Outdated => {
+                return self.rejected(node, reason, &why);
+            }
             Content::Refused(reason, _) => self.disconnect(node, conn, pause_after(reason)),
             // The server treats a message before the end of the handshake as a protocol error.
             Content::Message { .. } => self.disconnect(node, conn, PAUSE_MIN),
@@ -260,8 +261,8 @@ impl World {
         }
         let n = &mut self.nodes[node];
         let Some(process) = &mut n.process else { return Ok(()) };
-        if let Some(why) = process.roster.is_outdated(&hello) {
-            return self.rejected(node, &why);
+        if let Some((reason, why)) = process.roster.is_outdated(&hello) {
+            return self.rejected(node, reason, &why);
         }
         let earlier = process.peers.admitted(peer, false);
         let met = process.roster.judge(&hello, earlier.is_some(), n.shard.as_deref());
@@ -271,7 +272,7 @@ impl World {
             format!("node {} admits an old copy of node {}", node + 1, peer + 1)
         })?;
         self.write_boot(node);
-        if !is_outgoing || met.as_ref().is_err_and(|(_, why)| Stranger::is_old_copy(why, hello.node)) {
+        if !is_outgoing || matches!(met, Err((RefusedReason::OldCopy, _))) {
             match &met {
                 Ok(Met::Wait) => {}
                 Ok(Met::Ask | Met::In { .. }) => self.send_hello(node, peer, conn, Content::Answer),

@@ -10,6 +10,7 @@ use palisade_wal::{
     BOOT_FILE, Boot, BootWrites, DiskFault, DiskOp, DiskResult, Identity, OpId, RecoverError, Source,
     begin_start, vouch_for_starts,
 };
+use palisade_wire::RefusedReason;
 
 use super::peers::{Packet, Peers};
 use super::{id_of, index_of};
@@ -220,9 +221,9 @@ impl World {
     }
 
     /// A peer has rejected the node's data directory, so the node exits.
-    pub(super) fn rejected(&mut self, node: usize, why: &str) -> Checked {
+    pub(super) fn rejected(&mut self, node: usize, reason: RefusedReason, why: &str) -> Checked {
         if self.runs_from_copy(node) {
-            return self.copy_is_rejected(node, why);
+            return self.copy_is_rejected(node, reason == RefusedReason::OldCopy);
         }
         demand(self.has_left(node), "M1", || format!("member {} exits: {why}", id_of(node)))?;
         self.trace.line(|| format!("n{} exits: {why}", node + 1));

@@ -5,12 +5,10 @@
 
 use core::time::Duration;
 
-use palisade_shard::Stranger;
 use palisade_types::{Mutant, Start, Time};
 use palisade_wal::SimDisk;
 use palisade_wire::PeerHello;
 
-use super::id_of;
 use super::process::RESTART;
 use crate::check::{Checked, demand};
 use crate::world::{Phase, World};
@@ -104,12 +102,11 @@ impl World {
     }
 
     /// The copy exits, and a supervisor starts it again.
-    pub(super) fn copy_is_rejected(&mut self, node: usize, why: &str) -> Checked {
+    pub(super) fn copy_is_rejected(&mut self, node: usize, is_old_copy: bool) -> Checked {
         let is_member = !self.has_left(node);
         let restore = self.operators.restores.running.as_mut().expect("a copy runs");
         restore.was_refused |= is_member;
-        restore.is_marked =
-            Stranger::is_old_copy(why, id_of(node)) && !self.options.mutants.has(Mutant::RefusalForgotten);
+        restore.is_marked = is_old_copy && !self.options.mutants.has(Mutant::RefusalForgotten);
         self.crash_node(node, Some(RESTART))
     }
 

@@ -1,0 +1,99 @@
+//! The list of problems that `palisade status` shows. The command is one more observer: it knows whom it cannot reach, and
+//! it carries the reports of nodes that cannot send them to the leader.
+
+use palisade_client::{HostStatus, Problem, Reason, Severity, ShardId, Subject};
+use palisade_server::status::expiry_warning;
+use palisade_tls::EXPIRY_WARNING;
+use palisade_types::problem::across_shards;
+use palisade_types::time::Span;
+
+use crate::commands::each_shard::named;
+use crate::connect::endpoint_status::{self, EndpointStatus, Survey};
+
+/// Adds what this command has seen to the overview. `outage` says why this command could not take a lock.
+pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
+    let Some(overview) = &mut survey.overview else { return };
+    for (seen, node) in survey.seen.iter().filter_map(|seen| Some((seen, seen.node?))) {
+        if let Some(links) = seen.host.as_ref().and_then(|host| host.links.as_ref()) {
+            let problems = of_endpoint(seen);
+            let is_down = |peer| {
+                problems.iter().any(|it| it.subject.peer() == Some(peer) && it.severity > Severity::Warning)
+            };
+            overview.add_report(
+                node,
+                links.iter().map(|link| link.node).filter(|peer| !is_down(*peer)).collect(),
+                &problems,
+            );
+        }
+        let Some(error) = seen.answer.as_ref().err().filter(|_| seen.is_silent()) else { continue };
+        let why = endpoint_status::why(&seen.endpoint, error);
+        let text = format!("this client cannot reach node {node} at {}: {why}", seen.endpoint);
+        if !overview.is_from_leader() {
+            let member = overview.members.iter_mut().filter(|it| it.node == node);
+            member.for_each(|it| it.trouble = Some(text.clone()));
+        }
+        overview.problems.push(Problem::new(
+            Reason::Unreachable,
+            Severity::Degraded,
+            Subject::Node(node),
+            text,
+        ));
+    }
+    if let Some(why) = outage.filter(|_| overview.trouble.is_none() && overview.is_from_leader()) {
+        overview.trouble = Some(why.clone());
+        overview.problems.push(Problem::new(Reason::NoQuorum, Severity::Down, Subject::Cluster, why));
+    }
+    overview.sort_problems();
+}
+
+/// A node of an older release lists its expiring certificates only in the status of its host.
+fn of_endpoint(seen: &EndpointStatus) -> Vec<Problem> {
+    let mut all = seen.problems();
+    if let Some((HostStatus { tls: Some(tls), links, .. }, node)) = seen.host.as_ref().zip(seen.node)
+        && seen.health.as_ref().is_none_or(|it| it.problems.is_empty())
+    {
+        // The first releases do not know lifetimes.
+        let is_near =
+            |(_, left): &&(String, i64)| links.is_none() && *left <= EXPIRY_WARNING.as_secs().cast_signed();
+        for (which, left) in tls.due.iter().chain(tls.soonest_expiry.iter().filter(is_near)) {
+            let mut it = Problem::new(
+                Reason::Certificate,
+                Severity::Warning,
+                Subject::Node(node),
+                expiry_warning(which, *left),
+            );
+            it.seen_by = Some(node);
+            all.push(it);
+        }
+    }
+    all
+}
+
+/// The problems of a shard. A cluster that has not formed has no overview.
+pub(super) fn of(survey: &Survey) -> Vec<Problem> {
+    match &survey.overview {
+        Some(overview) => overview.problems.clone(),
+        None => survey.seen.iter().flat_map(of_endpoint).collect(),
+    }
+}
+
+/// A text for each problem of these shards, the worst first.
+pub(super) fn texts(shards: u32, surveys: &[Survey]) -> Vec<String> {
+    let lists: Vec<_> = surveys.iter().map(|survey| (survey.shard, of(survey))).collect();
+    let text = |(it, of): (&Problem, Vec<ShardId>)| {
+        let place = if of.len() == shards as usize { String::new() } else { format!("{}: ", named(&of)) };
+        let by = it.seen_by.filter(|_| !it.is_own()).map(|node| format!("seen by node {node}"));
+        let time = (it.for_ms >= 1_000).then(|| format!("for {}", Span(it.for_ms)));
+        let facts: Vec<String> = [it.reason.word().to_owned()].into_iter().chain(by).chain(time).collect();
+        // The hint for a missing leader is to run this command.
+        let hint = it.hint().filter(|_| it.reason != Reason::NoLeader);
+        let hint = hint.map_or(String::new(), |hint| format!("; hint: {hint}"));
+        format!(
+            "{place}{}: {} [{}]{hint}",
+            it.severity.word().replace('_', " "),
+            it.cause(),
+            facts.join(", ")
+        )
+    };
+    across_shards(lists.iter().map(|(shard, list)| (*shard, &list[..]))).into_iter().map(text).collect()
+}

@@ -1,0 +1,66 @@
+//! The limits that all clients share, when they are reached or nearly reached.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use palisade_types::health::Reason;
+use palisade_types::limits::{CLAIM_COST, JOBS_MAX, KEY_COST, NOTES_MAX, POOLS_MAX, SESSION_COST};
+use palisade_types::problem::{Problem, Severity, Subject};
+
+use crate::shard::Shard;
+
+/// Above this share of a limit, there is a warning. The alert rules have the same threshold.
+const NEAR_LIMIT_PERCENT: u64 = 80;
+/// A limit on bytes counts as reached when it has no room for a session with one lock, and for their names.
+const ROOM_BYTES: u64 = SESSION_COST + KEY_COST + CLAIM_COST + 512;
+
+const SESSIONS: &str =
+    "look for a leak with `palisade sessions`, or raise `sessions` with `palisade limits set`";
+const CLAIMS: &str = "look for a leak with `palisade locks`, or raise `claims` with `palisade limits set`";
+const STATE: &str = "delete unused keys, or raise `state-bytes` with `palisade limits set`";
+const LASTING: &str = "delete unused keys, or raise `lasting-keys` with `palisade limits set`";
+const RETIRE: &str = "delete unused ones with `palisade retire`";
+
+/// What is limited, how much is in use, the limit, the room that a request needs, and the next step.
+type Row = (&'static str, u64, u64, u64, &'static str);
+
+fn problem(subject: Subject, (what, used, limit, room, hint): Row) -> Option<Problem> {
+    if used.saturating_add(room) > limit {
+        let text = format!(
+            "{what} has reached its limit of {limit}, so requests for more are refused; hint: {hint}"
+        );
+        return Some(Problem::new(Reason::Limit, Severity::Refusing, subject, text));
+    }
+    (used > limit.saturating_mul(NEAR_LIMIT_PERCENT) / 100).then(|| {
+        let text = format!("{what} is at {}% of its limit; hint: {hint}", used * 100 / limit);
+        Problem::new(Reason::Limit, Severity::Warning, subject, text)
+    })
+}
+
+impl Shard {
+    pub(super) fn limit_problems(&self) -> Vec<Problem> {
+        let (machine, config) = (&self.replica.machine, &self.replica.config);
+        let (counts, limits, kept) =
+            (machine.counts(), machine.limits_in_force(), machine.note_and_job_counts());
+        let (lasting, most) = (machine.lasting_counts(), machine.lasting_limits());
+        let of_state: [Row; _] = [
+            ("the number of sessions", counts.sessions, limits.sessions.into(), 1, SESSIONS),
+            ("the number of held and awaited locks", counts.claims, limits.claims.into(), 1, CLAIMS),
+            ("the size of the state", machine.live_bytes(), limits.state_bytes, ROOM_BYTES, STATE),
+            ("the size of the lasting keys", lasting.bytes, most.bytes, ROOM_BYTES, STATE),
+            ("the size of the notes", kept.note_bytes, most.bytes, ROOM_BYTES, STATE),
+            ("the size of the jobs", kept.job_bytes, most.bytes, ROOM_BYTES, STATE),
+            ("the number of lasting keys", lasting.keys, most.keys, 1, LASTING),
+            ("the number of notes", kept.notes, NOTES_MAX as u64, 1, RETIRE),
+            ("the number of jobs", kept.jobs, JOBS_MAX as u64, 1, RETIRE),
+            ("the number of pools", machine.pool_count(), POOLS_MAX as u64, 1, RETIRE),
+        ];
+        let (used, most) = (self.watches.counters().watches, config.watch.per_node as u64);
+        let watches = ("the number of watches", used, most, 1, "look for a client that leaks watches");
+        // An old state may be at a limit that the cluster has left long ago.
+        let is_current = self.replica.has_caught_up() && !self.replica.is_left_behind();
+        let of_state =
+            of_state.into_iter().filter(|_| is_current).filter_map(|row| problem(Subject::Cluster, row));
+        of_state.chain(problem(Subject::Node(config.node), watches)).collect()
+    }
+}

@@ -1,0 +1,167 @@
+//! The reports on health that members send each other, with or without a leader.
+//!
+//! A report returns the time stamp of the last report from each peer. That gives the round trip through the queues of a
+//! link, without comparing two clocks. A node behind a congested link thus knows how old its news is.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use palisade_types::overview::Overview;
+use palisade_types::problem::Problem;
+use palisade_types::time::millis;
+use palisade_types::{DecodeError, NodeId, Reader, Time, Writer};
+use palisade_wire::{nodes, problems, put_nodes, put_problems};
+
+use crate::replica::Replica;
+use crate::replica::lag::MISSED_AFTER;
+
+/// Wall clocks that differ by no more than this agree.
+pub(crate) const CLOCK_TOLERANCE_MS: u64 = 5_000;
+
+/// A reading of one process's monotonic clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// The number of the process's start.
+    pub boot: u64,
+    pub ms: u64,
+}
+
+/// What a member tells the other members about twice a second.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HealthReport {
+    pub sent: Stamp,
+    /// For each peer, the stamp of its last report, plus the time since that report arrived.
+    pub echoes: Vec<(NodeId, Stamp)>,
+    /// The sender's wall clock, in milliseconds since 1970.
+    pub date_ms: Option<u64>,
+    /// The members with which the sender exchanges messages.
+    pub reaches: Vec<NodeId>,
+    pub problems: Vec<Problem>,
+}
+
+impl HealthReport {
+    pub(crate) fn encode(&self, w: &mut Writer<'_>) {
+        let put_stamp = |w: &mut Writer<'_>, it: Stamp| [it.boot, it.ms].into_iter().for_each(|n| w.u64(n));
+        put_stamp(w, self.sent);
+        w.u32(self.echoes.len() as u32);
+        for &(node, stamp) in &self.echoes {
+            w.u32(node.0);
+            put_stamp(w, stamp);
+        }
+        w.optional(self.date_ms, Writer::u64);
+        put_nodes(w, &self.reaches);
+        put_problems(w, &self.problems);
+    }
+
+    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<HealthReport, DecodeError> {
+        let stamp = |r: &mut Reader<'_>| Ok::<_, DecodeError>(Stamp { boot: r.u64()?, ms: r.u64()? });
+        Ok(HealthReport {
+            sent: stamp(r)?,
+            echoes: (0..r.u32()?)
+                .map(|_| Ok((NodeId(r.u32()?), stamp(r)?)))
+                .collect::<Result<_, DecodeError>>()?,
+            date_ms: r.optional(Reader::u64)?,
+            reaches: nodes(r)?,
+            problems: problems(r)?,
+        })
+    }
+}
+
+pub(crate) struct Received {
+    pub(crate) at: Time,
+    /// Zero until the peer has returned a stamp.
+    pub(crate) round_trip: Duration,
+    pub(crate) report: HealthReport,
+}
+
+impl Received {
+    fn is_fresh(&self, now: Time) -> bool {
+        now.since(self.at) + self.round_trip < MISSED_AFTER
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Reports {
+    /// The last report of each peer, until its connection ends.
+    pub(crate) received: BTreeMap<NodeId, Received>,
+    /// The last overview from a leader, and when it arrived.
+    pub(crate) of_leader: Option<(Time, Box<Overview>)>,
+    /// What this node shows to whoever asks.
+    pub(crate) overview: Option<Box<Overview>>,
+    /// When this node last read its wall clock, and the reading.
+    wall: Option<(Time, u64)>,
+}
+
+impl Reports {
+    pub(crate) fn fresh(&self, now: Time) -> impl Iterator<Item = (NodeId, &Received)> {
+        self.received.iter().filter(move |(_, it)| it.is_fresh(now)).map(|(node, it)| (*node, it))
+    }
+
+    pub(crate) fn round_trip(&self, node: Option<NodeId>) -> Duration {
+        node.and_then(|node| self.received.get(&node)).map_or(Duration::ZERO, |it| it.round_trip)
+    }
+
+    /// What this node's own wall clock shows.
+    pub(crate) fn own_date_ms(&self, now: Time) -> Option<u64> {
+        self.wall.map(|(at, ms)| ms + millis(now.since(at)))
+    }
+}
+
+impl Replica {
+    fn stamp(&self, now: Time) -> Stamp {
+        Stamp { boot: self.config.boot, ms: millis(now.since(Time::ZERO)) }
+    }
+
+    pub(crate) fn health_report(
+        &self,
+        now: Time,
+        reaches: Vec<NodeId>,
+        problems: Vec<Problem>,
+    ) -> HealthReport {
+        let echo = |(node, it): (&NodeId, &Received)| {
+            (
+                *node,
+                Stamp { ms: it.report.sent.ms.saturating_add(millis(now.since(it.at))), ..it.report.sent },
+            )
+        };
+        let echoes = self.reports.received.iter().map(echo).collect();
+        HealthReport {
+            sent: self.stamp(now),
+            echoes,
+            date_ms: self.reports.own_date_ms(now),
+            reaches,
+            problems,
+        }
+    }
+
+    pub(crate) fn on_health_report(&mut self, now: Time, from: NodeId, report: HealthReport) {
+        let own = self.stamp(now);
+        let echo = report.echoes.iter().find(|(node, it)| *node == self.config.node && it.boot == own.boot);
+        let round_trip = Duration::from_millis(echo.map_or(0, |(_, it)| own.ms.saturating_sub(it.ms)));
+        self.reports.received.insert(from, Received { at: now, round_trip, report });
+        self.agree_on_date(now);
+    }
+
+    pub(crate) fn on_wall_clock(&mut self, now: Time, ms: u64) {
+        self.reports.wall = Some((now, ms));
+        self.agree_on_date(now);
+    }
+
+    /// Dates records by this node's wall clock, unless the median of the voters' clocks is far from it. Ages are
+    /// differences of such dates, so one wrong clock at a leader would falsify them all.
+    fn agree_on_date(&mut self, now: Time) {
+        let Some(own) = self.reports.own_date_ms(now) else { return };
+        let voters = self.reports.fresh(now).filter(|(node, _)| self.raft.is_voter(*node));
+        let date =
+            |(_, it): (_, &Received)| Some(it.report.date_ms?.saturating_add(millis(now.since(it.at))));
+        let mut dates: Vec<u64> = voters.filter_map(date).chain([own]).collect();
+        dates.sort_unstable();
+        // Of two in the middle, the one that continues the dates in the log is more likely to be right.
+        let logged = self.machine.date(self.clock.now_ms(now)).unwrap_or(own);
+        let (lower, upper) = (dates[(dates.len() - 1) / 2], dates[dates.len() / 2]);
+        let median = if lower.abs_diff(logged) <= upper.abs_diff(logged) { lower } else { upper };
+        self.clock.note_date(now, if own.abs_diff(median) > CLOCK_TOLERANCE_MS { median } else { own });
+    }
+}

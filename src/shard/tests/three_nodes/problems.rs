@@ -1,0 +1,122 @@
+//! What nodes learn from each other's reports on health.
+
+use palisade_types::health::Reason;
+use palisade_types::problem::{Severity, Subject};
+use palisade_types::{ClusterVersion, Selector};
+
+use super::access::watch;
+use super::members::founded;
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const TODAY: u64 = 1_800_000_000_000;
+
+fn id(at: usize) -> NodeId {
+    NodeId(at as u32 + 1)
+}
+
+impl Cluster {
+    fn health_report(&mut self, from: usize) -> Input {
+        Input::Health {
+            from: id(from),
+            report: self.nodes[from].shard.report_health(self.now, Vec::new(), &[]).into(),
+        }
+    }
+
+    /// Each node reports to the others, until all have heard what the others have heard.
+    pub(super) fn exchange_health(&mut self) {
+        let nodes = self.nodes.len();
+        for (from, to) in (0..3 * nodes * nodes).map(|n| (n / nodes % nodes, n % nodes)) {
+            let report = self.health_report(from);
+            if from != to && !self.cut.contains(&(from, to)) {
+                self.turn(to, Some(report));
+            }
+        }
+    }
+
+    /// The leader's list.
+    fn problems(&mut self) -> Vec<(Severity, Reason, Subject)> {
+        self.exchange_health();
+        let overview = self.nodes[self.leader().expect("a leader")].shard.overview().expect("members");
+        overview.problems.iter().map(|it| (it.severity, it.reason, it.subject)).collect()
+    }
+}
+
+#[test]
+fn a_follower_whose_messages_from_the_leader_are_old_gives_up_its_watches() {
+    let mut c = Cluster::founded_with(founded);
+    let (leader, late) = (c.leader().expect("a leader"), c.follower());
+    assert!(matches!(c.ask(late, watch(Selector::Keys)), Reply::Watching { .. }));
+    for (seconds, is_behind) in [(0, false), (3, false), (6, true), (0, false)] {
+        c.exchange_health();
+        let report = c.health_report(leader);
+        c.pass(seconds * SECOND);
+        c.turn(late, Some(report));
+        c.pass(SECOND / 4);
+        let reason = c.nodes[late].shard.health().node.map(|it| it.reason);
+        assert_eq!(reason, is_behind.then_some(Reason::Behind), "{seconds} s");
+        assert_eq!(c.nodes[late].shed.drain(..).count(), usize::from(is_behind));
+    }
+}
+
+#[test]
+fn one_wrong_wall_clock_is_named_and_does_not_date_the_records_even_with_a_node_down() {
+    for (date, is_one_down) in
+        [(TODAY * 2, false), (TODAY - 60_000, false), (TODAY + 60_000, true), (0, true)]
+    {
+        let mut c = Cluster::founded_with(founded);
+        let leader = c.leader().expect("a leader");
+        for at in 0..3 {
+            c.turn(at, Some(Input::Date { ms: TODAY }));
+            c.turn(leader, Some(Input::Supports { node: id(at), version: Some(ClusterVersion::NEWEST) }));
+        }
+        c.pass(3 * SECOND);
+        if is_one_down {
+            c.isolate(c.follower());
+        }
+        c.exchange_health();
+        c.turn(leader, Some(Input::Date { ms: date }));
+        c.pass(SECOND * 3 / 2);
+        let clocks: Vec<_> =
+            c.problems().into_iter().filter(|it| it.1 == Reason::Clock).map(|it| it.2).collect();
+        assert_eq!(clocks, [Subject::Node(id(leader))]);
+        let shard = &c.nodes[leader].shard;
+        assert_eq!(shard.machine().date(shard.load(c.now).clock_ms), Some(TODAY + 4_500));
+    }
+}
+
+#[test]
+fn repeated_failovers_are_a_problem_for_a_minute_and_transfers_are_not() {
+    let mut c = Cluster::founded_with(founded);
+    for _ in 0..8 {
+        c.turn(c.leader().expect("a leader"), Some(Input::HandOver));
+        c.pass(SECOND);
+    }
+    assert_eq!(c.problems(), []);
+    for _ in 0..5 {
+        c.isolate(c.leader().expect("a leader"));
+        c.pass(4 * SECOND);
+        c.cut.clear();
+        c.pass(SECOND);
+    }
+    assert_eq!(c.problems(), [(Severity::Degraded, Reason::Elections, Subject::Cluster)]);
+    c.pass(60 * SECOND);
+    assert_eq!(c.problems(), []);
+}
+
+#[test]
+fn a_limit_warns_before_it_refuses_and_makes_no_node_unready() {
+    let mut c = Cluster::founded_with(|config| {
+        founded(config);
+        config.limits.sessions = 10;
+    });
+    for (n, severity) in
+        (1..).zip([None; 8].into_iter().chain([Severity::Warning, Severity::Refusing].map(Some)))
+    {
+        let open =
+            Request::OpenSession { token: SessionToken(n), ttl_ms: 60_000, owner: None, incarnation: None };
+        c.ask(c.leader().expect("a leader"), open);
+        assert_eq!(c.problems(), severity.map(|it| (it, Reason::Limit, Subject::Cluster)).as_slice());
+        assert!(c.nodes.iter().all(|node| node.shard.health().trouble().is_none()));
+    }
+}

@@ -62,6 +62,7 @@ fn sent(version: u16, message: &Message) -> Message {
     match message {
         Message::Reply(id, reply) => encode_reply_in(version, reply, signature, *id, &mut out),
         Message::Push(push) => push.encode_in(version, signature, &mut out),
+        Message::HelloRefused(..) => out = message.encode(),
         other => return other.clone(),
     }
     Message::decode(&only_frame(&out)).unwrap()

@@ -563,7 +563,7 @@ impl Node {
 
     fn health(&self, now: Time) -> Health {
         match self.group.shard() {
-            Some(shard) => shard.health_with(self.host_problems(now)),
+            Some(shard) => shard.health_with(now, self.host_problems(now)),
             None => {
                 health::forming(self.group.node(), self.host_problems(now), &self.cluster.members.missing())
             }

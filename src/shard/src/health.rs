@@ -23,11 +23,11 @@ const MAKE_ROOM: &str =
 impl Shard {
     /// The problems that the shard itself sees now.
     pub fn health(&self) -> Health {
-        self.health_with(Vec::new())
+        self.health_with(self.replica.seen, Vec::new())
     }
 
     /// All problems that this node sees now, beginning with those that only the driver knows.
-    pub fn health_with(&self, mut problems: Vec<Problem>) -> Health {
+    pub fn health_with(&self, now: Time, mut problems: Vec<Problem>) -> Health {
         let replica = &self.replica;
         for problem in replica.node_problems().into_iter().chain(replica.link_problems()) {
             // The driver's text has the cause, such as why a link is down.
@@ -37,7 +37,7 @@ impl Shard {
         }
         problems.extend(replica.cluster_problems());
         problems.extend(self.limit_problems());
-        let since_report = millis(replica.seen.since(Time::from_millis(self.own_report.sent.ms)));
+        let since_report = millis(now.since(Time::from_millis(self.own_report.sent.ms)));
         for problem in &mut problems {
             let earlier = self.own_report.problems.iter().find(|it| it.key() == problem.key());
             problem.for_ms = earlier.map_or(0, |it| it.for_ms + since_report);

@@ -69,7 +69,7 @@ fn a_full_state_names_its_limit_and_is_left_by_deleting() {
     cluster.ends("palisade lock -n --advisory k -- true", 69, "raise `state-bytes`");
     let shown = crate::support::until("the warning", || {
         Some(cluster.prints("palisade limits 2>&1"))
-            .filter(|it| it.contains("the size of the lasting keys is at"))
+            .filter(|it| it.contains("the size of the lasting keys has reached"))
     });
     assert_eq!(shown.matches("raise `state-bytes`").count(), 1, "{shown}");
     cluster.prints("palisade delete report && palisade lock -n --advisory k -- true");

@@ -126,7 +126,7 @@ fn nodes_that_record_nothing_say_so_and_answer_from_their_peers() {
     status_says("  history ");
     cluster.prints("until rm -r node-2/history && echo > node-2/history; do :; done 2>/dev/null");
     until_stopped(1);
-    status_says("node 2 records no history, because it cannot write");
+    status_says("node 2: this node records no history, because it cannot write");
     for node in [1, 2] {
         until("a whole answer", || {
             let page = page_at(node);

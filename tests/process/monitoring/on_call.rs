@@ -84,9 +84,18 @@ fn one_endpoint_tells_of_a_dead_member_and_of_each_job() {
     assert_eq!(cluster.prints(&status).lines().count(), 1);
     has(
         &cluster.prints(&format!("{status} 2>&1")),
-        &format!("degraded: 2 of 3 voters are up: node {dead} does not answer"),
+        &format!("degraded: 2 of 3 voters are up\npalisade: degraded: node {dead} does not answer"),
+    );
+    cluster.ends(&format!("{status} --may-restart {asked}"), 1, "a majority needs 2 able voters");
+    cluster.ends(&format!("{status} --may-restart {}", cluster.endpoint(dead)), 0, "may be restarted");
+    cluster.ends(&format!("{status} --may-restart 7"), 64, "matches no member");
+    cluster.ends(
+        &format!("palisade --endpoints {} status --may-restart 1", cluster.endpoint(dead)),
+        69,
+        "not known",
     );
     let metrics = cluster.ask(asked, "/metrics");
+    has(&metrics, &format!(r#"severity="degraded",reason="unreachable",node="{dead}",peer=""}} 1"#));
     has(&metrics, "\npalisade_job_failed{key=\"nightly\"} 1\n");
     has(&metrics, r#"palisade_job_last_success_timestamp_seconds{key="say \"\\\""} 1"#);
 }

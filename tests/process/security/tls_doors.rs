@@ -139,7 +139,7 @@ fn a_client_with_bad_credentials_is_told_the_cause_and_so_is_the_log() {
     s.ends(
         "--credentials alice status",
         0,
-        "warning: on node 2, the node certificate uri:palisade:node:2 expires in ",
+        "warning: node 2: the node certificate uri:palisade:node:2 expires in ",
     );
 }
 

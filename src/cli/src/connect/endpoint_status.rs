@@ -15,7 +15,7 @@ use palisade_types::older::unavailable::{at_endpoint, split_endpoint, split_shar
 use palisade_types::shards::{node_address, shard_address};
 
 use crate::connect::{self, CLUSTER, Meant, client_of_node, shards};
-use crate::exit::Failure;
+use crate::exit::{Failure, split_hints};
 
 /// How long a node that has just answered may take to say who belongs to its cluster.
 const MEMBERS_TIME: Duration = Duration::from_millis(500);
@@ -415,10 +415,15 @@ impl Survey {
         }
     }
 
-    /// What each endpoint said, a line for each.
+    /// What each endpoint said, a line for each. A hint that several of them give stands only after the last.
     pub(crate) fn told(&self) -> String {
-        let lines = self.seen.iter().map(|one| format!("  {:<22} {}", one.endpoint, one.said()));
-        lines.collect::<Vec<_>>().join("\n")
+        let lines: Vec<_> =
+            self.seen.iter().map(|one| format!("  {:<22} {}", one.endpoint, one.said())).collect();
+        let shown = lines.iter().enumerate().map(|(at, line)| match split_hints(line) {
+            (statement, hints) if lines[at + 1..].iter().any(|later| later.ends_with(hints)) => statement,
+            _ => line,
+        });
+        shown.collect::<Vec<_>>().join("\n")
     }
 }
 

@@ -28,8 +28,19 @@ impl Replica {
     pub(super) fn absence(&self, raft: &Status, node: NodeId) -> Option<Problem> {
         let gets_snapshot =
             raft.peers.iter().any(|it| it.node == node && it.state == ProgressState::Snapshot);
+        let is_connected = || {
+            let is_stuck =
+                |it: &Problem| it.is_own() && matches!(it.reason, Reason::DiskStalled | Reason::DiskFull);
+            self.reports
+                .fresh(self.seen)
+                .any(|(from, it)| from == node && it.report.problems.iter().any(is_stuck))
+        };
         let seconds = self.commit_patience().as_secs();
         let (reason, text) = match self.inability(raft, node).filter(|_| self.raft.leads())? {
+            // A node answers a new leader only once its disk has the new term.
+            Hindrance::Silent if is_connected() => {
+                (Reason::Behind, format!("node {node} is connected, but does not acknowledge the log"))
+            }
             Hindrance::Silent => (Reason::Unreachable, unreachable(node).text),
             Hindrance::InRepair => (Reason::Repair, format!("node {node} is in repair")),
             _ if self.raft.is_full(node) => (Reason::DiskFull, format!("the disk of node {node} is full")),

@@ -11,7 +11,7 @@ use crate::shard::Shard;
 
 /// Above this share of a limit, there is a warning. The alert rules have the same threshold.
 const NEAR_LIMIT_PERCENT: u64 = 80;
-/// A limit on bytes counts as reached when it has no room for a session with one lock, and for their names.
+/// The state counts as full when it has no room for a session with one lock, and for their names.
 const ROOM_BYTES: u64 = SESSION_COST + KEY_COST + CLAIM_COST + 512;
 
 const SESSIONS: &str =
@@ -47,9 +47,9 @@ impl Shard {
             ("the number of sessions", counts.sessions, limits.sessions.into(), 1, SESSIONS),
             ("the number of held and awaited locks", counts.claims, limits.claims.into(), 1, CLAIMS),
             ("the size of the state", machine.live_bytes(), limits.state_bytes, ROOM_BYTES, STATE),
-            ("the size of the lasting keys", lasting.bytes, most.bytes, ROOM_BYTES, STATE),
-            ("the size of the notes", kept.note_bytes, most.bytes, ROOM_BYTES, STATE),
-            ("the size of the jobs", kept.job_bytes, most.bytes, ROOM_BYTES, STATE),
+            ("the size of the lasting keys", lasting.bytes, most.bytes, KEY_COST, STATE),
+            ("the size of the notes", kept.note_bytes, most.bytes, KEY_COST, STATE),
+            ("the size of the jobs", kept.job_bytes, most.bytes, KEY_COST, STATE),
             ("the number of lasting keys", lasting.keys, most.keys, 1, LASTING),
             ("the number of notes", kept.notes, NOTES_MAX as u64, 1, RETIRE),
             ("the number of jobs", kept.jobs, JOBS_MAX as u64, 1, RETIRE),

@@ -19,7 +19,7 @@ impl Shard {
     ///
     /// `of_host` are the problems that only the driver knows. `older` are the linked peers that send no reports.
     pub fn report_health(&mut self, now: Time, of_host: Vec<Problem>, older: &[NodeId]) -> HealthReport {
-        let problems = self.health_with(of_host).problems;
+        let problems = self.health_with(now, of_host).problems;
         let is_broken = |peer| {
             problems.iter().any(|it| it.subject.peer() == Some(peer) && it.severity > Severity::Warning)
         };

@@ -62,6 +62,7 @@ impl Health {
         self.warning = Some(match self.warning.take() {
             Some(Trouble { reason, text }) => {
                 let (cause, hints) = text.split_at(text.find("; hint: ").unwrap_or(text.len()));
+                let hints = if trouble.text.ends_with(hints) { "" } else { hints };
                 reason.because(format!("{cause}; {trouble}{hints}"))
             }
             None => trouble,

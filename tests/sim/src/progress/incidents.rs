@@ -107,10 +107,11 @@ impl World {
         (options.limits.sessions, options.limits.state_bytes) = (10, 1 << 20);
         let mut world = World::new(options, Story::Keep);
         world.begin();
+        world.pass(3 * SECOND)?;
         let leaked = if faults.contains(&Fault::SessionLeak) { 10 } else { 1 };
         let sessions: Vec<_> =
             (0..leaked).map(|_| world.client_opens(LOAD, 600 * SECOND)).collect::<Result<_, _>>()?;
-        world.pass(5 * SECOND)?;
+        world.pass(3 * SECOND)?;
         faults.iter().try_for_each(|fault| world.cause(*fault))?;
         for _ in 0..STABLE {
             let claim = world.client_acquires(LOAD, sessions[0], "load", Wait::No)?;

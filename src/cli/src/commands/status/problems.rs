@@ -15,6 +15,13 @@ pub(super) fn add_own_view(survey: &mut Survey, outage: Option<&String>) {
     let Some(overview) = &mut survey.overview else { return };
     for (seen, node) in survey.seen.iter().filter_map(|seen| Some((seen, seen.node?))) {
         if let Some(links) = seen.host.as_ref().and_then(|host| host.links.as_ref()) {
+            // A node's own answer is newer than the report that another node has from it.
+            if let Some(member) =
+                overview.members.iter_mut().find(|it| it.node == node && node != overview.node)
+            {
+                member.reaches = None;
+                overview.problems.retain(|it| it.seen_by != Some(node));
+            }
             let problems = of_endpoint(seen);
             let is_down = |peer| {
                 problems.iter().any(|it| it.subject.peer() == Some(peer) && it.severity > Severity::Warning)

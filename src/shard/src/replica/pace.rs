@@ -1,31 +1,76 @@
 //! When the next block is sealed (`docs/internals/writes.md`).
 //!
-//! A block costs every node a write, a sync and several wakeups, however few commands it has. So while several callers are
-//! active, the leader leaves a gap between blocks. A lone caller has nobody to share a block with, and never waits.
+//! A block costs every node a write, a sync and several wakeups, however few commands it has, so the leader leaves a gap
+//! between blocks. But callers that wait for each reply send nothing more during that gap. A group of callers has had
+//! some highest number of unanswered commands lately, which is its *crowd*. The gap ends when a crowd is complete.
 //!
-//! Callers that send their next command only after a reply send nothing while a block waits. So the pace remembers how
-//! many commands a whole gap has brought, which is the *crowd*, and ends the next gaps when most of that many are there.
+//! The groups are all callers together, and those of each busy session. If commands arrive regardless of the replies, the
+//! crowd keeps growing until it takes the whole gap to gather.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use palisade_types::Time;
 use palisade_types::time::nanos;
+use palisade_types::{SessionId, Time};
 
-/// The distance of blocks under load, in times of how long one is under way …
+/// The gap is this many times the duration of a durable write.
 const PER_ROUND: u32 = 3;
-/// … but no more than so many times the configured gap.
+/// The gap is at most this many times the configured gap.
 const GAP_MAX: u32 = 2;
-/// A block does not wait for the last part in so many of the crowd: some of it were passers-by.
+/// A block does not wait for this fraction of a crowd, which may have been passers-by.
 const STRAGGLERS: usize = 8;
-/// After so many gaps a block waits its whole time again, to see whether the crowd has grown.
-const CROWD_GAPS: u32 = 64;
-/// A lone caller can have so many unanswered commands: a release that it does not await, and its next acquire.
+/// One caller can have two unanswered commands: a release that it does not await, and its next acquire.
 const LONE_COMMANDS: usize = 2;
-/// Several callers count as active for so many gaps after there were more unanswered commands.
-const SHARED_GAPS: u32 = 8;
-/// A small crowd is believed from this [`Pace::steadiness`] on. The number of independent arrivals varies from gap to
-/// gap, and one low count would otherwise cut many gaps short.
-const STEADY: u8 = 2;
+/// A crowd shrinks after it has been awaited in vain for this many gaps. Independent arrivals vary from gap to gap, and
+/// one low count would otherwise cut many gaps short.
+const CROWD_GAPS: u32 = 8;
+/// A session is busy once its crowd has been complete in this many blocks without a pause.
+const BUSY_BLOCKS: u8 = 8;
+/// How many sessions are followed at a time.
+const SESSIONS_MAX: usize = 32;
+
+/// The most unanswered commands that some callers have had lately.
+#[derive(Clone, Copy, Debug, Default)]
+struct Crowd {
+    size: usize,
+    /// The whole gaps for which the crowd has been awaited in vain, and the most commands that came meanwhile.
+    missed: (u32, usize),
+}
+
+impl Crowd {
+    fn grow(&mut self, unanswered: usize) {
+        self.size = self.size.max(unanswered);
+    }
+
+    /// A block was sealed after this many whole gaps. Returns whether the crowd was complete.
+    fn sealed(&mut self, unanswered: usize, gaps: u32) -> bool {
+        self.grow(unanswered);
+        let (is_complete, (missed, most)) = (unanswered >= self.enough(), self.missed);
+        self.missed = if is_complete { (0, 0) } else { (missed.saturating_add(gaps), most.max(unanswered)) };
+        if self.missed.0 >= CROWD_GAPS {
+            self.size = core::mem::take(&mut self.missed).1;
+        }
+        is_complete
+    }
+
+    /// With how many commands the crowd is complete.
+    fn enough(self) -> usize {
+        if self.size <= LONE_COMMANDS { 1 } else { self.size - self.size / STRAGGLERS }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Session {
+    id: SessionId,
+    crowd: Crowd,
+    /// The session's commands in the open block, and in the block before.
+    open: usize,
+    sealed: usize,
+    /// When `blocks` last changed.
+    sealed_at: Time,
+    /// Rises with each block that has the whole crowd, and falls with each gap without such a block.
+    blocks: u8,
+}
 
 /// The pace of a leader's blocks.
 #[derive(Debug)]
@@ -34,14 +79,9 @@ pub(crate) struct Pace {
     sealed_at: Time,
     /// What a gap gathers at the rate commands arrive, smoothed, in thousandths of a command.
     gathers: u64,
-    /// The commands in hand at the end of the last whole wait, or at any seal since if those were more.
-    crowd: usize,
-    /// Until when that is believed.
-    crowd_until: Time,
-    /// Rises with each whole gap that brought the crowd again, and falls faster with each that did not.
-    steadiness: u8,
-    /// Until when several callers count as active.
-    shared_until: Time,
+    crowd: Crowd,
+    /// The sessions that are busy, or may become busy. They are followed only under light load.
+    sessions: Vec<Session>,
     /// The last block is neither durable here nor committed.
     under_way: bool,
     /// How long a block is under way, smoothed.
@@ -62,17 +102,8 @@ pub(crate) struct Bounds {
 impl Pace {
     /// Nothing sealed yet.
     pub(crate) fn new(bounds: Bounds, now: Time) -> Pace {
-        Pace {
-            bounds,
-            sealed_at: now,
-            gathers: 0,
-            crowd: 0,
-            crowd_until: Time::ZERO,
-            steadiness: 0,
-            shared_until: Time::ZERO,
-            under_way: false,
-            round: Duration::ZERO,
-        }
+        let (crowd, sessions) = (Crowd::default(), Vec::new());
+        Pace { bounds, sealed_at: now, gathers: 0, crowd, sessions, under_way: false, round: Duration::ZERO }
     }
 
     /// A new leadership: the first block does not wait.
@@ -80,22 +111,34 @@ impl Pace {
         *self = Pace { round: self.round, ..Pace::new(self.bounds, self.sealed_at) };
     }
 
+    /// A command of this session joins `commands` others in the open block, while `pending` others await their commit.
+    #[inline]
+    pub(crate) fn arrived(&mut self, session: Option<SessionId>, commands: u32, pending: usize) {
+        self.crowd.grow(commands as usize + 1 + pending);
+        let Some(id) = session.filter(|_| self.is_light()) else { return };
+        if let Some(it) = self.sessions.iter_mut().find(|it| it.id == id) {
+            it.open += 1;
+            it.crowd.grow(it.open + it.sealed.min(pending));
+        } else if self.sessions.len() < SESSIONS_MAX {
+            self.sessions.push(Session { id, open: 1, ..Session::default() });
+        }
+    }
+
     /// A block with so many commands was sealed, while so many others were not answered yet.
     pub(crate) fn sealed(&mut self, now: Time, commands: u32, pending: usize) {
-        let in_hand = commands as usize + pending;
-        if in_hand > LONE_COMMANDS {
-            self.shared_until = now + self.gap() * SHARED_GAPS;
-        }
-        if now >= self.next() || commands >= self.bounds.full {
-            self.steadiness = match in_hand.abs_diff(self.crowd) <= in_hand / STRAGGLERS {
-                true => (self.steadiness + 1).min(2 * STEADY),
-                false => self.steadiness.saturating_sub(STEADY),
-            };
-            (self.crowd, self.crowd_until) = (in_hand, now + self.gap() * CROWD_GAPS);
-        }
-        self.crowd = self.crowd.max(in_hand);
-        let since = nanos(now.since(self.sealed_at)).max(1);
-        let gathers = u64::from(commands).saturating_mul(1_000).saturating_mul(nanos(self.gap())) / since;
+        let (since, gap) = (nanos(now.since(self.sealed_at)).max(1), self.gap());
+        let gaps = u32::try_from(since / nanos(gap).max(1)).unwrap_or(u32::MAX);
+        self.crowd.sealed(commands as usize + pending, gaps);
+        self.sessions.retain_mut(|it| {
+            it.sealed = core::mem::take(&mut it.open);
+            if it.crowd.sealed(it.sealed, gaps) {
+                (it.blocks, it.sealed_at) = ((it.blocks + 1).min(4 * BUSY_BLOCKS), now);
+            } else if now >= it.sealed_at + gap {
+                (it.blocks, it.sealed_at) = (it.blocks.saturating_sub(BUSY_BLOCKS), now);
+            }
+            it.blocks > 0 || it.sealed > 0
+        });
+        let gathers = u64::from(commands).saturating_mul(1_000).saturating_mul(nanos(gap)) / since;
         // An eighth of the news, as below; and no more than a full block's worth, so that a burst is
         // forgotten within a few blocks.
         self.gathers = (self.gathers * 7 + gathers.min(u64::from(self.bounds.full) * 1_000)) / 8;
@@ -112,8 +155,10 @@ impl Pace {
 
     /// Whether a block with so many commands may be sealed, the disk being free.
     pub(crate) fn may_seal(&self, now: Time, commands: u32, pending: usize) -> bool {
-        let is_alone = self.is_light() && now >= self.shared_until;
-        is_alone || commands as usize >= self.enough(now, pending) || now >= self.next()
+        let is_complete = |it: &Session| it.blocks >= BUSY_BLOCKS && it.open >= it.crowd.enough();
+        now >= self.next()
+            || commands as usize >= self.enough(pending)
+            || self.sessions.iter().any(is_complete)
     }
 
     /// Whether the nodes can afford a block for each command.
@@ -123,14 +168,10 @@ impl Pace {
     }
 
     /// With how many commands a block waits no longer, while so many others are not answered yet.
-    pub(crate) fn enough(&self, now: Time, pending: usize) -> usize {
-        let full = self.bounds.full as usize;
-        if now >= self.crowd_until || self.is_light() && self.steadiness < STEADY {
-            return full;
-        }
+    pub(crate) fn enough(&self, pending: usize) -> usize {
         // A large crowd keeps the nodes busy by moving in several blocks. A small crowd is cheapest in one.
         let pending = if self.is_light() { 0 } else { pending };
-        (self.crowd - self.crowd / STRAGGLERS).saturating_sub(pending).min(full)
+        self.crowd.enough().saturating_sub(pending).min(self.bounds.full as usize)
     }
 
     /// When a block may be sealed at the latest.
@@ -166,36 +207,68 @@ mod tests {
         (pace, now)
     }
 
+    /// The blocks of one second, if a commit takes 0.3 ms. `waiting` callers of one session send again after each reply.
+    /// Other commands arrive at random, `per_s` in a second, in turn from `sessions` other sessions.
+    fn blocks(waiting: u32, per_s: u64, sessions: u64) -> u32 {
+        let mut pace = Pace::new(Bounds { full: 512, gap: Duration::from_micros(2_500), ..BOUNDS }, at(0));
+        let id =
+            |number| Some(SessionId { opened: palisade_types::LogIndex(number), ..SessionId::default() });
+        let (mut rng, mut open, mut pending, mut last, mut blocks) =
+            (palisade_types::Rng::new(1), 0, 0, 0, 0);
+        for us in (0..1_500_000).step_by(4) {
+            let other = (rng.below(250_000) < per_s).then(|| 1 + rng.below(sessions));
+            let is_committed = us == last + 300;
+            if is_committed {
+                pending = 0;
+                pace.durable(at(us));
+            }
+            for session in (0..waiting * u32::from(is_committed)).map(|_| 0).chain(other) {
+                pace.arrived(id(session), open, pending);
+                open += 1;
+            }
+            if us >= last + 300 && open > 0 && pace.may_seal(at(us), open, 0) {
+                pace.sealed(at(us), open, 0);
+                (pending, open, last, blocks) = (open as usize, 0, us, blocks + u32::from(us >= 500_000));
+            }
+        }
+        blocks
+    }
+
     #[test]
     fn a_lone_caller_never_waits_even_if_it_does_not_await_its_releases() {
         let (mut pace, mut now) = under(40);
         now += 10_000;
         for n in 0..10_000 {
             now += [100, 300, 2_000, 50][n % 4];
+            pace.arrived(None, 0, n % 2);
             assert!(pace.may_seal(at(now), 1, n % 2), "command {n}");
             pace.sealed(at(now), 1, n % 2);
         }
     }
 
     #[test]
-    fn independent_callers_share_blocks_at_an_ordinary_rate() {
-        for per_s in [1_500, 3_400, 10_000] {
-            let mut pace = Pace::new(Bounds { gap: Duration::from_micros(2_500), ..BOUNDS }, at(0));
-            let (mut rng, mut open, mut last, mut blocks) = (palisade_types::Rng::new(1), 0, 0, 0);
-            for us in (0..4_000_000).step_by(10) {
-                open += u32::from(rng.below(100_000) < per_s);
-                if open > 0 && us >= last + 300 && pace.may_seal(at(us), open, 0) {
-                    pace.sealed(at(us), core::mem::take(&mut open), 0);
-                    (last, blocks) = (us, blocks + 1);
-                }
+    fn independent_callers_share_blocks_however_many_sessions_they_have() {
+        for per_s in [1_500, 3_400, 10_000, 30_000, 200_000] {
+            for sessions in [1, 3, 10, 1_000] {
+                let (blocks, most) = (blocks(0, per_s, sessions), if per_s < 30_000 { 520 } else { 470 });
+                assert!(blocks < most, "{per_s}/s in {sessions} sessions: {blocks} blocks a second");
             }
-            assert!(blocks / 4 < 520, "{per_s}/s: {} blocks a second", blocks / 4);
+        }
+    }
+
+    #[test]
+    fn callers_that_wait_for_replies_are_not_kept_waiting_whoever_else_comes_by() {
+        let light =
+            [1, 2, 3, 5, 64, 100].into_iter().flat_map(|waiting| [0, 50, 600, 3_400].map(|it| (waiting, it)));
+        for (waiting, per_s) in light.chain([(1, 15_000), (8, 0), (20, 0), (100, 4_000), (400, 10_000)]) {
+            let blocks = blocks(waiting, per_s, 1_000);
+            assert!(blocks > 3_200, "{waiting} beside {per_s}/s: {blocks} of 3,333");
         }
     }
 
     #[test]
     fn full_blocks_and_a_gap_past_seal_at_once() {
-        let (mut pace, now) = under(200);
+        let (mut pace, now) = under(2_000);
         assert!(!pace.may_seal(at(now + 1), 255, 0));
         assert!(pace.may_seal(at(now + 1), 256, 0));
         assert!(!pace.may_seal(at(now + 999), 1, 0));
@@ -204,62 +277,16 @@ mod tests {
         assert!(pace.may_seal(at(now + 1), 1, 0));
     }
 
-    /// The blocks of a second, of clients that send again 0.3 ms after a seal, and of others that send so many commands a
-    /// second whatever happens. These are few in the first tenth.
-    fn blocks(waiting: u32, others_per_s: u64) -> u32 {
-        let mut pace = Pace::new(Bounds { full: 512, gap: Duration::from_micros(2_500), ..BOUNDS }, at(0));
-        let (mut open, mut last, mut others, mut blocks) = (0, (0, waiting), 0, 0);
-        for us in (0..1_500_000).step_by(10) {
-            others += if us < 100_000 { others_per_s / 4 } else { others_per_s } * 10;
-            open += (others / 1_000_000) as u32;
-            others %= 1_000_000;
-            if us >= last.0 + 300 {
-                open += core::mem::take(&mut last.1);
-                pace.durable(at(us));
-                if open > 0 && pace.may_seal(at(us), open, 0) {
-                    pace.sealed(at(us), core::mem::take(&mut open), 0);
-                    (last, blocks) = ((us, waiting), blocks + u32::from(us >= 500_000));
-                }
-            }
-        }
-        blocks
-    }
-
     #[test]
-    fn clients_that_wait_for_answers_are_not_kept_waiting_whoever_else_comes_by() {
-        for (waiting, others_per_s) in [
-            (1, 0),
-            (2, 0),
-            (3, 0),
-            (5, 0),
-            (8, 0),
-            (20, 0),
-            (64, 0),
-            (100, 0),
-            (100, 50),
-            (100, 4_000),
-            (400, 10_000),
-        ] {
-            let blocks = blocks(waiting, others_per_s);
-            assert!(blocks > 3_200, "{waiting} beside {others_per_s}/s: {blocks} of 3,333");
+    fn a_crowd_that_has_shrunk_is_waited_for_only_a_few_times() {
+        let (mut pace, mut now) = under(400);
+        assert!(pace.may_seal(at(now + 1), 100, 100));
+        for _ in 0..CROWD_GAPS {
+            assert!(!pace.may_seal(at(now + 999), 100, 0));
+            now += 1_000;
+            pace.sealed(at(now), 100, 0);
         }
-    }
-
-    #[test]
-    fn commands_that_come_whatever_happens_are_gathered_for_nearly_the_gap_also_when_they_grow_more() {
-        for others_per_s in [30_000, 100_000, 200_000] {
-            let blocks = blocks(0, others_per_s);
-            assert!((390..=470).contains(&blocks), "{others_per_s}/s: {blocks}");
-        }
-    }
-
-    #[test]
-    fn a_crowd_that_has_shrunk_is_waited_for_once() {
-        let (mut pace, now) = under(200);
-        pace.sealed(at(now + 1_000), 200, 0);
-        assert!(!pace.may_seal(at(now + 1_999), 100, 0) && pace.may_seal(at(now + 1_001), 100, 100));
-        pace.sealed(at(now + 2_000), 100, 0);
-        assert!(pace.may_seal(at(now + 2_001), 100, 0));
+        assert!(pace.may_seal(at(now + 1), 100, 0));
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Lead {
         if self.block_has_only_waiters || replica.pace.is_light() || !replica.raft.takes_proposals() {
             return 1;
         }
-        replica.pace.enough(replica.seen, self.pending.len()).saturating_sub(self.open_origins.len()).max(1)
+        replica.pace.enough(self.pending.len()).saturating_sub(self.open_origins.len()).max(1)
     }
 
     /// Proposes the open block once the disks and the pace let it.

@@ -56,7 +56,7 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "Voters that are down or lagging: {{ $value }}. The cluster tolerates fewer failures."
+          summary: "Voters that are down or lagging: {{ $value }}. Do not restart another node."
           runbook: docs/on-call.md#a-node-is-down
 
       # Fires for each shard seen in the last day, unless a leader served it for most of the last minute.

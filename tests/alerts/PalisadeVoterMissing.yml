@@ -18,7 +18,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
+              summary: "Voters that are down or lagging: 1. Do not restart another node."
               runbook: docs/on-call.md#a-node-is-down
   - name: fires when a voter comes and goes
     interval: 15s
@@ -33,7 +33,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
+              summary: "Voters that are down or lagging: 1. Do not restart another node."
               runbook: docs/on-call.md#a-node-is-down
   - name: is silent for a quick restart
     interval: 15s
@@ -66,7 +66,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
+              summary: "Voters that are down or lagging: 1. Do not restart another node."
               runbook: docs/on-call.md#a-node-is-down
   - name: counts one when one node of 0.1.3 is cut off
     interval: 15s
@@ -85,7 +85,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
+              summary: "Voters that are down or lagging: 1. Do not restart another node."
               runbook: docs/on-call.md#a-node-is-down
   - name: counts a lagging node that hears all voters
     interval: 15s
@@ -108,7 +108,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
+              summary: "Voters that are down or lagging: 1. Do not restart another node."
               runbook: docs/on-call.md#a-node-is-down
   - name: fires when a voter stays down while other nodes restart
     interval: 15s
@@ -125,5 +125,5 @@ tests:
         exp_alerts:
           - exp_labels: {job: palisade, severity: warning}
             exp_annotations:
-              summary: "Voters that are down or lagging: 1. The cluster tolerates fewer failures."
+              summary: "Voters that are down or lagging: 1. Do not restart another node."
               runbook: docs/on-call.md#a-node-is-down

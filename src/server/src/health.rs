@@ -37,7 +37,8 @@ pub(crate) fn access_problems(node: NodeId, shard: Option<&Shard>, guard: &Guard
         }
         None => {}
     }
-    all.extend(guard.flaws().into_iter().map(|flaw| own(node, Severity::Warning, flaw)));
+    all.extend(guard.rejected_files().map(|it| own(node, Severity::Degraded, it)));
+    all.extend(guard.flaws().map(|flaw| own(node, Severity::Warning, flaw)));
     all.extend(guard.refused_clients.trouble(now).map(|it| own(node, Severity::Refusing, it)));
     all
 }

@@ -68,6 +68,8 @@ struct Shared {
     suspects: Mutex<BTreeMap<String, Header>>,
     /// The number of the writer's [`HistoryStop`], or 0.
     stop: Metric,
+    /// The date on which the voters agree. A wrong wall clock would falsify ages, and delete files early.
+    today_ms: Metric,
 }
 
 impl Shared {
@@ -111,6 +113,7 @@ impl Keeper {
             questions: 0.into(),
             suspects: Mutex::default(),
             stop: Metric::default(),
+            today_ms: Metric::default(),
         });
         let thread = |job| std::thread::Builder::new().name(view.thread_name(job));
         let (writing, reading) = (Arc::clone(&shared), Arc::clone(&shared));
@@ -141,6 +144,10 @@ impl Keeper {
         if !self.is_behind() {
             self.send(Work::Hear(from, message.to_vec()));
         }
+    }
+
+    pub(crate) fn set_date(&self, today_ms: u64) {
+        self.shared.today_ms.set(today_ms);
     }
 
     pub(crate) fn set_peers(&self, peers: Vec<NodeId>) {

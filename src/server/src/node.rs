@@ -529,7 +529,8 @@ impl Node {
         self.cluster.peers.measure_loss(now, &self.sockets);
         let (of_host, older) = (self.host_problems(now), self.cluster.without_reports(&self.sockets));
         let Some(report) = self.group.report_health(now, of_host, &older) else { return };
-        self.cluster.tell_health(self.group.id, &report, &mut self.sockets);
+        let followed = self.leadership.0.filter(|leader| *leader != self.group.node());
+        self.cluster.tell_health(now, self.group.id, &report, followed, &mut self.sockets);
         self.journal.note(now, report.problems, self.group.node(), self.group.dir());
         let Some(overview) = self.group.shard().and_then(Shard::overview) else { return };
         if overview.leader == Some(self.group.node()) {
@@ -548,14 +549,11 @@ impl Node {
         let when_full =
             if shard.is_some_and(Shard::is_leading) { Severity::Refusing } else { Severity::Warning };
         let troubles = [
-            (Severity::NotReady, self.context.pending.get().map(|why| Reason::Starting.because(why))),
-            (when_full, self.clients.limit_warning()),
-            (
-                Severity::Degraded,
-                self.context.disk_probe.trouble(now).filter(|_| !shard.is_some_and(Shard::is_disk_slow)),
-            ),
+            self.context.pending.get().map(|why| (Severity::NotReady, Reason::Starting.because(why))),
+            self.clients.limit_warning().map(|it| (when_full, it)),
+            self.context.disk_probe.trouble(now).filter(|_| shard.is_none_or(|it| it.wal().is_idle())),
         ];
-        all.extend(troubles.into_iter().filter_map(|(severity, it)| Some(health::own(node, severity, it?))));
+        all.extend(troubles.into_iter().flatten().map(|(severity, it)| health::own(node, severity, it)));
         all.extend(self.clients.host_status(&self.sockets, &self.group).problems(node));
         all.extend(self.cluster.peers.lossy_links(node, now));
         all

@@ -37,9 +37,9 @@ impl Shard {
         }
         problems.extend(replica.cluster_problems());
         problems.extend(self.limit_problems());
-        let since_report = millis(now.since(Time::from_millis(self.own_report.sent.ms)));
+        let since_report = millis(now.since(Time::from_millis(self.replica.reports.own.sent.ms)));
         for problem in &mut problems {
-            let earlier = self.own_report.problems.iter().find(|it| it.key() == problem.key());
+            let earlier = self.replica.reports.own.problems.iter().find(|it| it.key() == problem.key());
             problem.for_ms = earlier.map_or(0, |it| it.for_ms + since_report);
             problem.seen_by = Some(replica.config.node);
         }

@@ -631,11 +631,18 @@ mod tests {
 
     #[test]
     fn a_health_report_keeps_its_bytes_and_no_prefix_of_it_is_a_message() {
-        let hex = "04000000 29 01. 02. 01000000 03000000 04. 05. 01 06. 01000000 07000000 00000000";
+        let hex =
+            "04000000 29 01. 02. 01000000 03000000 04. 05. 01 06. 01000000 07000000 00000000 01000000 08";
         let stamp = |boot, ms| crate::Stamp { boot, ms };
         let (echoes, reaches) = ([(NodeId(3), stamp(4, 5))].into(), [NodeId(7)].into());
-        let sent =
-            HealthReport { sent: stamp(1, 2), echoes, date_ms: Some(6), reaches, problems: Vec::new() };
+        let sent = HealthReport {
+            sent: stamp(1, 2),
+            echoes,
+            date_ms: Some(6),
+            reaches,
+            problems: Vec::new(),
+            padding: [8].into(),
+        };
         let mut bytes = Vec::new();
         encode_health(ShardId(4), &sent, &mut bytes);
         let (from, bytes) = (NodeId(2), Bytes::from(bytes));

@@ -18,7 +18,6 @@ use crate::pins::PinWalks;
 use crate::reads::follower::FollowerReads;
 use crate::reads::queue::ReadQueue;
 use crate::replica::Replica;
-use crate::replica::reports::HealthReport;
 use crate::watch::Watches;
 
 /// One Raft group wired to its log and its state machine.
@@ -43,8 +42,6 @@ pub struct Shard {
     pub(crate) garbage: Garbage,
     pub(crate) leftovers: Leftovers,
     pub(crate) pin_walks: PinWalks,
-    /// The last report that this node has made on its health.
-    pub(crate) own_report: HealthReport,
     /// The leader that was suspected at the end of the last turn.
     suspect: Option<NodeId>,
     /// The last persist that Raft was told is durable.
@@ -86,7 +83,6 @@ impl Shard {
             garbage: Garbage::default(),
             leftovers: Leftovers::default(),
             pin_walks: PinWalks::default(),
-            own_report: HealthReport::default(),
             suspect: None,
             effects: Vec::new(),
         })

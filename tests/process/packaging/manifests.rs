@@ -113,15 +113,19 @@ echo "answer $status to $* $PALISADE_CERTIFICATE"; exit $status
 
 /// Runs the shell commands of `setup`, and then `roll`. Returns the output of `roll`, and the pods that it deleted.
 fn roll(pods: &str, setup: &str, option: &str) -> (String, String) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().expect("a directory");
     for (n, pod) in pods.split(',').enumerate() {
-        std::fs::write(dir.path().join(format!("palisade-{n}")), format!("{pod}\n")).unwrap();
+        std::fs::write(dir.path().join(format!("palisade-{n}")), format!("{pod}\n"))
+            .expect("a file for the script");
     }
     let script = r#"echo "$1" > kubectl; echo "$2" > palisade; echo > sleep; chmod +x kubectl palisade sleep
         echo 0 > answers; eval "$3"; PATH=$PWD:$PATH "$0/kubernetes/roll" $4 > said 2>&1; xargs < deleted"#;
     let args = ["-ec", script, PACKAGING, PODS, ADVISER, setup, option];
     let deleted = output_of(Command::new("sh").args(args).current_dir(&dir));
-    (std::fs::read_to_string(dir.path().join("said")).unwrap(), deleted.trim().to_owned())
+    (
+        std::fs::read_to_string(dir.path().join("said")).expect("a file for the script"),
+        deleted.trim().to_owned(),
+    )
 }
 
 #[test]

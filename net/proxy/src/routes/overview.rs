@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use palisade_types::overview::{HealthStatus, MemberState, Overview as Word, headline};
+use palisade_types::problem::Severity;
 use palisade_types::reply::Consistency::Stale;
 use palisade_types::restart::RestartAdvice;
 use palisade_types::shards::all_shards;
@@ -238,7 +239,11 @@ impl Words<'_> {
             );
         }
         let problems: Vec<_> = self.known().flat_map(|(_, word)| word.problems.clone()).collect();
-        (verdict, format!("{}: {line}{}{rest}", verdict.word(), headline(&problems)))
+        // "Degraded" already tells of fewer nodes.
+        let is_news =
+            verdict == HealthStatus::Healthy || problems.iter().any(|it| it.severity >= Severity::Refusing);
+        let meaning = if is_news { headline(&problems) } else { String::new() };
+        (verdict, format!("{}: {line}{meaning}{rest}", verdict.word()))
     }
 
     /// The shards whose overview comes from a node that may be cut off.

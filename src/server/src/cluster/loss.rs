@@ -13,15 +13,26 @@ const RESENT_PERCENT_MIN: u64 = 5;
 /// Connections that time out are counted over this period. One is what a host's restart causes.
 const TIMEOUTS_WINDOW: Duration = Duration::from_secs(60);
 const TIMEOUTS_MIN: usize = 3;
+/// Large packets are tried on each new connection, and then this often.
+const TRIAL_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Loss {
     /// The kernel's counts of sent and of resent packets for the present connection, oldest first.
     samples: VecDeque<(Time, (u32, u32))>,
     timeouts: VecDeque<Time>,
+    next_trial: Time,
 }
 
 impl Loss {
+    pub(super) fn is_trial_due(&mut self, now: Time) -> bool {
+        let is_due = now >= self.next_trial;
+        if is_due {
+            self.next_trial = now + TRIAL_EVERY;
+        }
+        is_due
+    }
+
     pub(super) fn on_sample(&mut self, now: Time, counts: (u32, u32)) {
         self.samples.retain(|(at, _)| now < *at + PACKETS_WINDOW);
         self.samples.push_back((now, counts));
@@ -29,6 +40,7 @@ impl Loss {
 
     pub(super) fn on_closed(&mut self, now: Time, has_timed_out: bool) {
         self.samples.clear();
+        self.next_trial = now;
         self.timeouts.retain(|at| now < *at + TIMEOUTS_WINDOW);
         self.timeouts.extend(has_timed_out.then_some(now));
     }

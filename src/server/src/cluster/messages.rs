@@ -82,8 +82,29 @@ impl Cluster {
     }
 
     /// Sends this node's report on its health to the peers that understand it.
-    pub(crate) fn tell_health(&mut self, shard: ShardId, report: &HealthReport, sockets: &mut Sockets) {
-        self.tell_all(VERSION_PROBLEMS, sockets, |_, out| peer_codec::encode_health(shard, report, out));
+    ///
+    /// Followers send each other only small messages until one of them leads, so a link that drops large packets would
+    /// stay hidden. Some of their reports are therefore padded. The leader's links are not put at that risk.
+    pub(crate) fn tell_health(
+        &mut self,
+        now: Time,
+        shard: ShardId,
+        report: &HealthReport,
+        followed: Option<NodeId>,
+        sockets: &mut Sockets,
+    ) {
+        /// More than fits a jumbo frame.
+        const PADDING: usize = 9_000;
+        for node in self.peers.admitted().into_keys() {
+            if self.speaks(node, VERSION_PROBLEMS, sockets) {
+                let is_padded =
+                    followed.is_some_and(|leader| leader != node) && self.peers.is_trial_due(node, now);
+                let padded = is_padded.then(|| HealthReport { padding: vec![0; PADDING], ..report.clone() });
+                self.send(node, sockets, |_, out| {
+                    peer_codec::encode_health(shard, padded.as_ref().unwrap_or(report), out)
+                });
+            }
+        }
     }
 
     /// The linked peers whose release sends no reports on its health.

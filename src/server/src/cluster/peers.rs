@@ -259,6 +259,11 @@ impl Peers {
         self.links.get_mut(&node).into_iter().for_each(|link| link.loss.on_closed(now, has_timed_out));
     }
 
+    /// Whether to try large packets on a link now.
+    pub(super) fn is_trial_due(&mut self, node: NodeId, now: Time) -> bool {
+        self.conn(node).is_some() && self.links.get_mut(&node).is_some_and(|link| link.loss.is_trial_due(now))
+    }
+
     /// Reads the kernel's packet counts of each link.
     pub(crate) fn measure_loss(&mut self, now: Time, sockets: &Sockets) {
         for link in self.links.values_mut() {

@@ -28,6 +28,7 @@ impl Group {
         self.stages.publish(now, metrics);
         metrics.history_stopped.set(self.history.stop().is_some().into());
         let State::Running(shard) = &self.state else { return };
+        shard.date_ms(now).into_iter().for_each(|ms| self.history.set_date(ms));
         metrics.copy_from(shard, now);
         metrics.timings.copy_from(shard.timings());
         for (metric, count) in metrics.unfit_hand_overs.iter().zip(shard.counters().unfit_hand_overs) {

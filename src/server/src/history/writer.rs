@@ -125,7 +125,7 @@ impl Writer<'_> {
         if let Some(what) = store.disk_damage.take() {
             report_damage(&settings.shard_dir, metrics, &what);
         }
-        let today_ms = clock::wall_ms();
+        let today_ms = self.shared.today_ms.get();
         if now >= self.next_tidy {
             self.next_tidy = now + TIDY_EVERY;
             store.tidy(today_ms, free_bytes(&settings.shard_dir));

@@ -170,21 +170,22 @@ impl Guard {
         self.settings.hides_values
     }
 
-    /// Why some members or clients may refuse the certificate, now or soon, and which files are not those in use.
-    pub(crate) fn flaws(&self) -> Vec<Trouble> {
+    /// Why some members or clients may refuse the certificate, now or soon.
+    pub(crate) fn flaws(&self) -> impl Iterator<Item = Trouble> + use<> {
         let flaw = lock(&self.flaw).clone().or_else(|| self.incomplete_chain());
-        let certificates = self.certificates.as_ref().and_then(Reloading::refusal);
-        let tokens = self.tokens.as_ref().and_then(Reloading::refusal);
-        let all = [
-            (Reason::Certificate, flaw),
-            (Reason::Certificate, certificates.map(|error| refused_files("certificates", &error))),
-            (Reason::Tokens, tokens.map(|error| refused_files("tokens", &error))),
-        ];
         let due = self.certificates().map(|set| set.due()).unwrap_or_default();
-        let due = due
-            .iter()
-            .map(|(which, left)| (Reason::Certificate, Some(crate::status::expiry_warning(which, *left))));
-        all.into_iter().chain(due).filter_map(|(reason, why)| Some(reason.because(why?))).collect()
+        let due = due.into_iter().map(|(which, left)| crate::status::expiry_warning(&which, left));
+        flaw.into_iter().chain(due).map(|why| Reason::Certificate.because(why))
+    }
+
+    /// The files that were changed and cannot be used. The node would not start with them.
+    pub(crate) fn rejected_files(&self) -> impl Iterator<Item = Trouble> + use<> {
+        let all = [
+            (Reason::Certificate, "certificates", self.certificates.as_ref().and_then(Reloading::refusal)),
+            (Reason::Tokens, "tokens", self.tokens.as_ref().and_then(Reloading::refusal)),
+        ];
+        all.into_iter()
+            .filter_map(|(reason, files, error)| Some(reason.because(refused_files(files, &error?))))
     }
 
     /// What the metrics say of the files.

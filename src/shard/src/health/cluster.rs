@@ -24,23 +24,23 @@ pub(super) fn unreachable(node: NodeId) -> Problem {
 }
 
 impl Replica {
-    /// At the leader: why a member cannot help to commit. The leader cannot tell why a member is behind.
+    /// At the leader: why a member cannot help to commit. Only the member can tell that its disk is the cause.
     pub(super) fn absence(&self, raft: &Status, node: NodeId) -> Option<Problem> {
         let gets_snapshot =
             raft.peers.iter().any(|it| it.node == node && it.state == ProgressState::Snapshot);
-        let is_connected = || {
-            let is_stuck =
-                |it: &Problem| it.is_own() && matches!(it.reason, Reason::DiskStalled | Reason::DiskFull);
-            self.reports
-                .fresh(self.seen)
-                .any(|(from, it)| from == node && it.report.problems.iter().any(is_stuck))
+        let report = match node == self.config.node {
+            true => Some(&self.reports.own),
+            false => self.reports.fresh(self.seen).find(|(from, _)| *from == node).map(|(_, it)| &it.report),
         };
+        let has_stalled = report
+            .iter()
+            .flat_map(|it| &it.problems)
+            .any(|it| it.is_own() && it.reason == Reason::DiskStalled);
         let seconds = self.commit_patience().as_secs();
-        let (reason, text) = match self.inability(raft, node).filter(|_| self.raft.leads())? {
-            // A node answers a new leader only once its disk has the new term.
-            Hindrance::Silent if is_connected() => {
-                (Reason::Behind, format!("node {node} is connected, but does not acknowledge the log"))
-            }
+        // In an idle cluster, a stalled disk lacks no entry.
+        let hindrance = self.inability(raft, node).or(has_stalled.then_some(Hindrance::Behind));
+        let (reason, text) = match hindrance.filter(|_| self.raft.leads())? {
+            _ if has_stalled => (Reason::DiskStalled, format!("the disk of node {node} has stalled")),
             Hindrance::Silent => (Reason::Unreachable, unreachable(node).text),
             Hindrance::InRepair => (Reason::Repair, format!("node {node} is in repair")),
             _ if self.raft.is_full(node) => (Reason::DiskFull, format!("the disk of node {node} is full")),
@@ -108,11 +108,12 @@ impl Replica {
                 ))
             });
         }
-        if !self.raft.membership().reached(|voter| self.inability(raft, voter).is_none()) {
+        if !self.raft.membership().reached(|voter| self.absence(raft, voter).is_none()) {
             let voters = self.raft.membership().voters().into_iter();
             let absent: Vec<_> = voters.filter_map(|node| Some(self.absence(raft, node)?.text)).collect();
             let text = format!(
-                "no quorum can write entries to disk: {}; hint: bring those nodes back into service",
+                "no quorum can write entries to disk: {}; hint: start the nodes that are down, and fix \
+                 the disks of the others. Do not restart the leader, which may still renew sessions",
                 absent.join(", ")
             );
             return Some(Reason::NoQuorum.because(text));

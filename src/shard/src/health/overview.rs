@@ -25,9 +25,9 @@ impl Shard {
         };
         let heard = self.replica.reports.fresh(now).map(|(node, _)| node).chain(older.iter().copied());
         let reaches = heard.filter(|peer| !is_broken(*peer)).collect();
-        self.own_report = self.replica.health_report(now, reaches, problems);
+        self.replica.reports.own = self.replica.health_report(now, reaches, problems);
         self.show_overview(now);
-        self.own_report.clone()
+        self.replica.reports.own.clone()
     }
 
     /// Adds the driver's totals of command latencies to an overview that this node has made.
@@ -51,7 +51,8 @@ impl Shard {
         let of_leader = reports.of_leader.as_ref().filter(is_current).map(|(_, it)| it.clone());
         let Some(mut overview) = of_leader.or_else(|| self.own_view(now).map(Box::new)) else { return };
         let heard = reports.fresh(now).map(|(node, it)| (node, &it.report));
-        for (node, report) in [(self.replica.config.node, &self.own_report)].into_iter().chain(heard) {
+        for (node, report) in [(self.replica.config.node, &self.replica.reports.own)].into_iter().chain(heard)
+        {
             overview.add_report(node, report.reaches.clone(), &report.problems);
         }
         overview.sort_problems();
@@ -66,7 +67,7 @@ impl Shard {
             let has_reported = || replica.reports.fresh(now).any(|(from, _)| from == node);
             node == own
                 || !replica.misses_peer(node)
-                || self.own_report.reaches.contains(&node)
+                || self.replica.reports.own.reaches.contains(&node)
                 || has_reported()
         };
         let mut silent = Vec::new();
@@ -87,9 +88,13 @@ impl Shard {
         let members = replica.members()?.nodes().iter().map(state).collect();
         let name = replica.config.founding.as_ref()?.charter.name.clone();
         let mut overview = Overview::new(name, own, raft.leader, members);
-        silent.iter_mut().for_each(|it| it.seen_by = Some(own));
+        for it in &mut silent {
+            let of_link =
+                replica.reports.own.problems.iter().filter(|link| link.subject.peer() == it.subject.node());
+            (it.seen_by, it.for_ms) = (Some(own), of_link.map(|link| link.for_ms).max().unwrap_or(0));
+        }
         (overview.problems, overview.load) = (silent, self.load(now));
-        overview.trouble = Health::of(self.own_report.problems.clone()).cluster.map(|it| it.text);
+        overview.trouble = Health::of(self.replica.reports.own.problems.clone()).cluster.map(|it| it.text);
         Some(overview)
     }
 

@@ -39,6 +39,8 @@ pub struct HealthReport {
     /// The members with which the sender exchanges messages.
     pub reaches: Vec<NodeId>,
     pub problems: Vec<Problem>,
+    /// Meaningless bytes, which test whether a link carries large packets.
+    pub padding: Vec<u8>,
 }
 
 impl HealthReport {
@@ -53,6 +55,7 @@ impl HealthReport {
         w.optional(self.date_ms, Writer::u64);
         put_nodes(w, &self.reaches);
         put_problems(w, &self.problems);
+        w.bytes(&self.padding);
     }
 
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<HealthReport, DecodeError> {
@@ -65,6 +68,7 @@ impl HealthReport {
             date_ms: r.optional(Reader::u64)?,
             reaches: nodes(r)?,
             problems: problems(r)?,
+            padding: r.bytes("padding", u16::MAX.into())?.to_vec(),
         })
     }
 }
@@ -84,6 +88,8 @@ impl Received {
 
 #[derive(Default)]
 pub(crate) struct Reports {
+    /// The last report that this node has made.
+    pub(crate) own: HealthReport,
     /// The last report of each peer, until its connection ends.
     pub(crate) received: BTreeMap<NodeId, Received>,
     /// The last overview from a leader, and when it arrived.
@@ -133,6 +139,7 @@ impl Replica {
             date_ms: self.reports.own_date_ms(now),
             reaches,
             problems,
+            padding: Vec::new(),
         }
     }
 
@@ -149,10 +156,14 @@ impl Replica {
         self.agree_on_date(now);
     }
 
-    /// Dates records by this node's wall clock, unless the median of the voters' clocks is far from it. Ages are
-    /// differences of such dates, so one wrong clock at a leader would falsify them all.
     fn agree_on_date(&mut self, now: Time) {
-        let Some(own) = self.reports.own_date_ms(now) else { return };
+        self.agreed_date_ms(now).into_iter().for_each(|ms| self.clock.note_date(now, ms));
+    }
+
+    /// The date by this node's wall clock, unless the median of the voters' clocks is far from it. Ages are
+    /// differences of such dates, so one wrong clock at a leader would falsify them all.
+    pub(crate) fn agreed_date_ms(&self, now: Time) -> Option<u64> {
+        let own = self.reports.own_date_ms(now)?;
         let voters = self.reports.fresh(now).filter(|(node, _)| self.raft.is_voter(*node));
         let date =
             |(_, it): (_, &Received)| Some(it.report.date_ms?.saturating_add(millis(now.since(it.at))));
@@ -162,6 +173,6 @@ impl Replica {
         let logged = self.machine.date(self.clock.now_ms(now)).unwrap_or(own);
         let (lower, upper) = (dates[(dates.len() - 1) / 2], dates[dates.len() / 2]);
         let median = if lower.abs_diff(logged) <= upper.abs_diff(logged) { lower } else { upper };
-        self.clock.note_date(now, if own.abs_diff(median) > CLOCK_TOLERANCE_MS { median } else { own });
+        Some(if own.abs_diff(median) > CLOCK_TOLERANCE_MS { median } else { own })
     }
 }

@@ -1,7 +1,7 @@
 //! What nodes learn from each other's reports on health.
 
 use palisade_types::health::Reason;
-use palisade_types::problem::{Severity, Subject};
+use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::{ClusterVersion, Selector};
 
 use super::access::watch;
@@ -118,5 +118,17 @@ fn a_limit_warns_before_it_refuses_and_makes_no_node_unready() {
         c.ask(c.leader().expect("a leader"), open);
         assert_eq!(c.problems(), severity.map(|it| (it, Reason::Limit, Subject::Cluster)).as_slice());
         assert!(c.nodes.iter().all(|node| node.shard.health().trouble().is_none()));
+    }
+}
+
+#[test]
+fn an_idle_cluster_is_down_if_a_majority_reports_stalled_disks() {
+    let mut c = Cluster::founded_with(founded);
+    let leader = c.leader().expect("a leader");
+    for (at, reason) in [((leader + 1) % 3, None), ((leader + 2) % 3, Some(Reason::NoQuorum))] {
+        let stalled = Problem::new(Reason::DiskStalled, Severity::Degraded, Subject::Node(id(at)), "");
+        let report = c.nodes[at].shard.report_health(c.now, vec![stalled], &[]).into();
+        c.turn(leader, Some(Input::Health { from: id(at), report }));
+        assert_eq!(c.nodes[leader].shard.health().cluster.map(|it| it.reason), reason);
     }
 }

@@ -128,11 +128,9 @@ impl Overview {
     /// The health status in one line, such as `degraded: 2 of 3 voters are up`.
     pub fn summary(&self) -> String {
         if !self.sees_cluster() {
-            let others = || self.members.iter().filter(|it| it.votes && it.node != self.node);
-            let heard = others().filter(|it| it.trouble.is_none()).count();
-            let (node, all) = (self.node, others().count());
+            let node = self.node;
             return format!(
-                "unknown: node {node} cannot see the cluster, and hears {heard} of the {all} other voters"
+                "unknown: node {node} cannot see the cluster, because it has no current report from a leader"
             );
         }
         let ((up, all), verdict) = (self.voters(), self.verdict());

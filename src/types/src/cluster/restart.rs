@@ -60,24 +60,37 @@ impl Overview {
         if !self.is_from_leader() {
             return Unknown("there is no current report from a leader".into());
         }
-        if self
-            .problems_of(node)
-            .any(|it| it.reason == Reason::Certificate && it.severity > Severity::Warning)
-        {
-            return Unsafe(format!("node {node} could not reconnect with its certificate"));
+        if self.problems_of(node).any(|it| {
+            matches!(it.reason, Reason::Certificate | Reason::Tokens) && it.severity > Severity::Warning
+        }) {
+            return Unsafe(format!(
+                "node {node} could not return with its present certificate or token files"
+            ));
         }
         if self.member(node).is_none_or(|it| !it.votes) {
             return Safe;
         }
         if self.trouble.is_some() {
+            if self.problems_of(node).any(|it| it.reason == Reason::Unreachable) {
+                return Unknown(
+                    "the cluster grants no locks. A node that has exited can always be started".into(),
+                );
+            }
             return Unsafe(
                 "the cluster grants no locks, and a restart could also end the renewals of holders".into(),
             );
         }
         let needed = self.voters().1 / 2 + 1;
         let able: Vec<_> = self.members.iter().filter(|it| it.node != node && self.is_able(it)).collect();
+        if self.voters().1 <= needed {
+            return Unsafe("with fewer than three voters, every restart interrupts the service".into());
+        }
         if able.len() < needed {
-            return Unsafe(format!("a majority needs {needed} able voters, and {} would remain", able.len()));
+            let unable = self.members.iter().filter(|it| it.votes && it.node != node && !self.is_able(it));
+            let unable = crate::doubt::named(unable.map(|it| it.node));
+            return Unsafe(format!(
+                "a majority needs {needed} able voters, and the cluster cannot count on {unable}"
+            ));
         }
         if !self.has_connected(&able, needed, true) {
             return Unsafe("too few of the remaining voters reach each other".into());
@@ -94,7 +107,10 @@ impl Overview {
     }
 
     fn is_able(&self, member: &MemberState) -> bool {
-        let disables = |it: &Problem| matches!(it.severity, Severity::Degraded | Severity::NotReady);
+        let disables = |it: &Problem| {
+            // An election takes several writes, so holders could lose their leases on a slow disk.
+            matches!(it.severity, Severity::Degraded | Severity::NotReady) || it.reason == Reason::DiskSlow
+        };
         member.votes && member.trouble.is_none() && !self.problems_of(member.node).any(disables)
     }
 
@@ -188,11 +204,24 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_disk_is_not_counted_on_and_a_node_with_rejected_files_is_not_restarted() {
+        for (reason, severity, expected) in [
+            (Reason::DiskSlow, Severity::Warning, "nny"),
+            (Reason::Tokens, Severity::Degraded, "nnn"),
+            (Reason::Certificate, Severity::Warning, "yyy"),
+            (Reason::Limit, Severity::Refusing, "yyy"),
+        ] {
+            let problems = [Problem::new(reason, severity, Subject::Node(NodeId(3)), "")].into();
+            assert_eq!(advice(&Overview { problems, ..cluster("vvv", &[]) }), expected, "{reason:?}");
+        }
+    }
+
+    #[test]
     fn a_node_without_a_leader_gives_no_advice() {
         let alone = Overview { leader: None, ..cluster("vxx", &[]) };
         assert_eq!(
             alone.summary(),
-            "unknown: node 1 cannot see the cluster, and hears 0 of the 2 other voters"
+            "unknown: node 1 cannot see the cluster, because it has no current report from a leader"
         );
         assert!(advice(&alone) == "???" && !alone.members.iter().any(|it| alone.can_spare(it)));
     }

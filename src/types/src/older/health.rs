@@ -51,7 +51,11 @@ pub fn problems_of_node(
 
 /// The problems that the overview of an older leader shows. It does not say their reasons.
 pub fn problems_of_overview(overview: &Overview) -> Vec<Problem> {
-    let down = overview.trouble.iter().map(|text| (Severity::Down, Subject::Cluster, text));
+    let down = overview
+        .trouble
+        .iter()
+        .filter(|_| overview.is_from_leader())
+        .map(|text| (Severity::Down, Subject::Cluster, text));
     let absent = overview.members.iter().filter_map(|member| {
         let severity = if member.votes { Severity::Degraded } else { Severity::Warning };
         Some((severity, Subject::Node(member.node), member.trouble.as_ref()?))

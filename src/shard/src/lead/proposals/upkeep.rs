@@ -93,7 +93,7 @@ impl Lead {
         if now < self.date_due || replica.machine.version() < ClusterVersion::POOLS || !self.has_room() {
             return;
         }
-        let Some(ms) = replica.clock.date_ms(now) else { return };
+        let Some(ms) = replica.agreed_date_ms(now) else { return };
         self.date_due = now + DATE_EVERY;
         if replica.machine.is_news(replica.clock.now_ms(now), ms) {
             self.date_due = Time::FAR;

@@ -4,7 +4,7 @@
 //! between blocks. But callers that wait for each reply send nothing more during that gap. A group of callers has had
 //! some highest number of unanswered commands lately, which is its *crowd*. The gap ends when a crowd is complete.
 //!
-//! The groups are all callers together, and those of each busy session. If commands arrive regardless of the replies, the
+//! The groups are all callers together, and those of the busy sessions. If commands arrive regardless of the replies, the
 //! crowd keeps growing until it takes the whole gap to gather.
 
 use alloc::vec::Vec;
@@ -155,10 +155,14 @@ impl Pace {
 
     /// Whether a block with so many commands may be sealed, the disk being free.
     pub(crate) fn may_seal(&self, now: Time, commands: u32, pending: usize) -> bool {
-        let is_complete = |it: &Session| it.blocks >= BUSY_BLOCKS && it.open >= it.crowd.enough();
-        now >= self.next()
-            || commands as usize >= self.enough(pending)
-            || self.sessions.iter().any(is_complete)
+        now >= self.next() || commands as usize >= self.enough(pending) || self.has_busy_callers()
+    }
+
+    /// Whether the open block has the crowd of the busy sessions. If each left alone, they would wait for each other's writes.
+    fn has_busy_callers(&self) -> bool {
+        let busy = || self.sessions.iter().filter(|it| it.blocks >= BUSY_BLOCKS);
+        let crowd = Crowd { size: busy().count(), ..Crowd::default() };
+        busy().filter(|it| it.open >= it.crowd.enough()).count() >= crowd.enough()
     }
 
     /// Whether the nodes can afford a block for each command.
@@ -263,6 +267,23 @@ mod tests {
         for (waiting, per_s) in light.chain([(1, 15_000), (8, 0), (20, 0), (100, 4_000), (400, 10_000)]) {
             let blocks = blocks(waiting, per_s, 1_000);
             assert!(blocks > 3_200, "{waiting} beside {per_s}/s: {blocks} of 3,333");
+        }
+    }
+
+    #[test]
+    fn busy_sessions_share_a_block() {
+        let mut pace = Pace::new(BOUNDS, at(0));
+        for now in (1..20).map(|n| at(n * 300)) {
+            let seals = [0, 1, 2, 3].map(|n| {
+                pace.arrived(
+                    Some(SessionId { opened: palisade_types::LogIndex(n.into()), ..SessionId::default() }),
+                    n,
+                    0,
+                );
+                pace.may_seal(now, n + 1, 0)
+            });
+            assert!(now == at(300) || seals == [false, false, false, true], "{now}");
+            pace.sealed(now, 4, 0);
         }
     }
 

@@ -3,6 +3,8 @@
 
 #[path = "docs/features.rs"]
 mod features;
+#[path = "docs/json.rs"]
+mod json;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

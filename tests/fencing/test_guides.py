@@ -1,5 +1,7 @@
 """The fenced write of each guide. Those for Python and Node run in the tests of those libraries."""
 
+import sys
+
 import pytest
 
 from servers import migration, shell, snippet
@@ -41,3 +43,9 @@ def test_it_writes_until_it_is_superseded(guide, empty, cluster, project):
     empty.execute(f"SELECT palisade_admit('{key}@9/9'); UPDATE report SET body = 'newer'")
     assert "is superseded" in shell(GUIDES[guide], project, False, **variables)
     assert empty.value("SELECT body FROM report") == "newer"
+
+
+def test_the_python_guides_watch_sees_a_key_and_its_change(cluster):
+    program = "import palisade\n" + snippet("clients/python.md", "palisade.watch")
+    said = shell(f'{sys.executable} -c "$PROGRAM"', PROGRAM=program, **cluster.variables)
+    assert said == "flags/beta is on\nflags/beta was deleted\n"

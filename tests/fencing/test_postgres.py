@@ -30,6 +30,15 @@ def write(connection, *fences, statement=WRITE):
         connection.execute(statement)
 
 
+def test_the_readme_protects_a_table_and_refuses_the_replaced_holder(empty, cluster):
+    program = snippet("../README.md", "palisade_protect")
+    said = shell(f'{sys.executable} -c "$PROGRAM"', check=False, PROGRAM=program, **empty.variables | cluster.variables)
+    assert program.split("# Raises ")[1].strip() in said.splitlines()[-1], said
+    assert empty.value("SELECT array_agg(body ORDER BY body) FROM fence_demo") == ["first", "second"]
+    with refused("PF428"):
+        empty.execute("INSERT INTO fence_demo VALUES ('without a fence')")
+
+
 def test_the_page_protects_a_table_and_shows_a_late_write(empty, cluster, tmp_path):
     variables = empty.variables | cluster.variables
     shell(snippet(PAGE, "palisade sql") + snippet("fencing/overview.md", "palisade sql"), **variables)

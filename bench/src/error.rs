@@ -19,7 +19,7 @@ pub(crate) enum BenchError {
     #[error("refused: {0}")]
     Refused(#[from] Refusal),
     /// A connection, a session or the leader was lost.
-    #[error("{0} during the run (--survive goes on)")]
+    #[error("{0} during the run")]
     Lost(String),
     #[error("the clients failed: {0}")]
     Clients(String),
@@ -40,6 +40,10 @@ pub(crate) enum BenchError {
     Failed(u32),
     #[error("its time is up: raise --minutes, or choose --parts")]
     TimeUp,
+    #[error("the cluster missed the goal")]
+    Missed,
+    #[error("interrupted")]
+    Interrupted,
     #[error("a thread of the generator panicked")]
     Thread,
 }
@@ -58,10 +62,12 @@ impl BenchError {
         }
     }
 
-    /// 2 when the service is wrong, 1 when the run failed.
+    /// 2 when the service is wrong, 3 when it is too slow, 1 when the run failed.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             BenchError::Violation(_) => ExitCode::from(2),
+            BenchError::Missed => ExitCode::from(3),
+            BenchError::Interrupted => ExitCode::from(130),
             _ => ExitCode::FAILURE,
         }
     }

@@ -40,7 +40,8 @@ impl Idlers {
             for n in 0..count {
                 let (hold, tell) = (hold.clone(), tell.clone());
                 tasks.spawn_local(async move {
-                    let end = hold(format!("bench-{run:08x}-idle-{n}"), &|| _ = tell.send(Ok(()))).await;
+                    let key = format!("{}bench-{run:08x}-idle-{n}", wire::key_prefix());
+                    let end = hold(key, &|| _ = tell.send(Ok(()))).await;
                     tell.send(end.map_err(|e| e.to_string()))
                 });
             }

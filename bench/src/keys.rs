@@ -26,7 +26,8 @@ pub(crate) struct NewKeys {
 impl NewKeys {
     /// The prefix is ASCII, and is padded to the length.
     pub(crate) fn new(prefix: &str, bytes: usize) -> Result<NewKeys> {
-        Ok(NewKeys { name: format!("{prefix:x<bytes$}").into_bytes(), rng: Rng::new(wire::random()? as u64) })
+        let name = format!("{}{prefix:x<bytes$}", wire::key_prefix()).into_bytes();
+        Ok(NewKeys { name, rng: Rng::new(wire::random()? as u64) })
     }
 
     pub(crate) fn next(&mut self) -> &str {

@@ -7,6 +7,8 @@ use crate::error::{BenchError, Result};
 
 pub(crate) const TEXT: &str = "#777c85";
 pub(crate) const COLOURS: [&str; 5] = ["#2f7de1", "#d9822b", "#b45bcf", "#9aa0a8", "#2e9e6b"];
+/// Of a plot in the terminal.
+const COLUMNS: usize = 60;
 const PANEL_HEIGHT: usize = 220;
 /// The edges of the lines' area in a panel. The legend is to the right of that area.
 const LEFT: f64 = 50.0;
@@ -86,6 +88,21 @@ pub(crate) fn write(path: Option<&Path>, label: &str, scale: Scale, panels: &[Pa
     }
     svg += &format!("<text x='{RIGHT}' y='{}' text-anchor='end'>{label}</text>\n</svg>\n", height - 6);
     fs::write(path, svg).map_err(|e| BenchError::io(path.display(), e))
+}
+
+/// A plot for the terminal, with a logarithmic scale. A column shows the highest of its values, or `?` if one is missing.
+pub(crate) fn bars(values: &[Option<f64>]) -> String {
+    let highest =
+        |chunk: &[Option<f64>]| chunk.iter().try_fold(0.0, |max, value| value.map(|it| it.max(max)));
+    let columns = Vec::from_iter(values.chunks(values.len().div_ceil(COLUMNS).max(1)).map(highest));
+    let width = COLUMNS / columns.len().max(1);
+    let mut text = String::new();
+    for tick in Axis::new(Scale::Log, columns.iter().flatten().copied()).ticks.into_iter().rev() {
+        let cell =
+            |value: &Option<f64>| value.map_or("?", |it| if it >= tick { "#" } else { " " }).repeat(width);
+        text += &format!("{tick:>14} |{}\n", columns.iter().map(cell).collect::<String>().trim_end());
+    }
+    format!("{text}{:>16}{} {}", "+", "-".repeat(width * columns.len()), values.len())
 }
 
 fn draw(panel: &Panel, across: &Axis) -> String {

@@ -1,4 +1,4 @@
-//! What must happen in a child between fork and exec, scheduling classes, and an allocator that counts: the only unsafe
+//! What must happen in a child between fork and exec, signals, scheduling, and an allocator that counts: the only unsafe
 //! code of the load generator.
 #![allow(unsafe_code)]
 
@@ -60,6 +60,44 @@ pub(crate) fn run_in_real_time() -> bool {
         let mut parameters: libc::sched_param = std::mem::zeroed();
         parameters.sched_priority = 1;
         libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const parameters) == 0
+    }
+}
+
+/// Restricts a thread of any process to these CPUs.
+pub(crate) fn set_affinity(thread: i32, cpus: &[usize]) -> io::Result<()> {
+    // SAFETY: the set holds only integers, and the kernel reads it during the call.
+    let result = unsafe {
+        let mut set: libc::cpu_set_t = std::mem::zeroed();
+        cpus.iter().for_each(|&cpu| libc::CPU_SET(cpu, &mut set));
+        libc::sched_setaffinity(thread, size_of_val(&set), &raw const set)
+    };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Asks all threads of the run to close their sessions and end.
+pub(crate) fn interrupt() {
+    IS_INTERRUPTED.store(true, Relaxed);
+}
+
+pub(crate) fn is_interrupted() -> bool {
+    IS_INTERRUPTED.load(Relaxed)
+}
+
+/// Makes the first SIGINT or SIGTERM call [`interrupt`]. The second one ends the process.
+pub(crate) fn catch_interrupts() {
+    extern "C" fn handle(_: libc::c_int) {
+        interrupt();
+    }
+    for signal in [libc::SIGINT, libc::SIGTERM] {
+        // SAFETY: all zeros is a valid action, and the handler only stores to an atomic.
+        unsafe {
+            let mut action: libc::sigaction = std::mem::zeroed();
+            action.sa_sigaction = handle as *const () as usize;
+            action.sa_flags = libc::SA_RESETHAND | libc::SA_RESTART;
+            libc::sigaction(signal, &raw const action, std::ptr::null_mut());
+        }
     }
 }
 

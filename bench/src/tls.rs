@@ -1,11 +1,11 @@
-//! The certificates of a run. A process measures one cluster at a time, so its choice of TLS is global.
+//! The credentials of a run. A process measures one cluster at a time, so its choice of TLS is global.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use palisade_client::{Client, ClientConfig, ConnectError, Credentials};
+use palisade_client::{Client, ClientConfig, ConnectError, CredentialFiles, Credentials};
 use palisade_tls::issue::{Authority, IssueError, Subject, Validity};
-use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Files, KEY_FILE, client_config, rustls};
+use palisade_tls::{AUTHORITIES_FILE, CERTIFICATE_FILE, Files, KEY_FILE, Token, client_config, rustls};
 use palisade_types::NodeId;
 
 use crate::error::{BenchError, Result};
@@ -15,26 +15,42 @@ pub(crate) const DIR: &str = "tls";
 
 static CURRENT: Mutex<Option<Arc<Settings>>> = Mutex::new(None);
 
-/// One client certificate, for each kind of connection.
+/// One client identity, for each kind of connection.
 pub(crate) struct Settings {
+    /// The directory of the CA file.
     pub(crate) dir: PathBuf,
-    pub(crate) config: Arc<rustls::ClientConfig>,
+    /// None if there is only a token.
+    pub(crate) config: Option<Arc<rustls::ClientConfig>>,
+    token: Option<Token>,
     credentials: Credentials,
 }
 
-/// While it lives, all new connections of this process use mutual TLS.
+/// While it lives, all new connections of this process use its credentials.
 pub(crate) struct Secured(());
 
 impl Secured {
     /// Uses the credentials in this directory.
     pub(crate) fn with(dir: &Path) -> Result<Secured> {
-        let [authorities, certificate, key] = files(dir);
-        let identity = Files::default().identity(&certificate, &key).map_err(IssueError::Read)?;
-        let authorities = Files::default().authorities(&authorities).map_err(IssueError::Read)?;
-        let config = Arc::new(client_config(&authorities, Some(&identity)));
-        let credentials = Credentials::from_dir(dir).map_err(|e| BenchError::Clients(e.to_string()))?;
+        Secured::read(CredentialFiles::in_dir(dir))
+    }
+
+    pub(crate) fn read(mut files: CredentialFiles) -> Result<Secured> {
+        let mut reader = Files::default();
+        // A pipe can be read only once.
+        if let Some(file) = files.token.take() {
+            files.token_text = Some(reader.token(&file).map_err(IssueError::Read)?);
+        }
+        let credentials = Credentials::read(files.clone()).map_err(|e| BenchError::Usage(e.to_string()))?;
+        let own =
+            files.certificate.as_ref().map(|file| reader.identity(file, files.key.as_ref().unwrap_or(file)));
+        let own = own.transpose().map_err(IssueError::Read)?;
+        let trusted = files.authorities.as_ref().map(|file| reader.authorities_for(file, own.as_ref()));
+        let config = trusted.transpose().map_err(IssueError::Read)?.map(|trusted| {
+            Arc::new(client_config(&trusted, own.map(|own| own.completed_from(&trusted)).as_ref()))
+        });
+        let dir = files.authorities.unwrap_or_default().with_file_name("");
         *CURRENT.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Arc::new(Settings { dir: dir.to_owned(), config, credentials }));
+            Some(Arc::new(Settings { dir, config, token: files.token_text, credentials }));
         Ok(Secured(()))
     }
 
@@ -61,6 +77,11 @@ impl Drop for Secured {
 /// The settings in use; none for plain connections.
 pub(crate) fn current() -> Option<Arc<Settings>> {
     CURRENT.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+/// The token to send, if there is one.
+pub(crate) fn token() -> Option<String> {
+    current()?.token.as_ref().map(|token| token.as_str().to_owned())
 }
 
 /// A client that only makes load. It stays on its caller's thread, which costs the generator the least.

@@ -2,6 +2,7 @@
 //! directories of its own, waits for what it expects with a deadline, and leaves no process behind.
 //! [`support::sharing`] says how many run at a time.
 
+mod bench;
 mod cli;
 mod cluster;
 mod disk_faults;

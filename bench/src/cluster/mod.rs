@@ -4,6 +4,8 @@
 pub(crate) mod delay;
 mod dir;
 pub(crate) mod others;
+pub(crate) mod pin;
+pub(crate) mod running;
 
 use std::fs;
 use std::net::TcpListener;

@@ -28,11 +28,22 @@ pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
 pub(crate) type Node = (Command, u16);
 
 pub(crate) fn etcd_nodes(program: &Path, dir: &Path, tls: bool) -> Result<Vec<Node>> {
-    let ports = free_ports(6)?;
+    etcd_cluster(program, dir, tls, &free_ports(6)?, str::to_owned)
+}
+
+/// The first half of the ports are for clients. `route` gives the URL at which the other nodes reach a peer URL.
+pub(crate) fn etcd_cluster(
+    program: &Path,
+    dir: &Path,
+    tls: bool,
+    ports: &[u16],
+    route: fn(&str) -> String,
+) -> Result<Vec<Node>> {
     let scheme = if tls { "https" } else { "http" };
     let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
-    let (clients, peers) = ports.split_at(3);
-    let cluster: Vec<_> = peers.iter().enumerate().map(|(n, p)| format!("n{n}={}", url(*p))).collect();
+    let (clients, peers) = ports.split_at(ports.len() / 2);
+    let cluster: Vec<_> =
+        peers.iter().enumerate().map(|(n, p)| format!("n{n}={}", route(&url(*p)))).collect();
     let node = |n: usize| {
         let mut command = Command::new(program);
         command.args(["--name", &format!("n{n}"), "--log-level", "warn"]);
@@ -40,9 +51,8 @@ pub(crate) fn etcd_nodes(program: &Path, dir: &Path, tls: bool) -> Result<Vec<No
         for name in ["--listen-client-urls", "--advertise-client-urls"] {
             command.args([name, &url(clients[n])]);
         }
-        for name in ["--listen-peer-urls", "--initial-advertise-peer-urls"] {
-            command.args([name, &url(peers[n])]);
-        }
+        command.args(["--listen-peer-urls", &url(peers[n])]);
+        command.args(["--initial-advertise-peer-urls", &route(&url(peers[n]))]);
         command.args(["--initial-cluster", &cluster.join(","), "--initial-cluster-state", "new"]);
         for side in ["--", "--peer-"].into_iter().filter(|_| tls) {
             command.arg(format!("{side}client-cert-auth"));
@@ -55,7 +65,7 @@ pub(crate) fn etcd_nodes(program: &Path, dir: &Path, tls: bool) -> Result<Vec<No
         }
         (command, clients[n])
     };
-    Ok((0..3).map(node).collect())
+    Ok((0..clients.len()).map(node).collect())
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(crate) enum Command {
     Compare(compare::Options),
     /// Plots the latency of Palisade and its peers against the offered rate.
     Curve(compare::curve::Options),
-    /// Takes fenced locks on new keys for minutes, and plots latency and memory over time.
+    /// Checks whether a cluster sustains a workload within a latency goal, and says what limits it.
     Sustain(sustain::Options),
     /// Measures all that the benchmarks page shows, and writes its tables and its chart.
     Page(page::Options),

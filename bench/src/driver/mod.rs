@@ -20,7 +20,7 @@ use std::time::Duration;
 use palisade_wire::Frame;
 
 pub(crate) use fill::fill_caches;
-pub(crate) use pace::{Pace, Pacer};
+pub(crate) use pace::{LATE_MAX, Pace, Pacer};
 pub(crate) use scenario::{Cohort, Mix, RenewalPlan, Scenario, WRITTEN_VALUE};
 pub(crate) use sessions::Totals;
 pub(crate) use team::{Generator, Team};
@@ -28,13 +28,14 @@ pub(crate) use team::{Generator, Team};
 use crate::clock::{Clock, MILLISECOND, NEVER, SECOND, nanos};
 use crate::error::{BenchError, Result};
 use crate::measure::Meter;
+use crate::sys;
 use crate::wire::connect::{self, FIND_TIME, Leader};
 use crate::wire::{self, Handler, Outbox, Poller, Turn};
 use sessions::Sessions;
 
 /// How long the opening may go without progress.
 const OPENING_TIME: u64 = 120 * SECOND;
-/// How long the sessions may take to close. Whatever is left expires.
+/// How long the closing may go without progress. Whatever is left expires.
 const CLOSING_TIME: u64 = 5 * SECOND;
 /// How long a leader that was lost is looked for.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
@@ -58,14 +59,15 @@ impl Driver {
     }
 
     /// The same with a clock that others have too.
-    fn start_at(clock: Clock, scenario: Scenario, endpoints: &[String]) -> Result<Driver> {
+    pub(crate) fn start_at(clock: Clock, scenario: Scenario, endpoints: &[String]) -> Result<Driver> {
         let (mut poller, leader) =
             connect::to_leader(endpoints, scenario.part, scenario.connections(), clock, FIND_TIME)?;
         let sessions = Sessions::open(scenario, wire::random()? as u64, clock.now(), &mut poller.out);
         let mut driver = Driver { sessions, poller, clock, leader };
         while let unready @ 1.. = driver.sessions.unready() {
+            let admitted = driver.sessions.admitted;
             driver.drive(clock.now() + OPENING_TIME, |sessions| sessions.unready() == 0)?;
-            if driver.sessions.unready() == unready {
+            if driver.sessions.unready() == unready && driver.sessions.admitted == admitted {
                 return Err(BenchError::Protocol(format!("{unready} sessions do not open")));
             }
         }
@@ -115,9 +117,12 @@ impl Driver {
 
     /// Watches so many of the kept locks, on the connections in turn, and waits until all watches are confirmed.
     pub(crate) fn watch_locks(&mut self, watches: u32) -> Result<()> {
-        let (start, connections) = (self.clock.now(), self.sessions.scenario.connections().min(watches));
+        let (mut next, connections) = (self.clock.now(), self.sessions.scenario.connections().min(watches));
+        let paced = self.sessions.scenario.setup_rate.map_or(0, |rate| u64::from(watches) * SECOND / rate);
         for connection in 0..connections {
-            self.run_until(start + WATCH_SPREAD / u64::from(connections) * u64::from(connection), |_| false)?;
+            self.run_until(next, |_| false)?;
+            next = next.max(self.clock.now().saturating_sub(LATE_MAX))
+                + paced.max(WATCH_SPREAD) / u64::from(connections);
             self.sessions.watch_locks(connection, watches, &mut self.poller.out)?;
         }
         self.run_until(self.clock.now() + OPENING_TIME, |totals| totals.watches == watches)?;
@@ -139,13 +144,20 @@ impl Driver {
 
     /// Closes the sessions. Without this they are left to expire.
     pub(crate) fn close(mut self) -> Result<()> {
-        self.sessions.close(&mut self.poller.out);
-        let deadline = self.clock.now() + CLOSING_TIME;
-        let is_done = |sessions: &mut Sessions| sessions.are_all_ended();
-        match self.poller.drive(&mut Phase { sessions: &mut self.sessions, deadline, is_done }) {
-            // The work is done: sessions that cannot be closed expire.
-            Err(BenchError::Lost(_)) => Ok(()),
-            end => end,
+        self.close_sessions()
+    }
+
+    fn close_sessions(&mut self) -> Result<()> {
+        self.sessions.close(self.clock.now(), &mut self.poller.out);
+        loop {
+            let (deadline, ended) = (self.clock.now() + CLOSING_TIME, self.totals().ended);
+            let is_done = |sessions: &mut Sessions| sessions.are_all_ended();
+            match self.poller.drive(&mut Phase { sessions: &mut self.sessions, deadline, is_done }) {
+                Ok(()) if self.totals().ended > ended => {}
+                // The work is done: sessions that cannot be closed expire.
+                Err(BenchError::Lost(_)) => return Ok(()),
+                end => return end,
+            }
         }
     }
 
@@ -154,6 +166,12 @@ impl Driver {
             let mut phase = Phase { sessions: &mut self.sessions, deadline, is_done: &is_done };
             match self.poller.drive(&mut phase) {
                 Err(BenchError::Lost(why)) if self.sessions.scenario.survive => self.reconnect(&why)?,
+                Err(error @ (BenchError::Interrupted | BenchError::Refused(_))) => {
+                    eprintln!("closing the sessions");
+                    // The first error is the one to report.
+                    let _ = self.close_sessions();
+                    return Err(error);
+                }
                 end => return end,
             }
         }
@@ -188,6 +206,9 @@ impl<F: Fn(&mut Sessions) -> bool> Handler for Phase<'_, F> {
     }
 
     fn on_turn(&mut self, now: u64, out: &mut Outbox) -> Result<Turn> {
+        if sys::is_interrupted() && !self.sessions.is_closing {
+            return Err(BenchError::Interrupted);
+        }
         if now >= self.deadline || (self.is_done)(self.sessions) {
             return Ok(Turn::Done);
         }

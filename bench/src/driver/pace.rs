@@ -2,7 +2,11 @@
 
 use std::collections::VecDeque;
 
-use crate::clock::{NEVER, Schedule};
+use crate::clock::{MILLISECOND, NEVER, Schedule};
+
+/// A capped pacer skips an operation that is later than this. So no interval has more operations than the rate allows
+/// in that interval and this time.
+pub(crate) const LATE_MAX: u64 = 50 * MILLISECOND;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Pace {
@@ -44,6 +48,9 @@ pub(crate) struct OpenLoop {
     /// Arrivals up to the last tick, and how many of them a session has taken.
     due: u64,
     taken: u64,
+    is_capped: bool,
+    /// These count as taken too.
+    skipped: u64,
     /// Idle sessions by connection, the one that has waited longest first. What a tick begins leaves on one
     /// connection as long as that has idle sessions: a few sessions of each would cost a send for each.
     idle: Vec<VecDeque<u32>>,
@@ -63,14 +70,36 @@ impl Pacer {
                 next_tick: now,
                 due: 0,
                 taken: 0,
+                is_capped: false,
+                skipped: 0,
                 idle: vec![VecDeque::new(); connections],
                 turn: 0,
             }),
         }
     }
 
+    /// A capped pacer does not catch up after a stall, which would exceed the rate.
+    pub(crate) fn capped(mut self, is_capped: bool) -> Pacer {
+        if let Pacer::Open(open) = &mut self {
+            open.is_capped = is_capped;
+        }
+        self
+    }
+
+    fn skip_late(&mut self, now: u64) {
+        if let Pacer::Open(open) = self
+            && open.is_capped
+            && now > LATE_MAX
+        {
+            let late = open.schedule.due(now - LATE_MAX).min(open.due).saturating_sub(open.taken);
+            open.taken += late;
+            open.skipped += late;
+        }
+    }
+
     /// A session has become idle. If it is to begin an operation at once, returns when that was due.
     pub(crate) fn idle(&mut self, session: u32, now: u64) -> Option<u64> {
+        self.skip_late(now);
         match self {
             Pacer::Paused => None,
             Pacer::Closed => Some(now),
@@ -85,14 +114,22 @@ impl Pacer {
 
     /// Looks at the time. [`Pacer::next`] says what follows.
     pub(crate) fn tick(&mut self, now: u64) {
+        self.tick_noting(now, |_| {});
+    }
+
+    /// The same. For each new arrival, `note` gets the time for which it has gone unnoticed.
+    pub(crate) fn tick_noting(&mut self, now: u64, note: impl FnMut(u64)) {
         if let Pacer::Open(open) = self
             && now >= open.next_tick
         {
-            open.due = open.schedule.due(now);
+            let before = std::mem::replace(&mut open.due, open.schedule.due(now));
+            (before..open.due).map(|n| now - open.schedule.at(n)).for_each(note);
             open.turn = (open.turn + 1) % open.idle.len();
             let missed = (now - open.next_tick) / open.tick;
-            open.next_tick += (missed + 1) * open.tick;
+            // A tick without an arrival would only cost a wakeup.
+            open.next_tick = (open.next_tick + (missed + 1) * open.tick).max(open.schedule.at(open.due));
         }
+        self.skip_late(now);
     }
 
     /// A session that is to begin an operation, and when that was due.
@@ -105,6 +142,16 @@ impl Pacer {
 
     pub(crate) fn wake_at(&self) -> u64 {
         if let Pacer::Open(open) = self { open.next_tick } else { NEVER }
+    }
+
+    pub(crate) fn skipped(&self) -> u64 {
+        if let Pacer::Open(open) = self { open.skipped } else { 0 }
+    }
+
+    /// The sessions that wait for an arrival.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = u32> {
+        let idle = if let Pacer::Open(open) = self { &open.idle[..] } else { &[] };
+        idle.iter().flatten().copied()
     }
 
     /// How many operations are due and not begun.
@@ -192,6 +239,15 @@ mod tests {
         assert_eq!(pacer.idle(0, 9 * MS), Some(0));
         assert_eq!(pacer.idle(0, 20 * MS), Some(MS));
         assert_eq!(pacer.backlog(), 4);
+    }
+
+    #[test]
+    fn a_capped_pacer_skips_what_a_stall_has_delayed() {
+        let mut pacer = open(1, 1).capped(true);
+        pacer.tick(1000 * MS);
+        assert_eq!((pacer.skipped(), pacer.backlog()), (951, 50));
+        assert_eq!(pacer.idle(0, 1000 * MS), Some(951 * MS));
+        assert_eq!(pacer.idle(1, 2000 * MS), None, "a reply after another stall begins nothing old");
     }
 
     #[test]

@@ -87,7 +87,8 @@ impl Sessions {
         if now < deadline {
             return Ok(deadline);
         }
-        let is_at_rest = |n| matches!(self.state(n), State::Idle | State::Holding | State::Ended);
+        let is_at_rest =
+            |n| matches!(self.state(n), State::Queued | State::Idle | State::Holding | State::Ended);
         if self.unattached > 0 || !(0..self.next_to_open).all(is_at_rest) {
             return Err(BenchError::Lost("the server fell silent".to_owned()));
         }

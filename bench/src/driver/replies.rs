@@ -80,6 +80,7 @@ impl Sessions {
             return self.prepare(n, now, out);
         }
         self.meter.record(due, now);
+        self.meter.service_ns += now.saturating_sub(self.all[n as usize].begun);
         if self.scenario.hold.is_zero() {
             self.release(n, out);
         } else {
@@ -125,6 +126,10 @@ impl Sessions {
             self.send(n, out);
             return Ok(());
         }
+        if self.is_closing {
+            self.enter_gate(n, now, out);
+            return Ok(());
+        }
         self.by_id.insert(id, n);
         // After a failover the last holder of a worker's own key may still be on its way out.
         let waits = is_worker && (self.scenario.mix == Mix::Contend || self.scenario.survive);
@@ -137,8 +142,12 @@ impl Sessions {
 
     /// Acquires the next lock that the session keeps for the whole run; when it has all, it is ready.
     fn prepare(&mut self, n: u32, now: u64, out: &mut Outbox) -> Result<()> {
-        if let Some(key) = self.next_kept_key(n) {
-            self.acquire(n, key, State::Preparing, out);
+        if self.is_closing {
+            return Ok(());
+        }
+        if self.next_kept_key(n).is_some() {
+            self.all[n as usize].state = State::Queued;
+            self.enter_gate(n, now, out);
             return Ok(());
         }
         self.open_next(now, out);
@@ -161,7 +170,7 @@ impl Sessions {
         Ok(())
     }
 
-    fn next_kept_key(&self, n: u32) -> Option<u32> {
+    pub(super) fn next_kept_key(&self, n: u32) -> Option<u32> {
         let acquired = self.all[n as usize].ticket as u32;
         if self.is_worker(n) && self.scenario.mix == Mix::Read {
             return (acquired == 0).then(|| self.first_key(n));

@@ -55,6 +55,9 @@ pub(crate) struct Scenario {
     pub(crate) survive: bool,
     /// The shard that has all its sessions and keys.
     pub(crate) part: Part,
+    /// Protects a cluster that others use. Opens, kept locks, watches and closes are limited to so many a second, and
+    /// the workers do not catch up after a stall.
+    pub(crate) setup_rate: Option<u64>,
 }
 
 /// No sessions at all.
@@ -73,6 +76,7 @@ impl Default for Scenario {
             locks: 0,
             survive: false,
             part: Part::WHOLE,
+            setup_rate: None,
         }
     }
 }

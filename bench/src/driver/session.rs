@@ -8,6 +8,8 @@ pub(super) enum State {
     /// Its open is unanswered.
     #[default]
     Opening,
+    /// It waits until the rate allows its next kept lock.
+    Queued,
     /// It acquires a lock for the whole run: a holder's, or the one that a worker of `read` describes.
     Preparing,
     Idle,
@@ -35,6 +37,8 @@ pub(super) struct Session {
     pub(super) key: u32,
     /// From when the latency of its operation counts.
     pub(super) due: u64,
+    /// When that operation was first sent.
+    pub(super) begun: u64,
     /// Until when it is certain to live, if it does.
     pub(super) lease_until: u64,
     /// The frame of its operation: an acquire, a read, a renewal.

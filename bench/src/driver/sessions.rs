@@ -32,6 +32,8 @@ pub(crate) struct Totals {
     pub(crate) retries: u64,
     /// Operations that are due and not begun.
     pub(crate) backlog: u64,
+    /// Operations that were not begun, because catching up would have exceeded the rate.
+    pub(crate) skipped: u64,
     /// Grants that the ledger found in order.
     pub(crate) grants: u64,
     /// Times everything was connected anew.
@@ -50,6 +52,7 @@ impl std::iter::Sum for Totals {
         all.fold(Totals::default(), |a, b| Totals {
             retries: a.retries + b.retries,
             backlog: a.backlog + b.backlog,
+            skipped: a.skipped + b.skipped,
             grants: a.grants + b.grants,
             recoveries: a.recoveries + b.recoveries,
             renewed: a.renewed + b.renewed,
@@ -70,6 +73,10 @@ pub(super) struct Sessions {
     keys: Zipf,
     rng: Rng,
     pacer: Pacer,
+    /// Paces the requests that are not operations: opens, kept locks and closes.
+    gate: Pacer,
+    /// How many requests have passed the gate.
+    pub(super) admitted: u64,
     pub(super) meter: Meter,
     pub(super) ledger: Ledger,
     pub(super) renewals: Renewals,
@@ -90,6 +97,10 @@ pub(super) struct Sessions {
     pub(super) counted: Totals,
 }
 
+fn gate(scenario: &Scenario, now: u64) -> Pacer {
+    Pacer::new(Pace::of(scenario.setup_rate, Pace::TICK_US), 1, now).capped(true)
+}
+
 impl Sessions {
     /// Begins to open the sessions. The seed makes keys and tokens that no other run has.
     pub(super) fn open(scenario: Scenario, seed: u64, now: u64, out: &mut Outbox) -> Sessions {
@@ -108,6 +119,8 @@ impl Sessions {
             keys: Zipf::new((scenario.keys / sharers).max(1), scenario.zipf),
             rng: Rng::new(seed),
             pacer: Pacer::Paused,
+            gate: gate(&scenario, now),
+            admitted: 0,
             meter: Meter::new(NEVER..NEVER),
             ledger: Ledger::new(keys),
             renewals,
@@ -169,13 +182,19 @@ impl Sessions {
     }
 
     pub(super) fn totals(&self) -> Totals {
-        Totals { backlog: self.pacer.backlog(), grants: self.ledger.grants(), ..self.counted }
+        Totals {
+            backlog: self.pacer.backlog(),
+            skipped: self.pacer.skipped(),
+            grants: self.ledger.grants(),
+            ..self.counted
+        }
     }
 
     /// How many sessions there are from the first on that has not been ready yet.
     pub(super) fn unready(&mut self) -> u32 {
         let rest = &self.all[self.next_to_be_ready as usize..];
-        let ready = rest.iter().take_while(|s| !matches!(s.state, State::Opening | State::Preparing));
+        let ready =
+            rest.iter().take_while(|s| !matches!(s.state, State::Opening | State::Queued | State::Preparing));
         self.next_to_be_ready += ready.count() as u32;
         self.all.len() as u32 - self.next_to_be_ready
     }
@@ -189,7 +208,8 @@ impl Sessions {
     }
 
     pub(super) fn set_pace(&mut self, pace: Pace, now: u64, out: &mut Outbox) {
-        self.pacer = Pacer::new(pace, self.scenario.workers.connections.len(), now);
+        self.pacer = Pacer::new(pace, self.scenario.workers.connections.len(), now)
+            .capped(self.scenario.setup_rate.is_some());
         for n in self.workers() {
             if self.state(n) == State::Idle {
                 self.idle(n, now, out);
@@ -209,13 +229,50 @@ impl Sessions {
                 _ => self.send(n, out),
             }
         }
-        self.pacer.tick(now);
+        let gate = self.pass_gate(now, out);
+        self.pacer.tick_noting(now, |lag| self.meter.lag.saturating_record(lag / 1_000));
         while let Some((n, due)) = self.pacer.next() {
             self.begin_operation(n, due, now, out);
         }
         self.renewals.send_due(&self.all, now, out);
         let timer = self.timers.peek().map_or(NEVER, |&Reverse((at, _))| at);
-        Ok(timer.min(self.pacer.wake_at()).min(self.renewals.wake_at()).min(self.check_silence(now)?))
+        Ok(timer
+            .min(gate)
+            .min(self.pacer.wake_at())
+            .min(self.renewals.wake_at())
+            .min(self.check_silence(now)?))
+    }
+
+    /// Sends the requests whose turn has come, and says when the next turn comes.
+    fn pass_gate(&mut self, now: u64, out: &mut Outbox) -> u64 {
+        if self.gate.waiting().next().is_none() {
+            return NEVER;
+        }
+        self.gate.tick(now);
+        while let Some((n, _)) = self.gate.next() {
+            self.admit(n, out);
+        }
+        self.gate.wake_at()
+    }
+
+    /// Sends a session's open, its next kept lock or its close, as soon as the rate allows.
+    pub(super) fn enter_gate(&mut self, n: u32, now: u64, out: &mut Outbox) {
+        if self.gate.idle(n, now).is_some() {
+            self.admit(n, out);
+        }
+    }
+
+    fn admit(&mut self, n: u32, out: &mut Outbox) {
+        self.admitted += 1;
+        let session = &self.all[n as usize];
+        if self.is_closing {
+            Request::CloseSession { session: session.id }
+                .encode(Tag::Close.id(n), out.to(session.connection));
+        } else if session.state == State::Opening {
+            self.send(n, out);
+        } else if let Some(key) = self.next_kept_key(n).filter(|_| session.state == State::Queued) {
+            self.acquire(n, key, State::Preparing, out);
+        }
     }
 
     /// Sends one connection's share of so many watches.
@@ -242,9 +299,15 @@ impl Sessions {
         self.renewals.stop(self.holders());
     }
 
-    /// Begins to close the sessions.
-    pub(super) fn close(&mut self, out: &mut Outbox) {
+    /// Begins to close the sessions. One whose open is unanswered is closed after the reply.
+    pub(super) fn close(&mut self, now: u64, out: &mut Outbox) {
         (self.is_closing, self.pacer) = (true, Pacer::Paused);
+        let unsent = std::mem::replace(&mut self.gate, gate(&self.scenario, now));
+        for n in unsent.waiting().chain(self.next_to_open..self.all.len() as u32) {
+            if self.state(n) == State::Opening {
+                self.end(n);
+            }
+        }
         for n in 0..self.all.len() as u32 {
             let session = &self.all[n as usize];
             if self.is_transient(n) {
@@ -253,9 +316,8 @@ impl Sessions {
                     self.end(n);
                 }
             } else if session.attached.is_some() {
-                Request::CloseSession { session: session.id }
-                    .encode(Tag::Close.id(n), out.to(session.connection));
-            } else {
+                self.enter_gate(n, now, out);
+            } else if session.state != State::Opening {
                 self.end(n);
             }
         }
@@ -274,7 +336,7 @@ impl Sessions {
         let lease_until = now.saturating_add(nanos(self.cohort(n).ttl));
         let Session { connection, due, .. } = self.all[n as usize];
         self.all[n as usize] = Session { connection, due, token, lease_until, ..Session::default() };
-        self.send(n, out);
+        if self.is_transient(n) { self.send(n, out) } else { self.enter_gate(n, now, out) }
     }
 
     /// A worker has nothing to do: it begins its next operation, or waits for one.
@@ -288,7 +350,8 @@ impl Sessions {
     }
 
     fn begin_operation(&mut self, n: u32, due: u64, now: u64, out: &mut Outbox) {
-        self.all[n as usize].due = due;
+        let session = &mut self.all[n as usize];
+        (session.due, session.begun) = (due, now);
         match self.scenario.mix {
             Mix::Cycle | Mix::Contend => {
                 let key = self.first_key(n) + self.keys.pick(&mut self.rng);
@@ -367,7 +430,7 @@ impl Sessions {
             _ if session.attached.is_none() => {
                 Request::Attach { token: session.token(), session: session.id }
             }
-            State::Idle | State::Holding => return,
+            State::Queued | State::Idle | State::Holding => return,
             State::Preparing | State::Working => {
                 return out.to(session.connection).extend_from_slice(&session.request);
             }

@@ -233,7 +233,7 @@ fn without_holders_the_workers_keep_the_locks_and_watches_name_those() {
 fn grants_to_sessions_that_are_being_closed_may_arrive_in_any_order() {
     let mut world = world(contend).begun();
     let (first, second) = (world.acquire(), world.acquire());
-    world.sessions.close(&mut world.out);
+    world.sessions.close(world.now, &mut world.out);
     assert!(world.grant(&second, 8).and_then(|()| world.grant(&first, 7)).is_ok());
 }
 
@@ -370,7 +370,7 @@ fn sessions_are_opened_and_closed_as_operations() {
 fn at_the_end_nothing_begins_and_sessions_are_closed() {
     let mut world = world(|s| s.workers.sessions = 1).begun();
     let asked = world.acquire();
-    world.sessions.close(&mut world.out);
+    world.sessions.close(world.now, &mut world.out);
     let (id, request) = world.next().unwrap();
     assert_eq!(request, Request::CloseSession { session: asked.session });
     world.grant(&asked, 1).unwrap();
@@ -455,4 +455,24 @@ fn the_report_of_a_death_is_repeated_after_busy_and_the_death_counts_once() {
         world.push(&Push::SessionEnded { session, cause: Cause::Closed }).unwrap();
     }
     assert_eq!((world.sessions.totals().ended, world.sessions.totals().retries), (1, 0));
+}
+
+#[test]
+fn the_set_up_keeps_to_its_rate_and_an_interrupted_one_closes_what_it_has_opened() {
+    let mut w = world(|s| (s.setup_rate, s.locks, s.workers.sessions) = (Some(1), 3, 3));
+    let only_request_in = |w: &mut World, second| {
+        assert!(w.next().is_none());
+        w.now = w.now.max(second * SECOND + second * MILLISECOND);
+        w.tick();
+        w.next().unwrap()
+    };
+    let (first, opened) = (only_request_in(&mut w, 0).0, w.opens());
+    w.answer(first, &opened).unwrap();
+    let (second, opened) = (only_request_in(&mut w, 1).0, w.opens());
+    w.sessions.close(w.now, &mut w.out);
+    w.answer(second, &opened).unwrap();
+    for second in [2, 3] {
+        assert!(matches!(only_request_in(&mut w, second).1, Request::CloseSession { .. }));
+    }
+    assert_eq!((w.next(), w.sessions.totals().ended), (None, 1));
 }

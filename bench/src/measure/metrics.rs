@@ -1,9 +1,11 @@
 //! The metrics of the nodes, from their administration port.
 
 use std::io::{ErrorKind, Read, Write};
-use std::time::Duration;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::{Duration, Instant};
 
 use crate::error::{BenchError, Result};
+use crate::tls;
 use crate::wire::connect::dial;
 use crate::wire::stream::{RECORD_ROOM, Stream};
 
@@ -58,7 +60,7 @@ impl Scrape {
 }
 
 /// A metric out of the text format of Prometheus, its cores together.
-fn sum(text: &str, name: &str) -> Option<u64> {
+pub(crate) fn sum(text: &str, name: &str) -> Option<u64> {
     let values = text.lines().filter_map(|line| {
         let rest = line.strip_prefix(name)?;
         let (_, value) = rest.strip_prefix('{').and_then(|r| r.split_once('}')).unwrap_or(("", rest));
@@ -67,13 +69,28 @@ fn sum(text: &str, name: &str) -> Option<u64> {
     values.reduce(|sum, value| sum + value)
 }
 
-fn fetch(endpoint: &str) -> Option<String> {
+fn admin_address(endpoint: &str) -> Option<String> {
     let (host, port) = endpoint.rsplit_once(':')?;
-    let port = port.parse::<u16>().ok()?.checked_add(ADMIN_PORT_OFFSET)?;
-    let socket = dial(&format!("{host}:{port}"), TIMEOUT).ok()?;
+    Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(ADMIN_PORT_OFFSET)?))
+}
+
+/// The time of a TCP handshake with a node. The kernel replies to that, however busy the node's threads are.
+pub(crate) fn round_trip(endpoint: &str) -> Option<Duration> {
+    admin_address(endpoint)?.to_socket_addrs().ok()?.find_map(|address| {
+        let start = Instant::now();
+        TcpStream::connect_timeout(&address, TIMEOUT).ok().map(|_| start.elapsed())
+    })
+}
+
+/// All metrics of one node, as text.
+pub(crate) fn fetch(endpoint: &str) -> Option<String> {
+    let host = admin_address(endpoint)?;
+    let socket = dial(&host, TIMEOUT).ok()?;
     socket.set_read_timeout(Some(TIMEOUT)).ok()?;
     let mut stream = Stream::open(socket, endpoint).ok()?;
-    write!(stream, "GET /metrics HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n").ok()?;
+    let token = tls::token().map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let request = format!("GET /metrics HTTP/1.1\r\nhost: {host}\r\n{token}connection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).ok()?;
     let (mut answer, mut chunk) = (Vec::new(), [0; RECORD_ROOM]);
     loop {
         match stream.read(&mut chunk) {

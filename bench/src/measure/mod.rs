@@ -81,12 +81,23 @@ pub(crate) struct Meter {
     pub(crate) own: Histogram,
     /// Those that were due before it.
     pub(crate) carried_over: Histogram,
+    /// For each arrival of an open loop, how long the generator took to notice it.
+    pub(crate) lag: Histogram,
+    /// The sum of the times from sending an acquire to reading its grant.
+    pub(crate) service_ns: u64,
     published: Arc<AtomicU64>,
 }
 
 impl Meter {
     pub(crate) fn new(window: Range<u64>) -> Meter {
-        Meter { window, own: histogram([]), carried_over: histogram([]), published: Arc::default() }
+        Meter {
+            window,
+            own: histogram([]),
+            carried_over: histogram([]),
+            lag: histogram([]),
+            service_ns: 0,
+            published: Arc::default(),
+        }
     }
 
     pub(crate) fn window(&self) -> Range<u64> {

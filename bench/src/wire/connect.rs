@@ -5,14 +5,15 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use palisade_wire::{ClientHello, Frames, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
+use palisade_types::ClusterIdentity;
+use palisade_wire::{ClientHello, Frames, HelloRefused, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
 
 use super::stream::{RECORD_ROOM, Stream};
 use super::{Part, Poller};
 use crate::clock::Clock;
 use crate::cluster::delay::direct;
 use crate::error::{BenchError, Result};
-use crate::process::poll;
+use crate::{sys, tls};
 
 /// How long a node may take to accept and greet: one that does not may be stopped or half dead.
 const HELLO_TIME: Duration = Duration::from_secs(1);
@@ -28,6 +29,7 @@ pub(crate) struct Leader {
     pub(crate) members: Vec<String>,
     /// What it leads.
     pub(crate) part: Part,
+    pub(crate) cluster: Option<ClusterIdentity>,
 }
 
 impl Leader {
@@ -36,7 +38,7 @@ impl Leader {
         let Part { shard, shards } = self.part;
         (self.part == part).then_some(()).ok_or_else(|| {
             BenchError::Usage(format!(
-                "{} is shard {shard} of {shards}: only `load` measures a running cluster of several shards, at its nodes' \
+                "{} is shard {shard} of {shards}: only `load` and `sustain` measure a running cluster of several shards, at its nodes' \
                  first ports. Name a cluster of one shard",
                 self.address
             ))
@@ -45,8 +47,8 @@ impl Leader {
 }
 
 pub(crate) fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let target = address.to_socket_addrs()?.next().ok_or(ErrorKind::AddrNotAvailable)?;
-    TcpStream::connect_timeout(&target, timeout)
+    let attempts = address.to_socket_addrs()?.map(|target| TcpStream::connect_timeout(&target, timeout));
+    first_success(attempts, ErrorKind::AddrNotAvailable.into())
 }
 
 /// Adds a connection to a node, and returns its hello.
@@ -58,6 +60,9 @@ pub(crate) fn add(poller: &mut Poller, address: &str) -> Result<ServerHello> {
 
 /// Connects and exchanges hellos; also returns what came behind the server's.
 fn greet(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
+    if sys::is_interrupted() {
+        return Err(BenchError::Interrupted);
+    }
     let fail = |e: io::Error| BenchError::io(address, e);
     let socket = dial(address, HELLO_TIME).map_err(fail)?;
     socket.set_read_timeout(Some(HELLO_TIME)).map_err(fail)?;
@@ -66,7 +71,7 @@ fn greet(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
         version_min: VERSION_MIN,
         version_max: VERSION_MAX,
         cluster: None,
-        credentials: Vec::new(),
+        credentials: tls::token().unwrap_or_default().into_bytes(),
     };
     let mut bytes = Vec::new();
     hello.encode(&mut bytes);
@@ -82,6 +87,9 @@ fn greet(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
         }
         let mut frames = Frames::new(&input);
         let Some(frame) = frames.next_frame()? else { continue };
+        if frame.kind == Kind::HelloRefused {
+            return Err(fail(io::Error::other(HelloRefused::decode(&frame)?.text)));
+        }
         if frame.kind != Kind::ServerHello {
             return Err(BenchError::Protocol(format!("{:?} instead of a hello", frame.kind)));
         }
@@ -91,21 +99,40 @@ fn greet(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
 
 /// The leader that the first of these nodes names that knows one.
 pub(crate) fn find_leader(endpoints: &[String]) -> Option<Leader> {
-    endpoints.iter().find_map(|endpoint| {
-        let (_, hello, _) = greet(endpoint).ok()?;
-        let leader = hello.members.iter().find(|member| Some(member.node) == hello.leader)?;
-        let members = hello.members.iter().map(|member| direct(&member.address)).collect();
-        Some(Leader {
+    ask_for_leader(endpoints).ok()
+}
+
+/// The same, or else the last node's error.
+fn ask_for_leader(endpoints: &[String]) -> Result<Leader> {
+    let unknown = || BenchError::NoLeader(endpoints.to_vec());
+    let ask = |endpoint: &String| {
+        let (_, hello, _) = greet(endpoint)?;
+        let leader =
+            hello.members.iter().find(|member| Some(member.node) == hello.leader).ok_or_else(unknown)?;
+        Ok(Leader {
             address: direct(&leader.address),
-            members,
+            members: hello.members.iter().map(|member| direct(&member.address)).collect(),
             part: Part { shard: hello.shard, shards: hello.shards },
+            cluster: hello.identity,
         })
-    })
+    };
+    first_success(endpoints.iter().map(ask), unknown())
+}
+
+/// Stops at the first attempt that succeeds. Otherwise returns the last error, or this one if there was no attempt.
+fn first_success<T, E>(attempts: impl Iterator<Item = Result<T, E>>, mut error: E) -> Result<T, E> {
+    for attempt in attempts {
+        match attempt {
+            Ok(found) => return Ok(found),
+            Err(next) => error = next,
+        }
+    }
+    Err(error)
 }
 
 /// The same, once one of them knows one.
 pub(crate) fn await_leader(endpoints: &[String]) -> Result<Leader> {
-    poll(FIND_TIME, RETRY, || find_leader(endpoints)).ok_or_else(|| BenchError::NoLeader(endpoints.to_vec()))
+    retry(FIND_TIME, || ask_for_leader(endpoints))
 }
 
 /// Makes so many connections to the leader of a shard, and looks for it until the time is up.
@@ -116,8 +143,8 @@ pub(crate) fn to_leader(
     clock: Clock,
     timeout: Duration,
 ) -> Result<(Poller, Leader)> {
-    let attempt = || {
-        let leader = find_leader(endpoints).ok_or_else(|| BenchError::NoLeader(endpoints.to_vec()))?;
+    retry(timeout, || {
+        let leader = ask_for_leader(endpoints)?;
         leader.must_lead(part)?;
         let mut poller = Poller::new(clock)?;
         for _ in 0..connections {
@@ -127,11 +154,17 @@ pub(crate) fn to_leader(
             }
         }
         Ok((poller, leader))
-    };
+    })
+}
+
+fn retry<T>(timeout: Duration, attempt: impl Fn() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + timeout;
     loop {
         match attempt() {
-            Err(error) if !matches!(error, BenchError::Usage(_)) && Instant::now() < deadline => {
+            Err(error)
+                if !matches!(error, BenchError::Usage(_) | BenchError::Interrupted)
+                    && Instant::now() < deadline =>
+            {
                 thread::sleep(RETRY)
             }
             result => return result,

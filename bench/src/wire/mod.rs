@@ -8,10 +8,24 @@ mod poller;
 pub(crate) mod stream;
 pub(crate) mod template;
 
+use std::sync::OnceLock;
+
 pub(crate) use part::Part;
 pub(crate) use poller::{Handler, Outbox, Poller, Turn};
 
 use crate::error::{BenchError, Result};
+
+static KEY_PREFIX: OnceLock<String> = OnceLock::new();
+
+/// Puts all keys and resources of this process under a prefix. It is global, so that no part of a run can miss it.
+pub(crate) fn set_key_prefix(prefix: &str) {
+    KEY_PREFIX.get_or_init(|| prefix.to_owned());
+}
+
+/// It comes before a key's name, and does not count toward the length that a run asks for.
+pub(crate) fn key_prefix() -> &'static str {
+    KEY_PREFIX.get().map_or("", String::as_str)
+}
 
 /// For keys and tokens that no other run uses.
 pub(crate) fn random() -> Result<u128> {

@@ -23,6 +23,12 @@ impl Part {
         total / self.shards + u32::from(self.shard.0 < total % self.shards)
     }
 
+    /// The same for a rate.
+    pub(crate) fn rate(self, total: u64) -> u64 {
+        let shards = u64::from(self.shards);
+        total / shards + u64::from(u64::from(self.shard.0) < total % shards)
+    }
+
     /// Where it listens on these nodes.
     pub(crate) fn endpoints(self, nodes: &[String]) -> Vec<String> {
         nodes.iter().filter_map(|node| shard_address(node, self.shard)).collect()

@@ -171,13 +171,15 @@ impl Poller {
         };
         let (now, connection) = (self.clock.now(), &mut self.connections[n]);
         let mut frames = Frames::new(&self.buffer[..before + arrived]);
+        // No frame is dropped after an error, so that the connection can still close its sessions.
+        let mut handled = Ok(());
         while let Some(frame) = frames.next_frame()? {
-            handler.on_frame(n, &frame, now, &mut self.out)?;
+            handled = handled.and(handler.on_frame(n, &frame, now, &mut self.out));
         }
         let taken = frames.consumed();
         connection.rest.clear();
         connection.rest.extend_from_slice(&self.buffer[taken..before + arrived]);
-        Ok(())
+        handled
     }
 
     fn flush(&mut self) -> Result<()> {

@@ -33,10 +33,15 @@ impl From<TcpStream> for Stream {
 impl Stream {
     /// Makes the handshake on a blocking socket, if the run uses TLS. This side must be the first to write.
     pub(crate) fn open(mut socket: TcpStream, address: &str) -> io::Result<Stream> {
-        let Some(settings) = tls::current() else { return Ok(socket.into()) };
+        let Some(config) = tls::current().and_then(|settings| settings.config.clone()) else {
+            if tls::token().is_some() && !socket.peer_addr()?.ip().to_canonical().is_loopback() {
+                return Err(io::Error::other("a token is sent only over TLS\nhint: add --authorities FILE"));
+            }
+            return Ok(socket.into());
+        };
         socket.set_nodelay(true)?;
         let name = server_name(address).ok_or(ErrorKind::InvalidInput)?;
-        let mut negotiation = Negotiation::dial(settings.config.clone(), name).map_err(io::Error::other)?;
+        let mut negotiation = Negotiation::dial(config, name).map_err(io::Error::other)?;
         let (mut buffer, mut arrived, mut unsent) = ([0; RECORD_ROOM], 0, Vec::new());
         while !negotiation.advance(&buffer[..arrived], &mut unsent).map_err(io::Error::other)? {
             socket.write_all(&std::mem::take(&mut unsent))?;

@@ -4,7 +4,7 @@
 use palisade_types::{Class, Key, Mode, OnDeath, RequestId, SessionId, Ticket};
 use palisade_wire::{HEADER_BYTES, Kind, Request, Wait};
 
-use super::Part;
+use super::{Part, key_prefix};
 use crate::error::{BenchError, Result};
 
 /// Of a frame's header (net/PROTOCOL.md, section 1).
@@ -64,7 +64,7 @@ impl KeyNames {
     pub(crate) fn name(&self, number: u32) -> Result<Key> {
         let name = format!("{}-{:08x}-{number:08x}", self.prefix, self.run);
         let padding = "x".repeat(self.bytes.saturating_sub(name.len()));
-        Key::new(&format!("{name}{padding}")).map_err(|e| BenchError::Protocol(e.to_string()))
+        Key::new(&format!("{}{name}{padding}", key_prefix())).map_err(|e| BenchError::Protocol(e.to_string()))
     }
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn fill_acquire(frame: &mut [u8], ticket: u64, rename: impl FnOnce(&m
 
 /// Changes one of the [`KeyNames`] into the name with this number.
 pub(crate) fn renumber(name: &mut [u8], number: u32) {
-    for (n, digit) in name[NUMBER_AT..NUMBER_AT + NUMBER_DIGITS].iter_mut().enumerate() {
+    for (n, digit) in name[key_prefix().len() + NUMBER_AT..][..NUMBER_DIGITS].iter_mut().enumerate() {
         *digit = b"0123456789abcdef"[(number >> (28 - 4 * n) & 15) as usize];
     }
 }
@@ -114,7 +114,7 @@ pub(crate) fn fill_release(frame: &mut [u8], ticket: u64) {
 
 /// The key an acquire names.
 pub(crate) fn key_of(acquire: &[u8], bytes: usize) -> &[u8] {
-    &acquire[KEY_AT..KEY_AT + bytes]
+    &acquire[KEY_AT..KEY_AT + key_prefix().len() + bytes]
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ use std::time::Duration;
 
 use clap::Args;
 
+#[cfg(feature = "peers")]
+pub(super) use peers::sustain_etcd;
 pub(super) use presets::{Peer, parse as preset};
 pub(super) use results::PALISADE;
 

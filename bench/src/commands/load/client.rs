@@ -15,7 +15,7 @@ use crate::keys::NewKeys;
 use crate::measure::cpu::Sampler;
 use crate::measure::{Meter, observe};
 use crate::wire::template::KeyNames;
-use crate::{tls, wire};
+use crate::{sys, tls, wire};
 
 pub(super) fn run(
     options: &Options,
@@ -51,6 +51,9 @@ pub(super) fn run(
             };
         }
         let grants = tasks.join_all().await.into_iter().sum::<Result<u64>>()?;
+        if sys::is_interrupted() {
+            return Err(BenchError::Interrupted);
+        }
         idlers.check()?;
         let (usage, log) = monitor.join()?;
         let latency = meter.lock().unwrap_or_else(PoisonError::into_inner).latency();
@@ -74,7 +77,7 @@ impl Task {
         let mut grants = 0;
         for n in (0..self.keys.len()).cycle() {
             let ((key, last), asked) = (&mut self.keys[n], self.clock.now());
-            if asked >= self.end {
+            if asked >= self.end || sys::is_interrupted() {
                 break;
             }
             if let Some(new_keys) = &mut self.new_keys {
@@ -102,7 +105,7 @@ impl Task {
     async fn write(mut self, session: Session, meter: Arc<Mutex<Meter>>) -> Result<u64> {
         for n in (0..self.keys.len()).cycle() {
             let ((key, last), asked) = (&mut self.keys[n], self.clock.now());
-            if asked >= self.end {
+            if asked >= self.end || sys::is_interrupted() {
                 break;
             }
             let write =

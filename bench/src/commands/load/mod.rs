@@ -15,7 +15,6 @@ use crate::measure::metrics::LogCounters;
 use crate::measure::{Histogram, Measured, histogram, observe};
 use crate::report::{Report, host, report};
 use crate::sys;
-use crate::tls::Secured;
 use crate::wire::Part;
 use crate::wire::connect::{Leader, await_leader};
 
@@ -30,12 +29,30 @@ cores           others {others_cores}  stolen {steal_cores}
 log, per op     fsyncs {fsyncs_per_op}  bytes {bytes_per_op} (all nodes)  entries {entries_per_op}
 log, per s      blocks {blocks_per_s:.0}  fsyncs {fsyncs_per_s:.0} (all nodes)
 heap, per op    allocations {allocations_per_op}  bytes {allocated_bytes_per_op} (generator)
-errors          {errors}  left waiting {backlog}  recoveries {recoveries}
+errors          {errors}  left waiting {backlog}  skipped {skipped}  recoveries {recoveries}
 host            {host}
 threads, us/op  leader {thread_cpu_us_per_op.leader}
                 follower {thread_cpu_us_per_op.follower}";
 
 pub(super) fn run(options: &Options) -> Result<()> {
+    let mut options = options.clone().resolved();
+    if options.target.nodes.is_some() {
+        return measure_and_print(&options);
+    }
+    options.check()?;
+    let visit = options.access.visit(&options.target.endpoints, options.key_bytes(), options.rate)?;
+    options.confine(visit.leader.part.shards);
+    visit.announce(options.keys_used());
+    if options.mix == Mix::Write {
+        eprintln!("warning         up to {} lasting keys stay until you delete them", options.keys());
+    }
+    if options.rate.is_none() {
+        eprintln!("warning         without --rate, the run loads the cluster as heavily as it can");
+    }
+    if options.access.dry_run { Ok(()) } else { measure_and_print(&options) }
+}
+
+fn measure_and_print(options: &Options) -> Result<()> {
     if options.tls {
         return versus::plain_and_tls(options);
     }
@@ -69,7 +86,6 @@ struct Run {
 /// One run. A cluster that it starts ends with the calling thread.
 pub(super) fn measure(options: &Options) -> Result<(Measured, Report)> {
     options.check()?;
-    let _secured = options.credentials.as_deref().map(Secured::with).transpose()?;
     sys::count_allocations(true);
     let mut target = options.target.clone();
     target.launch.shards = options.shards.unwrap_or(1);
@@ -156,6 +172,7 @@ fn figures(
         "steal_cores": usage.steal_cores(),
         "errors": totals.retries,
         "backlog": totals.backlog,
+        "skipped": totals.skipped,
         "recoveries": totals.recoveries,
         "grants_judged": totals.grants,
     })
@@ -232,7 +249,7 @@ mod tests {
         }
         .and(report! {
             "shards": 1, "idle": 16, "fenced": false, "signed": false, "client": false, "blocks_per_s": 5.0, "fsyncs_per_s": 15.0,
-            "new_keys": false, "allocations_per_op": 0.5, "allocated_bytes_per_op": 64.0,
+            "skipped": 0, "new_keys": false, "allocations_per_op": 0.5, "allocated_bytes_per_op": 64.0,
         });
         assert_eq!(figures(&options, 3, &measured(), Some(log), &totals), expected);
     }

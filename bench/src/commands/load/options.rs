@@ -8,6 +8,7 @@ use palisade_types::limits::{TTL_MAX, TTL_MIN};
 use palisade_types::shards::SHARDS_MAX;
 
 use crate::cluster::Target;
+use crate::cluster::running::Access;
 use crate::commands::seconds;
 use crate::driver::{Cohort, Generator, Mix, Pace, RenewalPlan, Scenario};
 use crate::error::{BenchError, Result};
@@ -20,8 +21,11 @@ pub(crate) struct Options {
     /// What the sessions do.
     #[arg(long, value_enum, default_value = "cycle")]
     pub(crate) mix: Mix,
-    /// Sessions, spread over the connections; each has one operation under way.
-    #[arg(long, default_value_t = 1000)]
+    /// Sessions, spread over the connections; each has one operation under way [default: 1000, or as many
+    /// as --rate needs in a running cluster].
+    #[arg(long = "sessions", value_name = "SESSIONS")]
+    pub(crate) asked_sessions: Option<u32>,
+    #[arg(skip = 1000_u32)]
     pub(crate) sessions: u32,
     /// Connections to the leader.
     #[arg(long, default_value_t = 4)]
@@ -41,7 +45,7 @@ pub(crate) struct Options {
     /// Does cycles or writes through the client crate: a task for each session, all on one client and one thread.
     ///
     /// It does not go with --connections, --zipf, --rate, --hold-ms, --renew-every or --survive.
-    #[arg(long, conflicts_with_all = ["connections", "zipf", "rate", "hold_ms", "renew_every", "survive"])]
+    #[arg(long, conflicts_with_all = ["connections", "zipf", "rate", "hold_ms", "renew_every", "survive", "setup_rate"])]
     pub(crate) client: bool,
     /// Different keys, all sessions together [default: 8 a session; 1 with `contend`].
     #[arg(long)]
@@ -51,7 +55,8 @@ pub(crate) struct Options {
     pub(crate) zipf: f64,
     /// Takes a key that was never used for each cycle: a common prefix and 16 random digits.
     ///
-    /// Before the warm-up, such keys are taken until the nodes' records of free keys stop growing.
+    /// Before the warm-up, such keys are taken until the nodes' records of free keys stop growing. With --rate,
+    /// a running cluster is not filled.
     #[arg(long, conflicts_with_all = ["keys", "zipf"])]
     pub(crate) new_keys: bool,
     /// The caller has already filled the records of free keys.
@@ -102,9 +107,8 @@ pub(crate) struct Options {
     /// Measures once, with mutual TLS on all links.
     #[arg(long, requires = "nodes")]
     pub(crate) tls_only: bool,
-    /// Reaches a running cluster with this directory's ca.crt, tls.crt and tls.key.
-    #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
-    pub(crate) credentials: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) access: Access,
     #[command(flatten)]
     pub(crate) target: Target,
     /// Prints one line of JSON instead of a table.
@@ -174,10 +178,33 @@ struct Defaults {
 
 /// The options as a command line gives them.
 pub(crate) fn parse(words: &[&str]) -> Options {
-    Defaults::parse_from(std::iter::once(&"load").chain(words)).options
+    Defaults::parse_from(std::iter::once(&"load").chain(words)).options.resolved()
 }
 
 impl Options {
+    pub(super) fn resolved(self) -> Options {
+        Options { sessions: self.asked_sessions.unwrap_or(self.sessions), ..self }
+    }
+
+    /// Keeps the whole run within its rate, for a cluster that others use.
+    pub(super) fn confine(&mut self, shards: u32) {
+        let Some(rate) = self.rate else { return };
+        self.access.setup_rate.get_or_insert(rate);
+        self.is_filled = true;
+        // Sessions open at the rate too. These are enough for operations that take half a second.
+        let needed =
+            (rate.saturating_mul(self.hold_ms.saturating_add(500)) / 1_000).min(self.sessions.into()) as u32;
+        self.sessions = self.asked_sessions.unwrap_or(needed.max(self.connections.saturating_mul(shards)));
+    }
+
+    /// The most keys that the run uses, if that is known.
+    pub(super) fn keys_used(&self) -> Option<u64> {
+        let seconds = (self.warmup + self.duration).as_secs_f64();
+        let keys =
+            if self.new_keys { (self.rate? as f64 * seconds).ceil() as u64 } else { self.keys().into() };
+        Some(keys + u64::from(self.idle))
+    }
+
     /// This workload, against a running cluster whose nodes are these processes; all else as by default.
     pub(crate) fn of(workload: &Workload, endpoints: &[String], pids: &[u32]) -> Options {
         let (
@@ -202,9 +229,7 @@ impl Options {
 
     /// The generator for one shard of these nodes.
     pub(crate) fn generator(&self, part: Part, nodes: &[String]) -> Generator {
-        let shards = u64::from(part.shards);
-        let rate = self.rate.map(|rate| rate / shards + u64::from(u64::from(part.shard.0) < rate % shards));
-        let pace = Pace::of(rate, self.tick_us);
+        let pace = Pace::of(self.rate.map(|rate| part.rate(rate)), self.tick_us);
         Generator { scenario: self.scenario(part), endpoints: part.endpoints(nodes), pace, cpu: None }
     }
 
@@ -227,6 +252,7 @@ impl Options {
             key_bytes: self.key_bytes(),
             hold: Duration::from_millis(self.hold_ms),
             survive: self.survive,
+            setup_rate: self.access.setup_rate.map(|rate| part.rate(rate)),
         }
     }
 

@@ -5,12 +5,20 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use crate::driver::{Cohort, RenewalPlan, Scenario};
+use crate::wire::Part;
 
 /// The default of the clients, which renew three times in it.
 const TTL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Work {
+    /// The sizing page's 100 clients, 1,000 held locks, 500 watches, and 17 cycles a second.
+    Small,
+    /// The sizing page's 10,000 clients, 100,000 held locks, 50,000 watches, and 1,700 cycles a second.
+    Typical,
+    /// The sizing page's 100,000 clients, a million held locks, 500,000 watches, and 17,000 cycles a second. The
+    /// clients share 10,000 connections.
+    Large,
     /// Five nodes 1 ms apart, 10,000 clients with a connection each, 100,000 held locks, 50,000 watches, and 10,000
     /// cycles a second.
     Design,
@@ -23,24 +31,25 @@ pub(super) enum Work {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Plan {
-    pub(super) nodes: usize,
+pub(crate) struct Plan {
+    pub(crate) nodes: usize,
     /// From one node to another, each way.
-    pub(super) delay: Option<Duration>,
+    pub(crate) delay: Option<Duration>,
     /// Lines for the nodes' configuration.
-    pub(super) settings: &'static str,
-    sessions: u32,
-    connections: u32,
-    locks: u32,
+    pub(crate) settings: &'static str,
+    pub(crate) sessions: u32,
+    pub(crate) connections: u32,
+    pub(crate) ttl: Duration,
+    pub(crate) locks: u32,
     /// Each is of a held lock.
-    pub(super) watches: u32,
+    pub(crate) watches: u32,
     /// Further watchers at all nodes, of one key that changes every second.
-    pub(super) observers: u32,
-    pub(super) rate: Option<u64>,
+    pub(crate) observers: u32,
+    pub(crate) rate: Option<u64>,
     /// The run ends after this time or so many cycles, whichever comes first.
-    pub(super) seconds: u32,
-    pub(super) cycles: u64,
-    pub(super) has_backup: bool,
+    pub(crate) seconds: u32,
+    pub(crate) cycles: u64,
+    pub(crate) has_backup: bool,
 }
 
 const RATE: Plan = Plan {
@@ -50,6 +59,7 @@ const RATE: Plan = Plan {
     // A session has one cycle under way at a time. With few of them, arrivals would queue inside the generator.
     sessions: 10_000,
     connections: 4,
+    ttl: TTL,
     locks: 0,
     watches: 0,
     observers: 0,
@@ -58,6 +68,9 @@ const RATE: Plan = Plan {
     cycles: u64::MAX,
     has_backup: false,
 };
+
+const TYPICAL: Plan =
+    Plan { connections: 10_000, locks: 100_000, watches: 50_000, rate: Some(1_700), seconds: 60, ..RATE };
 
 /// What [`Work::Background`] is compared with.
 pub(super) const NO_BACKGROUND: Plan = Plan {
@@ -69,6 +82,10 @@ pub(super) const NO_BACKGROUND: Plan = Plan {
 impl Plan {
     pub(super) fn of(work: Work) -> Plan {
         match work {
+            Work::Small => Plan { rate: Some(17), ..TYPICAL.with_clients(100) },
+            Work::Typical => TYPICAL,
+            // One address does not have enough ports for a connection for each client.
+            Work::Large => Plan { rate: Some(17_000), ttl: 2 * TTL, ..TYPICAL.with_clients(100_000) },
             Work::Design => Plan {
                 nodes: 5,
                 delay: Some(Duration::from_millis(1)),
@@ -85,15 +102,30 @@ impl Plan {
         }
     }
 
-    pub(super) fn scenario(&self, key_bytes: usize) -> Scenario {
-        let renewal = Some(RenewalPlan::every(TTL / 3));
+    /// Each client keeps its share of the locks and watches.
+    pub(super) fn with_clients(self, sessions: u32) -> Plan {
+        let [locks, watches, observers] = [self.locks, self.watches, self.observers]
+            .map(|count| (u64::from(count) * u64::from(sessions) / u64::from(self.sessions)) as u32);
+        Plan { sessions, connections: self.connections.min(sessions), locks, watches, observers, ..self }
+    }
+
+    pub(crate) fn length(&self) -> Duration {
+        Duration::from_secs(self.seconds.into())
+    }
+
+    /// One shard's share.
+    pub(super) fn scenario(&self, part: Part, key_bytes: usize, setup_rate: Option<u64>) -> Scenario {
+        let renewal = Some(RenewalPlan::every(self.ttl / 3));
+        let [sessions, connections] = [self.sessions, self.connections].map(|count| part.share(count).max(1));
         Scenario {
-            workers: Cohort { ttl: TTL, renewal, ..Cohort::new(self.sessions, 0..self.connections) },
-            keys: self.sessions,
+            workers: Cohort { ttl: self.ttl, renewal, ..Cohort::new(sessions, 0..connections) },
+            keys: sessions,
             new_keys: true,
             key_bytes,
             fenced: true,
-            locks: self.locks,
+            locks: part.share(self.locks),
+            part,
+            setup_rate: setup_rate.map(|rate| part.rate(rate)),
             ..Scenario::default()
         }
     }

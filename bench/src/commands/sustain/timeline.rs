@@ -81,12 +81,22 @@ impl Timeline {
         let snapshots = self.seconds.iter().filter(|it| it.get("snapshot") == true);
         let shaded = snapshots.filter_map(|it| it.number("second")).map(|at| (at - 0.5, at + 0.5)).collect();
         let memory = [("Largest node", "largest_mib"), ("Smallest node", "smallest_mib")];
-        let panels = [
+        let mut panels = vec![
             Panel {
-                title: "Time to acquire, ms (grey: snapshots)",
+                title: if self.floor.is_empty() {
+                    "Time to acquire, ms"
+                } else {
+                    "Time to acquire, ms (grey: snapshots)"
+                },
                 scale: Scale::Log,
                 lines: latency.map(line).into(),
                 shaded,
+            },
+            Panel {
+                title: "Cycles a second",
+                scale: Scale::Linear,
+                lines: vec![line(("Granted", "acquires"))],
+                shaded: Vec::new(),
             },
             Panel {
                 title: "The machine's own delays, ms",
@@ -101,6 +111,7 @@ impl Timeline {
                 shaded: Vec::new(),
             },
         ];
+        panels.retain(|panel| panel.lines.iter().any(|(_, points)| !points.is_empty()));
         plot::write(path, "Seconds", Scale::Linear, &panels)
     }
 }

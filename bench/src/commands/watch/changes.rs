@@ -17,6 +17,7 @@ use crate::measure::cpu::{Sampler, Usage};
 use crate::measure::delivery::{Deliveries, WatchLoad, changes_in};
 use crate::measure::{Histogram, Monitor};
 use crate::report::{latency_ms, report};
+use crate::sys;
 use crate::wire::Part;
 use crate::wire::connect::{self, FIND_TIME};
 use crate::wire::{self, Handler, Outbox, Poller, Turn, template};
@@ -130,10 +131,12 @@ impl Writer {
         endpoints: &[String],
     ) -> Result<(Poller, Writer)> {
         let token = wire::random()?;
-        let name = if name.is_empty() { &format!("bench-watch-{:016x}", token as u64) } else { name };
+        let part = if name.is_empty() { connect::await_leader(endpoints)?.part } else { Part::WHOLE };
+        let own = format!("{}{}-watch-{:08x}", wire::key_prefix(), part.prefix(), (token >> 96) as u32);
+        let name = if name.is_empty() { &own } else { name };
         let key = Key::new(name).map_err(|e| BenchError::Usage(format!("--key: {e}")))?;
         let clock = Clock::start();
-        let (mut poller, leader) = connect::to_leader(endpoints, Part::WHOLE, 1, clock, FIND_TIME)?;
+        let (mut poller, leader) = connect::to_leader(endpoints, part, 1, clock, FIND_TIME)?;
         let nodes = if at_leader { vec![leader.address] } else { leader.members };
         let connections = WRITER + 1..WRITER + 1 + load.connections as usize;
         let mut writer = Writer {
@@ -156,7 +159,9 @@ impl Writer {
             deadline: 0,
             clock,
         };
-        let (token, ttl_ms) = (SessionToken(token), TTL_MAX.as_millis() as u32);
+        // The session is never renewed.
+        let ttl = TTL_MAX.min(load.warmup + load.duration + Duration::from_nanos(3 * TIMEOUT));
+        let (token, ttl_ms) = (SessionToken(token), ttl.as_millis() as u32);
         // The key is taken and left once, so that its epochs are known.
         writer.call(&mut poller, Request::OpenSession { token, ttl_ms, owner: None, incarnation: None })?;
         for number in 0..2 {
@@ -250,7 +255,7 @@ impl Handler for Writer {
         let (made, is_waiting) = (self.deliveries.changes(), self.unanswered.is_some());
         Ok(match self.goal {
             // The figures say what has not arrived.
-            Goal::Delivered { .. } if is_late => Turn::Done,
+            Goal::Delivered { .. } if is_late || (sys::is_interrupted() && !is_waiting) => Turn::Done,
             _ if is_late => {
                 let standing = self.watchers.standing;
                 return Err(BenchError::Lost(format!(

@@ -115,14 +115,19 @@ pub(super) async fn connect(endpoint: String) -> Result<Client, PeerError> {
 }
 
 #[derive(Clone)]
-struct Session {
-    client: Client,
-    lease: i64,
-    key: String,
+pub(super) struct Session {
+    pub(super) client: Client,
+    pub(super) lease: i64,
+    pub(super) key: String,
 }
 
 impl Session {
-    async fn open(mut client: Client, ttl: i64, name: String, n: u32) -> Result<Session, PeerError> {
+    pub(super) async fn open(
+        mut client: Client,
+        ttl: i64,
+        name: String,
+        n: u32,
+    ) -> Result<Session, PeerError> {
         let lease = client.lease_grant(ttl, None).await?.id();
         Ok(Session { client, lease, key: format!("{name}/{n}") })
     }
@@ -139,7 +144,7 @@ impl Session {
     }
 
     /// The lock without a queue: the key is created if nobody has it, bound to the lease.
-    async fn take(&mut self) -> Result<(), PeerError> {
+    pub(super) async fn take(&mut self) -> Result<(), PeerError> {
         let free = Compare::create_revision(self.key.clone(), CompareOp::Equal, 0);
         let options = PutOptions::new().with_lease(self.lease);
         let take = TxnOp::put(self.key.clone(), "holder", Some(options));
@@ -150,12 +155,16 @@ impl Session {
         Ok(())
     }
 
-    async fn leave(&mut self) -> Result<(), PeerError> {
+    pub(super) async fn leave(&mut self) -> Result<(), PeerError> {
         self.client.delete(self.key.clone(), None).await?;
         Ok(())
     }
 
-    async fn cycle(mut self, mut samples: Samples, mut keys: Option<NewKeys>) -> Result<Samples, PeerError> {
+    pub(super) async fn cycle(
+        mut self,
+        mut samples: Samples,
+        mut keys: Option<NewKeys>,
+    ) -> Result<Samples, PeerError> {
         while let Some(asked) = samples.next().await {
             if let Some(keys) = &mut keys {
                 keys.next().clone_into(&mut self.key);

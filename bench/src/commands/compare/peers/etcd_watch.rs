@@ -54,7 +54,11 @@ fn revision(header: Option<&ResponseHeader>) -> Result<i64, PeerError> {
 }
 
 /// A connection with so many watches of the key, all of which stand.
-async fn stream(endpoint: String, key: String, watches: u32) -> Result<(Client, WatchStream), PeerError> {
+pub(super) async fn stream(
+    endpoint: String,
+    key: String,
+    watches: u32,
+) -> Result<(Client, WatchStream), PeerError> {
     let mut client = connect(endpoint).await?;
     let mut stream = client.watch(key.clone(), None).await?;
     for n in 0..watches {

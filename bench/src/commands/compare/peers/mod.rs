@@ -3,6 +3,7 @@
 
 mod arrivals;
 mod etcd;
+mod etcd_sustain;
 mod etcd_watch;
 mod failover;
 mod install;
@@ -17,6 +18,7 @@ mod zookeeper;
 use std::io;
 use std::time::Duration;
 
+pub(crate) use etcd_sustain::sustain_etcd;
 pub(super) use system::find;
 
 use crate::commands::load::Workload;

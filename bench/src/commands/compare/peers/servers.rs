@@ -41,18 +41,27 @@ impl Servers {
     pub(crate) async fn start(program: Program, dir: PathBuf, tls: bool) -> Result<Servers, PeerError> {
         fs::create_dir_all(&dir).map_err(|e| BenchError::io(dir.display(), e))?;
         let _secured = tls.then(|| Secured::issue(&dir, 3)).transpose()?;
+        let commands = match &program {
+            Program::Etcd(path) => etcd_nodes(path, &dir, tls)?,
+            Program::ZooKeeper(java, jars) => zookeeper_nodes(java, jars, &dir)?,
+            Program::Redis(path) => redis_nodes(path, &dir)?,
+        };
+        Ok(Servers { _secured, ..Servers::launch(program, dir, commands).await? })
+    }
+
+    /// The same with these command lines, in a directory that exists.
+    pub(super) async fn launch(
+        program: Program,
+        dir: PathBuf,
+        commands: Vec<Node>,
+    ) -> Result<Servers, PeerError> {
         let mut servers = Servers {
             program,
             commands: Vec::new(),
             nodes: Vec::new(),
             endpoints: Vec::new(),
             dir,
-            _secured,
-        };
-        let commands = match &servers.program {
-            Program::Etcd(path) => etcd_nodes(path, &servers.dir, tls)?,
-            Program::ZooKeeper(java, jars) => zookeeper_nodes(java, jars, &servers.dir)?,
-            Program::Redis(path) => redis_nodes(path, &servers.dir)?,
+            _secured: None,
         };
         for (n, (mut command, port)) in commands.into_iter().enumerate() {
             servers.nodes.push(Process::logged(&mut command, &servers.log(n))?);

@@ -113,6 +113,7 @@ fn has_the_files_of_the_package(host: &Container) {
     assert_eq!(host.output("sudo dpkg --verify palisade"), "");
     assert_eq!(host.output("stat -c '%U:%G %a' /var/lib/palisade"), "palisade:palisade 700");
     assert!(unit(host, "Environment").contains("PALISADE_DEFAULT_CORES=auto"));
+    host.output("palisade-bench sustain --help");
     host.output("zgrep advisory /usr/share/man/man1/palisade-lock.1.gz");
     host.output("bash -c '. /usr/share/bash-completion/completions/palisade && complete -p palisade'");
     host.output("grep '^palisade.*nofile' /etc/security/limits.d/palisade.conf");

@@ -18,7 +18,7 @@ use crate::error::{RecoverError, check_owner};
 use crate::hard::shard_dir;
 use crate::identity::Identity;
 use crate::page::{self, FORMAT, Owner, PAGE, PageFault, padded, read_counter, read_owner, zeros};
-use crate::source::{Source, SourceError};
+use crate::source::{Source, SourceError, Window};
 
 const MAGIC: [u8; 4] = *b"PSNP";
 const CHUNK_MAGIC: u32 = u32::from_le_bytes(*b"PCHK");
@@ -34,8 +34,6 @@ pub(crate) const SLOT: usize = (CHUNK_HEADER + SNAPSHOT_CHUNK_MAX).div_ceil(PAGE
 
 /// The least that is read of a slot. What lies after a chunk in its slot is a hole, or left from an earlier snapshot.
 const SLOT_START: usize = 8 * PAGE;
-/// A source is told of so many chunks before they are read.
-const READ_AHEAD: u32 = 32;
 
 /// Takes the chunks of a snapshot with their numbers, in order. Number 0 begins another snapshot.
 pub type ChunkSink<'a> = &'a mut dyn FnMut(u32, &[u8]);
@@ -257,17 +255,14 @@ pub(crate) fn read_chunks(
     each: ChunkSink<'_>,
 ) -> Result<(), RecoverError> {
     let damaged = |offset, what: String| RecoverError::Damaged { file: file.to_string(), offset, what };
-    let mut sum = Sum::default();
+    let (mut sum, mut window) = (Sum::default(), Window::new(source, file));
     for number in 0..header.id.chunks {
         let offset = chunk_offset(number);
-        if let Some(later) = number.checked_add(READ_AHEAD).filter(|later| *later < header.id.chunks) {
-            source.will_read(file, chunk_offset(later), header.first_read());
+        let mut slot = window.get(offset, header.first_read())?;
+        if is_longer(slot) {
+            slot = window.get(offset, SLOT)?;
         }
-        let mut slot = source.read_part(file, offset, header.first_read())?;
-        if is_longer(&slot) {
-            slot = source.read_part(file, offset, SLOT)?;
-        }
-        let chunk = open_chunk(&slot, owner, header.salt, number)
+        let chunk = open_chunk(slot, owner, header.salt, number)
             .ok_or_else(|| damaged(offset, format!("chunk {number} of the snapshot is unreadable")))?;
         sum.add(chunk);
         each(number, chunk);

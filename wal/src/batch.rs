@@ -95,16 +95,19 @@ pub(crate) fn encode(h: &BatchHeader) -> (Vec<u8>, u128) {
 /// The header at `offset` of a segment's bytes and the chain hash with it. `None` if none is whole there: zeros, the
 /// inside of a batch, a torn header, or one that was written for another place.
 pub(crate) fn read(file: &[u8], offset: u64) -> Option<(BatchHeader, u128)> {
-    let at = usize::try_from(offset).ok()?;
-    let bytes = whole(file.get(at..at.checked_add(BATCH_HEADER)?)?)?;
+    read_page(file.get(usize::try_from(offset).ok()?..)?, offset)
+}
+
+/// The same, given only the page at `offset`.
+pub(crate) fn read_page(page: &[u8], offset: u64) -> Option<(BatchHeader, u128)> {
+    let bytes = whole(page.get(..BATCH_HEADER)?)?;
     let header = decode(&mut Reader::new(bytes)).ok()??;
     (header.offset == offset).then(|| (header, hash128(bytes)))
 }
 
-/// The format of a whole header at `offset` that this build does not know, and what stands in the place of its salt.
-pub(crate) fn newer(file: &[u8], offset: u64) -> Option<(u16, u128)> {
-    let at = usize::try_from(offset).ok()?;
-    let bytes = whole(file.get(at..at.checked_add(BATCH_HEADER)?)?)?;
+/// The format of a whole header in this page that this build does not know, and what stands in the place of its salt.
+pub(crate) fn newer(page: &[u8]) -> Option<(u16, u128)> {
+    let bytes = whole(page.get(..BATCH_HEADER)?)?;
     let format = u16::from_le_bytes([bytes[4], bytes[5]]);
     let salt = Reader::new(&bytes[SALT_AT..]).u128().ok()?;
     (format > FORMAT_RESTART).then_some((format, salt))
@@ -153,8 +156,12 @@ impl BatchHeader {
 
     /// Whether the body behind the header is whole.
     pub(crate) fn body<'a>(&self, file: &'a [u8]) -> Option<&'a [u8]> {
-        let at = usize::try_from(self.offset).ok()? + BATCH_HEADER;
-        let body = file.get(at..at.checked_add(self.body_len as usize)?)?;
+        self.body_in(file.get(usize::try_from(self.offset).ok()?..)?)
+    }
+
+    /// The same, given only the pages of this batch.
+    pub(crate) fn body_in<'a>(&self, pages: &'a [u8]) -> Option<&'a [u8]> {
+        let body = pages.get(BATCH_HEADER..)?.get(..self.body_len as usize)?;
         (crc32fast::hash(body) == self.body_crc).then_some(body)
     }
 }

@@ -421,6 +421,18 @@ impl Source for SimDisk {
         self.read_start(file, 0)?;
         Ok(self.platter.get(file).map_or(Vec::new(), |image| image.read_part(offset, len)))
     }
+
+    fn read_ahead(
+        &self,
+        file: &str,
+        offset: u64,
+        len: usize,
+        buffer: &mut Vec<u8>,
+    ) -> Result<core::ops::Range<usize>, SourceError> {
+        // So little that the small files of tests also have batches that span two reads.
+        *buffer = self.read_part(file, offset, len.max(32 << 10))?;
+        Ok(0..buffer.len())
+    }
 }
 
 impl Source for Platter<'_> {

@@ -241,7 +241,7 @@ pub(crate) fn reach(
         seen = header.marks(&bytes, owner).map(|m| m.last).fold(seen, LogIndex::max);
         let goes_on = header.opening.is_none_or(|o| o.first_seq == log.seq + 1 && o.prev_chain == log.chain);
         let mut segment = Segment::new(file, header);
-        whole = whole && goes_on && log.read_segment(&mut segment, &bytes).is_ok();
+        whole = whole && goes_on && log.read_segment(&mut segment, source).is_ok();
         seen = seen.max(segment.stray.hint);
     }
     (log.last(), seen.max(log.last()))
@@ -280,11 +280,9 @@ fn read_log(
     }
     set_limits(&mut segments)?;
     let mut log = Log::new(owner, &files.log_start);
-    let mut bytes = Vec::new();
     for at in 0..segments.len() {
         check_opening(&segments, at, &log, &files.log_start)?;
-        bytes = source.read_over(&segments[at].file, bytes)?;
-        log.read_segment(&mut segments[at], &bytes)?;
+        log.read_segment(&mut segments[at], source)?;
     }
     let suspect = check_tail(&segments, &log, witness, files.durable_upto, notes)?;
     Ok(ReadLog { log, segments, unfinished, suspect })

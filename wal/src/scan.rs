@@ -11,6 +11,7 @@ use crate::batch::{self, BatchHeader};
 use crate::error::RecoverError;
 use crate::page::{Owner, PAGE, content_len};
 use crate::segment::{DATA_START, Mark, SegmentHeader};
+use crate::source::{Source, Window};
 
 /// The log as far as it has been read.
 pub(crate) struct Log {
@@ -109,10 +110,18 @@ impl Log {
         same(self.base) || self.blocks.get(at).is_some_and(|b| same(edge_of(b)))
     }
 
-    /// Reads a segment's bytes into the log.
-    pub(crate) fn read_segment(&mut self, segment: &mut Segment, bytes: &[u8]) -> Result<(), RecoverError> {
+    /// Reads a segment's file into the log.
+    pub(crate) fn read_segment(
+        &mut self,
+        segment: &mut Segment,
+        source: &dyn Source,
+    ) -> Result<(), RecoverError> {
         let (owner, header) = (self.owner, segment.header);
-        let mut offset = DATA_START;
+        let mut window = Window::new(source, &segment.file);
+        let start = window.get(0, DATA_START as usize + PAGE)?;
+        segment.marks = header.marks(start, owner).collect();
+        segment.first_seq = header.batch(start, owner, DATA_START).map(|(first, _)| first.seq);
+        let (mut offset, mut content_end) = (DATA_START, content_len(start) as u64);
         self.begins.push(Begin {
             segment: header.number,
             seq: self.seq,
@@ -121,31 +130,40 @@ impl Log {
             used: DATA_START,
         });
         while self.seq + 1 < segment.limit {
-            let Some((batch, chain)) = header.batch(bytes, owner, offset) else { break };
+            let Some((batch, chain)) = header.batch_in(window.get(offset, PAGE)?, owner, offset) else {
+                break;
+            };
             if batch.seq != self.seq + 1 || batch.prev_chain != self.chain {
                 break;
             }
-            let Some(body) = batch.body(bytes) else { break };
+            let Some(body) = batch.body_in(window.get(offset, batch.span() as usize)?) else { break };
             self.apply(&segment.file, &batch, body)?;
             (self.seq, self.chain) = (batch.seq, chain);
             offset += batch.span();
         }
         // What an earlier segment has left may be a client's value, and look like anything that needs no salt.
-        if let Some((format, salt)) = batch::newer(bytes, offset)
+        if let Some((format, salt)) = batch::newer(window.get(offset, PAGE)?)
             && (salt == header.salt || !header.reused)
             && self.seq + 1 < segment.limit
         {
             return Err(RecoverError::Newer { file: segment.file.clone(), format });
         }
-        segment.file_len = bytes.len() as u64;
-        segment.first_seq = header.batch(bytes, owner, DATA_START).map(|(first, _)| first.seq);
         segment.used = offset;
         if let Some(begin) = self.begins.last_mut() {
             begin.used = offset;
         }
         let mut batches_end = offset;
-        for at in (offset..segment.file_len).step_by(PAGE) {
-            let Some((batch, _)) = header.batch(bytes, owner, at) else { continue };
+        for at in (offset..).step_by(PAGE) {
+            let page = window.get(at, PAGE)?;
+            if page.is_empty() {
+                break;
+            }
+            if !header.reused
+                && let len @ 1.. = content_len(page)
+            {
+                content_end = at + len as u64;
+            }
+            let Some((batch, _)) = header.batch_in(page, owner, at) else { continue };
             batches_end = batches_end.max(at + batch.span());
             if batch.seq < segment.limit {
                 let stray = &mut segment.stray;
@@ -154,8 +172,8 @@ impl Log {
                 stray.hint = stray.hint.max(batch.commit_hint);
             }
         }
-        segment.marks = header.marks(bytes, owner).collect();
-        let end = if header.reused { batches_end } else { content_len(bytes) as u64 };
+        segment.file_len = window.reached;
+        let end = if header.reused { batches_end } else { content_end };
         segment.junk = end.saturating_sub(offset);
         segment.pristine =
             if header.reused { end == DATA_START && segment.marks.is_empty() } else { end <= PAGE as u64 };

@@ -104,7 +104,12 @@ impl SegmentHeader {
 
     /// The batch at `offset` and its chain hash, if it was written for this segment. A reused file also holds others.
     pub(crate) fn batch(&self, file: &[u8], owner: Owner, offset: u64) -> Option<(BatchHeader, u128)> {
-        batch::read(file, offset)
+        self.batch_in(file.get(usize::try_from(offset).ok()?..)?, owner, offset)
+    }
+
+    /// The same, given only the page at `offset`.
+    pub(crate) fn batch_in(&self, page: &[u8], owner: Owner, offset: u64) -> Option<(BatchHeader, u128)> {
+        batch::read_page(page, offset)
             .filter(|(h, _)| h.owner == owner && h.salt == self.salt && h.segment == self.number)
     }
 

@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 /// A file that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,14 +41,6 @@ pub trait Source {
     /// [`SourceError`].
     fn read(&self, file: &str) -> Result<Vec<u8>, SourceError>;
 
-    /// As [`Source::read`], and may use the memory of `spent`, which saves the system from clearing new pages.
-    ///
-    /// # Errors
-    /// [`SourceError`].
-    fn read_over(&self, file: &str, _spent: Vec<u8>) -> Result<Vec<u8>, SourceError> {
-        self.read(file)
-    }
-
     /// The first `len` bytes of a file, or all if it has fewer. Worth overriding where files are large.
     ///
     /// # Errors
@@ -69,6 +62,50 @@ pub trait Source {
         Ok(bytes[from..bytes.len().min(from.saturating_add(len))].to_vec())
     }
 
-    /// Announces a later [`Source::read_part`], so that the disk can work in the meantime.
-    fn will_read(&self, _file: &str, _offset: u64, _len: usize) {}
+    /// Like [`Source::read_part`], for a caller that goes through the file in order. It may read more than `len` bytes,
+    /// and may reuse the memory of `buffer`. Returns where the bytes are in `buffer`.
+    ///
+    /// # Errors
+    /// [`SourceError`].
+    fn read_ahead(
+        &self,
+        file: &str,
+        offset: u64,
+        len: usize,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Range<usize>, SourceError> {
+        *buffer = self.read_part(file, offset, len)?;
+        Ok(0..buffer.len())
+    }
+}
+
+/// The part of a file that was read last. A large file passes through one small buffer, and is checked in place.
+pub(crate) struct Window<'a> {
+    source: &'a dyn Source,
+    file: &'a str,
+    buffer: Vec<u8>,
+    /// Where `buffer` has the file's bytes from `offset` on.
+    filled: Range<usize>,
+    offset: u64,
+    /// The end of the furthest bytes that were read.
+    pub(crate) reached: u64,
+}
+
+impl<'a> Window<'a> {
+    pub(crate) fn new(source: &'a dyn Source, file: &'a str) -> Window<'a> {
+        Window { source, file, buffer: Vec::new(), filled: 0..0, offset: 0, reached: 0 }
+    }
+
+    /// `len` bytes from `offset` on, or fewer where the file ends.
+    pub(crate) fn get(&mut self, offset: u64, len: usize) -> Result<&[u8], SourceError> {
+        if offset < self.offset || offset - self.offset + len as u64 > self.filled.len() as u64 {
+            (self.offset, self.filled) = (offset, 0..0);
+            self.filled = self.source.read_ahead(self.file, offset, len, &mut self.buffer)?;
+            if !self.filled.is_empty() {
+                self.reached = self.reached.max(offset + self.filled.len() as u64);
+            }
+        }
+        let bytes = &self.buffer[self.filled.clone()][(offset - self.offset) as usize..];
+        Ok(&bytes[..len.min(bytes.len())])
+    }
 }

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read};
-use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -12,10 +12,10 @@ use palisade_shard::StateError;
 use palisade_types::shards::all_shards;
 use palisade_types::{ClusterVersion, Mutants, SHARDS_MAX, StartNonce};
 use palisade_wal::{
-    BOOT_FILE, Boot, BootRecord, BootWrites, IDENTITY_FILE, Identity, IdentityRead, RecoverError, Slots,
-    Source, SourceError, begin_start, identity_file_of, read_boot, read_identity, shard_dir,
+    BOOT_FILE, Boot, BootRecord, BootWrites, IDENTITY_FILE, Identity, IdentityRead, PAGE, RecoverError,
+    Slots, Source, SourceError, begin_start, identity_file_of, read_boot, read_identity, shard_dir,
 };
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
 
 /// The lock file. It is never unlinked: a lock on a name that others can replace protects nothing.
 pub const LOCK_FILE: &str = "LOCK";
@@ -410,6 +410,9 @@ pub fn sync_opened(dir: &File) -> io::Result<()> {
     }
 }
 
+/// The size of the reads that go through a snapshot or a log file.
+const READ_AHEAD: usize = 2 << 20;
+
 /// A directory as recovery reads it. A file is synced before it is read and a directory before it is
 /// listed: bytes that a killed process left in the page cache must not be acknowledged and then lost
 /// with the power. Whoever has one holds the directory's lock, so nobody writes meanwhile: a file that is read
@@ -449,6 +452,55 @@ impl DirectorySource<'_> {
         let _ = fadvise(&handle, 0, None, Advice::DontNeed);
         Ok(handle)
     }
+
+    fn read_into(
+        &self,
+        file: &str,
+        offset: u64,
+        len: usize,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Range<usize>, SourceError> {
+        let mut opened = self.opened.borrow_mut();
+        let handle = match opened.take() {
+            Some((name, handle)) if name == file => handle,
+            _ => {
+                let handle = self.open(file)?;
+                // These bytes are read once, so the page cache would only cost memory and a copy. A file system that
+                // refuses the flag is read through the cache.
+                let _ = fcntl_setfl(&handle, OFlags::DIRECT);
+                handle
+            }
+        };
+        let (_, handle) = opened.insert((file.to_owned(), handle));
+        let read = read_pages(handle, offset, len, buffer).or_else(|error| {
+            if error.kind() != ErrorKind::InvalidInput {
+                return Err(error);
+            }
+            // The read is not aligned as this file system needs it for O_DIRECT.
+            fcntl_setfl(&*handle, OFlags::empty())?;
+            read_pages(handle, offset, len, buffer)
+        });
+        read.map_err(Self::explain(file))
+    }
+}
+
+/// Reads up to `len` bytes into whole, aligned pages of `buffer`, and returns where the bytes are.
+fn read_pages(file: &File, offset: u64, len: usize, buffer: &mut Vec<u8>) -> io::Result<Range<usize>> {
+    let len = file.metadata()?.len().saturating_sub(offset).min(len as u64) as usize;
+    let room = len.next_multiple_of(PAGE);
+    if buffer.len() < room + PAGE {
+        *buffer = vec![0; room + PAGE];
+    }
+    let (start, mut read) = (buffer.as_ptr().addr().wrapping_neg() % PAGE, 0);
+    while read < len {
+        match file.read_at(&mut buffer[start + read..start + room], offset + read as u64) {
+            Ok(0) => break,
+            Ok(n) => read += n,
+            Err(e) if e.kind() == ErrorKind::Interrupted => {}
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(start..start + read.min(len))
 }
 
 impl Source for DirectorySource<'_> {
@@ -464,11 +516,7 @@ impl Source for DirectorySource<'_> {
     }
 
     fn read(&self, file: &str) -> Result<Vec<u8>, SourceError> {
-        self.read_over(file, Vec::new())
-    }
-
-    fn read_over(&self, file: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, SourceError> {
-        bytes.clear();
+        let mut bytes = Vec::new();
         self.open(file)?.read_to_end(&mut bytes).map_err(Self::explain(file))?;
         Ok(bytes)
     }
@@ -477,42 +525,41 @@ impl Source for DirectorySource<'_> {
         self.read_part(file, 0, len)
     }
 
-    fn will_read(&self, file: &str, offset: u64, len: usize) {
-        if let Some((_, handle)) = self.opened.borrow().as_ref().filter(|(name, _)| name == file) {
-            let _ = fadvise(handle, offset, NonZeroU64::new(len as u64), Advice::WillNeed);
-        }
+    fn read_part(&self, file: &str, offset: u64, len: usize) -> Result<Vec<u8>, SourceError> {
+        let mut buffer = Vec::new();
+        let filled = self.read_into(file, offset, len, &mut buffer)?;
+        Ok(buffer[filled].to_vec())
     }
 
-    fn read_part(&self, file: &str, offset: u64, len: usize) -> Result<Vec<u8>, SourceError> {
-        let mut opened = self.opened.borrow_mut();
-        let handle = match opened.take() {
-            Some((name, handle)) if name == file => handle,
-            _ => {
-                let handle = self.open(file)?;
-                // The kernel's own read-ahead would fill the page cache with the holes of a snapshot.
-                let _ = fadvise(&handle, 0, None, Advice::Random);
-                handle
-            }
-        };
-        let (_, handle) = opened.insert((file.to_owned(), handle));
-        let mut bytes = vec![0; len];
-        let mut read = 0;
-        while read < len {
-            match handle.read_at(&mut bytes[read..], offset + read as u64) {
-                Ok(0) => break,
-                Ok(n) => read += n,
-                Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                Err(e) => return Err(Self::explain(file)(e)),
-            }
-        }
-        bytes.truncate(read);
-        Ok(bytes)
+    fn read_ahead(
+        &self,
+        file: &str,
+        offset: u64,
+        len: usize,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Range<usize>, SourceError> {
+        self.read_into(file, offset, len.max(READ_AHEAD), buffer)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_part_of_a_file_can_be_read_whether_or_not_it_is_aligned() {
+        let (dir, size) = (tempfile::tempdir().unwrap(), 3 * PAGE + 7);
+        let bytes: Vec<u8> = (0..size).map(|at| (at % 251) as u8).collect();
+        std::fs::write(dir.path().join("file"), &bytes).unwrap();
+        let (source, mut buffer) = (DirectorySource::new(dir.path()), Vec::new());
+        for (offset, len) in [(0, 0), (0, 1), (PAGE, usize::MAX), (3 * PAGE, PAGE), (4 * PAGE, 1), (5, PAGE)]
+        {
+            let rest = &bytes[offset.min(size)..];
+            assert_eq!(source.read_part("file", offset as u64, len).unwrap(), rest[..len.min(rest.len())]);
+            let filled = source.read_ahead("file", offset as u64, len, &mut buffer).unwrap();
+            assert_eq!(&buffer[filled], rest);
+        }
+    }
 
     #[test]
     fn a_lock_ends_when_it_is_dropped_though_a_child_still_has_its_descriptors() {

@@ -125,7 +125,7 @@ impl Catalog {
     }
 
     #[inline]
-    fn lookup(&self, hash: u32, is_it: impl Fn(Slot) -> bool) -> Option<Slot> {
+    pub(crate) fn lookup(&self, hash: u32, is_it: impl Fn(Slot) -> bool) -> Option<Slot> {
         let is_it = |&(of, slot): &(u32, Slot)| of == hash && is_it(slot);
         self.by_hash.find(spread(hash), is_it).or_else(|| self.young.find(spread(hash), is_it)).map(|it| it.1)
     }
@@ -157,8 +157,14 @@ impl Catalog {
         }
     }
 
+    /// See [`Index::expect`].
+    pub(crate) fn expect(&mut self, count: usize) {
+        self.by_hash.expect(count);
+    }
+
+    /// Adds a slot that is not young, and whose name is not in the catalog.
     #[inline(never)]
-    fn give_range<'a>(&mut self, hash: u32, slot: Slot, name_of: impl Fn(Slot) -> &'a [u8]) {
+    pub(crate) fn give_range<'a>(&mut self, hash: u32, slot: Slot, name_of: impl Fn(Slot) -> &'a [u8]) {
         let bucket = self.ranges.starting_at(name_of(slot))[0].bucket;
         let slots = &mut self.buckets[bucket as usize].slots;
         *self.entries.get_mut(slot) = Entry { hash, bucket, position: slots.len() as u32 };

@@ -8,7 +8,7 @@ use palisade_types::limits::KEY_COST;
 use palisade_types::{Class, Epoch, Key, Name};
 
 use crate::containers::catalog::Catalog;
-use crate::containers::few::{AHEAD, Few};
+use crate::containers::few::Few;
 use crate::containers::garbage::Garbage;
 use crate::containers::slab::{NONE, Slab, Slot};
 use crate::containers::steps::StepBudget;
@@ -16,7 +16,8 @@ use crate::records::claims::List;
 use crate::records::idle::{Idle, Rank, exceeds_reserve};
 use crate::records::limits::EVICTIONS_MAX;
 use crate::records::lookup::Found;
-use crate::records::packed::{By, Packed};
+use crate::records::packed::bytes::Record;
+use crate::records::packed::{By, Hashes, Packed};
 use crate::records::past::History;
 
 /// What every acquire and release of a key touches: one cache line.
@@ -98,6 +99,11 @@ impl Lock {
         self.marks & mark::REGISTERED != 0
     }
 
+    #[inline]
+    pub(super) fn registered(&self) -> Option<&str> {
+        self.resource.as_deref().filter(|_| self.is_registered())
+    }
+
     pub(crate) fn set(&mut self, mark: u8, is_set: bool) {
         self.marks = if is_set { self.marks | mark } else { self.marks & !mark };
     }
@@ -110,6 +116,14 @@ impl Lock {
     #[inline]
     pub(super) fn resource_bytes(&self) -> &[u8] {
         self.resource.as_deref().unwrap_or_default().as_bytes()
+    }
+
+    #[inline]
+    pub(super) fn name(&self, by: By) -> &[u8] {
+        match by {
+            By::Key => self.key.as_bytes(),
+            By::Resource => self.resource_bytes(),
+        }
     }
 
     /// Whether the record must stay while nobody holds the key. It is not among the idle ones then.
@@ -211,37 +225,69 @@ impl Locks {
         self.records.restore_free(slot) && self.histories.restore_free(slot)
     }
 
+    /// Announces how many records with slots a snapshot has.
+    pub(crate) fn expect(&mut self, count: usize) {
+        self.by_key.expect(count);
+        self.by_resource.expect(count);
+    }
+
     /// Puts records from a snapshot in their places. False if a place is taken, or a key or registered resource has
     /// another record.
     pub(crate) fn restore(&mut self, locks: Vec<(Slot, Lock)>) -> bool {
-        for some in locks.chunks(AHEAD) {
-            let keys: Few<u32> = some.iter().map(|(_, lock)| self.by_key.hash(lock.key.as_bytes())).collect();
-            keys.touch(|hash| Some(self.by_key.guess(hash).into()));
-            self.warm_creations(
-                &keys,
-                &some.iter().map(|(_, lock)| lock.is_registered().then(|| lock.resource_bytes())).collect(),
-            );
-        }
-        locks.into_iter().all(|(slot, lock)| self.restore_one(slot, lock))
+        let hashes = self.hash_and_warm(locks.iter().map(|(_, lock)| (&*lock.key, lock.registered())));
+        locks.into_iter().zip(hashes).all(|((slot, lock), hashes)| self.restore_one(slot, lock, hashes))
     }
 
-    fn restore_one(&mut self, slot: Slot, lock: Lock) -> bool {
+    /// Hashes keys and their registered resources, and prefetches their lookups.
+    fn hash_and_warm<'a>(&self, names: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> Vec<Hashes> {
+        let all: Vec<_> = names.map(|(key, registered)| self.packed.hashes(key, registered)).collect();
+        for (by, catalog) in [(By::Key, &self.by_key), (By::Resource, &self.by_resource)] {
+            let hashes = || all.iter().filter_map(|hashes| hashes[by as usize]);
+            black_box(hashes().fold(0, |sum, hash| sum ^ catalog.guess(hash)));
+            black_box(hashes().fold(0, |sum, hash| sum ^ self.packed.touch(by, hash).unwrap_or(0)));
+        }
+        all
+    }
+
+    fn restore_one(&mut self, slot: Slot, lock: Lock, hashes: Hashes) -> bool {
         let chunk_or_group = if lock.holder == NONE { NONE } else { lock.chunk_or_group };
-        let is_restored = self.is_new(&lock) && self.records.restore(slot, Lock { chunk_or_group, ..lock });
-        if is_restored {
-            self.list(slot);
+        if self.is_known(&lock.key, lock.registered(), hashes)
+            || !self.records.restore(slot, Lock { chunk_or_group, ..lock })
+        {
+            return false;
         }
-        is_restored
+        self.name_bytes += self.records[slot].name_bytes();
+        for (by, catalog) in [(By::Key, &mut self.by_key), (By::Resource, &mut self.by_resource)] {
+            if let Some(hash) = hashes[by as usize] {
+                catalog.give_range(hash, slot, |slot| self.records[slot].name(by));
+            }
+        }
+        true
     }
 
-    /// Adds the next of a snapshot's packed records. False if its key or registered resource has another record.
-    pub(crate) fn restore_packed(&mut self, lock: &Lock, history: &History) -> bool {
-        self.is_new(lock).then(|| self.pack(lock, history)).is_some()
+    /// Adds the next of a snapshot's packed records. False if a key or registered resource has another record.
+    pub(crate) fn restore_packed(&mut self, records: &[Record<'_>]) -> bool {
+        let hashes = self.hash_and_warm(records.iter().map(|record| (record.key, record.registered)));
+        for (record, hashes) in records.iter().zip(hashes) {
+            if self.is_known(record.key, record.registered, hashes) {
+                return false;
+            }
+            self.count_packed(record.name_bytes());
+            self.packed.restore(record, hashes);
+        }
+        true
     }
 
-    fn is_new(&self, lock: &Lock) -> bool {
-        let registered = lock.resource.as_ref().filter(|_| lock.is_registered());
-        self.find(lock.key.as_bytes()).or_else(|| self.registered_for(registered?)).is_none()
+    /// Whether the key or the resource has a record.
+    fn is_known(&self, key: &str, registered: Option<&str>, hashes: Hashes) -> bool {
+        let has = |by: By, catalog: &Catalog, name: &[u8]| {
+            hashes[by as usize].is_some_and(|hash| {
+                catalog.lookup(hash, |slot| self.records[slot].name(by) == name).is_some()
+                    || self.packed.lookup(by, hash, name).is_some()
+            })
+        };
+        has(By::Key, &self.by_key, key.as_bytes())
+            || has(By::Resource, &self.by_resource, registered.unwrap_or_default().as_bytes())
     }
 
     /// Puts the next of a snapshot's idle keys at the end of their order. False if somebody holds it, or awaits
@@ -370,10 +416,9 @@ impl Locks {
         (lock, self.histories.remove(slot))
     }
 
-    fn pack(&mut self, lock: &Lock, history: &History) {
-        self.name_bytes += lock.name_bytes();
-        self.idle_bytes[Rank::Brief as usize] += KEY_COST + lock.name_bytes();
-        self.packed.push(lock, history);
+    fn count_packed(&mut self, name_bytes: u64) {
+        self.name_bytes += name_bytes;
+        self.idle_bytes[Rank::Brief as usize] += KEY_COST + name_bytes;
     }
 
     fn discount_packed(&mut self, name_bytes: u64) {
@@ -454,7 +499,8 @@ impl Locks {
         }
         if packs && lock.rank == Rank::Brief {
             let (lock, history) = self.remove(slot);
-            self.pack(&lock, &history);
+            self.count_packed(lock.name_bytes());
+            self.packed.push(&lock, &history);
         } else {
             self.push_idle(slot);
         }

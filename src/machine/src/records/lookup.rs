@@ -86,11 +86,11 @@ impl Locks {
         prefix: &'a str,
         after: Option<&'a str>,
     ) -> impl Iterator<Item = Found> + 'a {
-        let (catalog, name_of): (_, fn(&Lock) -> &[u8]) = match by {
-            By::Key => (&self.by_key, |lock| lock.key.as_bytes()),
-            By::Resource => (&self.by_resource, Lock::resource_bytes),
+        let catalog = match by {
+            By::Key => &self.by_key,
+            By::Resource => &self.by_resource,
         };
-        let name = move |slot| name_of(&self.records[slot]);
+        let name = move |slot| self.records[slot].name(by);
         let slots = catalog.walk(prefix, after, name).map(move |slot| (name(slot), Found::Slot(slot)));
         let packed = self.packed.walk(by, prefix.as_bytes(), after.unwrap_or_default().as_bytes());
         merged_pair(slots, packed.map(|(name, at)| (name, Found::Packed(at)))).map(|(_, found)| found)

@@ -11,7 +11,6 @@
 use alloc::vec::Vec;
 
 use palisade_types::ClusterVersion;
-use rkyv::util::AlignedVec;
 
 mod archive;
 pub(crate) mod code;
@@ -188,8 +187,8 @@ fn crc(chunk: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Opens the frame of a chunk: its format, its section, how many records it says it has, and its archive, aligned.
-fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u16, u32, AlignedVec), SnapshotFault> {
+/// Opens the frame of a chunk: its format, its section, how many records it says it has, and its archive.
+fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u16, u32, &[u8]), SnapshotFault> {
     let damaged = |what| SnapshotFault::Damaged { chunk, what };
     if bytes.len() < HEADER {
         return Err(damaged("it is truncated"));
@@ -208,7 +207,5 @@ fn unframe(chunk: u32, bytes: &[u8]) -> Result<(u16, u16, u32, AlignedVec), Snap
     if u32_at(12) as usize != bytes.len() - HEADER {
         return Err(damaged("its length does not match its header"));
     }
-    let mut archive = AlignedVec::with_capacity(bytes.len() - HEADER);
-    archive.extend_from_slice(&bytes[HEADER..]);
-    Ok((u16_at(4), u16_at(6), u32_at(8), archive))
+    Ok((u16_at(4), u16_at(6), u32_at(8), &bytes[HEADER..]))
 }

@@ -12,6 +12,7 @@ use palisade_types::{
 use rkyv::option::ArchivedOption;
 use rkyv::rancor;
 use rkyv::string::ArchivedString;
+use rkyv::util::AlignedVec;
 use rkyv::vec::ArchivedVec;
 
 use super::{SnapshotFault, code, explained, format_at, roll, section, unframe, v1, v2, v3, v4, v5, v6, v7};
@@ -46,6 +47,10 @@ pub struct Restore {
     wrong: Option<&'static str>,
 }
 
+/// What the widest field of an archive needs.
+const ALIGNMENT: usize = 16;
+/// Tables are sized in advance for at most this many keys, because that is one step, and the count is not verified yet.
+const EXPECTED_MAX: u64 = 160_000;
 const SECTIONS: usize = section::LAST as usize + 1;
 
 /// What must be known of the records so far that the machine does not keep.
@@ -85,6 +90,14 @@ impl Restore {
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), SnapshotFault> {
         let number = self.chunks;
         let (format, at, count, archive) = unframe(number, chunk)?;
+        // A chunk in a file's page is aligned already. A chunk in a message may not be.
+        let mut copy = AlignedVec::<ALIGNMENT>::new();
+        let archive = if archive.as_ptr().addr().is_multiple_of(ALIGNMENT) {
+            archive
+        } else {
+            copy.extend_from_slice(archive);
+            &copy[..]
+        };
         self.chunks = number.saturating_add(1);
         let misplaced = |what| SnapshotFault::Misplaced { chunk: number, what };
         if self.has_head == (at == section::HEAD) {
@@ -95,8 +108,8 @@ impl Restore {
         }
         self.section = at;
         let len = match at {
-            section::HEAD => self.take_head(number, &archive)?,
-            _ => self.take(at, number, &archive)?,
+            section::HEAD => self.take_head(number, archive)?,
+            _ => self.take(at, number, archive)?,
         };
         if len != count as usize {
             return Err(SnapshotFault::Damaged { chunk: number, what: "its record count does not match" });
@@ -193,6 +206,7 @@ impl Restore {
         let counts = head.counts.map(|count| count.to_native());
         self.missing[usize::from(section::HEAD)] = 1;
         self.missing[1..=section::COUNTED].copy_from_slice(&counts);
+        self.machine.locks.expect(EXPECTED_MAX.min(self.missing[usize::from(section::LOCKS)]) as usize);
         // Each of these has one record, which counts the sections behind it.
         self.missing[usize::from(section::ROLL)] = u64::from(self.machine.calls_roll());
         self.missing[usize::from(section::KEPT)] = u64::from(format_at(self.machine.version) >= 2);
@@ -228,7 +242,11 @@ impl Restore {
                 };
                 if format >= 5 { to.all(what, v5::session, put) } else { to.all(what, session, put) }
             }
-            section::LOCKS => take_locks(to, format, &mut m.locks),
+            section::LOCKS => {
+                let what = "two records have the same key, registered resource or position";
+                let put = |locks| m.locks.restore(locks);
+                if format >= 6 { to.together(what, v6::lock, put) } else { to.together(what, lock, put) }
+            }
             section::HISTORIES => {
                 to.all(PLACES, history, |(slot, history)| m.locks.histories_mut().restore(slot, history))
             }
@@ -279,30 +297,9 @@ impl Restore {
                     m.locks.registered_for(&resource).is_none() && m.resources.restore(number, resource, key)
                 })
             }
-            section::PACKED_COUNT => to.all(FIELD, slot, |count| {
-                missing[usize::from(section::PACKED)] = count.into();
-                true
-            }),
-            section::PACKED => to.all("a packed key or its resource has another record", v7::packed, |it| {
-                m.restore_packed(it)
-            }),
             _ => take_uncounted(at, to, m, missing),
         }
     }
-}
-
-/// Keys are taken a chunk at a time, so that their lookups overlap.
-fn take_locks(mut to: Taker<'_>, format: u16, locks: &mut Locks) -> Result<usize, SnapshotFault> {
-    let (what, mut taken) = ("two records have the same key, registered resource or position", Vec::new());
-    let put = |record| {
-        taken.push(record);
-        true
-    };
-    let count = if format >= 6 { to.all(what, v6::lock, put) } else { to.all(what, lock, put) }?;
-    if !locks.restore(taken) {
-        *to.wrong = Some(what);
-    }
-    Ok(count)
 }
 
 /// Takes a section that the head does not count. The one record of some of them counts those behind it.
@@ -380,6 +377,14 @@ fn take_uncounted(
         section::RECEIPTS => {
             to.all("write receipts do not match their session", v5::receipts, |it| m.restore_receipts(it))
         }
+        section::PACKED_COUNT => to.all(FIELD, v7::count, |count| {
+            missing[usize::from(section::PACKED)] = count.into();
+            m.locks.packed.expect(EXPECTED_MAX.min(count.into()) as usize);
+            true
+        }),
+        section::PACKED => to.together("a packed key or its resource has another record", v7::packed, |it| {
+            m.restore_packed(&it)
+        }),
         _ => to.all("lost claims do not match their session", v4::lost, |lost| m.restore_lost(lost)),
     }
 }
@@ -391,7 +396,7 @@ struct Taker<'a> {
     wrong: &'a mut Option<&'static str>,
 }
 
-impl Taker<'_> {
+impl<'c> Taker<'c> {
     /// Checks each record by itself with `of`, and puts it into the machine with `put`, which says whether it fits to
     /// what is there: if not, this is what is wrong. How many there were.
     fn all<A, T>(
@@ -410,6 +415,29 @@ impl Taker<'_> {
             if self.wrong.is_none() && !put(record) {
                 *self.wrong = Some(what);
             }
+        }
+        Ok(records.len())
+    }
+
+    /// The same, but `put` gets all records in one call, so that their lookups can overlap.
+    fn together<A, T>(
+        &mut self,
+        what: &'static str,
+        of: impl Fn(&'c A) -> Option<T>,
+        put: impl FnOnce(Vec<T>) -> bool,
+    ) -> Result<usize, SnapshotFault>
+    where
+        A: 'c
+            + rkyv::Portable
+            + for<'a> rkyv::bytecheck::CheckBytes<rkyv::api::high::HighValidator<'a, rancor::Error>>,
+    {
+        let records = records::<A>(self.chunk, self.archive)?;
+        let mut taken = Vec::with_capacity(records.len());
+        for record in records.iter() {
+            taken.push(of(record).ok_or(SnapshotFault::Damaged { chunk: self.chunk, what: FIELD })?);
+        }
+        if self.wrong.is_none() && !put(taken) {
+            *self.wrong = Some(what);
         }
         Ok(records.len())
     }

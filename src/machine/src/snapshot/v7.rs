@@ -8,9 +8,7 @@ use rkyv::{Archive, Serialize};
 use super::archive::chunk;
 use super::section;
 use crate::machine::Machine;
-use crate::records::locks::Lock;
-use crate::records::packed::bytes;
-use crate::records::past::History;
+use crate::records::packed::bytes::{self, Record};
 
 /// A chunk ends at so many bytes of records, or at so many records.
 const BYTES: usize = 96 << 10;
@@ -30,14 +28,19 @@ impl Machine {
         Some(chunk(section::PACKED, &records.collect()))
     }
 
-    /// False if the key or its registered resource has another record.
-    pub(super) fn restore_packed(&mut self, (lock, history): (Lock, History)) -> bool {
-        let registered = lock.resource.as_ref().filter(|_| lock.is_registered());
-        registered.is_none_or(|resource| self.resources.keys_len(resource) == 0)
-            && self.locks.restore_packed(&lock, &history)
+    /// False if a key or a registered resource has another record.
+    pub(super) fn restore_packed(&mut self, records: &[Record<'_>]) -> bool {
+        let is_unclaimed = |resource| self.resources.keys_len(resource) == 0;
+        (self.resources.len() == 0 || records.iter().filter_map(|it| it.registered).all(is_unclaimed))
+            && self.locks.restore_packed(records)
     }
 }
 
-pub(super) fn packed(archived: &ArchivedPackedKey<'static>) -> Option<(Lock, History)> {
-    bytes::decode(&archived.bytes, archived.is_registered)
+/// The one record of [`section::PACKED_COUNT`].
+pub(super) fn count(count: &rkyv::Archived<u32>) -> Option<u32> {
+    Some(count.to_native())
+}
+
+pub(super) fn packed<'a>(archived: &'a ArchivedPackedKey<'static>) -> Option<Record<'a>> {
+    bytes::read(&archived.bytes, archived.is_registered, drop)
 }

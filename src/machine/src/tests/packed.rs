@@ -97,6 +97,23 @@ fn a_restore_as_a_new_cluster_counts_and_raises_the_epochs_of_packed_keys() {
 }
 
 #[test]
+fn a_restored_machine_finds_and_lists_thousands_of_held_and_packed_keys() {
+    let limits = ClusterLimits::default();
+    let App { w: World { mut machine, .. }, session, .. } = App::at(ClusterVersion::PACKING, limits);
+    for n in 1..3_000 {
+        let key = format!("{}", n * 7_919 % 3_000);
+        let resource = if n % 11 == 0 { format!("r{n}") } else { key.clone() };
+        notes::alone(&mut machine, &new_keys::fenced(session, n, &key, &resource));
+        if n < 2_100 {
+            notes::alone(&mut machine, &Command::Release { session, ticket: Ticket(n) });
+        }
+    }
+    let restored = restore(limits, &chunks(&mut machine), 2, Mutants::NONE).unwrap();
+    restored.check();
+    assert_eq!((restored.counts().claims, restored.digest()), (900, machine.digest()));
+}
+
+#[test]
 fn chunks_of_the_shortest_and_the_longest_records_fit_and_restore() {
     for (count, bytes) in [(5_000, 1), (5_000, 16), (300, 511)] {
         let limits = ClusterLimits::default();

@@ -143,6 +143,19 @@ fn refuses_any_bytes_and_order((limits, mut machine): (ClusterLimits, Machine)) 
 }
 
 #[test]
+fn a_chunk_is_read_at_any_address() {
+    let mut machine = reserves::some_of_everything().machine;
+    let whole = chunks(&mut machine);
+    for shift in 0..16 {
+        let mut restore = Restore::new(random::small(), SHARD, 1, Mutants::NONE);
+        for chunk in &whole {
+            restore.push(&[&[0; 16][..shift], chunk].concat()[shift..]).unwrap();
+        }
+        assert_eq!(chunks(&mut restore.finish().unwrap()), whole);
+    }
+}
+
+#[test]
 fn what_is_wrong_with_a_chunk_is_said() {
     let (limits, mut machine) = machine_at(3, 4);
     let whole = chunks(&mut machine);

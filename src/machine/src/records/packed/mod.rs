@@ -13,6 +13,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use foldhash::fast::FixedState;
+use palisade_types::Epoch;
 
 use crate::containers::catalog::hash_name;
 use crate::containers::garbage::Garbage;
@@ -28,6 +29,9 @@ pub(crate) enum By {
     Key,
     Resource,
 }
+
+/// The hashes of a record's names, in the order of [`By`]. A record that is not registered has only the first.
+pub(crate) type Hashes = [Option<u32>; 2];
 
 /// Where a record is, until the next change.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +68,18 @@ impl Packed {
 
     #[inline]
     pub(crate) fn find(&self, by: By, name: &[u8]) -> Option<Position> {
-        self.numbers[by as usize].find(hash_name(self.hasher, name), |number| self.confirm(number, by, name))
+        self.lookup(by, hash_name(self.hasher, name), name)
+    }
+
+    #[inline]
+    pub(crate) fn lookup(&self, by: By, hash: u32, name: &[u8]) -> Option<Position> {
+        self.numbers[by as usize].find(hash, |number| self.confirm(number, by, name))
+    }
+
+    #[inline]
+    pub(crate) fn hashes(&self, key: &str, registered: Option<&str>) -> Hashes {
+        let hash = |name: &str| hash_name(self.hasher, name.as_bytes());
+        [Some(hash(key)), registered.map(hash)]
     }
 
     /// The position of a record, if it is still there and has this name.
@@ -93,23 +108,37 @@ impl Packed {
 
     /// Adds the newest record. Its key is not here, and neither is its resource if that is registered.
     pub(crate) fn push(&mut self, lock: &Lock, history: &History) {
-        let (number, name_bytes) = (self.next, lock.name_bytes() as u32);
+        let hashes = self.hashes(&lock.key, lock.registered());
+        self.append(hashes, lock.epoch, lock.name_bytes(), |out| bytes::encode(lock, history, out));
+    }
+
+    /// The same for a record from a snapshot, whose bytes are kept as they are.
+    pub(crate) fn restore(&mut self, record: &bytes::Record<'_>, hashes: Hashes) {
+        self.append(hashes, record.epoch, record.name_bytes(), |out| out.extend_from_slice(record.bytes));
+    }
+
+    /// Announces how many records a snapshot has.
+    pub(crate) fn expect(&mut self, count: usize) {
+        self.numbers.iter_mut().for_each(|numbers| numbers.expect(count));
+    }
+
+    #[inline]
+    fn append(&mut self, hashes: Hashes, epoch: Epoch, name_bytes: u64, write: impl FnOnce(&mut Vec<u8>)) {
+        let (number, name_bytes) = (self.next, name_bytes as u32);
         let oldest = self.pages.front().map_or(number, |page| page.rows()[page.first].number);
         self.next += 1;
-        let mut index = |by: By, name| {
-            self.numbers[by as usize].insert(hash_name(self.hasher, name), number, oldest);
-            self.counts[by as usize] += 1;
-        };
-        index(By::Key, lock.key.as_bytes());
-        if lock.is_registered() {
-            index(By::Resource, lock.resource_bytes());
+        for (by, hash) in hashes.into_iter().enumerate() {
+            if let Some(hash) = hash {
+                self.numbers[by].insert(hash, number, oldest);
+                self.counts[by] += 1;
+            }
         }
         if self.pages.back().is_none_or(Page::is_sealed) {
             self.pages.push_back(self.pages.back().map_or_else(Page::default, Page::alike));
         }
-        let (last, row) = (self.pages.len() - 1, Row { number, epoch: lock.epoch, name_bytes, start: 0 });
-        let state = if lock.is_registered() { State::Registered } else { State::Plain };
-        self.pages[last].push(row, state, |out| bytes::encode(lock, history, out));
+        let (last, row) = (self.pages.len() - 1, Row { number, epoch, name_bytes, start: 0 });
+        let state = if hashes[By::Resource as usize].is_some() { State::Registered } else { State::Plain };
+        self.pages[last].push(row, state, write);
         if self.pages[last].states.len() == self.page_rows {
             self.pages[last].seal();
             self.tidy(last);

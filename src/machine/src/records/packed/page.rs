@@ -118,7 +118,12 @@ impl Page {
 
     /// Sorts the names while they are still in the CPU's caches.
     pub(super) fn seal(&mut self) {
-        Arc::make_mut(&mut self.body).orders = Some([By::Key, By::Resource].map(|by| self.sort(by)));
+        let by_key = self.sort(By::Key);
+        // Resources are usually named after their keys. A walk skips the rows that are not registered.
+        let is_like_key = |at| core::ptr::eq(self.name(at, By::Key), self.name(at, By::Resource));
+        let by_resource =
+            if self.positions(By::Key).all(is_like_key) { by_key.clone() } else { self.sort(By::Resource) };
+        Arc::make_mut(&mut self.body).orders = Some([by_key, by_resource]);
     }
 
     fn sort(&self, by: By) -> Vec<u16> {

@@ -7,11 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use rustix::fs::{Advice, fadvise};
 
 use crate::cluster::{Cluster, Launch, READY_TIME, Target};
-use crate::driver::{Cohort, Driver, Scenario};
+use crate::driver::{Cohort, Driver, Scenario, fill_caches};
 use crate::error::{BenchError, Result};
-use crate::measure::cpu;
+use crate::keys::NEW_KEY_BYTES;
+use crate::measure::{cpu, metrics};
 use crate::report::{Report, report};
 
 /// Bytes of log between two snapshots while the state grows.
@@ -24,8 +26,11 @@ const SNAPSHOT_CYCLES: u64 = 10_000;
 const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 /// Cycles between two checks of the log's length.
 const TAIL_CYCLES: u64 = 20_000;
+/// The pause between two scrapes of a starting node. Each scrape counts in the CPU time that is measured.
+const START_POLL: Duration = Duration::from_millis(200);
 
-const LAYOUT: &str = "{cpu:.2} s of CPU ({user:.2} user, {system:.2} system), serves after {seconds:.2} s";
+const LABELS: [&str; 2] = ["", "old "];
+const LAYOUT: &str = "{cpu:.3} s of CPU ({user:.2} user, {system:.2} system), serves after {seconds:.1} s";
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -47,7 +52,10 @@ pub(crate) struct Options {
     /// Keys that those use.
     #[arg(long, default_value_t = 8_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     keys: u32,
-    /// Measures this executable of the server first, on data of its own, and prints the ratio of the CPU times.
+    /// Takes fenced locks on new keys, so that the snapshot also has as many records of such keys as a node keeps.
+    #[arg(long)]
+    new_keys: bool,
+    /// Measures this executable of the server too, in alternating rounds on data of its own, and prints the ratio of the CPU times.
     #[arg(long, value_name = "PATH")]
     against: Option<PathBuf>,
     /// The node is always one of its own: of `--nodes`, `--endpoints` and `--pids` nothing is read.
@@ -57,18 +65,44 @@ pub(crate) struct Options {
 
 pub(super) fn run(options: &Options) -> Result<()> {
     let launch = &options.target.launch;
-    let old = options.against.clone().map(|old| Launch { palisade: Some(old), ..launch.clone() });
-    let old = old.map(|old| measure(options, &old)).transpose()?;
-    if let Some((new, old)) = measure(options, launch)?.zip(old.flatten()) {
+    let mut nodes = vec![prepare(options, launch)?];
+    if let Some(old) = &options.against {
+        let dir = Some(nodes[0].cluster.dir().join("old"));
+        nodes.push(prepare(options, &Launch { palisade: Some(old.clone()), dir, ..launch.clone() })?);
+    }
+    for _ in 0..options.rounds {
+        for (node, label) in nodes.iter_mut().zip(LABELS) {
+            let round = start(&mut node.cluster, node.last_index)?;
+            println!("{label}{}", round.text(LAYOUT));
+            node.rounds.push(round);
+        }
+    }
+    let mut times = Vec::new();
+    for (node, label) in nodes.iter().zip(LABELS) {
+        let median = Report::median_round(&node.rounds, "cpu");
+        println!("{label}median: {}", median.text(LAYOUT));
+        times.extend(median.number("cpu"));
+    }
+    if let [new, old] = times[..] {
         println!("CPU, new / old: {:.2}", new / old);
     }
     Ok(())
 }
 
-/// Prints the rounds of one executable, and returns the median of their CPU times.
-fn measure(options: &Options, launch: &Launch) -> Result<Option<f64>> {
+/// The stopped node of one executable.
+struct Node {
+    cluster: Cluster,
+    last_index: u64,
+    rounds: Vec<Report>,
+}
+
+fn prepare(options: &Options, launch: &Launch) -> Result<Node> {
     let Options { workers, keys, sessions, locks, .. } = *options;
-    let scenario = Scenario::cycles_beside_locks(workers, keys, sessions, locks, 4)?;
+    let mut scenario = Scenario::cycles_beside_locks(workers, keys, sessions, locks, 4)?;
+    if options.new_keys {
+        scenario =
+            Scenario { new_keys: true, fenced: true, keys: workers, key_bytes: NEW_KEY_BYTES, ..scenario };
+    }
     let mut cluster = Cluster::format(1, launch, false)?;
     make_snapshot(&mut cluster, scenario.clone())?;
     let workers_alone = Scenario { holders: Cohort::new(0, 0..1), locks: 0, ..scenario };
@@ -77,15 +111,7 @@ fn measure(options: &Options, launch: &Launch) -> Result<Option<f64>> {
         files(&cluster, prefix).flat_map(|file| file.metadata()).map(|it| it.len() as f64 / 1e6).sum::<f64>()
     });
     println!("snapshots {snapshots:.1} MB, segments of the log {segments:.1} MB");
-    let mut rounds = Vec::new();
-    for _ in 0..options.rounds {
-        let round = start(&mut cluster, last_index)?;
-        println!("{}", round.text(LAYOUT));
-        rounds.push(round);
-    }
-    let median = Report::median_round(&rounds, "cpu");
-    println!("median: {}", median.text(LAYOUT));
-    Ok(median.number("cpu"))
+    Ok(Node { cluster, last_index, rounds: Vec::new() })
 }
 
 /// Sessions and locks, and cycles until all of that is in the older of the node's snapshots too, so that the log is
@@ -95,6 +121,9 @@ fn make_snapshot(cluster: &mut Cluster, scenario: Scenario) -> Result<()> {
         "snapshot_bytes = {SNAPSHOT_BYTES}\nlog_bytes_max = {LOG_BYTES_MAX}\nsegment_bytes = 1048576"
     ))?;
     cluster.start_all()?;
+    if scenario.new_keys {
+        fill_caches(&cluster.endpoints(), scenario.key_bytes)?;
+    }
     let mut driver = Driver::start(scenario, &cluster.endpoints())?;
     for _ in 0..2 {
         let all = cluster.metric(0, "palisade_last_index")?;
@@ -139,12 +168,22 @@ fn index_of(file: &fs::DirEntry) -> Option<u64> {
 }
 
 fn start(cluster: &mut Cluster, last_index: u64) -> Result<Report> {
+    // Otherwise the node would pay for dropping what the last round has left in the page cache.
+    for file in files(cluster, "").flat_map(|file| fs::File::open(file.path())) {
+        let _ = fadvise(file, 0, None, Advice::DontNeed);
+    }
     let since = Instant::now();
     cluster.start(0)?;
-    cluster.wait_for(0, "palisade_applied_index", last_index, READY_TIME)?;
+    while metrics::read(&cluster.endpoint(0), "palisade_applied_index") < Some(last_index)
+        && since.elapsed() < READY_TIME
+    {
+        thread::sleep(START_POLL);
+    }
+    let exact = cpu::exact_seconds(&[cluster.pid(0)?]);
+    cluster.wait_for(0, "palisade_applied_index", last_index, START_POLL)?;
     let used = cpu::seconds(cluster.pid(0)?);
     let (user, system) = used.ok_or_else(|| BenchError::Cluster("the node has ended".to_owned()))?;
     let seconds = since.elapsed().as_secs_f64();
     cluster.stop(0)?;
-    Ok(report! { "cpu": user + system, "user": user, "system": system, "seconds": seconds })
+    Ok(report! { "cpu": exact, "user": user, "system": system, "seconds": seconds })
 }

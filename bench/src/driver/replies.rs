@@ -37,6 +37,7 @@ impl Sessions {
             Kind::SessionClosed | Kind::Refused if tag == Tag::Close => self.end(n),
             Kind::Finished | Kind::SessionClosed => {
                 if self.state(n) == State::CleaningUp {
+                    self.meter.service_ns += now.saturating_sub(self.all[n as usize].begun);
                     self.idle(n, now, out);
                 }
             }
@@ -80,7 +81,6 @@ impl Sessions {
             return self.prepare(n, now, out);
         }
         self.meter.record(due, now);
-        self.meter.service_ns += now.saturating_sub(self.all[n as usize].begun);
         if self.scenario.hold.is_zero() {
             self.release(n, out);
         } else {

@@ -83,7 +83,7 @@ pub(crate) struct Meter {
     pub(crate) carried_over: Histogram,
     /// For each arrival of an open loop, how long the generator took to notice it.
     pub(crate) lag: Histogram,
-    /// The sum of the times from sending an acquire to reading its grant.
+    /// The sum of the times from sending an acquire to reading the reply to its release.
     pub(crate) service_ns: u64,
     published: Arc<AtomicU64>,
 }

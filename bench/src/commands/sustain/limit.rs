@@ -1,4 +1,4 @@
-//! What limited a run. The mean time of an acquire is divided among the disks, the network, the leader's threads and
+//! What limited a run. The mean time of a request is divided among the disks, the network, the leader's threads and
 //! the generator, mostly by the growth of the nodes' counters.
 
 use std::collections::HashMap;
@@ -39,7 +39,7 @@ pub(super) struct Inside {
 /// What the generator measured. Times are in seconds.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Outside {
-    /// The means from sending an acquire to reading its grant, and from an arrival until the generator noticed it.
+    /// The means from sending a request to reading its reply, and from an arrival until the generator noticed it.
     pub(super) service: f64,
     pub(super) lag: f64,
     /// To the leader's kernel, before the load and during it.
@@ -102,8 +102,12 @@ impl Readings {
                 > counted("requests_total") / 100.0,
             ..Inside::default()
         };
-        // A batch waits for the gap or for the round before it. Any longer wait means that the thread did not run.
-        inside.queue = inside.queue.min(inside.replicate + BATCH_GAP_MAX);
+        // While the disks have room, a batch waits only for the gap or for the round before it. Any longer wait means
+        // that the thread did not run.
+        let is_busy = |node: &usize| grown(*node, "sync_seconds_total", "") > Some(seconds / 2.0);
+        if 2 * (0..self.nodes.len()).filter(is_busy).count() < self.nodes.len() {
+            inside.queue = inside.queue.min(inside.replicate + BATCH_GAP_MAX);
+        }
         let bucket = format!("palisade_turn_seconds_bucket{{core=\"{shard}\",le=\"");
         let bound = |series: &String| series.strip_prefix(&bucket)?.strip_suffix("\"}")?.parse::<f64>().ok();
         let mut bounds =

@@ -127,7 +127,8 @@ impl Trial<'_> {
         let (seconds, skipped) = (timeline.seconds.len() as u32, last.skipped - first.skipped);
         let p99 = options.goal().unwrap_or(goal::DEFAULT_P99);
         let goal = goal::check(p99, &timeline.latency, plan.rate, seconds, skipped);
-        let service = meter.service_ns as f64 / 1e9 / timeline.latency.len().max(1) as f64;
+        // The nodes' stages cover acquires and releases alike, so this mean must too.
+        let service = meter.service_ns as f64 / 2e9 / timeline.latency.len().max(1) as f64;
         // A cycle keeps its client for an acquire and a release.
         let clients_needed = 2.0 * service * plan.rate.unwrap_or(0) as f64;
         let noticed_late = goal::above(&meter.lag, p99.min(Duration::from_nanos(LATE_MAX)));

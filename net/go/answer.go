@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -125,7 +126,9 @@ func receive(response *http.Response, a *attempt) (answer reply, err error) {
 		body, _ = lines.ReadSlice('\n')
 		answer.result = &stream{lines, a}
 	default:
-		if body, err = readUpTo(response, int64(r.answerSize())); err != nil {
+		buffer := bodyBuffers.Get().(*bytes.Buffer)
+		defer recycle(buffer)
+		if body, err = readUpTo(buffer, response, int64(r.answerSize())); err != nil {
 			return answer, err
 		}
 	}
@@ -135,8 +138,16 @@ func receive(response *http.Response, a *attempt) (answer reply, err error) {
 	return answer, nil
 }
 
-func readUpTo(response *http.Response, most int64) ([]byte, error) {
-	body := bytes.NewBuffer(make([]byte, 0, min(max(response.ContentLength, 0), answerBytesMax)+bytes.MinRead))
+// A reply copies what it needs from its body, so the buffer can serve the next answer.
+var bodyBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+func recycle(buffer *bytes.Buffer) {
+	if buffer.Reset(); buffer.Cap() <= answerBytesMax {
+		bodyBuffers.Put(buffer)
+	}
+}
+
+func readUpTo(body *bytes.Buffer, response *http.Response, most int64) ([]byte, error) {
 	size, err := body.ReadFrom(io.LimitReader(response.Body, most+1))
 	if err != nil {
 		return nil, err

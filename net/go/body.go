@@ -183,7 +183,7 @@ func readClaim(r *request, status int, body value) *claimAnswer {
 		a.run, isReal = optional[SlotRun](run)
 		isReal = isReal && status == http.StatusOK && r.path == oncePath
 	case granted:
-		isReal = status == http.StatusOK && a.Fence != "" && a.readKey(r, key.text(), place) &&
+		isReal = status == http.StatusOK && a.Fence != "" && a.readKey(r, key, place) &&
 			a.readGrant(epoch, barrier, note)
 	}
 	if !isReal || a.ticket != r.ticket {
@@ -193,11 +193,11 @@ func readClaim(r *request, status int, body value) *claimAnswer {
 }
 
 // readKey tells whether a grant is for the key of the claim, or for a place of its pool.
-func (a *claimAnswer) readKey(r *request, key string, place value) bool {
+func (a *claimAnswer) readKey(r *request, key, place value) bool {
 	if a.Key = r.key; !r.isPool {
-		return key == r.key
+		return key.is(r.key)
 	}
-	digits, isOfPool := strings.CutPrefix(key, r.key+"#")
+	digits, isOfPool := strings.CutPrefix(key.text(), r.key+"#")
 	number, err := strconv.ParseUint(digits, 10, 16)
 	a.place = int(number)
 	return isOfPool && err == nil && (place == nil || place.number() == int64(number))

@@ -7,12 +7,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"math"
 	"strconv"
 	"unicode/utf8"
 )
 
-// Package json would cost as much as all the rest of a call. So the client uses it to validate answers and to decode
-// rare ones, but writes its requests and finds the fields of common answers itself.
+// Package json would cost as much as all the rest of a call. So the client uses it to decode rare answers, but writes
+// its requests, validates answers and finds the fields of common answers itself.
 
 // fields are the members of a JSON object, each followed by a comma. As with append, use only the result of with.
 type fields struct {
@@ -93,10 +94,97 @@ type value []byte
 
 // parseValue returns nil unless the text is JSON.
 func parseValue(text []byte) value {
-	if !json.Valid(text) {
+	if skipValue(text, 0, 0) != len(text) {
 		return nil
 	}
 	return bytes.TrimSpace(text)
+}
+
+const (
+	depthMax = 10_000      // As in package json.
+	notJSON  = math.MaxInt // A position after the end of every text, so every later step fails too.
+)
+
+// skipValue returns the position after a value and the space around it.
+func skipValue(text []byte, at, depth int) int {
+	at = skipSpace(text, at)
+	switch first := byteAt(text, at); {
+	case first == 0:
+		return notJSON
+	case first == aText:
+		at = skipText(text, at)
+	case first == anObject && depth < depthMax:
+		at = skipMembers(text, at, '}', depth+1)
+	case first == aList && depth < depthMax:
+		at = skipMembers(text, at, ']', depth+1)
+	default:
+		at = skipWord(text, at)
+	}
+	return skipSpace(text, at)
+}
+
+// skipMembers skips an object or a list.
+func skipMembers(text []byte, at int, bracket byte, depth int) int {
+	if end := skipSpace(text, at+1); byteAt(text, end) == bracket {
+		return end + 1
+	}
+	for {
+		if bracket == '}' {
+			if at = skipSpace(text, skipText(text, skipSpace(text, at+1))); byteAt(text, at) != ':' {
+				return notJSON
+			}
+		}
+		if at = skipValue(text, at+1, depth); byteAt(text, at) == bracket {
+			return at + 1
+		} else if byteAt(text, at) != ',' {
+			return notJSON
+		}
+	}
+}
+
+// skipText skips a string. Package json checks any escapes.
+func skipText(text []byte, at int) int {
+	if byteAt(text, at) != '"' {
+		return notJSON
+	}
+	isPlain := true
+	for end := at + 1; end < len(text); end++ {
+		if c := text[end]; c == '\\' {
+			isPlain = false
+			end++
+		} else if c == '"' && (isPlain || json.Valid(text[at:end+1])) {
+			return end + 1
+		} else if c == '"' || c < ' ' {
+			break
+		}
+	}
+	return notJSON
+}
+
+// skipWord skips a number, a bool or null. Package json checks all but positive integers.
+func skipWord(text []byte, at int) int {
+	end, isPlain := at, '1' <= text[at] && text[at] <= '9'
+	for ; end < len(text) && text[end] != ',' && text[end] != '}' && text[end] != ']'; end++ {
+		isPlain = isPlain && '0' <= text[end] && text[end] <= '9'
+	}
+	if isPlain || json.Valid(text[at:end]) {
+		return end
+	}
+	return notJSON
+}
+
+func skipSpace(text []byte, at int) int {
+	for at < len(text) && (text[at] == ' ' || text[at] == '\n' || text[at] == '\r' || text[at] == '\t') {
+		at++
+	}
+	return at
+}
+
+func byteAt(text []byte, at int) byte {
+	if at >= len(text) {
+		return 0
+	}
+	return text[at]
 }
 
 // The kinds of values.
@@ -187,6 +275,14 @@ func (v value) text() string {
 	var unescaped string
 	_ = json.Unmarshal(v, &unescaped)
 	return unescaped
+}
+
+// is compares the result of text, without a copy in the usual case.
+func (v value) is(text string) bool {
+	if inside := v.inside(aText); bytes.IndexByte(inside, '\\') < 0 {
+		return string(inside) == text
+	}
+	return v.text() == text
 }
 
 // number is -1 unless the value is an integer.

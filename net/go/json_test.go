@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"reflect"
 	"strconv"
+	"strings"
 	"testing"
 	"unicode/utf8"
 )
@@ -61,6 +62,26 @@ func decodeTokens(d *json.Decoder) any {
 	return object
 }
 
+func TestTheScannerAcceptsOnlyJSON(t *testing.T) {
+	agrees := func(text string) {
+		if isAccepted := parseValue([]byte(text)) != nil; isAccepted != json.Valid([]byte(text)) {
+			t.Fatalf("accepted %q: %v", text, isAccepted)
+		}
+	}
+	const sample = ` {"a":[10,-0.5e3 ,true,null,{ },[]], "b\"\u00e4" :"c"} `
+	for at := range len(sample) {
+		agrees(sample[:at])
+		agrees(sample[:at] + sample[at+1:])
+		for c := range 256 {
+			agrees(sample[:at] + string([]byte{byte(c)}) + sample[at:])
+			agrees(sample[:at] + string([]byte{byte(c)}) + sample[at+1:])
+		}
+	}
+	for _, depth := range []int{depthMax, depthMax + 1} {
+		agrees(strings.Repeat("[", depth) + strings.Repeat("]", depth))
+	}
+}
+
 // The scanner reads what package json reads, and package json reads what the client writes.
 func FuzzJSON(f *testing.F) {
 	f.Add(`{"fence":"a@7/7","epoch":"7","ttl_ms":30000,"held":true,"note":null,"rows":[{"a":[]},{},-1.5e3,false]}`)
@@ -68,7 +89,9 @@ func FuzzJSON(f *testing.F) {
 	f.Add("[\"\xff\",9223372036854775808,-0]")
 	f.Add("{\"a\":\x00")
 	f.Fuzz(func(t *testing.T, text string) {
-		if v := parseValue([]byte(text)); v != nil {
+		v := parseValue([]byte(text))
+		equal(t, v != nil, json.Valid([]byte(text)))
+		if v != nil {
 			d := json.NewDecoder(bytes.NewReader([]byte(text)))
 			d.UseNumber()
 			if got, want := scan(t, v), decodeTokens(d); !reflect.DeepEqual(got, want) {

@@ -4,6 +4,7 @@ import { now } from "./clock.js";
 import type { Cluster } from "./cluster.js";
 import { misconfigured, Miss, problemOf, RefusedError, UnavailableError, withFailures } from "./errors.js";
 import type { Exchange } from "./http.js";
+import { listOf } from "./queue.js";
 import type { Lane, Route, Routes } from "./routes.js";
 import { after, afterSilence, atDeadline, backoff, ignore, onAbort, throwIfAborted, type Signals } from "./waiting.js";
 
@@ -121,8 +122,7 @@ export class Attempts<T> {
     const { signals, until = Infinity } = repeat;
     throwIfAborted(signals);
     this.#lane = repeat.lane ?? "calls";
-    // V8 would allocate a literal in the old generation, as batches.ts explains.
-    this.#open = repeat.open ?? Array.of();
+    this.#open = repeat.open ?? listOf();
     this.result = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;

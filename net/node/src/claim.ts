@@ -8,6 +8,7 @@ import { Wait, type Explainer } from "./explain.js";
 import type { Lock } from "./held.js";
 import { RECALLED, type Position } from "./local-queue.js";
 import { PLAIN_MAX } from "./proxies.js";
+import { listOf } from "./queue.js";
 import { TICKETS_MAX, type Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import { deadlineOf } from "./settings.js";
@@ -134,7 +135,7 @@ async function ask(session: Session, wish: Wish, position: Position, rounds = 0)
   const { key } = fields;
   const { queues } = session;
   const taken = (position.taken = new Trigger());
-  const signals = Array.of<Signals[number]>(caller, wish.closed, taken, session.lost);
+  const signals = listOf<Signals[number]>(caller, wish.closed, taken, session.lost);
   const { queue } = position;
   const wasBehind = position.state === "behind";
   let until = wish.until();

@@ -60,9 +60,8 @@ export class Closing {
   /** Awaits a call that the application begins now, and notes if the close makes the call fail. */
   call<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
     const startedAt = newestHold();
-    return pending(work).catch((error: unknown) => {
+    return pending(work, (error) => {
       if (this.hasCaused(error) || this.hasCaused(signal?.reason)) this.noteFailure(startedAt);
-      throw error;
     });
   }
 

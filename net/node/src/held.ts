@@ -412,10 +412,13 @@ export class Lock extends Held {
   }
 
   /** @internal */
-  protected async giveUp(): Promise<void> {
-    const { outcome } = await this.grant.claim.session.release(this.grant.claim.ticket);
-    if (outcome === "forced") throw new LostError("forced");
+  protected giveUp(): Promise<void> {
+    return this.grant.claim.session.release(this.grant.claim.ticket).then(throwIfForced);
   }
+}
+
+function throwIfForced({ outcome }: { outcome: string }): void {
+  if (outcome === "forced") throw new LostError("forced");
 }
 
 /**

@@ -30,7 +30,10 @@ export function parse(text: string): Fields | undefined {
   }
 }
 
-/** An object of the API with names in camel case, bigints and bytes, and without nulls. Nothing if it is none. */
+/**
+ * An object of the API with names in camel case, bigints and bytes, and without nulls. Nothing if it is none.
+ * The given object is changed, because copying costs more than parsing.
+ */
 export function decode(given: Fields | undefined): Fields | undefined {
   try {
     return given && convert(given);
@@ -57,23 +60,32 @@ function nested(value: unknown): unknown {
 }
 
 function convert(given: Fields): Fields {
-  const result: Fields = {};
-  for (const name of Object.keys(given)) {
+  let keepsNames = true;
+  for (const name in given) {
+    if (!Object.prototype.hasOwnProperty.call(given, name)) continue;
     const value = given[name];
-    if (value === null) continue;
-    if (typeof value === "string" && (name === "value" || name === "value_hex")) {
-      const bytes = Buffer.from(value, name === "value" ? "utf8" : "hex");
-      result.value = bytes.toString();
-      result.bytes = new Uint8Array(bytes);
-    } else if (typeof value === "string" && BIGINTS.has(name)) {
-      result[name] = BigInt(value);
-    } else {
-      const camel = name.includes("_") ? name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()) : name;
-      result[camel] = Array.isArray(value) ? value.map(nested) : nested(value);
-    }
+    if (value === null || name === "value" || name.includes("_")) keepsNames = false;
+    if (typeof value === "object") given[name] = Array.isArray(value) ? value.map(nested) : nested(value);
+    else if (typeof value === "string" && BIGINTS.has(name)) given[name] = BigInt(value);
   }
+  const result = keepsNames ? given : renamed(given);
   // A grant is the most frequent record, and the application sees only its fields.
   if (result.state === "granted" && result.ticket !== undefined) return result;
   const needsHelp = (result.epoch ?? result.revision ?? result.modified ?? result.bytes) !== undefined;
   return needsHelp ? serializable(result) : result;
+}
+
+function renamed(given: Fields): Fields {
+  const result: Fields = {};
+  for (const name of Object.keys(given)) {
+    const value = given[name];
+    if (typeof value === "string" && (name === "value" || name === "value_hex")) {
+      const bytes = Buffer.from(value, name === "value" ? "utf8" : "hex");
+      result.value = bytes.toString();
+      result.bytes = new Uint8Array(bytes);
+    } else if (value !== null) {
+      result[name.includes("_") ? name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()) : name] = value;
+    }
+  }
+  return result;
 }

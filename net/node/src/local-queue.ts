@@ -19,6 +19,8 @@ const SETTLE_MS = 2000;
 const STALL_MS = 10_000;
 /** Readers leave some room, because they may need other keys before they can release theirs. */
 const READERS_SHARE = 0.9;
+/** The map of queues is copied after this many deletions for each entry. */
+const DELETIONS_PER_COPY = 32;
 
 /** Tells a caller to withdraw its claim, and to wait in the client's queue again. */
 export const RECALLED = new Error("the claim was withdrawn to make room for another key");
@@ -80,7 +82,8 @@ export class Position {
 }
 
 export class LocalQueues {
-  readonly #queues = new Map<string, LocalQueue>();
+  #queues = new Map<string, LocalQueue>();
+  #deletions = 0;
   /** The queues that `AHEAD_MAX` stalls, those that `#room` stalls, and those that `READERS_SHARE` stalls. */
   readonly #tooFarAhead = new Queue<LocalQueue>();
   readonly #withoutRoom = new Queue<LocalQueue>();
@@ -126,7 +129,7 @@ export class LocalQueues {
     if (state === "left" && hasClaim && queue.members > 1) this.#extraEndedAt = now();
     if (state === "holding") queue.isBlocked = false;
     this.#set(position, state);
-    if (state === "left" && --queue.members === 0) this.#queues.delete(queue.key);
+    if (state === "left" && --queue.members === 0) this.#delete(queue);
     this.#advance(queue);
     this.#resume();
   }
@@ -160,6 +163,14 @@ export class LocalQueues {
       extra.taken?.abort(RECALLED);
     }
     return true;
+  }
+
+  /** V8 keeps the former values of an old `Map` alive until a full garbage collection, so the map is kept young. */
+  #delete({ key }: LocalQueue): void {
+    this.#queues.delete(key);
+    if (++this.#deletions < DELETIONS_PER_COPY * (this.#queues.size + 1)) return;
+    this.#queues = new Map(this.#queues);
+    this.#deletions = 0;
   }
 
   /** Returns whether the session has stalled, as when the readers that fill it all wait for other keys. */

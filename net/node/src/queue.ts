@@ -1,6 +1,11 @@
 // A first-in, first-out queue that any member can leave in constant time. A busy `Set` costs more, because V8 keeps
 // its former members alive until the next full garbage collection.
 
+/** An array that is not a literal, for the reason that batches.ts explains. `Array.of` is much slower. */
+export function listOf<T>(...items: T[]): T[] {
+  return items;
+}
+
 export class Link<T> {
   next?: Link<T>;
   isLinked = true;

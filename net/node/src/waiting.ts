@@ -167,14 +167,13 @@ function fulfilled<T>(value: T): T {
   return value;
 }
 
-function rejected(error: unknown): never {
-  throw fulfilled(error);
-}
-
 /** Keeps the process alive while the application waits for this. */
-export function pending<T>(work: Promise<T>): Promise<T> {
+export function pending<T>(work: Promise<T>, onError: Listener = ignore): Promise<T> {
   if (awaited++ === 0) keepAlive = setInterval(ignore, TIMER_MS_MAX);
-  return work.then(fulfilled, rejected);
+  return work.then(fulfilled, (error: unknown) => {
+    onError(fulfilled(error));
+    throw error;
+  });
 }
 
 /** Lets a number of tasks work at a time, in the order in which they came. */

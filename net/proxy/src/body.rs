@@ -9,7 +9,7 @@ use futures_util::future::poll_immediate;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use palisade_types::SHARDS_MAX;
 use palisade_wire::RENEW_SESSIONS_MAX;
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 use serde_json::error::Category;
 
 use crate::fields::{Object, PART_BYTES_MAX};
@@ -73,7 +73,7 @@ async fn read(body: Body, bytes_max: usize, mut take: impl FnMut(&[u8])) -> Resu
 }
 
 /// Reads a JSON object. No body is an object without fields.
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     // Keeping track of the path costs allocations, so only a bad body is read that way.
@@ -111,8 +111,6 @@ fn explain(error: &serde_json::Error, path: &str) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use serde::Deserialize;
-
     use super::*;
     use crate::fields::{Name, Session, Whole};
 

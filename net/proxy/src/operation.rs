@@ -83,6 +83,21 @@ impl Operation {
         Operation { request, batched, ..Operation::admitting(path, summary, A::shapes, start) }
     }
 
+    /// A call of the API whose handler parses the body itself, because `R` borrows from the body.
+    pub(crate) fn post_unparsed<R: JsonSchema, A: Answer + 'static, F>(
+        path: &'static str,
+        summary: &'static str,
+        handler: impl Fn(Call, Vec<u8>) -> F + Send + Sync + 'static,
+    ) -> Operation
+    where
+        F: Future<Output = Result<A, Problem>> + Send + 'static,
+    {
+        let start: Box<Start<Response>> =
+            Box::new(move |call, body| Ok(Box::pin(handler(call, body.to_vec()).map_ok(A::respond))));
+        let request = Some(RequestBody { schema: SchemaGenerator::subschema_for::<R>, is_required: true });
+        Operation { request, ..Operation::admitting(path, summary, A::shapes, start) }
+    }
+
     /// The part of [`Operation::post`] that is not generic, and so is compiled once instead of for each route.
     fn admitting(
         path: &'static str,

@@ -1,11 +1,12 @@
 //! Many calls in one request. Each is admitted, handled and counted like a request of its own.
 
-use std::io::Write;
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesOrdered, StreamExt};
 use schemars::{JsonSchema, SchemaGenerator, json_schema};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -13,6 +14,7 @@ use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use crate::answer::{Answer, JSON, Part, Shape, response};
+use crate::body;
 use crate::call::Call;
 use crate::fields::Object;
 use crate::operation::Operation;
@@ -20,6 +22,9 @@ use crate::problem::{Code, Problem};
 use crate::quota::Lane;
 
 const CALLS_MAX: usize = 256;
+/// So many calls share a waker, because their answers mostly arrive together. Above 30 futures, `join_all` gives each
+/// future a task of its own.
+const CALLS_PER_WAKER: usize = 26;
 /// The answers to the reads of one batch, together. The longest answers about single keys fit.
 const READ_BYTES_MAX: usize = 32 << 20;
 
@@ -27,32 +32,37 @@ const READ_BYTES_MAX: usize = 32 << 20;
 type Find = fn(&str) -> Option<&'static Operation>;
 
 pub(super) fn operations(find: Find) -> Vec<Operation> {
-    let handler = move |call, request| batch(find, call, request);
-    vec![Operation::post("/v1/batch", "Send several calls in one request.", handler).lane(Lane::Batches)]
+    let handler = move |call, body| batch(find, call, body);
+    let summary = "Send several calls in one request.";
+    vec![Operation::post_unparsed::<Batch<'_>, _, _>("/v1/batch", summary, handler).lane(Lane::Batches)]
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Batch {
+struct Batch<'a> {
     /// The calls. They run concurrently, and each call can fail independently. A claim in a batch can join the queue,
     /// but returns without waiting.
     #[schemars(length(min = 1, max = CALLS_MAX))]
-    calls: Vec<Object<BatchedCall>>,
+    #[serde(borrow)]
+    calls: Vec<Object<BatchedCall<'a>>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct BatchedCall {
+struct BatchedCall<'a> {
     /// The path of the call, such as `/v1/release`. A batch cannot contain renewals, ties, watches, waits, death
     /// reports or other batches.
     /// Such a call gets `bad_request`, as does `/v1/waits/explain`.
-    path: String,
+    #[serde(borrow)]
+    path: Cow<'a, str>,
     /// The request body of the call.
     #[schemars(with = "Option<Map<String, Value>>")]
-    body: Option<Box<RawValue>>,
+    #[serde(borrow)]
+    body: Option<&'a RawValue>,
 }
 
-async fn batch(find: Find, batch: Call, Batch { calls }: Batch) -> Result<Answers, Problem> {
+async fn batch(find: Find, batch: Call, body: Vec<u8>) -> Result<Answers, Problem> {
+    let Batch { calls } = body::parse(&body)?;
     if !(1..=CALLS_MAX).contains(&calls.len()) {
         return Err(Problem::bad_field(
             "calls",
@@ -60,21 +70,21 @@ async fn batch(find: Find, batch: Call, Batch { calls }: Batch) -> Result<Answer
         ));
     }
     // A body of the wrong type is a fault of the batch, as the schema says.
-    let has_bad_body = |Object(call): &Object<BatchedCall>| !call.body().starts_with(b"{");
+    let has_bad_body = |Object(call): &Object<BatchedCall<'_>>| !call.body().starts_with(b"{");
     if let Some(at) = calls.iter().position(has_bad_body) {
         return Err(Problem::bad_field(&format!("calls[{at}].body"), "expected an object"));
     }
     let batch = Running { call: batch, began: Instant::now(), read_bytes: AtomicUsize::new(0) };
-    let mut answers = Vec::with_capacity(calls.len());
-    for Object(call) in &calls {
-        answers.push(batch.answer(find(&call.path), call));
+    let mut groups = FuturesOrdered::new();
+    for group in calls.chunks(CALLS_PER_WAKER) {
+        groups.push_back(join_all(group.iter().map(|Object(call)| batch.answer(find(&call.path), call))));
     }
-    Ok(Answers(join_all(answers).await))
+    Ok(Answers(groups.concat().await))
 }
 
-impl BatchedCall {
+impl BatchedCall<'_> {
     fn body(&self) -> &[u8] {
-        self.body.as_ref().map_or("{}", |body| body.get()).as_bytes()
+        self.body.map_or("{}", RawValue::get).as_bytes()
     }
 }
 
@@ -86,7 +96,7 @@ struct Running {
 }
 
 impl Running {
-    async fn answer(&self, operation: Option<&Operation>, call: &BatchedCall) -> Part {
+    async fn answer(&self, operation: Option<&Operation>, call: &BatchedCall<'_>) -> Part {
         let metrics = &self.call.shared.metrics;
         let part = self.handle(operation, call).await.unwrap_or_else(|problem| {
             metrics.refused(problem.code);
@@ -96,7 +106,7 @@ impl Running {
         part
     }
 
-    async fn handle(&self, operation: Option<&Operation>, call: &BatchedCall) -> Result<Part, Problem> {
+    async fn handle(&self, operation: Option<&Operation>, call: &BatchedCall<'_>) -> Result<Part, Problem> {
         let no_path = || {
             Problem::new(
                 Code::NoPath,
@@ -133,8 +143,9 @@ impl Answer for Answers {
             Vec::with_capacity(self.0.iter().map(|Part(_, body)| body.len() + 24).sum::<usize>() + 16);
         for (at, Part(status, body)) in self.0.iter().enumerate() {
             let lead = if at == 0 { r#"{"answers":["# } else { "," };
-            // Writing to a Vec cannot fail.
-            let _ = write!(out, r#"{lead}{{"status":{},"body":"#, status.as_str());
+            for text in [lead, r#"{"status":"#, status.as_str(), r#","body":"#] {
+                out.extend_from_slice(text.as_bytes());
+            }
             out.extend_from_slice(body);
             out.push(b'}');
         }

@@ -21,6 +21,7 @@ pub(super) struct Loss {
     /// The kernel's counts of sent and of resent packets for the present connection, oldest first.
     samples: VecDeque<(Time, (u32, u32))>,
     timeouts: VecDeque<Time>,
+    has_timed_out: bool,
     next_trial: Time,
 }
 
@@ -40,9 +41,15 @@ impl Loss {
 
     pub(super) fn on_closed(&mut self, now: Time, has_timed_out: bool) {
         self.samples.clear();
-        self.next_trial = now;
+        (self.next_trial, self.has_timed_out) = (now, has_timed_out);
         self.timeouts.retain(|at| now < *at + TIMEOUTS_WINDOW);
         self.timeouts.extend(has_timed_out.then_some(now));
+    }
+
+    /// Whether the last connection timed out, and the present one is too young to have done so. A link that drops large
+    /// packets looks healthy after each reconnection.
+    pub(super) fn is_unproven(&self, now: Time) -> bool {
+        self.has_timed_out && self.samples.front().is_some_and(|(at, _)| now < *at + TRIAL_EVERY)
     }
 
     pub(super) fn describe(&self, peer: NodeId, now: Time) -> Option<String> {
@@ -75,6 +82,19 @@ mod tests {
             loss.on_sample(Time::ZERO, (u32::MAX, 7));
             loss.on_sample(Time::ZERO, (u32::MAX.wrapping_add(sent), 7 + resent));
             assert_eq!(loss.describe(NodeId(2), Time::ZERO).is_some(), is_lossy, "{resent} of {sent}");
+        }
+    }
+
+    #[test]
+    fn after_a_timeout_a_new_connection_must_last_before_it_counts() {
+        for has_timed_out in [false, true] {
+            let mut loss = Loss::default();
+            loss.on_closed(Time::ZERO, has_timed_out);
+            let unproven = [90_000, 94_000, 95_000].map(Time::from_millis).map(|now| {
+                loss.on_sample(now, (0, 0));
+                loss.is_unproven(now)
+            });
+            assert_eq!(unproven, [has_timed_out, has_timed_out, false]);
         }
     }
 

@@ -278,11 +278,16 @@ impl Peers {
     /// The links of this node, `own`, that lose packets.
     pub(crate) fn lossy_links(&self, own: NodeId, now: Time) -> impl Iterator<Item = Problem> {
         self.links.iter().filter_map(move |(&peer, link)| {
+            let is_unproven = link.loss.is_unproven(now);
+            let again = || {
+                is_unproven.then(|| format!("the link to node {peer} has just reconnected after a timeout"))
+            };
+            let severity = if is_unproven { Severity::Degraded } else { Severity::Warning };
             Some(Problem::new(
                 Reason::Link,
-                Severity::Warning,
+                severity,
                 Subject::Link(own, peer),
-                link.loss.describe(peer, now)?,
+                link.loss.describe(peer, now).or_else(again)?,
             ))
         })
     }

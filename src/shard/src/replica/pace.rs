@@ -21,9 +21,10 @@ const GAP_MAX: u32 = 2;
 const STRAGGLERS: usize = 8;
 /// One caller can have two unanswered commands: a release that it does not await, and its next acquire.
 const LONE_COMMANDS: usize = 2;
-/// A crowd shrinks after it has been awaited in vain for this many gaps. Independent arrivals vary from gap to gap, and
-/// one low count would otherwise cut many gaps short.
+/// A small crowd shrinks only after it has been awaited in vain for this many gaps. A few independent arrivals vary from
+/// gap to gap, and one low count would otherwise cut many gaps short.
 const CROWD_GAPS: u32 = 8;
+const SMALL_CROWD: usize = 64;
 /// A session is busy once its crowd has been complete in this many blocks without a pause.
 const BUSY_BLOCKS: u8 = 8;
 /// How many sessions are followed at a time.
@@ -47,7 +48,7 @@ impl Crowd {
         self.grow(unanswered);
         let (is_complete, (missed, most)) = (unanswered >= self.enough(), self.missed);
         self.missed = if is_complete { (0, 0) } else { (missed.saturating_add(gaps), most.max(unanswered)) };
-        if self.missed.0 >= CROWD_GAPS {
+        if self.missed.0 >= if self.size > SMALL_CROWD { 1 } else { CROWD_GAPS } {
             self.size = core::mem::take(&mut self.missed).1;
         }
         is_complete
@@ -299,15 +300,16 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_that_has_shrunk_is_waited_for_only_a_few_times() {
-        let (mut pace, mut now) = under(400);
-        assert!(pace.may_seal(at(now + 1), 100, 100));
-        for _ in 0..CROWD_GAPS {
-            assert!(!pace.may_seal(at(now + 999), 100, 0));
-            now += 1_000;
-            pace.sealed(at(now), 100, 0);
+    fn a_crowd_that_has_shrunk_is_waited_for_once_or_a_few_times_if_it_is_small() {
+        for (half, waits) in [(100, 1), (10, CROWD_GAPS)] {
+            let (mut pace, mut now) = under(4 * half);
+            for _ in 0..waits {
+                assert!(!pace.may_seal(at(now + 999), half, 0));
+                now += 1_000;
+                pace.sealed(at(now), half, 0);
+            }
+            assert!(pace.may_seal(at(now + 1), half, 0));
         }
-        assert!(pace.may_seal(at(now + 1), 100, 0));
     }
 
     #[test]

@@ -274,7 +274,8 @@ mod tests {
     #[test]
     fn busy_sessions_share_a_block() {
         let mut pace = Pace::new(BOUNDS, at(0));
-        for now in (1..20).map(|n| at(n * 300)) {
+        for step in 1..20 {
+            let now = at(step * 300);
             let seals = [0, 1, 2, 3].map(|n| {
                 pace.arrived(
                     Some(SessionId { opened: palisade_types::LogIndex(n.into()), ..SessionId::default() }),
@@ -283,7 +284,7 @@ mod tests {
                 );
                 pace.may_seal(now, n + 1, 0)
             });
-            assert!(now == at(300) || seals == [false, false, false, true], "{now}");
+            assert!(step == 1 || seals == [false, false, false, true], "{now}");
             pace.sealed(now, 4, 0);
         }
     }

@@ -30,6 +30,9 @@ pub(crate) enum BenchError {
     /// The options make no sense together.
     #[error("{0}")]
     Usage(String),
+    /// The options are valid, but the cluster or this host does not allow the run. Trying again would not help.
+    #[error("{0}")]
+    Unable(String),
     #[error("the cluster did not start: {0}")]
     Cluster(String),
     /// A grant broke a promise: the service is wrong.
@@ -42,6 +45,9 @@ pub(crate) enum BenchError {
     TimeUp,
     #[error("the cluster missed the goal")]
     Missed,
+    /// The cluster failed a run that has no report to say so.
+    #[error("FAIL: {0}")]
+    Aborted(String),
     #[error("interrupted")]
     Interrupted,
     #[error("a thread of the generator panicked")]
@@ -62,11 +68,11 @@ impl BenchError {
         }
     }
 
-    /// 2 when the service is wrong, 3 when it is too slow, 1 when the run failed.
+    /// As docs/deploy/measure.md lists them.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            BenchError::Violation(_) => ExitCode::from(2),
-            BenchError::Missed => ExitCode::from(3),
+            BenchError::Violation(_) | BenchError::Usage(_) => ExitCode::from(2),
+            BenchError::Missed | BenchError::Aborted(_) => ExitCode::from(3),
             BenchError::Interrupted => ExitCode::from(130),
             _ => ExitCode::FAILURE,
         }

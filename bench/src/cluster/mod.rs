@@ -55,7 +55,7 @@ pub(crate) struct Target {
     #[arg(long, value_delimiter = ',')]
     pub(crate) pids: Vec<u32>,
     /// Starts a cluster of so many nodes for the run instead.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64))]
+    #[arg(long, conflicts_with = "Access", value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64))]
     pub(crate) nodes: Option<u32>,
     #[command(flatten)]
     pub(crate) launch: Launch,

@@ -6,7 +6,10 @@ use clap::Args;
 use palisade_client::CredentialFiles;
 use palisade_tls::Token;
 use palisade_types::Key;
+use palisade_types::limits::{TTL_MAX, TTL_MIN};
 
+use super::Target;
+use crate::driver::{Driver, Scenario};
 use crate::error::{BenchError, Result};
 use crate::measure::metrics;
 use crate::tls::Secured;
@@ -23,7 +26,6 @@ const RECORDS_SHARE: f64 = 7.0 / 32.0;
 
 /// The credentials have the options and variables of `palisade`.
 #[derive(Args, Clone, Debug)]
-#[group(conflicts_with = "nodes")]
 pub(crate) struct Access {
     /// Puts all keys and resources in a running cluster under this prefix.
     #[arg(long, default_value = PREFIX)]
@@ -77,6 +79,10 @@ impl Access {
     pub(crate) fn visit(&self, endpoints: &[String], key_bytes: usize, rate: Option<u64>) -> Result<Visit> {
         let key = Key::new(&format!("{}{}", self.prefix, "x".repeat(key_bytes)))
             .map_err(|e| BenchError::Usage(format!("--prefix and --key-bytes make an invalid key: {e}")))?;
+        let has_port = |it: &str| it.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        if let Some(wrong) = endpoints.iter().find(|it| !it.is_empty() && !has_port(it)) {
+            return Err(BenchError::Usage(format!("the endpoint {wrong} needs a port of at most 65535")));
+        }
         let files = Some(self.files()?).filter(|files| *files != CredentialFiles::default());
         let _secured = files.map(Secured::read).transpose()?;
         let leader = await_leader(endpoints)?;
@@ -94,6 +100,40 @@ impl Access {
             return Ok(Visit { leader, key_bytes: key.len(), _secured });
         };
         Err(BenchError::Usage(wrong.to_owned()))
+    }
+
+    /// Opens a scenario's sessions, runs a script, and closes them. In a running cluster, it announces the run first,
+    /// and sets it up at `rate` by default.
+    pub(crate) fn play(
+        &self,
+        target: &Target,
+        mut scenario: Scenario,
+        rate: u64,
+        script: impl FnOnce(&mut Driver, &[u32]) -> Result<()>,
+    ) -> Result<()> {
+        if !(TTL_MIN..=TTL_MAX).contains(&scenario.holders.ttl) {
+            return Err(BenchError::Usage("a TTL lies between 0.5 s and an hour".to_owned()));
+        }
+        let Scenario { keys, locks, key_bytes, .. } = scenario;
+        let visit =
+            target.nodes.is_none().then(|| self.visit(&target.endpoints, key_bytes, None)).transpose()?;
+        if let Some(visit) = &visit {
+            visit.leader.must_lead(scenario.part)?;
+            let sessions = scenario.workers.sessions + scenario.holders.sessions;
+            let rate = *scenario.setup_rate.insert(self.setup_rate.unwrap_or(rate));
+            visit.announce(Some((keys + locks).into()));
+            eprintln!(
+                "set-up          {sessions} sessions and {locks} held locks, at {rate} requests a second"
+            );
+            visit.check_room(locks)?;
+        }
+        if self.dry_run {
+            return Ok(());
+        }
+        target.with(false, |endpoints, pids| {
+            let mut driver = Driver::start(scenario, endpoints)?;
+            script(&mut driver, pids).and(driver.close())
+        })
     }
 
     /// Options replace variables, and single files replace those of a directory.
@@ -153,9 +193,9 @@ impl Visit {
         if needed <= free / 2 {
             return Ok(());
         }
-        Err(BenchError::Usage(format!(
+        Err(BenchError::Unable(format!(
             "{locks} locks need about {} MB, which is more than half of the state's free {} MB\n\
-             hint: lower --clients, or raise state-bytes with `palisade limits set`",
+             hint: use fewer clients or locks, or raise state-bytes with `palisade limits set`",
             needed / 1_000_000,
             free / 1_000_000
         )))

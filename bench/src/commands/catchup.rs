@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::seconds;
 use crate::clock::NEVER;
-use crate::cluster::{Cluster, Target};
+use crate::cluster::{Cluster, Launch};
 use crate::driver::{Driver, Pace, Scenario};
 use crate::error::{BenchError, Result};
 use crate::measure::cpu::Sampler;
@@ -59,15 +59,14 @@ pub(crate) struct Options {
     /// Bytes of log after which each node takes a snapshot.
     #[arg(long, default_value_t = 16 << 20, value_parser = clap::value_parser!(u64).range(65_536..))]
     snapshot_bytes: u64,
-    /// The cluster is always one of its own: of `--nodes`, `--endpoints` and `--pids` nothing is read.
     #[command(flatten)]
-    target: Target,
+    launch: Launch,
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
     let Options { workers, keys, sessions, locks, connections, .. } = *options;
     let scenario = Scenario::cycles_beside_locks(workers, keys, sessions, locks, connections)?;
-    let mut cluster = Cluster::format(3, &options.target.launch, false)?;
+    let mut cluster = Cluster::format(3, &options.launch, false)?;
     cluster.configure(&format!("snapshot_bytes = {}\nsegment_bytes = 8388608", options.snapshot_bytes))?;
     cluster.start_all()?;
     let driver = Driver::start(scenario, &cluster.endpoints())?;

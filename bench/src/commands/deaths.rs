@@ -4,17 +4,18 @@
 
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{Arg, Args};
 
 use super::seconds;
 use crate::clock::{MILLISECOND, SECOND};
 use crate::cluster::Target;
+use crate::cluster::running::Access;
 use crate::driver::{Cohort, Driver, Pace, RenewalPlan, Scenario};
 use crate::error::{BenchError, Result};
 use crate::measure::{Histogram, Monitor, cpu, metrics};
 use crate::report::{latency_ms, report};
 
-/// Of sessions that nobody renews: what a run may take at most.
+/// Of sessions that do not fall silent. Only a slow set-up lasts until their first renewal.
 const TTL: Duration = Duration::from_secs(600);
 /// How long until all is free, at most.
 const FREE_TIME: u64 = 120 * SECOND;
@@ -22,9 +23,10 @@ const FREE_TIME: u64 = 120 * SECOND;
 const POLL: Duration = Duration::from_millis(50);
 
 const WINDOW_LAYOUT: &str = "others {window}: {acquires} acquires, p50 {p50_ms:.2} ms, p99 {p99_ms:.2} ms, \
-    max {max_ms:.2} ms, {busy} times busy";
+    max {max_ms:.2} ms, {busy} times busy, {skipped} skipped";
 
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("endpoints", only_explicit))]
 pub(crate) struct Options {
     /// Sessions that die.
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -48,19 +50,32 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TTL", value_parser = seconds)]
     silent: Option<Duration>,
     #[command(flatten)]
+    access: Access,
+    #[command(flatten)]
     target: Target,
+}
+
+/// The run is meant to strain a cluster, so neither a variable nor a default may choose one.
+fn only_explicit(endpoints: Arg) -> Arg {
+    endpoints.env(None::<&str>).default_value(None::<&str>).required_unless_present("nodes")
 }
 
 impl Options {
     /// The holders die and the workers are the others. They share no connection.
     fn scenario(&self) -> Scenario {
         let Options { sessions, others, connections, .. } = *self;
+        let renewal = |ttl: Duration| Some(RenewalPlan { spread: false, ..RenewalPlan::every(ttl / 3) });
         Scenario {
-            workers: Cohort { ttl: TTL, owner: Some("other"), ..Cohort::new(others, 0..connections) },
+            workers: Cohort {
+                ttl: TTL,
+                renewal: renewal(TTL),
+                owner: Some("other"),
+                ..Cohort::new(others, 0..connections)
+            },
             keys: others,
             holders: Cohort {
                 ttl: self.silent.unwrap_or(TTL),
-                renewal: self.silent.map(|ttl| RenewalPlan { spread: false, ..RenewalPlan::every(ttl / 3) }),
+                renewal: renewal(self.silent.unwrap_or(TTL)),
                 owner: Some("doomed"),
                 ..Cohort::new(sessions, connections..2 * connections)
             },
@@ -75,33 +90,34 @@ struct Checkpoint {
     at: u64,
     server_cpu: f64,
     retries: u64,
+    skipped: u64,
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
-    options.target.with(false, |endpoints, pids| {
-        let mut driver = Driver::start(options.scenario(), endpoints)?;
+    options.access.play(&options.target, options.scenario(), options.rate, |driver, pids| {
         let checkpoint = |driver: &Driver| Checkpoint {
             at: driver.clock.now(),
             server_cpu: cpu::total_seconds(pids),
             retries: driver.totals().retries,
+            skipped: driver.totals().skipped,
         };
-        let mut checkpoints = vec![checkpoint(&driver)];
+        let mut checkpoints = vec![checkpoint(driver)];
         driver.next_window();
         driver.set_pace(Pace::open(options.rate));
-        run_before(options, &mut driver)?;
+        run_before(options, driver)?;
         let mut latencies = vec![driver.next_window().latency()];
-        checkpoints.push(checkpoint(&driver));
+        checkpoints.push(checkpoint(driver));
 
-        let confirmed = run_deaths(options, &mut driver)?;
+        let confirmed = run_deaths(options, driver)?;
         latencies.push(driver.next_window().latency());
-        checkpoints.push(checkpoint(&driver));
+        checkpoints.push(checkpoint(driver));
 
         if options.silent.is_some() {
             driver.run_for(options.before)?;
             let after = driver.next_window();
             latencies[1] += after.carried_over;
             latencies.push(after.own);
-            checkpoints.push(checkpoint(&driver));
+            checkpoints.push(checkpoint(driver));
         }
         print(options, &checkpoints, &latencies, confirmed, !pids.is_empty());
         Ok(())
@@ -112,7 +128,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
 fn run_before(options: &Options, driver: &mut Driver) -> Result<()> {
     driver.run_for(options.before)?;
     if driver.totals().ended > 0 {
-        return Err(BenchError::Usage("sessions expired before their time: raise --silent".to_owned()));
+        return Err(BenchError::Unable("sessions expired before their time: raise --silent".to_owned()));
     }
     let Some(ttl) = options.silent else { return Ok(()) };
     driver.silence_holders();
@@ -160,6 +176,7 @@ fn print(
         let report = latency_ms(&latencies[n]).and(report! {
             "window": window,
             "busy": to.retries - from.retries,
+            "skipped": to.skipped - from.skipped,
             "cpu": to.server_cpu - from.server_cpu,
             "seconds": (to.at - from.at) as f64 / SECOND as f64,
         });

@@ -6,10 +6,14 @@ use clap::Args;
 
 use super::seconds;
 use crate::cluster::Target;
-use crate::driver::{Cohort, Driver, RenewalPlan, Scenario};
+use crate::cluster::running::Access;
+use crate::driver::{Cohort, RenewalPlan, Scenario};
 use crate::error::Result;
 use crate::measure::metrics;
 use crate::report::report;
+
+/// Sessions a second that are opened and closed in a running cluster.
+const SETUP_RATE: u64 = 2_000;
 
 const LAYOUT: &str = "{sessions} sessions, TTL {ttl}, {duration}: {renewed} renewals acknowledged, \
     {refused} refused, {entries} log entries added";
@@ -29,6 +33,8 @@ pub(crate) struct Options {
     #[arg(long, default_value = "30", value_parser = seconds)]
     duration: Duration,
     #[command(flatten)]
+    access: Access,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -39,8 +45,8 @@ pub(super) fn run(options: &Options) -> Result<()> {
         owner: Some("idle"),
         ..Cohort::new(options.sessions, 0..options.connections)
     };
-    options.target.with(false, |endpoints, _| {
-        let mut driver = Driver::start(Scenario { holders, ..Scenario::default() }, endpoints)?;
+    let scenario = Scenario { holders, ..Scenario::default() };
+    options.access.play(&options.target, scenario, SETUP_RATE, |driver, _| {
         let leader = driver.leader.address.clone();
         let last_index = || metrics::require(&leader, "palisade_last_index");
         // What the last open has left to do is done within a second.

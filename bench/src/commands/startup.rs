@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use rustix::fs::{Advice, fadvise};
 
-use crate::cluster::{Cluster, Launch, READY_TIME, Target};
+use crate::cluster::{Cluster, Launch, READY_TIME};
 use crate::driver::{Cohort, Driver, Scenario, fill_caches};
 use crate::error::{BenchError, Result};
 use crate::keys::NEW_KEY_BYTES;
@@ -58,13 +58,12 @@ pub(crate) struct Options {
     /// Measures this executable of the server too, in alternating rounds on data of its own, and prints the ratio of the CPU times.
     #[arg(long, value_name = "PATH")]
     against: Option<PathBuf>,
-    /// The node is always one of its own: of `--nodes`, `--endpoints` and `--pids` nothing is read.
     #[command(flatten)]
-    target: Target,
+    launch: Launch,
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
-    let launch = &options.target.launch;
+    let launch = &options.launch;
     let mut nodes = vec![prepare(options, launch)?];
     if let Some(old) = &options.against {
         let dir = Some(nodes[0].cluster.dir().join("old"));

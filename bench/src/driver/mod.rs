@@ -166,6 +166,9 @@ impl Driver {
             let mut phase = Phase { sessions: &mut self.sessions, deadline, is_done: &is_done };
             match self.poller.drive(&mut phase) {
                 Err(BenchError::Lost(why)) if self.sessions.scenario.survive => self.reconnect(&why)?,
+                Err(BenchError::Lost(why)) => {
+                    return Err(BenchError::Lost(format!("{}: {why}", self.leader.address)));
+                }
                 Err(error @ (BenchError::Interrupted | BenchError::Refused(_))) => {
                     eprintln!("closing the sessions");
                     // The first error is the one to report.

@@ -44,7 +44,7 @@ impl Sampler {
         let own = process(std::process::id()).map_or(0, |p| p.ticks);
         let stat = fs::read_to_string("/proc/stat").map_err(|e| BenchError::io("/proc/stat", e))?;
         let machine = Machine::parse(&stat)
-            .ok_or_else(|| BenchError::Usage("/proc/stat does not read as expected".to_owned()))?;
+            .ok_or_else(|| BenchError::Unable("/proc/stat does not read as expected".to_owned()))?;
         Ok(Sample {
             at,
             servers,

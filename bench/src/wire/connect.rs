@@ -5,8 +5,11 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use palisade_tls::rustls;
 use palisade_types::ClusterIdentity;
-use palisade_wire::{ClientHello, Frames, HelloRefused, Kind, ServerHello, VERSION_MAX, VERSION_MIN};
+use palisade_wire::{
+    ClientHello, Frames, HelloRefused, Kind, RefusedReason, ServerHello, VERSION_MAX, VERSION_MIN,
+};
 
 use super::stream::{RECORD_ROOM, Stream};
 use super::{Part, Poller};
@@ -48,7 +51,7 @@ impl Leader {
 
 pub(crate) fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     let attempts = address.to_socket_addrs()?.map(|target| TcpStream::connect_timeout(&target, timeout));
-    first_success(attempts, ErrorKind::AddrNotAvailable.into())
+    first_success(attempts).map_err(|mut errors| errors.pop().unwrap_or(ErrorKind::AddrNotAvailable.into()))
 }
 
 /// Adds a connection to a node, and returns its hello.
@@ -63,6 +66,16 @@ fn greet(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
     if sys::is_interrupted() {
         return Err(BenchError::Interrupted);
     }
+    exchange_hellos(address).map_err(|error| match error {
+        BenchError::Protocol(what) => BenchError::Protocol(format!("{address}: {what}")),
+        BenchError::Io(_, e) if e.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) => {
+            BenchError::Unable(format!("{address}: {e}"))
+        }
+        other => other,
+    })
+}
+
+fn exchange_hellos(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
     let fail = |e: io::Error| BenchError::io(address, e);
     let socket = dial(address, HELLO_TIME).map_err(fail)?;
     socket.set_read_timeout(Some(HELLO_TIME)).map_err(fail)?;
@@ -88,7 +101,13 @@ fn greet(address: &str) -> Result<(Stream, ServerHello, Vec<u8>)> {
         let mut frames = Frames::new(&input);
         let Some(frame) = frames.next_frame()? else { continue };
         if frame.kind == Kind::HelloRefused {
-            return Err(fail(io::Error::other(HelloRefused::decode(&frame)?.text)));
+            let HelloRefused { reason, text } = HelloRefused::decode(&frame)?;
+            return Err(match reason {
+                RefusedReason::Credentials | RefusedReason::NeedsTls => {
+                    BenchError::Unable(format!("{address}: {text}"))
+                }
+                _ => fail(io::Error::other(text)),
+            });
         }
         if frame.kind != Kind::ServerHello {
             return Err(BenchError::Protocol(format!("{:?} instead of a hello", frame.kind)));
@@ -102,7 +121,7 @@ pub(crate) fn find_leader(endpoints: &[String]) -> Option<Leader> {
     ask_for_leader(endpoints).ok()
 }
 
-/// The same, or else the last node's error.
+/// The same, or else the error of the node with which the exchange got furthest.
 fn ask_for_leader(endpoints: &[String]) -> Result<Leader> {
     let unknown = || BenchError::NoLeader(endpoints.to_vec());
     let ask = |endpoint: &String| {
@@ -116,18 +135,22 @@ fn ask_for_leader(endpoints: &[String]) -> Result<Leader> {
             cluster: hello.identity,
         })
     };
-    first_success(endpoints.iter().map(ask), unknown())
+    let progress =
+        |e: &BenchError| (matches!(e, BenchError::NoLeader(_)), matches!(e, BenchError::Unable(_)));
+    first_success(endpoints.iter().map(ask))
+        .map_err(|errors| errors.into_iter().max_by_key(progress).unwrap_or_else(unknown))
 }
 
-/// Stops at the first attempt that succeeds. Otherwise returns the last error, or this one if there was no attempt.
-fn first_success<T, E>(attempts: impl Iterator<Item = Result<T, E>>, mut error: E) -> Result<T, E> {
+/// Stops at the first attempt that succeeds. Otherwise returns all errors.
+fn first_success<T, E>(attempts: impl Iterator<Item = Result<T, E>>) -> Result<T, Vec<E>> {
+    let mut errors = Vec::new();
     for attempt in attempts {
         match attempt {
             Ok(found) => return Ok(found),
-            Err(next) => error = next,
+            Err(error) => errors.push(error),
         }
     }
-    Err(error)
+    Err(errors)
 }
 
 /// The same, once one of them knows one.
@@ -162,8 +185,10 @@ fn retry<T>(timeout: Duration, attempt: impl Fn() -> Result<T>) -> Result<T> {
     loop {
         match attempt() {
             Err(error)
-                if !matches!(error, BenchError::Usage(_) | BenchError::Interrupted)
-                    && Instant::now() < deadline =>
+                if !matches!(
+                    error,
+                    BenchError::Usage(_) | BenchError::Unable(_) | BenchError::Interrupted
+                ) && Instant::now() < deadline =>
             {
                 thread::sleep(RETRY)
             }

@@ -27,7 +27,7 @@ use palisade_types::limits::{TTL_MAX, TTL_MIN};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::seconds;
-use crate::cluster::Target;
+use crate::cluster::Launch;
 use crate::error::{BenchError, Result};
 use figures::Round;
 
@@ -66,10 +66,9 @@ pub(crate) struct Options {
     /// Prints one line of JSON instead of text.
     #[arg(long)]
     json: bool,
-    /// The cluster is always one of its own, of three nodes: of `--nodes`, `--endpoints` and `--pids` nothing is
-    /// read. With `--dir`, each round has a directory in there.
+    /// With `--dir`, each round has a directory in there.
     #[command(flatten)]
-    target: Target,
+    launch: Launch,
 }
 
 impl Options {

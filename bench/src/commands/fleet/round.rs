@@ -27,7 +27,7 @@ const STANDBYS_STALL: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(10);
 
 pub(super) fn run(options: &Options, shares: &[Share], nth: u32) -> Result<Round> {
-    let mut launch = options.target.launch.clone();
+    let mut launch = options.launch.clone();
     launch.dir = launch.dir.map(|dir| dir.join(format!("round-{nth}")));
     let mut cluster = Cluster::format(NODES.len(), &launch, options.tls)?;
     cluster.start_all()?;

@@ -39,8 +39,10 @@ pub(super) fn run(options: &Options) -> Result<()> {
     if options.target.nodes.is_some() {
         return measure_and_print(&options);
     }
+    options.confine(options.shards.unwrap_or(1));
     options.check()?;
     let visit = options.access.visit(&options.target.endpoints, options.key_bytes(), options.rate)?;
+    // More shards need more sessions.
     options.confine(visit.leader.part.shards);
     visit.announce(options.keys_used());
     if options.mix == Mix::Write {

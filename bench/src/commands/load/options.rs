@@ -187,7 +187,7 @@ impl Options {
     }
 
     /// Keeps the whole run within its rate, for a cluster that others use.
-    pub(super) fn confine(&mut self, shards: u32) {
+    pub(crate) fn confine(&mut self, shards: u32) {
         let Some(rate) = self.rate else { return };
         self.access.setup_rate.get_or_insert(rate);
         self.is_filled = true;
@@ -198,7 +198,7 @@ impl Options {
     }
 
     /// The most keys that the run uses, if that is known.
-    pub(super) fn keys_used(&self) -> Option<u64> {
+    pub(crate) fn keys_used(&self) -> Option<u64> {
         let seconds = (self.warmup + self.duration).as_secs_f64();
         let keys =
             if self.new_keys { (self.rate? as f64 * seconds).ceil() as u64 } else { self.keys().into() };

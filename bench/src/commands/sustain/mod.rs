@@ -74,7 +74,7 @@ pub(crate) struct Options {
     #[arg(long, env = "PALISADE_ENDPOINTS", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Starts a temporary cluster of so many nodes, even if there are endpoints.
-    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=9))]
+    #[arg(long, conflicts_with = "Access", value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: Option<u8>,
     /// Exits with status 3 unless 99% of the cycles get their locks in this time [default for a running cluster: 20].
     #[arg(long, value_name = "MS", value_parser = milliseconds)]

@@ -70,6 +70,7 @@ impl Trial<'_> {
     pub(super) fn run(&self) -> Result<Report> {
         let Trial { options, plan, leader, .. } = *self;
         let idle_round_trip = median((0..5).map_while(|_| metrics::round_trip(&leader.address)));
+        let earlier = metrics::fetch(&leader.address).unwrap_or_default();
         let generator = |part: Part| Generator {
             scenario: plan.scenario(part, options.key_bytes.into(), self.setup_rate),
             endpoints: part.endpoints(&leader.members),
@@ -86,7 +87,7 @@ impl Trial<'_> {
             }
             observers =
                 (plan.observers > 0).then(|| observe(leader.members.clone(), plan.observers, plan.length()));
-            self.measure(&generators, idle_round_trip).inspect_err(|_| sys::interrupt())
+            self.measure(&generators, idle_round_trip, &earlier).inspect_err(|_| sys::interrupt())
         });
         let watch = observers.map(Monitor::join).transpose();
         if !sys::is_interrupted() {
@@ -96,14 +97,25 @@ impl Trial<'_> {
             // An overloaded cluster can lose its leader or sessions. The figures until then say why.
             (Err(lost @ BenchError::Lost(_)), Ok(report)) if options.goal().is_some() => {
                 let goal = Report::new(report.get("goal").clone()).and(report! { "passed": false });
-                Ok(report.and(report! { "goal": goal, "aborted": lost.to_string() }))
+                Ok(report.and(report! { "goal": goal, "aborted": self.explain(&lost) }))
             }
+            (Err(lost @ BenchError::Lost(_)), _) => Err(BenchError::Aborted(self.explain(&lost))),
             (Err(BenchError::Interrupted), Err(error)) | (Err(error), _) => Err(error),
             (Ok(()), report) => Ok(report?.and(report! { "watch": watch? })),
         }
     }
 
-    fn measure(&self, generators: &Generators, idle_round_trip: f64) -> Result<Report> {
+    fn explain(&self, lost: &BenchError) -> String {
+        let Plan { sessions, locks, ttl, .. } = self.plan;
+        match self.local {
+            Some(_) => lost.to_string(),
+            None => format!(
+                "{lost}. Up to {sessions} sessions with {locks} held locks are left to expire (TTL {ttl:?})"
+            ),
+        }
+    }
+
+    fn measure(&self, generators: &Generators, idle_round_trip: f64, earlier: &str) -> Result<Report> {
         let Trial { options, plan, leader, .. } = *self;
         let cluster = self.local.as_ref().map(|local| &local.cluster);
         let sampler = Sampler::new(&cluster.map(Cluster::pids).unwrap_or_default());
@@ -145,7 +157,7 @@ impl Trial<'_> {
         Ok(timeline.figures().and(measured.threads()).and(report! {
             "goal": options.goal().map(|_| goal),
             "limit": limit::find(readings.until(&later, leader.part.shards, p99), outside),
-            "leader": state(&leader.address),
+            "leader": state(&leader.address, earlier),
             "rate": plan.rate,
             "operations_per_s": measured.per_second(),
             "backlog": last.backlog,
@@ -201,17 +213,18 @@ fn median(times: impl Iterator<Item = Duration>) -> f64 {
     Spread::of(times.map(|time| time.as_secs_f64())).map_or(0.0, |spread| spread.median)
 }
 
-/// The leader's own account, which shows that the load was the planned one.
-fn state(leader: &str) -> Report {
+/// The leader's own account, which shows that the load was the planned one. Counters start at the earlier metrics.
+fn state(leader: &str, earlier: &str) -> Report {
     let text = metrics::fetch(leader).unwrap_or_default();
     let read = |name| metrics::sum(&text, name);
+    let grown = |name| read(name)?.checked_sub(metrics::sum(earlier, name)?);
     report! {
         "sessions": read("palisade_sessions"),
         "locks": read("palisade_locks_held"),
         "watches": read("palisade_watches"),
         "keys": read("palisade_keys"),
-        "snapshots": read("palisade_snapshots_taken_total"),
-        "expired": read("palisade_sessions_expired_total"),
+        "snapshots": grown("palisade_snapshots_taken_total"),
+        "expired": grown("palisade_sessions_expired_total"),
     }
 }
 

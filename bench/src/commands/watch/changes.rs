@@ -10,6 +10,7 @@ use palisade_wire::{Frame, Group, Request, Wait, decode_reply};
 
 use super::{Options, Watchers};
 use crate::clock::{Clock, MILLISECOND, SECOND, Schedule, nanos};
+use crate::cluster::running::Visit;
 use crate::commands::load::{self, Workload};
 use crate::driver::Mix;
 use crate::error::{BenchError, Result};
@@ -31,16 +32,32 @@ const LAYOUT: &str = "{watchers} watchers of one key on {connections} connection
     {complete} of them told to everybody; {events} events ({events_per_s:.0} events/s), \
     {coalesced} pushes coalesced, {ended} watches ended";
 
-pub(super) fn run(options: &Options, changes_per_second: u64) -> Result<()> {
+pub(super) fn run(options: &Options, visit: &Visit, changes_per_second: u64) -> Result<()> {
     let Options { watchers, connections, .. } = *options;
     let duration = Duration::from_secs(options.seconds);
     let load = WatchLoad { watchers, connections, changes_per_second, warmup: Duration::ZERO, duration };
-    let without = options.acquires.map(|rate| acquires(options, rate).join()).transpose()?;
+    let others = options.acquires.map(|rate| acquires(options, rate, visit.leader.part.shards));
+    visit.announce(Some(1 + 2 * others.as_ref().and_then(load::Options::keys_used).unwrap_or(0)));
+    eprintln!(
+        "during the run  {watchers} watches of one key, which changes {changes_per_second} times a second"
+    );
+    if !options.key.is_empty() {
+        eprintln!("warning         `{}` is locked without the prefix, and becomes advisory", options.key);
+    }
+    if options.access.dry_run {
+        return Ok(());
+    }
+    let spawn = || others.clone().map(|load| Monitor::spawn(move |_| Ok(load::measure(&load)?.0.latency)));
+    let without = spawn().map(Monitor::join).transpose()?;
     let (mut poller, mut writer) = Writer::start(&load, &options.key, false, &options.endpoints)?;
-    let beside = options.acquires.map(|rate| acquires(options, rate));
-    let usage = writer.measure(&mut poller, duration, &options.pids)?;
-    let beside = beside.map(Monitor::join).transpose()?;
-    writer.close(&mut poller)?;
+    let beside = spawn();
+    let usage = writer.measure(&mut poller, duration, &options.pids).inspect_err(|_| sys::interrupt());
+    // All sessions are closed before any error is reported.
+    let (beside, closed) = (beside.map(Monitor::join).transpose(), writer.close(&mut poller));
+    let (usage, beside, ()) = (usage?, beside?, closed?);
+    if sys::is_interrupted() {
+        return Err(BenchError::Interrupted);
+    }
 
     let Writer { watchers, deliveries, .. } = writer;
     let events = deliveries.to_each.len();
@@ -83,13 +100,14 @@ pub(crate) fn measure(
     Ok((writer.deliveries, usage))
 }
 
-/// The default `load` at this rate on a thread of its own, for as long as the run watches.
-fn acquires(options: &Options, rate: u64) -> Monitor<Histogram> {
+/// The default `load` at this rate, for as long as the run watches.
+fn acquires(options: &Options, rate: u64, shards: u32) -> load::Options {
     let tenth = Duration::from_secs(options.seconds) / 10;
     let workload = Workload::new(Mix::Cycle, 1_000, 4, tenth, 8 * tenth);
     let mut load = load::Options::of(&workload, &options.endpoints, &options.pids);
-    load.rate = Some(rate);
-    Monitor::spawn(move |_| Ok(load::measure(&load)?.0.latency))
+    (load.rate, load.access) = (Some(rate), options.access.clone());
+    load.confine(shards);
+    load
 }
 
 /// What the poller is driven until.
@@ -159,6 +177,8 @@ impl Writer {
             deadline: 0,
             clock,
         };
+        // First, so that a refused watch leaves no session behind.
+        writer.drive(&mut poller, Goal::WatchesStand(load.watchers), clock.now())?;
         // The session is never renewed.
         let ttl = TTL_MAX.min(load.warmup + load.duration + Duration::from_nanos(3 * TIMEOUT));
         let (token, ttl_ms) = (SessionToken(token), ttl.as_millis() as u32);
@@ -166,9 +186,8 @@ impl Writer {
         writer.call(&mut poller, Request::OpenSession { token, ttl_ms, owner: None, incarnation: None })?;
         for number in 0..2 {
             let change = writer.change(number);
-            writer.call(&mut poller, change)?;
+            writer.call(&mut poller, change).inspect_err(|_| _ = writer.close(&mut poller))?;
         }
-        writer.drive(&mut poller, Goal::WatchesStand(load.watchers), clock.now())?;
         Ok((poller, writer))
     }
 

@@ -12,13 +12,17 @@ use palisade_wire::{Frame, Kind, Push, Request, decode_reply};
 
 use crate::clock::{Clock, SECOND};
 use crate::cluster::DEFAULT_ENDPOINTS;
+use crate::cluster::running::Access;
 use crate::error::{BenchError, Result};
 use crate::measure::{Histogram, histogram};
 use crate::report::{Report, latency_ms, quantile_ms, report};
+use crate::sys;
 use crate::wire::{Handler, Outbox, Part, Poller, Turn, connect};
 
 /// Revisions whose first arrival is remembered; older ones are forgotten together.
 const REVISIONS_MAX: usize = 1 << 16;
+/// The longest name of a key that the run makes up.
+const KEY_BYTES: usize = 24;
 
 const LAYOUT: &str = "\
 {watchers} watchers on {connections} connections: {events} events in {pushes} pushes ({events_per_s} events/s), \
@@ -26,6 +30,7 @@ const LAYOUT: &str = "\
 after the first watcher: p50 {p50_ms:.3} ms  p90 {p90_ms:.3} ms  p99 {p99_ms:.3} ms  max {max_ms:.3} ms";
 
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("prefix", |prefix| prefix.long("key-prefix")))]
 pub(crate) struct Options {
     /// The nodes; watchers are spread over them.
     #[arg(long, env = "PALISADE_ENDPOINTS", value_delimiter = ',', default_value = DEFAULT_ENDPOINTS)]
@@ -40,14 +45,15 @@ pub(crate) struct Options {
     #[arg(long, default_value = "")]
     key: String,
     /// Take the key as the beginning of keys.
-    #[arg(long)]
-    prefix: bool,
+    #[arg(long = "prefix")]
+    is_prefix: bool,
     /// Seconds to watch for.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// Changes the watched key so often a second, by acquires and releases in turn, and counts delays from
-    /// when each was due [default: whatever else changes it]. Without `--key`, a key of its own.
-    #[arg(long, conflicts_with = "prefix", value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    /// when each was due [default: whatever else changes it]. Without `--key`, a key of its own. With `--key`, it
+    /// locks exactly that key, without `--key-prefix`, which makes the key advisory.
+    #[arg(long, conflicts_with = "is_prefix", value_parser = clap::value_parser!(u64).range(1..=100_000))]
     changes: Option<u64>,
     /// Acquires and releases of other keys so often a second, first without the watchers and then beside
     /// them; both times say how long acquires took.
@@ -56,16 +62,23 @@ pub(crate) struct Options {
     /// The processes of the nodes, where they run on this machine: accounts for their CPU time.
     #[arg(long, value_delimiter = ',', requires = "changes")]
     pids: Vec<u32>,
+    #[command(flatten)]
+    access: Access,
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
+    let visit = options.access.visit(&options.endpoints, KEY_BYTES, options.acquires)?;
     if let Some(per_second) = options.changes {
-        return changes::run(options, per_second);
+        return changes::run(options, &visit, per_second);
     }
-    let is_prefix = options.prefix || options.key.is_empty();
+    let is_prefix = options.is_prefix || options.key.is_empty();
     let selector = if is_prefix { Selector::prefix(&options.key) } else { Selector::key(&options.key) };
     let selector = selector.map_err(|e| BenchError::Usage(format!("--key: {e}")))?;
-    connect::find_leader(&options.endpoints).map_or(Ok(()), |leader| leader.must_lead(Part::WHOLE))?;
+    visit.leader.must_lead(Part::WHOLE)?;
+    if options.access.dry_run {
+        eprintln!("during the run  {} watches, and no changes", options.watchers);
+        return Ok(());
+    }
     let clock = Clock::start();
     let mut poller = Poller::new(clock)?;
     let connections = 0..options.connections as usize;
@@ -163,6 +176,9 @@ impl Handler for Skew {
     }
 
     fn on_turn(&mut self, now: u64, _: &mut Outbox) -> Result<Turn> {
-        Ok(if now >= self.end { Turn::Done } else { Turn::Until(self.end) })
+        if sys::is_interrupted() {
+            return Err(BenchError::Interrupted);
+        }
+        Ok(if now >= self.end { Turn::Done } else { Turn::Until(self.end.min(now + SECOND)) })
     }
 }

@@ -157,11 +157,6 @@ impl Catalog {
         }
     }
 
-    /// See [`Index::expect`].
-    pub(crate) fn expect(&mut self, count: usize) {
-        self.by_hash.expect(count);
-    }
-
     /// Adds a slot that is not young, and whose name is not in the catalog.
     #[inline(never)]
     pub(crate) fn give_range<'a>(&mut self, hash: u32, slot: Slot, name_of: impl Fn(Slot) -> &'a [u8]) {

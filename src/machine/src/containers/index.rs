@@ -77,13 +77,6 @@ impl<T> Index<T> {
         Some(entry)
     }
 
-    /// Gives an empty index the tables for this many entries, so that the entries need not move later.
-    pub(crate) fn expect(&mut self, count: usize) {
-        while self.is_empty() && PER_PART * self.parts.len() < count {
-            self.divide(&|_| 0);
-        }
-    }
-
     #[cold]
     fn divide(&mut self, hash_of: &impl Fn(&T) -> u64) {
         let new = self.parts.len();

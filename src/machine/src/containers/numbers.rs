@@ -51,11 +51,10 @@ impl Part {
     }
 
     #[inline(never)]
-    fn rebuild(&mut self, oldest: u64, first_len: usize) {
-        let least = if self.entries.is_empty() { first_len } else { 0 };
+    fn rebuild(&mut self, oldest: u64) {
         let mut live = core::mem::take(self).entries.into_vec();
         live.retain(|entry| entry & NUMBER_MASK >= oldest);
-        self.entries = alloc::vec![EMPTY; (3 * live.len() + 1).max(least).next_multiple_of(16)].into();
+        self.entries = alloc::vec![EMPTY; (3 * live.len() + 1).next_multiple_of(16)].into();
         live.into_iter().for_each(|entry| self.put(entry, oldest));
     }
 }
@@ -64,8 +63,6 @@ impl Part {
 pub(crate) struct Numbers {
     /// Empty until the first insertion.
     parts: Vec<Part>,
-    /// The entries that a part gets at its first insertion.
-    first_len: usize,
 }
 
 #[inline]
@@ -74,11 +71,6 @@ fn part_and_tag(hash: u32) -> (usize, u64) {
 }
 
 impl Numbers {
-    /// Lets the parts begin at the size for this many records.
-    pub(crate) fn expect(&mut self, count: usize) {
-        self.first_len = 2 * count / PARTS;
-    }
-
     /// Offers the numbers that may have this hash, until `check` accepts one. They can include those of records that
     /// have left.
     #[inline]
@@ -112,7 +104,7 @@ impl Numbers {
         let (part, tag) = part_and_tag(hash);
         let part = &mut self.parts[part];
         if part.used >= part.entries.len() * 5 / 8 {
-            part.rebuild(oldest, self.first_len);
+            part.rebuild(oldest);
         }
         part.put(tag << NUMBER_BITS | number, oldest);
     }

@@ -225,12 +225,6 @@ impl Locks {
         self.records.restore_free(slot) && self.histories.restore_free(slot)
     }
 
-    /// Announces how many records with slots a snapshot has.
-    pub(crate) fn expect(&mut self, count: usize) {
-        self.by_key.expect(count);
-        self.by_resource.expect(count);
-    }
-
     /// Puts records from a snapshot in their places. False if a place is taken, or a key or registered resource has
     /// another record.
     pub(crate) fn restore(&mut self, locks: Vec<(Slot, Lock)>) -> bool {

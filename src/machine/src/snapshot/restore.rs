@@ -49,8 +49,6 @@ pub struct Restore {
 
 /// What the widest field of an archive needs.
 const ALIGNMENT: usize = 16;
-/// Tables are sized in advance for at most this many keys, because that is one step, and the count is not verified yet.
-const EXPECTED_MAX: u64 = 160_000;
 const SECTIONS: usize = section::LAST as usize + 1;
 
 /// What must be known of the records so far that the machine does not keep.
@@ -206,7 +204,6 @@ impl Restore {
         let counts = head.counts.map(|count| count.to_native());
         self.missing[usize::from(section::HEAD)] = 1;
         self.missing[1..=section::COUNTED].copy_from_slice(&counts);
-        self.machine.locks.expect(EXPECTED_MAX.min(self.missing[usize::from(section::LOCKS)]) as usize);
         // Each of these has one record, which counts the sections behind it.
         self.missing[usize::from(section::ROLL)] = u64::from(self.machine.calls_roll());
         self.missing[usize::from(section::KEPT)] = u64::from(format_at(self.machine.version) >= 2);
@@ -379,7 +376,6 @@ fn take_uncounted(
         }
         section::PACKED_COUNT => to.all(FIELD, v7::count, |count| {
             missing[usize::from(section::PACKED)] = count.into();
-            m.locks.packed.expect(EXPECTED_MAX.min(count.into()) as usize);
             true
         }),
         section::PACKED => to.together("a packed key or its resource has another record", v7::packed, |it| {

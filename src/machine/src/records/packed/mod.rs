@@ -117,11 +117,6 @@ impl Packed {
         self.append(hashes, record.epoch, record.name_bytes(), |out| out.extend_from_slice(record.bytes));
     }
 
-    /// Announces how many records a snapshot has.
-    pub(crate) fn expect(&mut self, count: usize) {
-        self.numbers.iter_mut().for_each(|numbers| numbers.expect(count));
-    }
-
     #[inline]
     fn append(&mut self, hashes: Hashes, epoch: Epoch, name_bytes: u64, write: impl FnOnce(&mut Vec<u8>)) {
         let (number, name_bytes) = (self.next, name_bytes as u32);

@@ -86,14 +86,17 @@ fn one_endpoint_tells_of_a_dead_member_and_of_each_job() {
         &cluster.prints(&format!("{status} 2>&1")),
         &format!("degraded: 2 of 3 voters are up\npalisade: degraded: node {dead} does not answer"),
     );
-    cluster.ends(&format!("{status} --may-restart {asked}"), 1, "a majority needs 2 able voters");
-    cluster.ends(&format!("{status} --may-restart {}", cluster.endpoint(dead)), 0, "may be restarted");
-    cluster.ends(&format!("{status} --may-restart 7"), 64, "matches no member");
-    cluster.ends(
-        &format!("palisade --endpoints {} status --may-restart 1", cluster.endpoint(dead)),
-        69,
-        "not known",
-    );
+    for (at, node, code, words) in [
+        (asked, asked.to_string(), "1", "a majority needs 2 able voters"),
+        (asked, cluster.endpoint(dead), "0", "may be restarted"),
+        (asked, "7".to_owned(), "64", "matches no member"),
+        (dead, "1".to_owned(), "69", "is not known to be safe"),
+    ] {
+        let at = cluster.endpoint(at);
+        let said =
+            cluster.prints(&format!("palisade --endpoints {at} status --may-restart {node} 2>&1; echo $?"));
+        assert!(said.contains(words) && said.lines().last() == Some(code), "{said}");
+    }
     let metrics = cluster.ask(asked, "/metrics");
     has(&metrics, &format!(r#"severity="degraded",reason="unreachable",node="{dead}",peer=""}} 1"#));
     has(&metrics, "\npalisade_job_failed{key=\"nightly\"} 1\n");

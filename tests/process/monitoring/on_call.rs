@@ -93,8 +93,8 @@ fn one_endpoint_tells_of_a_dead_member_and_of_each_job() {
         (dead, "1".to_owned(), "69", "is not known to be safe"),
     ] {
         let at = cluster.endpoint(at);
-        let said =
-            cluster.prints(&format!("palisade --endpoints {at} status --may-restart {node} 2>&1; echo $?"));
+        let ask = format!("palisade --endpoints {at} status --may-restart {node}");
+        let said = cluster.prints(&format!("set +e; {ask} 2>&1; echo $?"));
         assert!(said.contains(words) && said.lines().last() == Some(code), "{said}");
     }
     let metrics = cluster.ask(asked, "/metrics");

@@ -475,3 +475,26 @@ fn a_node_that_was_too_busy_to_greet_is_dialed_at_once_when_it_has_become_the_le
     w.advance(500);
     assert!(w.link.is_some() && w.dialed.is_none());
 }
+
+#[test]
+fn an_attempt_that_one_lease_cut_short_is_repeated_for_the_next_lease() {
+    let mut repeated = 0;
+    for ttl_ms in (2_000..4_000).step_by(97) {
+        let mut w = World::new();
+        w.open(ttl_ms);
+        w.begin_open(60_000);
+        let (id, _) = w.request();
+        w.opened(id, crate::kit::session_id(999), 60_000);
+        w.cut();
+        let mut before = None;
+        while !w.take_events().iter().any(|event| matches!(event, Event::SessionLost { .. })) {
+            before = w.dialed.clone();
+            w.advance(1);
+        }
+        let Some((link, address)) = w.dialed.clone().filter(|_| w.dialed == before) else { continue };
+        w.advance(100);
+        assert!(w.dialed.is_some_and(|next| next.0 != link && next.1 == address), "{ttl_ms}");
+        repeated += 1;
+    }
+    assert!(repeated > 0);
+}

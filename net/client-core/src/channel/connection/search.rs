@@ -71,6 +71,8 @@ pub(super) struct Search {
     news: Option<NodeId>,
     /// The node that the main link was left for.
     aim: Option<NodeId>,
+    /// What was left of the shortest lease at the last dial.
+    left_at_dial: Duration,
 }
 
 impl Search {
@@ -84,6 +86,7 @@ impl Search {
             named: None,
             news: None,
             aim: None,
+            left_at_dial: Duration::MAX,
         }
     }
 
@@ -279,6 +282,7 @@ impl<T> Connection<T> {
             _ => self.wait_for_answer(endpoints),
         };
         let (due, aim) = (now + timeout(wait, &self.config, demand.left), self.search.aim.take());
+        self.search.left_at_dial = demand.left;
         if aim.is_none() {
             self.check_sides(now);
         }
@@ -348,8 +352,14 @@ impl<T> Connection<T> {
         demand: Demand,
         endpoints: &mut Endpoints,
     ) -> Option<Left<T>> {
-        // A side link that has died unnoticed says nothing of its node.
-        if error == LinkError::Silent && self.link.as_ref()?.is_doubted() {
+        // A side link that has died unnoticed says nothing of its node. Neither does an attempt that had only the last
+        // moments of one lease, and avoiding the node for it could cost the next lease too.
+        let is_inconclusive = match error {
+            LinkError::Silent => self.link.as_ref()?.is_doubted(),
+            LinkError::Timeout => self.search.left_at_dial < demand.left && demand.left < Duration::MAX,
+            _ => false,
+        };
+        if is_inconclusive {
             self.search.go_at_once(now, if self.is_at_leader() { Reason::Named } else { Reason::Ranked });
             return self.leave(now, error, false);
         }

@@ -227,3 +227,25 @@ fn padding_causes_fewer_snapshots_of_a_large_state_once_all_nodes_count_that_way
     assert!(new.abs_diff(old / 2) <= 1 && old >= 10, "a start reads twice as much: {new} against {old}");
     assert!(taken(ClusterVersion::PACKING, 1 << 20) >= old - 1, "a small log still gets its snapshots");
 }
+
+#[test]
+fn a_transfer_that_the_log_has_overtaken_does_not_stop_a_nodes_own_snapshots() {
+    let mut c = Cluster::new(|config| config.snapshot_bytes = 100 * 1024);
+    let session = c.open_for(60_000);
+    let (leader, follower) = (c.leader().expect("a leader"), c.follower());
+    c.isolate(follower);
+    work(&mut c, session, 1..40);
+    let id = c.nodes[leader].shard.snapshot().expect("one was taken");
+    let query = Query::ReadSnapshot { id, chunk: 0 };
+    let reply = c.ask(leader, Request::Read { consistency: Consistency::Stale, query });
+    let Reply::SnapshotChunk { chunk: data, .. } = reply else { panic!("{reply:?}") };
+    let message = Message::Snapshot(palisade_raft::Snapshot { term: id.term, round: 0, id, chunk: 0, data });
+    c.turn(follower, Some(Input::Peer { from: NodeId(leader as u32 + 1), message }));
+    assert_eq!(c.nodes[follower].shard.raft().receiving(), Some(id));
+    c.cut.clear();
+    c.pass_until(|c| c.nodes[follower].shard.applied() >= id.last);
+    work(&mut c, session, 40..120);
+    c.pass(Duration::from_millis(300));
+    let counters = c.nodes[follower].shard.counters();
+    assert!(counters.snapshots_installed == 0 && counters.snapshots_taken > 0);
+}

@@ -100,6 +100,11 @@ impl Replica {
 
     /// Raft no longer waits for the snapshot that is being received: the log has come to hold it.
     pub(crate) fn drop_outrun(&mut self) {
+        // A new leader may have sent the log instead. Nobody would finish the transfer, and it would keep this node
+        // from taking its own snapshots.
+        if let Some(outrun) = self.snapshots.receiving.as_ref().filter(|r| r.id.last <= self.applied) {
+            self.raft.on_snapshot_failed(outrun.id);
+        }
         let waits = self.raft.receiving();
         if self.snapshots.receiving.as_ref().is_some_and(|r| waits != Some(r.id)) {
             self.abandon();

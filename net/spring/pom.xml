@@ -5,7 +5,7 @@
 
   <groupId>palisade</groupId>
   <artifactId>palisade-spring</artifactId>
-  <version>0.1.3</version>
+  <version>0.1.4</version>
   <name>Palisade for Spring</name>
   <description>ShedLock, Spring Integration and Spring Boot on the Palisade lock service</description>
   <licenses>

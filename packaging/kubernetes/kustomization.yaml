@@ -13,7 +13,7 @@ images:
   - name: palisade
     # Replace this with the place that you have pushed the image to.
     newName: registry.invalid/palisade
-    newTag: 0.1.3
+    newTag: 0.1.4
 # The generated name changes with the content, so a change restarts the pods one by one.
 configMapGenerator:
   - name: palisade

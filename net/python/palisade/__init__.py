@@ -58,7 +58,7 @@ from ._sync import (
 from ._sync import DefaultClient as _DefaultClient
 from .sql import fenced
 
-__version__ = "0.1.3"
+__version__ = "0.1.4"
 
 # Without `set`, which `import *` would put in the place of the built-in.
 __all__ = [

@@ -65,7 +65,7 @@ impl Replica {
         let absent = raft
             .peers
             .iter()
-            .filter(|_| self.is_term_settled())
+            .filter(|_| self.is_term_settled() && !self.is_leaving())
             .filter_map(|it| self.absence(&raft, it.node));
         troubles.into_iter().filter_map(problem).chain(absent).collect()
     }
@@ -96,6 +96,11 @@ impl Replica {
             .then(|| Reason::Members.because(Reason::Members.meaning()))
     }
 
+    /// The members close their links to a leader that is leaving, so their silence says nothing about their health.
+    fn is_leaving(&self) -> bool {
+        !self.raft.is_voter(self.config.node)
+    }
+
     /// Only the leader sees the voters. A follower sees that what it was sent stays uncommitted.
     fn outage(&self, raft: &Status) -> Option<Trouble> {
         if !self.raft.leads() {
@@ -108,7 +113,8 @@ impl Replica {
                 ))
             });
         }
-        if !self.raft.membership().reached(|voter| self.absence(raft, voter).is_none()) {
+        if !self.is_leaving() && !self.raft.membership().reached(|voter| self.absence(raft, voter).is_none())
+        {
             let voters = self.raft.membership().voters().into_iter();
             let absent: Vec<_> = voters.filter_map(|node| Some(self.absence(raft, node)?.text)).collect();
             let text = format!(

@@ -55,7 +55,9 @@ impl Replica {
 
     /// The links that are connected, but silent or slow.
     pub(super) fn link_problems(&self) -> impl Iterator<Item = Problem> {
-        self.reports.received.iter().filter_map(|(&peer, it)| {
+        // The last report of a removed node can arrive after its link was closed.
+        let has_left = |peer| self.members().is_some_and(|members| members.has_left(peer));
+        self.reports.received.iter().filter(move |(peer, _)| !has_left(**peer)).filter_map(|(&peer, it)| {
             let text = match self.seen.since(it.at) {
                 _ if it.round_trip >= SLOW_LINK => format!(
                     "a message to node {peer} and back takes {} s; hint: check the bandwidth of the network \

@@ -53,7 +53,7 @@ impl Cluster {
     }
 
     /// Delivers one message, or lets a millisecond pass if there is none.
-    fn pass_message(&mut self) {
+    pub(super) fn pass_message(&mut self) {
         match self.wire.pop_front() {
             Some((from, to, message)) if to < self.nodes.len() => {
                 self.turn(to, Some(Input::Peer { from: NodeId(from as u32 + 1), message }));

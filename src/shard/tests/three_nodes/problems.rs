@@ -5,7 +5,7 @@ use palisade_types::problem::{Problem, Severity, Subject};
 use palisade_types::{ClusterVersion, Selector};
 
 use super::access::watch;
-use super::members::founded;
+use super::members::{change, founded, operate};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -102,6 +102,28 @@ fn repeated_failovers_are_a_problem_for_a_minute_and_transfers_are_not() {
     assert_eq!(c.problems(), [(Severity::Degraded, Reason::Elections, Subject::Cluster)]);
     c.pass(60 * SECOND);
     assert_eq!(c.problems(), []);
+}
+
+#[test]
+fn the_removal_of_a_running_node_causes_no_false_problem_then_or_later() {
+    for gone in 0..3 {
+        let mut c = Cluster::founded_with(founded);
+        c.pass(3 * SECOND);
+        let last_reports = [(); 3].map(|()| c.health_report(gone));
+        c.send(c.leader().expect("a leader"), operate(change(None, Some(id(gone).0))));
+        while c.nodes[gone].shard.raft().leads() && c.nodes[gone].shard.raft().is_voter(id(gone)) {
+            c.pass_message();
+        }
+        c.turn(gone, Some(Input::Supports { node: id((gone + 1) % 3), version: None }));
+        assert_eq!(c.nodes[gone].shard.health().problems, [], "node {} leaves", id(gone));
+        c.pass(SECOND);
+        c.isolate(gone);
+        for (at, report) in last_reports.into_iter().enumerate().filter(|(at, _)| *at != gone) {
+            c.turn(at, Some(report));
+        }
+        c.pass(10 * SECOND);
+        assert_eq!(c.problems(), [], "node {} has left", id(gone));
+    }
 }
 
 #[test]

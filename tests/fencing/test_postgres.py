@@ -181,7 +181,21 @@ def test_the_floors_of_another_schema_never_count(db, postgres):
     for _ in ("only the tables", "the whole migration"):
         with refused("PF428"), palisade.fenced(app, "k@1/1") as cursor:
             cursor.execute(WRITE)
-        palisade.sql.create_tables(app)
+        app.execute(migration("postgres"))
+
+
+def test_an_upgrade_of_the_library_alone_keeps_the_blocks_of_one_holder_in_order(empty):
+    empty.execute(RELEASED)
+    one, two = empty.connect(), empty.connect()
+    two.execute("SET lock_timeout = 1")
+    palisade.sql.create_tables(one)
+    for _ in ("raises the floor", "keeps the floor"):
+        with palisade.fenced(one, "k@1/1"), refused("55P03"), palisade.fenced(two, "k@1/1"):
+            pass
+    empty.execute(migration("postgres"))
+    write(one, "k@2/2")
+    with palisade.fenced(one, "k@2/2"), palisade.fenced(two, "k@2/2") as cursor:
+        cursor.execute(WRITE)
 
 
 @pytest.mark.parametrize("order", ["old new", "new old", "new"])

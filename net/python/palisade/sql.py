@@ -62,7 +62,8 @@ _USES_FUNCTION = f"""SELECT {_IS_MIGRATED} AND (has_function_privilege(to_regpro
 def create_tables(connection: Any) -> None:
     """Prepares the database for `fenced`, and commits. On PostgreSQL, this applies `palisade sql postgres`.
 
-    The call needs no permission if the database is already prepared.
+    If the tables exist, the call changes nothing and needs no permission. To migrate the tables of 0.1.3 or earlier,
+    apply `palisade sql postgres` yourself.
     """
     with _connected(connection) as db, db.transaction(lambda: None):
         if db.is_sqlite:
@@ -75,27 +76,17 @@ def create_tables(connection: Any) -> None:
                 WARNING,
                 "several schemas have a palisade_floor, and writers that use different ones do not fence each other",
             )
+        # Until the migration, one holder's blocks wait for each other, and a deployed program may rely on that.
+        if db.run(_HAS_TABLES):
+            return
         if db.run("SELECT current_setting('server_version_num')::int < 140000"):
-            for statement in () if db.run(_HAS_TABLES) else _POSTGRES_TABLES:
+            for statement in _POSTGRES_TABLES:
                 db.run(statement)
-        elif not db.run(f"{_HAS_TABLES} AND {_IS_MIGRATED}"):
-            _migrate(db)
+        else:
+            from importlib.resources import files
 
-
-def _migrate(db: Database) -> None:
-    from importlib.resources import files
-
-    db.run("SAVEPOINT palisade")
-    try:
-        db.run("SET LOCAL lock_timeout = '2s'")
-        db.run(files("palisade").joinpath("postgres.sql").read_text("utf-8"))
-    except Exception as error:
-        # The tables alone are enough, if they belong to another role or are busy.
-        if sqlstate(error) not in ("42501", "55P03"):
-            raise
-        db.run("ROLLBACK TO palisade")
-        if not db.run(_HAS_TABLES):
-            raise
+            db.run("SET LOCAL lock_timeout = '2s'")
+            db.run(files("palisade").joinpath("postgres.sql").read_text("utf-8"))
 
 
 @overload

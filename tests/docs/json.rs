@@ -200,7 +200,10 @@ fn title(row: &Row) -> &str {
 /// A table with one line for the fields of each type.
 fn table(fields: &[(String, String)]) -> String {
     let (mut lines, mut seen) = (Vec::<(Vec<&str>, &str)>::new(), BTreeSet::new());
-    for (name, kind) in fields.iter().filter(|field| seen.insert(*field)) {
+    // A field can be null in only some variants of an enum.
+    let is_widest =
+        |(name, kind): &(String, String)| !fields.contains(&(name.clone(), format!("null or {kind}")));
+    for (name, kind) in fields.iter().filter(|field| is_widest(field) && seen.insert(*field)) {
         match lines.iter_mut().find(|line| line.1 == kind) {
             Some((names, _)) => names.push(name),
             None => lines.push((vec![name], kind)),

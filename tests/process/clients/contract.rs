@@ -1,4 +1,4 @@
-//! The scenarios of docs/clients/contract.md, which all libraries run. tests/CONTRACT.md lists them.
+//! The scenarios of docs/clients/contract.md, which all libraries run. tests/CONTRACT.md explains them.
 
 /// Makes a test of each function of a [`row::Row`] for each flavour.
 ///

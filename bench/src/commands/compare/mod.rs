@@ -99,7 +99,8 @@ impl Stage {
 pub(crate) struct Options {
     #[command(flatten)]
     pub(super) stage: Stage,
-    /// The workloads by name, such as cycle-1000x4 [default: all but write-32x1, session-32, renew-256 and failover].
+    /// The workloads by name, such as cycle-1000x4 [default: all but new-1, write-32x1, session-32, renew-256 and
+    /// failover].
     #[arg(long, value_delimiter = ',', value_parser = presets::parse)]
     pub(super) works: Vec<&'static Preset>,
     /// In each round every system starts afresh and does every workload.

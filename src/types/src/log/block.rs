@@ -332,8 +332,6 @@ impl BlockBuilder {
     pub fn seal(mut self, seal: Seal) -> Block {
         assert!(self.count > 0 && seal.term.0 > 0 && seal.first.0 > 0, "a block needs commands, term, index");
         let body_len = self.body_len() as u32;
-        // The log keeps blocks in memory, and counts only their length.
-        self.bytes.shrink_to_fit();
         let b = &mut self.bytes;
         b[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         b[4..6].copy_from_slice(&FORMAT.to_le_bytes());
@@ -357,16 +355,11 @@ impl BlockBuilder {
             count: self.count,
             clock_ms: seal.clock_ms,
             prev_chain: seal.prev_chain,
-            bytes: fitted(self.bytes),
+            // The log keeps blocks in memory, and counts only their length. Shrinking the buffer in place would leave a
+            // hole in the heap that is too small for the next builder.
+            bytes: Bytes::copy_from_slice(b),
         }
     }
-}
-
-/// The bytes as the log keeps them, in memory that is less than twice their size. Most blocks of a light load are far smaller
-/// than what a builder begins with: those are copied. All others fill more than half of theirs, since a vector doubles, and
-/// stay where they are.
-fn fitted(bytes: Vec<u8>) -> Bytes {
-    if bytes.len() <= bytes.capacity() / 2 { Bytes::copy_from_slice(&bytes) } else { Bytes::from(bytes) }
 }
 
 #[cfg(test)]
@@ -394,15 +387,17 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_block_keeps_less_than_twice_the_memory_of_its_bytes() {
+    fn a_sealed_block_keeps_only_its_bytes_and_frees_the_whole_buffer_of_its_builder() {
         for len in [1, 1_000, 1_900, 2_100, 4_000, 5_000, 100_000, BODY_BYTES_MAX - 4] {
             let mut builder = BlockBuilder::new();
             builder.push(|bytes| bytes.resize(bytes.len() + len, 7));
             let seal =
                 Seal { shard: ShardId(0), term: Term(1), first: LogIndex(1), clock_ms: 0, prev_chain: 0 };
+            let buffer = builder.bytes.as_ptr();
             let Block { bytes, .. } = builder.seal(seal);
+            assert_ne!(bytes.as_ptr(), buffer);
             let alone = bytes.try_into_mut().expect("nobody shares them");
-            assert!(alone.capacity() < 2 * (HEADER_BYTES + 4 + len), "{} for {len}", alone.capacity());
+            assert_eq!(alone.capacity(), HEADER_BYTES + 4 + len);
         }
     }
 

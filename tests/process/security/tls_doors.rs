@@ -136,11 +136,12 @@ fn a_client_with_bad_credentials_is_told_the_cause_and_so_is_the_log() {
     let subject = Subject::node(Some(NodeId(2)), &["127.0.0.1"]).unwrap();
     s.ca.issue(&subject, Validity::seconds(600), &cluster.node_dir(2).join("tls")).unwrap();
     until_logged(cluster, 2, "a certificate expires in ");
-    s.ends(
-        "--credentials alice status",
-        0,
-        "warning: node 2: the node certificate uri:palisade:node:2 expires in ",
-    );
+    // If node 2 leads, the warning appears with its next overview.
+    until("the warning", || {
+        let end = finish(cluster.command(["--credentials", "alice", "status"]).current_dir(cluster.path("")));
+        let warning = "warning: node 2: the node certificate uri:palisade:node:2 expires in ";
+        (end.code == Some(0) && end.stderr.contains(warning)).then_some(())
+    });
 }
 
 #[test]

@@ -91,8 +91,9 @@ fn status_lists_nodes_in_their_order_and_is_69_with_the_reason_where_nothing_can
         let endpoints = backwards.join(",");
         finish(crate::support::palisade().args(["--endpoints", &endpoints, "--timeout", "2s"]).args(words))
     };
-    let well = ask(&["status"]);
-    assert_eq!((well.code, &*well.stderr), (Some(0), ""), "{}", well.stdout);
+    let well = until("a status without problems", || {
+        Some(ask(&["status"])).filter(|it| it.code == Some(0) && it.stderr.is_empty())
+    });
     let order = |end: &Finished| -> Vec<String> {
         end.stdout.lines().filter_map(|row| row.split(' ').next().map(str::to_owned)).collect()
     };

@@ -294,18 +294,19 @@ fn the_document_and_the_limits_reach_all_shards_and_differences_are_shown() {
 fn a_shard_that_is_down_is_named_and_holds_up_only_what_needs_it() {
     let _one = one_cluster();
     let (mut cluster, client) = start();
-    let healthy = || Some(status_at_a_terminal(&cluster, "")).filter(|it| it.starts_with("healthy"));
-    let status = until("all voters are up", healthy);
-    assert!(status.starts_with("healthy: 3 of 3 voters are up in all 4 shards\r\n"), "{status}");
-    assert_eq!(may_restart(&status, "1"), ["yes"; 4], "{status}");
+    until("all voters are up, and node 1 may restart", || {
+        Some(status_at_a_terminal(&cluster, ""))
+            .filter(|it| it.starts_with("healthy: 3 of 3 voters are up in all 4 shards\r\n"))
+            .filter(|it| may_restart(it, "1") == ["yes"; 4])
+    });
     let (session, _guards) = spread(&client, "dead", &[1, 2, 3]);
 
     set_aside(&mut cluster, 2, &[3], true);
     let is_settled = |it: &String| it.contains("healthy: 3 of 3 voters are up in shards 0,1,3");
     let status = until("the others are whole", || {
-        Some(status_at_a_terminal(&cluster, "")).filter(|it| it.starts_with("degraded") && is_settled(it))
+        Some(status_at_a_terminal(&cluster, ""))
+            .filter(|it| it.starts_with("degraded: 2 of 3 voters are up in shard 2") && is_settled(it))
     });
-    assert!(status.starts_with("degraded: 2 of 3 voters are up in shard 2"), "{status}");
     assert_eq!([may_restart(&status, "1"), may_restart(&status, "3")], [["no"; 4], ["yes"; 4]], "{status}");
 
     set_aside(&mut cluster, 2, &[2], true);

@@ -450,7 +450,7 @@ pub(super) fn small() -> ClusterLimits {
     }
 }
 
-fn shapes() -> [Shape; 21] {
+fn shapes() -> [Shape; 22] {
     let roomy = ClusterLimits { idle_keys: 4, ended_sessions: 30, ..ClusterLimits::default() };
     let usual = Shape {
         limits: small(),
@@ -517,6 +517,8 @@ fn shapes() -> [Shape; 21] {
             reserves: true,
             ..usual
         },
+        // Only a session that expires before its first request frees its token.
+        Shape { limits: roomy, tokens: 12, commands: 500, ends: 700, repeats: 50, ..usual },
     ]
 }
 

@@ -1,7 +1,9 @@
 //! Every order in which two peers can meet a node's original directory and a copy of it. See `tests/SEARCH.md`.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::BTreeSet;
 use alloc::rc::Rc;
+
+use palisade_types::hash::hash128;
 
 use super::*;
 
@@ -162,8 +164,8 @@ impl State {
         }
     }
 
-    /// All that a later decision can depend on. A nonce names a start, and 0 ends a list.
-    fn key(&self) -> Vec<u128> {
+    /// A hash of all that a later decision can depend on. A nonce names a start, and 0 ends a list.
+    fn key(&self) -> u128 {
         let mut key = [self.left.starts, self.left.crash_loops, self.left.restarts].map(u128::from).to_vec();
         for directory in &self.directories {
             key.extend(directory.past.iter().chain(&[0]));
@@ -178,19 +180,20 @@ impl State {
             key.extend(known.chain(roster.heard_of(RETURNING)).map(|start| start.nonce.0));
             key.extend([*admitted, *heard, roster.boot.value().starts.number.into(), 0]);
         }
-        key
+        hash128(Vec::from_iter(key.into_iter().map(u128::to_le_bytes)).as_flattened())
     }
 }
 
+/// Depth first, because the open states of a whole level would need gigabytes.
 fn search(bounds: Bounds) {
-    let (mut seen, mut open) = (BTreeSet::new(), VecDeque::from([State::first(bounds)]));
-    while let Some(state) = open.pop_front() {
+    let (mut seen, mut open) = (BTreeSet::new(), vec![State::first(bounds)]);
+    while let Some(state) = open.pop() {
         state.check_progress();
         for event in state.events() {
             let mut next = state.clone();
             next.apply(event);
             if seen.insert(next.key()) {
-                open.push_back(next);
+                open.push(next);
             }
         }
     }

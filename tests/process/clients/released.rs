@@ -44,6 +44,13 @@ for_each_client!(
 );
 
 for_each_client!(
+    #[ignore = "needs the released programs"]
+    a_client_works_and_keeps_its_pin_at_a_proxy_of_the_seventh_release = |language| [1, 4]
+        .into_iter()
+        .for_each(|shards| at_a_released_proxy(Release::Seventh, language, shards))
+);
+
+for_each_client!(
     released;
     #[ignore = "needs the released programs"]
     a_client_of_the_third_release_works = |language| a_released_client_works(Release::Third, language)
@@ -62,6 +69,11 @@ for_each_client!(
 for_each_client!(
     #[ignore = "needs the released programs"]
     a_client_of_the_sixth_release_works = |language| a_released_client_works(Release::Sixth, language)
+);
+
+for_each_client!(
+    #[ignore = "needs the released programs"]
+    a_client_of_the_seventh_release_works = |language| a_released_client_works(Release::Seventh, language)
 );
 
 /// Uses every kind of request, in all shards.

@@ -17,7 +17,7 @@ use crate::storage::snapshots::{SETTINGS, Told, client, nothing_is_lost, work};
 use crate::support::asking::{all_at, eventually, run, status};
 use crate::support::browser::{Browser, section};
 use crate::support::night::{holder, is_installed};
-use crate::support::releases::Release::{self, Fifth, First, Fourth, Second, Sixth, Third};
+use crate::support::releases::Release::{self, Fifth, First, Fourth, Second, Seventh, Sixth, Third};
 use crate::support::shell::{has, line_with};
 use crate::support::{Cluster, PATIENCE, finish, half_the_host, our_program, until};
 
@@ -66,6 +66,12 @@ fn a_cluster_of_the_fifth_release_is_upgraded_node_by_node() {
 #[ignore = "needs the released programs"]
 fn a_cluster_of_the_sixth_release_is_upgraded_node_by_node() {
     is_upgraded_node_by_node(Sixth);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn a_cluster_of_the_seventh_release_is_upgraded_node_by_node() {
+    is_upgraded_node_by_node(Seventh);
 }
 
 fn is_upgraded_node_by_node(release: Release) {
@@ -266,6 +272,12 @@ fn directories_and_backups_of_the_fifth_release_are_opened() {
 #[ignore = "needs the released programs"]
 fn directories_and_backups_of_the_sixth_release_are_opened() {
     data_is_opened(Sixth);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn directories_and_backups_of_the_seventh_release_are_opened() {
+    data_is_opened(Seventh);
 }
 
 fn data_is_opened(release: Release) {

@@ -8,7 +8,7 @@ use palisade_client::{ClusterVersion, Epoch, Guard, Session};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
-use super::Release::{self, Fifth, Fourth, Sixth};
+use super::Release::{self, Fifth, Fourth, Seventh, Sixth};
 use super::{formatted, program_of};
 use crate::cluster::kill::everybody_caught_up;
 use crate::storage::snapshots::{SETTINGS, client};
@@ -80,6 +80,12 @@ fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_fifth_release() {
 #[ignore = "needs the released programs"]
 fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_sixth_release() {
     loses_nothing(Sixth, ClusterVersion::RESERVES);
+}
+
+#[test]
+#[ignore = "needs the released programs"]
+fn a_load_of_new_keys_loses_nothing_in_an_upgrade_of_the_seventh_release() {
+    loses_nothing(Seventh, ClusterVersion::OFFERS);
 }
 
 fn loses_nothing(release: Release, version: ClusterVersion) {

@@ -8,7 +8,8 @@ use palisade::backup::{
 use palisade::clock::{cpu_time, lease_now, moment, now, thread_cpu_time, wall_ms};
 use palisade::config::{
     ADMIN_PORT_OFFSET, Config, ConfigError, Cores, FILE, HistoryLimits, HttpAddress, HttpLimits, Io,
-    NodeConfig, Security, TlsFiles, TlsMode, check_address, environment, flag, inherit, peers, template,
+    NodeConfig, Security, TlsFiles, TlsMode, check_address, environment, flag, inherit, key_names, peers,
+    template,
 };
 use palisade::format::{FormatError, FormatSpec, INITIAL_MEMBERS_MAX, MEMBERS_MAX, format};
 use palisade::inspect::{BootView, NodeView, inspect};
@@ -17,7 +18,7 @@ use palisade::restore::{MakeError, Start, restore, restore_shards, verify, verif
 use palisade::server::directory::{DirectoryError, DirectoryLock, LOCK_FILE, lock};
 use palisade::server::echo::echo;
 use palisade::server::{CoreError, Pending, ServeError, ServeOptions, Startup, serve};
-use palisade::status::{fields, health_fields, host_fields};
+use palisade::status::{expiry_warning, fields, health_fields, host_fields, problems};
 use palisade::stdio::{Stderr, Stdout, end_of_stdin, flush, lost, reader_gone, say, say_at_once, start};
 use palisade::sys::is_ignored;
 use palisade::volume::{

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use self::Release::{Fifth, First, Fourth, Second, Sixth, Third};
+use self::Release::{Fifth, First, Fourth, Second, Seventh, Sixth, Third};
 use super::note;
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -18,6 +18,8 @@ pub(crate) enum Release {
     Fifth,
     /// Packs the records of free keys, and lets a node rejoin after its peers were replaced.
     Sixth,
+    /// Adds offers, the list of problems and `palisade sql`.
+    Seventh,
 }
 
 impl Release {
@@ -30,6 +32,7 @@ impl Release {
             Fourth => "a9d23a6",
             Fifth => "a554c00",
             Sixth => "d8876c6",
+            Seventh => "23ebda3",
         };
         let Some(dir) = std::env::var_os("PALISADE_TEST_RELEASED") else {
             note("SKIPPED: PALISADE_TEST_RELEASED does not name the released programs");

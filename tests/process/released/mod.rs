@@ -1,5 +1,6 @@
 //! This build beside the released ones: as nodes of one cluster, as clients of each other's nodes, and on their data.
 
+mod left_out;
 mod new_keys;
 mod paths;
 

@@ -471,8 +471,10 @@ public final class Client extends Reads implements AutoCloseable {
      * work of candidates, and tells the others through {@link Hold#onLost} and {@link Hold#shouldStop}. Meanwhile, all
      * locks stay valid, and reads and writes work. The client does not wait for any other handle.
      *
-     * <p>While a job is running, new locks are still granted, but no new job starts. A job that the close may have cut
-     * short is recorded as stopped, even if its work returns normally.
+     * <p>While a job is running, waits for locks continue and new locks are granted, but no new job starts. When the
+     * last job has ended, or after 8.5 s, those waits and all new requests for locks fail. A job that the close may
+     * have cut short is recorded as stopped, even if its work returns normally. The client cannot tell which calls are
+     * a job's, so give jobs a client of their own, and close that client first.
      *
      * <p>If a block is still running after 10 s, the client warns, stops renewing, and treats all keys as lost.
      * The keys stay held until the last block ends or their sessions expire. A call from a block's own thread waits

@@ -13,7 +13,10 @@ final class Closing {
 
     /** How long closing waits for the releases of sessions that it cannot close. */
     private static final long RELEASE_TIME = 2 * Clock.SECOND;
-    /** How much of their time the blocks have left when rejected job calls fail at the latest. */
+    /**
+     * The last part of the blocks' time, in which calls for locks and jobs fail. A job that ends with such an error can
+     * still be recorded as stopped, whereas a job that outlasts the close uses an attempt.
+     */
     private static final long WIND_UP_TIME = 1500 * Clock.MILLISECOND;
     private static final int KEYS_SHOWN = 20;
 
@@ -50,7 +53,7 @@ final class Closing {
     private void begin(long workTime) {
         if (!hub.closing.isSet()) {
             began = Clock.now();
-            hub.after(Math.max(workTime - WIND_UP_TIME, 0), hub.jobs.windingUp::set);
+            hub.after(Math.max(workTime - WIND_UP_TIME, 0), () -> hub.jobs.ended.set(Failure.CLOSED));
             hub.after(workTime, () -> {
                 stopRenewing();
                 advance();

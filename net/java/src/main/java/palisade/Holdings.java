@@ -86,6 +86,8 @@ final class Holdings {
                 var locks = takeAll(resources, options, limit);
                 if (locks != null) {
                     locks.forEach(lock -> startMaxHold(lock, options));
+                    // The work begins only now, even if some keys were granted before a close.
+                    locks.forEach(lock -> lock.level.stopRequest = client.hub.nextStop());
                     return new Locks(client, locks);
                 }
                 limit.awaitUntil(Clock.now() + Clock.backoff(round));

@@ -14,7 +14,7 @@ final class Hub {
     /** How many records may wait for the logger. */
     private static final int RECORDS_MAX = 64;
 
-    /** Set when the application closes the client. It ends waits, but open blocks can still use the client. */
+    /** Set when the application closes the client. It ends campaigns, but open blocks can still use the client. */
     final Signal closing = new Signal();
     /** Set when the open blocks have ended too, or have had their time. It ends all calls and holds. */
     final Signal closed = new Signal();
@@ -93,7 +93,7 @@ final class Hub {
         return call(() -> jobs.track(work));
     }
 
-    /** The step of closing that stops a wait or a block that begins now. A running job may still need either. */
+    /** The step of closing that stops a feed or a block that begins now. A running job may still need either. */
     Signal nextStop() {
         return closing.isSet() ? jobs.ended : closing;
     }

@@ -98,7 +98,7 @@ public final class Job {
         } catch (Failure failure) {
             // An earlier error would count against the running jobs, which would then be repeated.
             if (failure == Failure.CLOSED && !client.hub.jobs.isCallerInside()) {
-                client.proxies.limit().await(client.hub.jobs.ended, client.hub.jobs.windingUp);
+                client.proxies.limit().await(client.hub.jobs.ended);
             }
             throw failure;
         }

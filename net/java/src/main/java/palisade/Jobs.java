@@ -9,10 +9,8 @@ import java.util.function.Predicate;
  * makes such a call fail, the job may be half done even if its work returns.
  */
 final class Jobs {
-    /** Set when the client is closing and the last job has ended, or has had its time. */
+    /** Set when the client is closing and the last job has ended, or has had its time. It ends all waits for locks. */
     final Signal ended = new Signal();
-    /** Set shortly before closing gives up, so that a job that waits for a rejected job call can still end. */
-    final Signal windingUp = new Signal();
 
     private final Set<Run> running = new HashSet<>();
     private volatile long started;

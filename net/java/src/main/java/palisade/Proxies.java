@@ -79,9 +79,9 @@ final class Proxies {
         return new Limit(this, hub.closed);
     }
 
-    /** The limit of a call that acquires a lock. */
+    /** The limit of a call that acquires a lock. Failing it while a job runs could make that job run again. */
     Limit lockLimit() {
-        return new Limit(this, hub.nextStop());
+        return new Limit(this, hub.jobs.ended);
     }
 
     /** The limit of a campaign, or of the wait for a job. */

@@ -118,14 +118,14 @@ final class ClosingTests {
                 var client = lasting();
                 var plain = client.lock(Suite.prefix(), ADVISORY);
                 var feed = client.watch(plain.key());
-                // A call that began during a job would count as that job's.
                 var waiter = new Aside<>(() -> client.lock(plain.key(), ADVISORY));
                 until(() -> other.describe(plain.key()).waiting() == 1);
                 var block = new Stubborn(client, form);
                 check(!block.hold.shouldStop(), form + " is told too early");
                 var closes = List.of(closeAside(client), closeAside(client));
-                waiter.fails(IllegalStateException.class);
+                until(client.hub.closing::isSet);
                 if (!(block.hold instanceof Run)) {
+                    waiter.fails(IllegalStateException.class);
                     fails(IllegalStateException.class, () -> until(() -> feed.next() == null));
                 }
                 if (form == Form.ASYNC_LEADER) {
@@ -137,6 +137,7 @@ final class ClosingTests {
                 check(closes.stream().noneMatch(Aside::isDone), form + " was not awaited");
                 block.end.complete(null);
                 block.call.get();
+                waiter.fails(IllegalStateException.class);
                 for (var close : closes) {
                     close.get();
                 }
@@ -278,6 +279,42 @@ final class ClosingTests {
                 }
                 equal(other.once(Job.of(key, "v1"), run -> { }), !nested.equals("nothing"));
             }
+        }
+    }
+
+    void aBlockThatIsGrantedDuringACloseIsToldToStopOnlyAfterTheLastJob() throws Exception {
+        try (var other = client(); var client = lasting()) {
+            String key = Suite.prefix();
+            var busy = other.lockAll(List.of(key + 2, key + 3), ADVISORY);
+            var job = new Stubborn(client, Form.JOB);
+            var set = new Aside<>(() -> client.lockAll(List.of(key + 1, key + 2), ADVISORY.confined()));
+            var single = new Aside<>(() -> client.lock(key + 3, ADVISORY.quarantine()));
+            until(() -> other.describe(key + 2).waiting() + other.describe(key + 3).waiting() == 2);
+            closeAside(client);
+            until(client.hub.closing::isSet);
+            busy.close();
+            try (var locks = set.get(); var lock = single.get()) {
+                check(!locks.shouldStop() && !lock.shouldStop(), "a block that may be the job's is told to stop");
+                job.end.complete(null);
+                job.call.get();
+                check(locks.shouldStop() && lock.shouldStop(), "a block is not told to stop");
+            }
+        }
+    }
+
+    void aBlockThatWaitsForANestedLockEndsAfterTheLastJobWithoutRepeatingIt() throws Exception {
+        try (var other = client(); var client = lasting(); var busy = other.lock(Suite.prefix(), ADVISORY)) {
+            var job = new Stubborn(client, Form.JOB);
+            var block = new Aside<>(
+                    () -> client.withLock(Suite.prefix(), ADVISORY, outer -> client.lock(busy.key(), ADVISORY)));
+            until(() -> other.describe(busy.key()).waiting() == 1);
+            var close = closeAside(client);
+            until(client.hub.closing::isSet);
+            client.lock(Suite.prefix(), ADVISORY).close();
+            job.end.complete(null);
+            job.call.get();
+            block.fails(IllegalStateException.class);
+            close.get();
         }
     }
 

@@ -184,6 +184,26 @@ def test_the_floors_of_another_schema_never_count(db, postgres):
         app.execute(migration("postgres"))
 
 
+@pytest.mark.parametrize("roles", ["owner owner", "app other"])
+def test_each_tenant_has_its_own_floors(empty, roles, caplog):
+    empty.execute(f"GRANT CREATE ON DATABASE {empty.name} TO app, other; GRANT SELECT ON report TO PUBLIC")
+    for epoch, role in zip((2, 1), roles.split()):
+        tenant = empty.connect(role)
+        tenant.execute(f'CREATE SCHEMA "T {epoch}"; SET search_path = "T {epoch}"; CREATE TABLE report (body text)')
+        palisade.sql.create_tables(tenant)
+        tenant.execute("SELECT palisade_protect('report', 'k'); SET lock_timeout = 1")
+        cursor = empty.stack.enter_context(palisade.fenced(tenant, f"k@{epoch}/{epoch}"))
+        cursor.execute("INSERT INTO report VALUES ('new')")
+    assert "several schemas" in caplog.text
+
+
+@pytest.mark.parametrize("grant", ["INSERT ON report", "UPDATE (body) ON report", "DELETE ON report", "UPDATE ON seen"])
+def test_two_roles_that_can_write_one_table_cannot_have_two_floors(db, grant):
+    db.execute(f"CREATE VIEW seen AS TABLE report; GRANT {grant} TO app; CREATE SCHEMA s; GRANT ALL ON SCHEMA s TO app")
+    with refused("PF409", f"can write public.{grant.split()[-1]}"):
+        db.connect("app").execute("SET search_path = s;" + migration("postgres"))
+
+
 def test_an_upgrade_of_the_library_alone_keeps_the_blocks_of_one_holder_in_order(empty):
     empty.execute(RELEASED)
     one, two = empty.connect(), empty.connect()

@@ -7,13 +7,17 @@ that a user's type checker does not need them.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from functools import cache
 from importlib import import_module
-from typing import Any
+from typing import Any, TypeVar
 
 from ._errors import Error
+
+T = TypeVar("T")
+# Yields statements with their parameters, and is sent their results.
+Steps = Generator[tuple[str, Sequence[object]], Any, T]
 
 # States of a transaction in libpq.
 _IDLE, _FAILED = 0, 3

@@ -4,18 +4,32 @@ DO $migration$
 DECLARE
     home name;
     other name;
+    common regclass;
 BEGIN
     -- Two sessions that create the same table collide, in spite of IF NOT EXISTS.
     PERFORM pg_advisory_xact_lock(hashtext('palisade_floor'));
     SELECT schemaname INTO home FROM pg_tables
     WHERE tablename = 'palisade_floor' AND schemaname = ANY (current_schemas(false))
     ORDER BY array_position(current_schemas(false), schemaname);
-    SELECT schemaname INTO other FROM pg_tables WHERE tablename = 'palisade_floor' AND schemaname IS DISTINCT FROM home;
-    IF home IS NULL AND other IS NOT NULL THEN
+    -- Tenants may have their own floors. Two roles that can write one table may not.
+    WITH writable AS MATERIALIZED (
+        SELECT c.oid, relnamespace FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE relkind IN ('r', 'p', 'v', 'f') AND nspname !~ '^(pg_|information_schema$)'
+          AND has_schema_privilege(n.oid, 'USAGE')
+          AND (has_any_column_privilege(c.oid, 'INSERT, UPDATE') OR has_table_privilege(c.oid, 'DELETE, TRUNCATE')))
+    SELECT schemaname, w.oid INTO other, common FROM pg_tables, writable w
+    WHERE home IS NULL AND tablename = 'palisade_floor' AND tableowner <> current_user
+      AND has_schema_privilege(tableowner, w.relnamespace, 'USAGE')
+      AND (has_any_column_privilege(tableowner, w.oid, 'INSERT, UPDATE')
+           OR has_table_privilege(tableowner, w.oid, 'DELETE, TRUNCATE'));
+    IF FOUND THEN
         RAISE 'the schema % already has a palisade_floor, and all writers of a table must share one', other USING
+            DETAIL = format('Both this role and the owner of that palisade_floor can write %s.', common),
             ERRCODE = 'PF409', HINT = 'Add that schema to this role''s search_path, and grant USAGE on the schema. '
             'For unrelated data, first run CREATE TABLE palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL).';
-    ELSIF other IS NOT NULL THEN
+    END IF;
+    SELECT schemaname INTO other FROM pg_tables WHERE tablename = 'palisade_floor' AND schemaname IS DISTINCT FROM home;
+    IF FOUND THEN
         RAISE WARNING 'the schema % has another palisade_floor, which these checks do not see', other;
     END IF;
     home := coalesce(home, current_schema(), 'public');
@@ -65,6 +79,18 @@ BEGIN
     END IF;
 END $$;
 
+-- Transactions that take turns write one row, so a transaction whose snapshot lacks the previous turn gets 40001.
+-- In palisade_writer, the foreign key would make serializable transactions of neighboring keys conflict.
+-- No lock's key has a line break, so this row is not the term of any key.
+CREATE OR REPLACE FUNCTION @home.palisade_turn(lock_key text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF NOT @home.palisade_has_admitted(lock_key) THEN
+        RAISE 'this transaction has not passed a fence of the lock %', lock_key USING ERRCODE = 'PF428';
+    END IF;
+    INSERT INTO @home.palisade_term VALUES (lock_key || E'\nturn') ON CONFLICT (key) DO UPDATE SET key = excluded.key;
+END $$;
+
 -- Programs that apply the rule themselves write palisade_floor exactly when they accept a fence, so that counts too.
 CREATE OR REPLACE FUNCTION @home.palisade_floor_written() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
@@ -86,6 +112,12 @@ BEGIN
     IF TG_OP <> 'DELETE' THEN
         INSERT INTO @home.palisade_term VALUES (NEW.key) ON CONFLICT DO NOTHING;
         PERFORM @home.palisade_mark(NEW.key);
+    ELSE
+        DELETE FROM @home.palisade_term WHERE key = OLD.key || E'\nturn';
+    END IF;
+    -- Such a program expects 40001 if it has missed a turn, and a turn does not write the floor.
+    IF NEW.floor = OLD.floor THEN
+        PERFORM @home.palisade_turn(NEW.key);
     END IF;
     RETURN NULL;
 END $$;
@@ -245,7 +277,8 @@ BEGIN
     PERFORM @home.palisade_unprotect(inhrelid) FROM pg_inherits WHERE inhparent = tab;
 END $$;
 
-GRANT EXECUTE ON FUNCTION @home.palisade_has_admitted TO PUBLIC;
+-- A role that may call palisade_admit needs no further grant.
+GRANT EXECUTE ON FUNCTION @home.palisade_has_admitted, @home.palisade_turn TO PUBLIC;
 
 -- These steps run only once, so that a later run neither waits for writers nor takes a permission back.
 DO $$ BEGIN
@@ -259,10 +292,24 @@ DO $$ BEGIN
         REVOKE ALL ON FUNCTION @home.palisade_admit(text), @home.palisade_first_time, @home.palisade_mark,
             @home.palisade_floor_written FROM PUBLIC;
     END IF;
-    -- The deprecated form, which programs for 0.1.3 and earlier call.
-    IF to_regprocedure($n$@home.palisade_admit(text, bigint, bigint)$n$) IS NULL THEN
-        CREATE FUNCTION @home.palisade_admit(lock_key text, barrier bigint, epoch bigint) RETURNS void LANGUAGE sql
-        RETURN @home.palisade_admit(format('%s@%s/%s', lock_key, epoch, barrier));
+    -- The deprecated form, whose callers expect the transactions of one key to take turns.
+    -- The function of 0.1.4 is replaced, but an application's own function is kept.
+    IF to_regprocedure($n$@home.palisade_admit(text, bigint, bigint)$n$) IS NULL
+       OR replace(pg_get_function_sqlbody(to_regprocedure($n$@home.palisade_admit(text, bigint, bigint)$n$)),
+                  $n$ @home.$n$, ' ') = $n$RETURN palisade_admit(format('%s@%s/%s'::text, lock_key, epoch, barrier))$n$
+    THEN
+        CREATE OR REPLACE FUNCTION @home.palisade_admit(lock_key text, barrier bigint, epoch bigint) RETURNS void
+        LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $f$
+        BEGIN
+            -- Each barrier has its own queue, which comes before the check. So this wait has no timeout, and a
+            -- successor waits only for the transaction whose turn it is. The row alone orders a transaction that has
+            -- too many keys for the lock table, or that has passed this key and so may block the head of the queue.
+            PERFORM pg_advisory_xact_lock(hashtextextended('@keys' || lock_key, barrier))
+            WHERE (octet_length(current_setting('@keys', true)) > 2000
+                   OR @home.palisade_has_admitted(lock_key)) IS NOT TRUE;
+            PERFORM @home.palisade_admit(format('%s@%s/%s', lock_key, epoch, barrier));
+            PERFORM @home.palisade_turn(lock_key);
+        END $f$;
     END IF;
 END $$;
 

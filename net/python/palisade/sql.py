@@ -7,21 +7,21 @@ can share one database.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager, suppress
 from typing import Any, Protocol, TypeVar, overload
 
-from ._databases import Database, Psycopg, check_idle, database, is_of, sqlstate
+from ._databases import Database, Psycopg, Steps, check_idle, database, is_of, sqlstate
 from ._errors import Superseded
 from ._records import Fence
 from ._runtime import WARNING, log
+from ._sql_turns import admit_concurrently, admit_in_turn
+from ._sql_waits import FOR_TABLE, logged_if_long
 
 __all__ = ["admit", "create_tables", "fenced", "first_time"]
 
 Cursor_co = TypeVar("Cursor_co", covariant=True)
 Cursor = TypeVar("Cursor")
-# Yields statements with their parameters, and is sent their results.
-_Steps = Generator[tuple[str, Sequence[object]], Any, bool]
 
 
 class Connection(Protocol[Cursor_co]):
@@ -62,8 +62,8 @@ _USES_FUNCTION = f"""SELECT {_IS_MIGRATED} AND (has_function_privilege(to_regpro
 def create_tables(connection: Any) -> None:
     """Prepares the database for `fenced`, and commits. On PostgreSQL, this applies `palisade sql postgres`.
 
-    If the tables exist, the call changes nothing and needs no permission. To migrate the tables of 0.1.3 or earlier,
-    apply `palisade sql postgres` yourself.
+    If the tables exist, the call changes nothing and needs no permission. To migrate the tables of an earlier release,
+    apply `palisade sql postgres` yourself. Each tenant's schema can have its own tables.
     """
     with _connected(connection) as db, db.transaction(lambda: None):
         if db.is_sqlite:
@@ -71,34 +71,42 @@ def create_tables(connection: Any) -> None:
                 db.run(statement)
             return
         db.run("SELECT pg_advisory_xact_lock(hashtext('palisade_floor'))")
+        # The migration adds timeouts, which a deployed program may not expect.
+        if not db.run(_HAS_TABLES):
+            _install(db)
         if db.run("SELECT count(*) FROM pg_tables WHERE tablename = 'palisade_floor'") > 1:
             log(
                 WARNING,
                 "several schemas have a palisade_floor, and writers that use different ones do not fence each other",
             )
-        # Until the migration, one holder's blocks wait for each other, and a deployed program may rely on that.
-        if db.run(_HAS_TABLES):
-            return
-        if db.run("SELECT current_setting('server_version_num')::int < 140000"):
-            for statement in _POSTGRES_TABLES:
-                db.run(statement)
-        else:
-            from importlib.resources import files
 
-            db.run("SET LOCAL lock_timeout = '2s'")
-            db.run(files("palisade").joinpath("postgres.sql").read_text("utf-8"))
+
+def _install(db: Database) -> None:
+    if db.run("SELECT current_setting('server_version_num')::int < 140000"):
+        for statement in _POSTGRES_TABLES:
+            db.run(statement)
+    else:
+        from importlib.resources import files
+
+        db.run("SET LOCAL lock_timeout = '2s'")
+        db.run(files("palisade").joinpath("postgres.sql").read_text("utf-8"))
 
 
 @overload
-def fenced(connection: Connection[Cursor], fence: str) -> AbstractContextManager[Cursor]: ...
+def fenced(
+    connection: Connection[Cursor], fence: str, *, concurrent: bool = False
+) -> AbstractContextManager[Cursor]: ...
 @overload
-def fenced(connection: object, fence: str) -> AbstractContextManager[Any]: ...
+def fenced(connection: object, fence: str, *, concurrent: bool = False) -> AbstractContextManager[Any]: ...
 @contextmanager
-def fenced(connection: Any, fence: str) -> Iterator[Any]:
+def fenced(connection: Any, fence: str, *, concurrent: bool = False) -> Iterator[Any]:
     """Runs a `with` block in a transaction that first checks the fence.
 
     The block receives a cursor, or SQLAlchemy's session or connection. The transaction commits at the end of the block,
     and rolls back if the block raises an exception. The database must be prepared, as by `create_tables`.
+
+    With psycopg, the blocks of one key take turns, except for those that one thread nests. With Django and SQLAlchemy
+    on PostgreSQL, one holder's blocks always overlap, so use `SELECT ... FOR UPDATE` to read what you will change.
 
     A commit inside the block does not end the protection. With psycopg, the block's cursor checks the fence again.
     With sqlite3, the commit takes effect at the end of the block. Django and SQLAlchemy refuse to continue.
@@ -109,20 +117,28 @@ def fenced(connection: Any, fence: str) -> Iterator[Any]:
             engine of SQLAlchemy. With sqlite3, the call replaces the connection's authorizer. With SQLite and a
             framework or `autocommit=False`, set `PRAGMA synchronous = EXTRA` yourself.
         fence: The fencing token, such as `lock.fence`.
+        concurrent: Lets a psycopg block overlap the holder's other blocks. Without this option, a block that waits for
+            the block of another thread or task hangs.
 
     Raises:
         Superseded: A newer holder has already written. The block does not run.
         RuntimeError: The connection already has an open transaction.
         Error: A statement failed and the block caught the exception, so nothing was committed.
     """
-    with _connected(connection) as db, db.transaction(lambda: _run(db, _admit(db, Fence(fence)))) as cursor:
-        yield cursor
+    with _connected(connection) as db:
+        in_turn_on = db.connection if isinstance(db, Psycopg) and not concurrent else None
+        with db.transaction(lambda: _run(db, _admit(db, Fence(fence), in_turn_on))) as cursor:
+            yield cursor
 
 
-def admit(cursor: Any, fence: str) -> None:
+def admit(cursor: Any, fence: str, *, concurrent: bool = False) -> None:
     """Checks a fence inside a transaction that you manage yourself. Call this function before any other statement.
 
-    Instead of a cursor, you can pass a connection or a session.
+    Args:
+        cursor: A cursor, a connection or a session. With a cursor, the PostgreSQL transactions of one key take turns,
+            as in `fenced`. With a connection or a session, one holder's transactions always overlap.
+        fence: The fencing token, such as `lock.fence`. Pass several fences in the order of their keys.
+        concurrent: Lets a cursor's transaction overlap the holder's other transactions.
 
     Raises:
         Superseded: A newer holder has already written. Roll the transaction back.
@@ -130,7 +146,8 @@ def admit(cursor: Any, fence: str) -> None:
     """
     db = database(cursor)
     db.resume_block()
-    _run(db, _admit(db, Fence(fence)))
+    in_turn_on = getattr(cursor, "connection", None) if hasattr(cursor, "fetchone") and not concurrent else None
+    _run(db, _admit(db, Fence(fence), in_turn_on))
 
 
 def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
@@ -150,15 +167,20 @@ def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
 
 
 @asynccontextmanager
-async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
+async def fenced_async(connection: Any, fence: str, *, concurrent: bool = False) -> AsyncIterator[Any]:
     """Runs an `async with` block in a PostgreSQL transaction that first checks the fence.
 
     The block receives a cursor, or SQLAlchemy's session or connection. The transaction commits at the end of the block,
     and rolls back if the block raises an exception. The database must be prepared, as by `palisade.sql.create_tables`.
 
+    With psycopg, the blocks of one key take turns, except for those that one task nests. With SQLAlchemy, one holder's
+    blocks always overlap, so use `SELECT ... FOR UPDATE` to read what you will change.
+
     Args:
         connection: A psycopg 3 `AsyncConnection`, or an `AsyncSession` or `AsyncConnection` of SQLAlchemy.
         fence: The fencing token, such as `lock.fence`.
+        concurrent: Lets a psycopg block overlap the holder's other blocks. Without this option, a block that waits for
+            the block of another thread or task hangs.
 
     Raises:
         Superseded: A newer holder has already written. The block does not run.
@@ -191,7 +213,7 @@ async def fenced_async(connection: Any, fence: str) -> AsyncIterator[Any]:
         async with connection.transaction(), connection.cursor() as cursor:
             if not read_only:
                 await cursor.execute("SET TRANSACTION READ WRITE")
-            await _run_async(db, _admit(db, shown))
+            await _run_async(db, _admit(db, shown, None if concurrent else connection))
             yield cursor
             db.check_sound()
     finally:
@@ -218,13 +240,22 @@ def _connected(value: Any) -> Iterator[Database]:
         yield database(value)
 
 
-def _admit(db: Database, fence: Fence) -> _Steps:
+def _admit(db: Database, fence: Fence, in_turn_on: Any) -> Steps[bool]:
+    """`in_turn_on` is the driver's connection if the transaction takes turns, and otherwise None.
+
+    Only the calls that 0.1.3 accepted take turns. Programs that use the other calls may rely on the overlap.
+    """
     _check_transaction(db)
-    if not db.is_sqlite and (yield _USES_FUNCTION, ["palisade_admit(text)"]):
-        yield "SELECT palisade_admit(%s)", [str(fence)]
+    values = [fence.key, fence.barrier, fence.epoch]
+    if db.is_sqlite:
+        is_admitted = yield _SQLITE_ADMIT, values
+    elif (yield _USES_FUNCTION, ["palisade_admit(text)"]):
+        yield from admit_concurrently(fence) if in_turn_on is None else admit_in_turn(in_turn_on, fence)
         return True
-    statement = _SQLITE_ADMIT if db.is_sqlite else _counted(_POSTGRES_ADMIT)
-    if (yield statement, [fence.key, fence.barrier, fence.epoch]):
+    else:
+        with logged_if_long(fence, FOR_TABLE):
+            is_admitted = yield _counted(_POSTGRES_ADMIT), values
+    if is_admitted:
         return True
     floor = yield "SELECT floor FROM palisade_floor WHERE key = %s", [fence.key]
     raise _superseded(
@@ -233,7 +264,7 @@ def _admit(db: Database, fence: Fence) -> _Steps:
     )
 
 
-def _record(db: Database, fence: Fence, resource: str, operation: str) -> _Steps:
+def _record(db: Database, fence: Fence, resource: str, operation: str) -> Steps[bool]:
     _check_transaction(db)
     if not db.is_sqlite and (yield _USES_FUNCTION, ["palisade_first_time(text, text, text)"]):
         call = "SELECT palisade_first_time(%s, CAST(%s AS text), CAST(%s AS text)) FROM palisade_admit(%s)"
@@ -267,9 +298,9 @@ def _translated() -> Iterator[None]:
         raise
 
 
-def _run(db: Database, steps: _Steps) -> bool:
+def _run(db: Database, steps: Steps[bool]) -> bool:
     result = None
-    with _translated():
+    with _translated(), closing(steps):
         try:
             while True:
                 result = db.run(*steps.send(result))
@@ -277,9 +308,9 @@ def _run(db: Database, steps: _Steps) -> bool:
             return bool(end.value)
 
 
-async def _run_async(db: Psycopg, steps: _Steps) -> bool:
+async def _run_async(db: Psycopg, steps: Steps[bool]) -> bool:
     result = None
-    with _translated():
+    with _translated(), closing(steps):
         try:
             while True:
                 step = steps.send(result)

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
 import palisade
@@ -248,6 +249,48 @@ class Postgres(Recipe, Programs, unittest.TestCase):
                     (cursor if whose == "own" else connection.cursor()).execute("UPDATE report SET body = 'late'")
                     connection.commit()
             self.assertEqual(set(self.committed()), {"new"})
+
+    def test_a_block_waits_for_another_threads_block_unless_it_is_concurrent(self):
+        def enter(connection, **options):
+            with palisade.fenced(connection, "k@1/1", **options):
+                pass
+
+        for connection in self.each_connection():
+            connection.cursor().execute("SET lock_timeout = 50")
+            connection.commit()
+            enter(connection)
+            with ThreadPoolExecutor(1) as pool, palisade.fenced(self.observer, "k@1/1") as cursor:
+                for _ in ("the first transaction", "after a commit"):
+                    cursor.execute("SELECT 1")
+                    self.assertIn("lock timeout", str(pool.submit(enter, connection).exception()))
+                    pool.submit(enter, connection, concurrent=True).result()
+                    enter(connection)
+                    self.observer.commit()
+
+    def test_djangos_cursor_takes_turns_and_its_connection_does_not(self):
+        need("django")
+        source = """
+            import django, os, palisade, psycopg
+            from django.conf import settings
+            from django.db import OperationalError, connection, transaction
+
+            options = psycopg.conninfo.conninfo_to_dict(os.environ["DSN"], options="-c lock_timeout=50")
+            database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "OPTIONS": options}
+            settings.configure(DATABASES={"default": database})
+            django.setup()
+            with palisade.fenced(connection, "k@1/1") as cursor:
+                palisade.sql.admit(cursor, "other@1/1")
+            try:
+                with transaction.atomic():
+                    palisade.sql.admit(connection.cursor(), "k@1/1")
+            except OperationalError as error:
+                print(error)
+        """
+        next(self.each_connection())
+        with self.connect() as db:
+            self.write(db, "k@1/1", "first")
+            with palisade.fenced(db, "k@1/1"):
+                self.assertIn("lock timeout", self.output(self.script(source, DSN=self.dsn)))
 
     def test_the_connection_keeps_its_isolation_level_and_its_mode(self):
         for connection in self.each_connection():

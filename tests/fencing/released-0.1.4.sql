@@ -1,0 +1,271 @@
+-- The set-up of release 0.1.4. Do not change this file.
+-- Palisade's fence checks for PostgreSQL 14 or later. This is one statement, and you can apply it again.
+-- It installs beside the table palisade_floor on the search path, or else in the current schema.
+DO $migration$
+DECLARE
+    home name;
+    other name;
+BEGIN
+    -- Two sessions that create the same table collide, in spite of IF NOT EXISTS.
+    PERFORM pg_advisory_xact_lock(hashtext('palisade_floor'));
+    SELECT schemaname INTO home FROM pg_tables
+    WHERE tablename = 'palisade_floor' AND schemaname = ANY (current_schemas(false))
+    ORDER BY array_position(current_schemas(false), schemaname);
+    SELECT schemaname INTO other FROM pg_tables WHERE tablename = 'palisade_floor' AND schemaname IS DISTINCT FROM home;
+    IF home IS NULL AND other IS NOT NULL THEN
+        RAISE 'the schema % already has a palisade_floor, and all writers of a table must share one', other USING
+            ERRCODE = 'PF409', HINT = 'Add that schema to this role''s search_path, and grant USAGE on the schema. '
+            'For unrelated data, first run CREATE TABLE palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL).';
+    ELSIF other IS NOT NULL THEN
+        RAISE WARNING 'the schema % has another palisade_floor, which these checks do not see', other;
+    END IF;
+    home := coalesce(home, current_schema(), 'public');
+    PERFORM set_config('client_min_messages', 'warning', true);
+
+    -- @home is that schema. @keys is a setting that lists the keys which the transaction has passed there.
+    EXECUTE replace(replace($objects$
+
+CREATE TABLE IF NOT EXISTS @home.palisade_floor (key text PRIMARY KEY, floor bigint NOT NULL);
+CREATE TABLE IF NOT EXISTS @home.palisade_operation (
+    resource text, id text, epoch bigint NOT NULL, done_at timestamptz NOT NULL DEFAULT now(),
+    PRIMARY KEY (resource, id));
+
+-- A transaction that does not raise its floor writes a row of palisade_writer. Raising the floor deletes those rows by
+-- cascade. A cascade also finds rows that the snapshot hides, so a successor that has missed a commit gets 40001.
+CREATE TABLE IF NOT EXISTS @home.palisade_term (key text PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS @home.palisade_writer (
+    key text REFERENCES @home.palisade_term ON DELETE CASCADE, slot int, PRIMARY KEY (key, slot));
+
+CREATE OR REPLACE FUNCTION @home.palisade_has_admitted(key text) RETURNS boolean LANGUAGE sql
+RETURN strpos(current_setting('@keys', true) || E'\n', (E'\n' || key || E'\n') COLLATE "C") > 0 IS TRUE;
+
+CREATE OR REPLACE FUNCTION @home.palisade_mark(key text) RETURNS text LANGUAGE sql
+RETURN CASE WHEN NOT @home.palisade_has_admitted(key)
+    THEN set_config('@keys', concat(current_setting('@keys', true), E'\n', key), true) END;
+
+CREATE OR REPLACE FUNCTION @home.palisade_parse(fence text, OUT key text, OUT epoch bigint, OUT barrier bigint)
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    plain text := fence;
+    numbers text;
+BEGIN
+    IF strpos(fence, '@') = 0 THEN
+        SELECT convert_from(string_agg(CASE WHEN length(m[1]) = 3 THEN decode(right(m[1], 2), 'hex')
+                                            ELSE convert_to(m[1], 'UTF8') END, '' ORDER BY n), 'UTF8')
+        INTO plain FROM regexp_matches(fence, '%[0-9a-fA-F]{2}|.', 'g') WITH ORDINALITY AS t (m, n);
+    END IF;
+    IF plain ~ '^[^\n]+@[0-9]+/[0-9]+$' THEN
+        numbers := split_part(plain, '@', -1);
+        key := left(plain, -length(numbers) - 1);
+        epoch := split_part(numbers, '/', 1);
+        barrier := split_part(numbers, '/', 2);
+    END IF;
+    IF (barrier BETWEEN 1 AND epoch) IS NOT TRUE THEN
+        RAISE 'invalid fence %', quote_nullable(fence)
+            USING ERRCODE = 'PF400', HINT = 'Pass the lock''s fence unchanged, such as report@8/8.';
+    END IF;
+END $$;
+
+-- Programs that apply the rule themselves write palisade_floor exactly when they accept a fence, so that counts too.
+CREATE OR REPLACE FUNCTION @home.palisade_floor_written() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    term tid;
+BEGIN
+    IF TG_WHEN = 'BEFORE' THEN
+        -- Such a program joins the queue of palisade_admit, if anybody shares this floor.
+        PERFORM pg_advisory_xact_lock(hashtextextended('@keys' || NEW.key, 0))
+        WHERE EXISTS (SELECT FROM @home.palisade_writer WHERE key = NEW.key);
+        RETURN NEW;
+    END IF;
+    IF TG_OP <> 'INSERT' AND NEW.floor IS DISTINCT FROM OLD.floor THEN
+        -- A search by key would make serializable transactions of neighboring keys conflict.
+        INSERT INTO @home.palisade_term VALUES (OLD.key)
+        ON CONFLICT (key) DO UPDATE SET key = excluded.key RETURNING ctid INTO term;
+        DELETE FROM @home.palisade_term WHERE ctid = term;
+    END IF;
+    IF TG_OP <> 'DELETE' THEN
+        INSERT INTO @home.palisade_term VALUES (NEW.key) ON CONFLICT DO NOTHING;
+        PERFORM @home.palisade_mark(NEW.key);
+    END IF;
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION @home.palisade_admit(fence text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    given record := @home.palisade_parse(fence);
+    -- NULL takes no lock. Thousands of keys in one transaction would fill the server's lock table.
+    queue bigint := CASE WHEN octet_length(current_setting('@keys', true)) > 2000 THEN NULL
+                         ELSE hashtextextended('@keys' || given.key, 0) END;
+    own_timeout text := current_setting('lock_timeout');
+    own_slot int := pg_backend_pid() % 4096;
+    seen bigint;
+BEGIN
+    IF own_timeout = '0' THEN PERFORM set_config('lock_timeout', '45s', true); END IF;
+    PERFORM set_config('palisade.admitting', 'on', true);
+    INSERT INTO @home.palisade_floor VALUES (given.key, given.barrier) ON CONFLICT DO NOTHING;
+    -- The row lock gives safety. The advisory lock adds a fair queue, so a busy old holder cannot starve a new one.
+    IF FOUND THEN
+        PERFORM pg_advisory_xact_lock(queue);
+    ELSE
+        SELECT floor INTO STRICT seen FROM @home.palisade_floor WHERE key = given.key;
+    END IF;
+    IF seen < given.barrier THEN
+        PERFORM pg_advisory_xact_lock(queue);
+        UPDATE @home.palisade_floor SET floor = greatest(floor, given.barrier) WHERE key = given.key
+        RETURNING floor INTO STRICT seen;
+    ELSIF seen <= given.epoch THEN
+        PERFORM pg_advisory_xact_lock_shared(queue);
+        SELECT floor INTO STRICT seen FROM @home.palisade_floor WHERE key = given.key FOR SHARE;
+        -- Each open transaction has its own slot, and a key's rows stay few however many connections come and go.
+        WHILE NOT pg_try_advisory_xact_lock(hashtext('palisade_writer'), own_slot) LOOP
+            own_slot := own_slot + 1;
+        END LOOP;
+        INSERT INTO @home.palisade_term VALUES (given.key) ON CONFLICT DO NOTHING;
+        INSERT INTO @home.palisade_writer VALUES (given.key, own_slot)
+        ON CONFLICT (key, slot) DO UPDATE SET slot = excluded.slot;
+    END IF;
+    IF given.epoch < seen THEN
+        RAISE 'the fence % is superseded (the floor is %): the lock has a newer holder, or the cluster was created again',
+            fence, seen USING ERRCODE = 'PF412', HINT = 'Stop the work, and do not retry with this fence.';
+    END IF;
+    PERFORM @home.palisade_mark(given.key),
+        set_config('lock_timeout', own_timeout, true), set_config('palisade.admitting', '', true);
+    -- Ends the transaction of a paused holder. Programs keep their long transactions until a table is protected.
+    PERFORM set_config('idle_in_transaction_session_timeout', '30s', true)
+    WHERE current_setting('idle_in_transaction_session_timeout') = '0' AND EXISTS (
+        SELECT FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid = $n$@home.palisade_refuse$n$::regproc);
+EXCEPTION WHEN lock_not_available THEN
+    RAISE 'timed out behind an open transaction under the lock % (server process %)', given.key,
+        (SELECT coalesce(string_agg(DISTINCT pid::text, ', '), 'unknown') FROM pg_locks
+         WHERE locktype = 'advisory' AND granted AND (classid::bigint << 32 | objid::bigint) = queue
+           AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))
+        USING ERRCODE = 'lock_not_available', HINT = 'If that holder is paused, end it with pg_terminate_backend.';
+END $$;
+
+CREATE OR REPLACE FUNCTION @home.palisade_first_time(fence text, resource text, operation text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    -- In autocommit mode, the operation would be recorded without its write.
+    IF NOT @home.palisade_has_admitted((@home.palisade_parse(fence)).key) THEN
+        RAISE 'this transaction has not passed the fence %', fence
+            USING ERRCODE = 'PF428', HINT = 'Call palisade_admit(fence) first, in the same transaction.';
+    END IF;
+    INSERT INTO @home.palisade_operation VALUES (resource, operation, (@home.palisade_parse(fence)).epoch)
+    ON CONFLICT DO NOTHING;
+    RETURN FOUND;
+END $$;
+
+-- Fires only for a write without a fence. The arguments are those of palisade_protect.
+CREATE OR REPLACE FUNCTION @home.palisade_refuse() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    warns boolean := TG_ARGV[2];
+    warned text := 'palisade.warned_' || TG_RELID;
+    wanted text := TG_ARGV[0];
+    message text;
+BEGIN
+    -- session_user, because a cascade runs as the table's owner.
+    IF warns AND current_setting(warned, true) = 'on' OR current_setting('palisade.unfenced', true) = 'on'
+       AND pg_has_role(session_user, (SELECT relowner FROM pg_class WHERE oid = TG_RELID), 'MEMBER') THEN
+        RETURN NULL;
+    END IF;
+    IF TG_LEVEL = 'ROW' THEN
+        wanted := coalesce(replace(wanted, '%s',
+            CASE TG_NAME WHEN 'palisade_old' THEN to_jsonb(OLD) ELSE to_jsonb(NEW) END ->> TG_ARGV[1]), wanted);
+    END IF;
+    message := format('%s on %s needs a fence of the lock %s, but this transaction has passed %s',
+        TG_OP, TG_RELID::regclass, wanted,
+        coalesce('only' || nullif(left(replace(current_setting('@keys', true), E'\n', ' '), 200), ''), 'no fence'));
+    IF NOT warns THEN
+        RAISE '%', message
+            USING ERRCODE = 'PF428', HINT = 'Pass that lock''s fence to palisade_admit first, in the same transaction.';
+    END IF;
+    RAISE WARNING '%', message USING ERRCODE = 'PF428',
+        DETAIL = format('The role is %I, and the application is %L.', session_user, current_setting('application_name'));
+    PERFORM set_config(warned, 'on', true);
+    RETURN NULL;
+END $$;
+
+-- palisade_protect('report', 'db/report'), or palisade_protect('orders', 'order/%s', 'id').
+-- The check is in WHEN, so an accepted row queues no trigger, and a renamed column is followed.
+CREATE OR REPLACE FUNCTION @home.palisade_protect(tab regclass, key text, col name = NULL, warn boolean = false)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    template constant text := $t$CREATE OR REPLACE TRIGGER palisade_%s %s ON %s FOR EACH %s
+        WHEN (NOT @home.palisade_has_admitted(%s)) EXECUTE FUNCTION @home.palisade_refuse(%L, %L, %L)$t$;
+    kind regtype := (SELECT atttypid FROM pg_attribute WHERE attrelid = tab AND attname = col);
+    -- The text of a date must not depend on DateStyle.
+    as_text text := CASE WHEN kind IN ('date', 'timestamp') THEN $t$to_jsonb(%s.%I) #>> '{}'$t$ ELSE '%s.%I::text' END;
+    side text; events text; part regclass; is_partition boolean; writer text;
+BEGIN
+    IF (key <> '' AND warn IS NOT NULL AND (strpos(key, '%s') > 0) = (col IS NOT NULL)) IS NOT TRUE THEN
+        RAISE 'invalid key % for %', quote_nullable(key), tab USING ERRCODE = 'PF400',
+            HINT = 'Give the key of one lock, or a key with %s and the column whose value replaces %s.';
+    ELSIF col IS NOT NULL AND kind IS NULL THEN
+        RAISE '% has no column %', tab, col USING ERRCODE = 'PF400', HINT = 'Give the exact name, without quotes.';
+    ELSIF kind = 'timestamptz'::regtype THEN
+        RAISE 'the text of the column % depends on the time zone', col
+            USING ERRCODE = 'PF400', HINT = 'Choose another column.';
+    END IF;
+    FOR part, is_partition IN
+        WITH RECURSIVE tree (id) AS (SELECT tab::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
+        SELECT id, relispartition AND id <> tab FROM tree JOIN pg_class ON oid = id
+    LOOP
+        EXECUTE format(template, 'truncate', 'BEFORE TRUNCATE', part, 'STATEMENT',
+            CASE WHEN col IS NULL THEN quote_literal(key) ELSE 'NULL' END, key, '', warn);
+        -- A partition inherits the triggers for rows.
+        CONTINUE WHEN is_partition;
+        FOR side, events IN VALUES ('old', 'AFTER UPDATE OR DELETE'), ('new', 'AFTER INSERT OR UPDATE') LOOP
+            EXECUTE format(template, side, events, part, 'ROW', CASE WHEN col IS NULL THEN quote_literal(key)
+                ELSE format('replace(%L, %L, (%s) COLLATE "C")', key, '%s', format(as_text, side, col)) END,
+                key, coalesce(col, ''), warn);
+        END LOOP;
+    END LOOP;
+    -- Whoever may write the table may pass a fence.
+    FOR writer IN
+        SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+        FROM pg_class JOIN pg_attribute ON attrelid = oid,
+            aclexplode(coalesce(relacl, acldefault('r', relowner)) || attacl)
+        WHERE oid = tab AND privilege_type IN ('INSERT', 'UPDATE', 'DELETE')
+          AND has_function_privilege($n$@home.palisade_admit(text)$n$, 'EXECUTE WITH GRANT OPTION')
+    LOOP
+        EXECUTE $t$GRANT EXECUTE ON FUNCTION @home.palisade_admit(text), @home.palisade_first_time TO $t$ || writer;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE FUNCTION @home.palisade_unprotect(tab regclass) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    own name;
+BEGIN
+    FOR own IN SELECT tgname FROM pg_trigger WHERE tgrelid = tab AND tgfoid = $n$@home.palisade_refuse$n$::regproc LOOP
+        EXECUTE format('DROP TRIGGER %I ON %s', own, tab);
+    END LOOP;
+    PERFORM @home.palisade_unprotect(inhrelid) FROM pg_inherits WHERE inhparent = tab;
+END $$;
+
+GRANT EXECUTE ON FUNCTION @home.palisade_has_admitted TO PUBLIC;
+
+-- These steps run only once, so that a later run neither waits for writers nor takes a permission back.
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = $n$@home.palisade_floor$n$::regclass
+                                            AND tgname = 'palisade_written') THEN
+        CREATE OR REPLACE TRIGGER palisade_queue BEFORE INSERT ON @home.palisade_floor FOR EACH ROW
+        WHEN (current_setting('palisade.admitting', true) IS DISTINCT FROM 'on')
+        EXECUTE FUNCTION @home.palisade_floor_written();
+        CREATE OR REPLACE TRIGGER palisade_written AFTER INSERT OR UPDATE OR DELETE ON @home.palisade_floor FOR EACH ROW
+        EXECUTE FUNCTION @home.palisade_floor_written();
+        REVOKE ALL ON FUNCTION @home.palisade_admit(text), @home.palisade_first_time, @home.palisade_mark,
+            @home.palisade_floor_written FROM PUBLIC;
+    END IF;
+    -- The deprecated form, which programs for 0.1.3 and earlier call.
+    IF to_regprocedure($n$@home.palisade_admit(text, bigint, bigint)$n$) IS NULL THEN
+        CREATE FUNCTION @home.palisade_admit(lock_key text, barrier bigint, epoch bigint) RETURNS void LANGUAGE sql
+        RETURN @home.palisade_admit(format('%s@%s/%s', lock_key, epoch, barrier));
+    END IF;
+END $$;
+
+    $objects$, '@keys', 'palisade.keys_' || to_hex(hashtext(home))), '@home', quote_ident(home));
+END $migration$;
